@@ -5,12 +5,14 @@ This is only for display, as in `kubectl describe`: the authorizer resolves aggr
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 import msgspec
 from typing_extensions import override
 
 from decube.parts.orchestrator.controllers.runtime.controller import Controller
+from decube.parts.orchestrator.controllers.runtime.indexes import ObjectIndex
 from decube.parts.orchestrator.controllers.runtime.plan import ReconcilePlan, plan_update
 from decube.parts.orchestrator.controllers.runtime.snapshot import new_partial_object_decoder
 from decube.parts.orchestrator.controllers.runtime.watches import Watch
@@ -27,15 +29,17 @@ class _PartialClusterRole(msgspec.Struct, rename="camel"):
     aggregation_rule: msgspec.Raw = msgspec.Raw(b"")
 
 
-_AGGREGATION_RULE: Final = new_partial_object_decoder(_PartialClusterRole, memoize=True)
+_AGGREGATION_RULE: Final = new_partial_object_decoder(_PartialClusterRole)
+_ROLES_BY_IS_AGGREGATED: Final = ObjectIndex(
+    CLUSTER_ROLES,
+    lambda role: [bool(role.decode_selected_fields(_AGGREGATION_RULE).aggregation_rule)],
+)
 
 
 def _map_to_aggregated_cluster_roles(
     _: CachedObject[ClusterRole], snapshot: CacheSnapshot
 ) -> list[ObjectKey]:
-    return snapshot.object_keys_matching_predicate(
-        CLUSTER_ROLES, _AGGREGATION_RULE, lambda role: role.aggregation_rule
-    )
+    return _ROLES_BY_IS_AGGREGATED.find_keys(snapshot, value=True)
 
 
 class ClusterRoleAggregationController(Controller[ClusterRole]):
@@ -49,7 +53,7 @@ class ClusterRoleAggregationController(Controller[ClusterRole]):
     def plan(self, role: ClusterRole, snapshot: CacheSnapshot) -> ReconcilePlan:
         if "aggregationRule" not in role:
             return ReconcilePlan()
-        rules = aggregated_rules(role, list(snapshot.list_all_objects(CLUSTER_ROLES)))
+        rules = aggregated_rules(role, partial(snapshot.list_by_selector, CLUSTER_ROLES, ""))
         if rules == (role.get("rules") or []):
             return ReconcilePlan()
 

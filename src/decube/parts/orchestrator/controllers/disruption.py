@@ -12,6 +12,10 @@ from typing_extensions import override
 
 from decube.model.selector import read_selector
 from decube.parts.orchestrator.controllers.runtime.controller import Controller
+from decube.parts.orchestrator.controllers.runtime.indexes import (
+    SelectorOwnerIndex,
+    label_selector_of,
+)
 from decube.parts.orchestrator.controllers.runtime.plan import (
     ReconcilePlan,
     plan_status_update_unless_stale,
@@ -19,10 +23,10 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
 )
 from decube.parts.orchestrator.controllers.runtime.watches import (
     Watch,
-    map_to_all_objects_in_namespace,
     spec_labels_or_owners_changed,
 )
 from decube.parts.orchestrator.controllers.workloads.counts import resolve_int_or_percent
+from decube.parts.orchestrator.controllers.workloads.pod_summaries import summarize_selected_pods
 from decube.parts.orchestrator.model.api import (
     Condition,
     Deployment,
@@ -72,15 +76,20 @@ _CUSTOM_SCALE_POLL_S: Final = 5.0
 """Custom resources that own pods are not watched."""
 _DELETION_TIMEOUT: Final = timedelta(minutes=2)
 """An entry of `disruptedPods` expires after this time if its pod is still not terminating."""
+_BUDGETS: Final = SelectorOwnerIndex(POD_DISRUPTION_BUDGETS, label_selector_of)
 
 
-def _map_pod_to_disruption_budgets(
-    pod: CachedObject[Pod], snapshot: CacheSnapshot
+def _map_workload_to_budgets_of_pods(
+    workload: CachedObject, snapshot: CacheSnapshot
 ) -> Iterator[ObjectKey]:
-    for budget in snapshot.list_undecoded_objects(POD_DISRUPTION_BUDGETS, pod.namespace):
-        selector = snapshot.decode_full_object(budget)["spec"].get("selector")
-        if selector is not None and read_selector(selector).matches(pod.labels):
-            yield budget.key
+    """Map a workload to the budgets whose `expectedPods` can depend on its `replicas`."""
+    uid = uid_of(workload.decode())
+    if workload.kind is DEPLOYMENTS:
+        for replica_set in snapshot.list_by_index(REPLICA_SETS, "owner", uid):
+            yield from _map_workload_to_budgets_of_pods(replica_set, snapshot)
+    pods = snapshot.list_by_index(PODS, "owner", uid)
+    for pod in {tuple(pod.labels.items()): pod for pod in pods}.values():
+        yield from _BUDGETS.keys_selecting(pod, snapshot)
 
 
 class DisruptionController(Controller[PodDisruptionBudget]):
@@ -90,13 +99,9 @@ class DisruptionController(Controller[PodDisruptionBudget]):
     event_source = "controllermanager"
     kind = POD_DISRUPTION_BUDGETS
     watches = (
-        Watch(PODS, _map_pod_to_disruption_budgets),
+        Watch(PODS, _BUDGETS.keys_selecting),
         *(
-            Watch(
-                workload,
-                map_to_all_objects_in_namespace(POD_DISRUPTION_BUDGETS),
-                spec_labels_or_owners_changed,
-            )
+            Watch(workload, _map_workload_to_budgets_of_pods, spec_labels_or_owners_changed)
             for workload in (DEPLOYMENTS, *_SCALABLE_KINDS.values())
         ),
     )
@@ -109,8 +114,8 @@ class DisruptionController(Controller[PodDisruptionBudget]):
     def plan(self, budget: PodDisruptionBudget, snapshot: CacheSnapshot) -> ReconcilePlan:
         pods = []
         if (selector := budget["spec"].get("selector")) is not None:
-            selected = snapshot.list_by_selector(
-                PODS, namespace_of(budget), read_selector(selector)
+            selected = summarize_selected_pods(
+                snapshot, namespace_of(budget), read_selector(selector)
             )
             pods = [pod for pod in selected if not has_no_containers(pod)]
         custom_scales = list(self._replicas_of_custom_resource_owners(pods, snapshot))

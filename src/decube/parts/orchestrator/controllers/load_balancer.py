@@ -6,14 +6,15 @@ A Service is left alone if it has a `loadBalancerClass`, or if another field man
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, cast
+from typing import TYPE_CHECKING, Final, NamedTuple, cast
 
 import msgspec
 from typing_extensions import override
 
-from decube.kit.net.ip_families import IPV4, first_of_family
+from decube.kit.net.ip_families import IPV4, IPV6, first_of_family
 from decube.model.selector import Selector
 from decube.parts.orchestrator.controllers.runtime.controller import Controller
+from decube.parts.orchestrator.controllers.runtime.indexes import ObjectIndex
 from decube.parts.orchestrator.controllers.runtime.plan import (
     FIELD_MANAGER,
     ReconcilePlan,
@@ -60,7 +61,10 @@ class _PartialNode(msgspec.Struct):
     status: _PartialNodeStatus = msgspec.field(default_factory=_PartialNodeStatus)
 
 
-_SERVICE_TYPE: Final = new_partial_object_decoder(_PartialService, memoize=True)
+_SERVICE_TYPE: Final = new_partial_object_decoder(_PartialService)
+_SERVICES_BY_TYPE: Final = ObjectIndex(
+    SERVICES, lambda service: [service.decode_selected_fields(_SERVICE_TYPE).spec.type]
+)
 _NODE_ADDRESSES: Final = new_partial_object_decoder(_PartialNode)
 
 
@@ -78,9 +82,7 @@ def _node_config_or_addresses_changed(
 def _map_to_load_balancer_services(
     _: CachedObject[Node], snapshot: CacheSnapshot
 ) -> list[ObjectKey]:
-    return snapshot.object_keys_matching_predicate(
-        SERVICES, _SERVICE_TYPE, lambda service: service.spec.type == "LoadBalancer"
-    )
+    return _SERVICES_BY_TYPE.find_keys(snapshot, "LoadBalancer")
 
 
 class NodeIpLoadBalancerController(Controller[Service]):
@@ -127,16 +129,34 @@ def _may_write_load_balancer_status(service: Service) -> bool:
 
 def _load_balancer_ingress_ips(service: Service, snapshot: CacheSnapshot) -> list[str]:
     """Return the sorted addresses of the nodes that accept a Service's external traffic."""
-    nodes = list(filter(_is_load_balancer_eligible_node, snapshot.list_all_objects(NODES)))
+    nodes = list(_NODES_BY_INGRESS_ADDRESS.count_by_value(snapshot))
     if service["spec"].get("externalTrafficPolicy") == "Local":
         serving = _node_names_with_ready_endpoints(service, snapshot)
-        nodes = [node for node in nodes if name_of(node) in serving]
+        nodes = [node for node in nodes if node.name in serving]
     return [
         address
         for family in service["spec"].get("ipFamilies") or [IPV4]
-        for address in sorted({_node_external_or_internal_ip(node, family) for node in nodes})
-        if address
+        for address in sorted({node.ip for node in nodes if node.family == family})
     ]
+
+
+class _NodeIngressAddress(NamedTuple):
+    name: str
+    family: str
+    ip: str
+
+
+def _ingress_addresses_of_node(cached: CachedObject[Node]) -> list[_NodeIngressAddress]:
+    node = cached.decode()
+    return [
+        _NodeIngressAddress(cached.name, family, ip)
+        for family in (IPV4, IPV6)
+        if _is_load_balancer_eligible_node(node)
+        and (ip := _node_external_or_internal_ip(node, family))
+    ]
+
+
+_NODES_BY_INGRESS_ADDRESS: Final = ObjectIndex(NODES, _ingress_addresses_of_node)
 
 
 def _is_load_balancer_eligible_node(node: Node) -> bool:

@@ -2,25 +2,25 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, TypedDict, cast
+from typing import TYPE_CHECKING, Final, cast
 
-import msgspec
 from typing_extensions import override
 
 from decube.model.selector import Selector
 from decube.parts.orchestrator.controllers.runtime.controller import Controller
+from decube.parts.orchestrator.controllers.runtime.indexes import map_selector_of
 from decube.parts.orchestrator.controllers.runtime.plan import (
     ReconcilePlan,
     Step,
     plan_status_update,
     shortest_requeue_delay_s,
 )
-from decube.parts.orchestrator.controllers.runtime.snapshot import new_partial_object_decoder
 from decube.parts.orchestrator.controllers.workloads.adoption import (
     plan_adoption_and_release,
     watch_orphans_for_adoption,
 )
 from decube.parts.orchestrator.controllers.workloads.counts import omit_empty_fields
+from decube.parts.orchestrator.controllers.workloads.pod_summaries import summarize_pod
 from decube.parts.orchestrator.controllers.workloads.pods import (
     BURST_REPLICAS,
     plan_pod_creates,
@@ -42,7 +42,7 @@ from decube.parts.orchestrator.model.metadata import is_terminating, labels_of, 
 from decube.parts.orchestrator.model.pods import is_active, is_ready, is_terminal
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, CacheSnapshot
+    from decube.parts.orchestrator.controllers.runtime.snapshot import CacheSnapshot
 
 REPLICA_FAILURE: Final = "ReplicaFailure"
 _CACHED_REPLICA_SETS_MAX: Final = 16
@@ -64,25 +64,6 @@ class ReplicaSetController(Controller[ReplicaSet]):
         return _plan_replica_set_sync(replica_set, self._summaries, snapshot)
 
 
-class _PartialReplicationControllerSpec(msgspec.Struct):
-    selector: dict[str, str] = {}
-
-
-class _PartialReplicationController(msgspec.Struct):
-    spec: _PartialReplicationControllerSpec
-
-
-_MAP_SELECTOR: Final = new_partial_object_decoder(_PartialReplicationController)
-
-
-def _replication_controller_selector(
-    replication_controller: CachedObject[ReplicationController],
-) -> Selector:
-    return Selector.equal_to(
-        replication_controller.decode_selected_fields(_MAP_SELECTOR).spec.selector
-    )
-
-
 class ReplicationControllerController(Controller[ReplicationController]):
     """Reconciles a ReplicationController as a ReplicaSet whose selector has only `matchLabels`."""
 
@@ -90,9 +71,7 @@ class ReplicationControllerController(Controller[ReplicationController]):
     event_source = "replication-controller"
     kind = REPLICATION_CONTROLLERS
     owns = (PODS,)
-    watches = (
-        watch_orphans_for_adoption(PODS, REPLICATION_CONTROLLERS, _replication_controller_selector),
-    )
+    watches = (watch_orphans_for_adoption(PODS, REPLICATION_CONTROLLERS, map_selector_of),)
 
     def __init__(self) -> None:
         self._summaries = _DecodedPodCache()
@@ -190,47 +169,6 @@ def _replica_set_conditions(
     return [*without_condition(conditions, REPLICA_FAILURE), failure]
 
 
-class _PartialPodMetadata(TypedDict, total=False):
-    name: object
-    namespace: object
-    uid: object
-    labels: object
-    annotations: object
-    creationTimestamp: object
-    deletionTimestamp: object
-
-
-class _PartialPodSpec(TypedDict, total=False):
-    nodeName: object
-
-
-class _PartialPodCondition(TypedDict, total=False):
-    type: object
-    status: object
-    lastTransitionTime: object
-
-
-class _PartialContainerStatus(TypedDict, total=False):
-    restartCount: object
-
-
-class _PartialPodStatus(TypedDict, total=False):
-    phase: object
-    conditions: list[_PartialPodCondition] | None
-    containerStatuses: list[_PartialContainerStatus] | None
-
-
-class _PartialPod(TypedDict, total=False):
-    """The fields of a pod that a ReplicaSet's status and the order of scale-down depend on."""
-
-    metadata: _PartialPodMetadata
-    spec: _PartialPodSpec
-    status: _PartialPodStatus
-
-
-_POD_SUMMARY: Final = new_partial_object_decoder(_PartialPod)
-
-
 class _DecodedPodCache:
     """Caches partially decoded pods for the ReplicaSets whose pods are still starting.
 
@@ -249,8 +187,7 @@ class _DecodedPodCache:
             row = cached.entry.row
             revision, pod = previous.get(row.key, (0, None))
             if pod is None or revision != row.mod_revision:
-                summary = cached.decode_selected_fields(_POD_SUMMARY)
-                pod = cast(Pod, {"kind": "Pod", "apiVersion": "v1", **summary})
+                pod = summarize_pod(cached)
             current[row.key] = (row.mod_revision, pod)
         snapshot.decode_count += len(current)
         if len(self._pods_by_owner) > _CACHED_REPLICA_SETS_MAX:

@@ -7,12 +7,13 @@ changed ones. It writes a status only if the caches have all objects that were c
 from __future__ import annotations
 
 from collections import Counter
-from itertools import chain
-from typing import TYPE_CHECKING, Final
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from typing_extensions import override
 
 from decube.parts.orchestrator.controllers.runtime.controller import Controller
+from decube.parts.orchestrator.controllers.runtime.indexes import ObjectIndex
 from decube.parts.orchestrator.controllers.runtime.plan import (
     ReconcilePlan,
     plan_status_update_unless_stale,
@@ -23,14 +24,10 @@ from decube.parts.orchestrator.controllers.runtime.watches import (
 )
 from decube.parts.orchestrator.model.api import ResourceQuota, ResourceQuotaStatus
 from decube.parts.orchestrator.model.kinds import (
-    PERSISTENT_VOLUME_CLAIMS,
-    PODS,
-    RESOURCE_CLAIMS,
     RESOURCE_QUOTAS,
-    SERVICES,
     ResourceKind,
 )
-from decube.parts.orchestrator.model.metadata import namespace_of
+from decube.parts.orchestrator.model.metadata import AnyObject, is_terminating, namespace_of
 from decube.parts.orchestrator.model.quantities import Quantity
 from decube.parts.orchestrator.model.resource_lists import (
     ResourceList,
@@ -38,25 +35,55 @@ from decube.parts.orchestrator.model.resource_lists import (
     format_resources,
 )
 from decube.parts.orchestrator.registry.quotas.evaluator import (
+    EVALUATED_KINDS,
+    ObjectScopes,
     matches_scopes,
     object_count_usage,
+    quota_scopes_of_object,
     quota_usage_of_object,
 )
 from decube.store.types import Revision
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.controllers.runtime.snapshot import CacheSnapshot
+    from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, CacheSnapshot
     from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
     from decube.parts.orchestrator.registry.service import Registry
 
-_EVALUATED_KINDS: Final[tuple[ResourceKind, ...]] = (
-    PODS,
-    PERSISTENT_VOLUME_CLAIMS,
-    SERVICES,
-    RESOURCE_CLAIMS,
-)
-"""The kinds whose usage depends on the content of each object. All others are only counted."""
 _RECOUNT_S: Final = 5.0
+_ANY_TIME: Final = datetime.fromtimestamp(0, UTC)
+
+
+class _QuotaCharge(NamedTuple):
+    """What an object adds to the quotas of its scopes. Replicas have equal charges."""
+
+    usage: tuple[tuple[str, Quantity], ...]
+    scopes: ObjectScopes
+
+
+def _charge_of_object(kind: ResourceKind, obj: AnyObject, now: datetime) -> _QuotaCharge:
+    usage = quota_usage_of_object(kind, obj, now)
+    return _QuotaCharge(tuple(usage.items()), quota_scopes_of_object(kind, obj))
+
+
+def _charge_unless_terminating(cached: CachedObject) -> list[_QuotaCharge | None]:
+    """Return None for a terminating object, whose charge depends on the time."""
+    obj = cached.decode()
+    return [None if is_terminating(obj) else _charge_of_object(cached.kind, obj, _ANY_TIME)]
+
+
+_OBJECTS_BY_CHARGE: Final = [
+    ObjectIndex(kind, _charge_unless_terminating) for kind in EVALUATED_KINDS
+]
+
+
+def _count_charges(namespace: str, snapshot: CacheSnapshot) -> Counter[_QuotaCharge]:
+    charges: Counter[_QuotaCharge] = Counter()
+    for index in _OBJECTS_BY_CHARGE:
+        counts = index.count_by_value(snapshot, namespace)
+        charges.update({charge: count for charge, count in counts.items() if charge is not None})
+        terminating = map(snapshot.decode_full_object, index.find(snapshot, None, namespace))
+        charges.update(_charge_of_object(index.kind, obj, snapshot.now) for obj in terminating)
+    return charges
 
 
 class ResourceQuotaController(Controller[ResourceQuota]):
@@ -66,8 +93,9 @@ class ResourceQuotaController(Controller[ResourceQuota]):
     kind = RESOURCE_QUOTAS
     watches = tuple(
         Watch(evaluated, map_to_all_objects_in_namespace(RESOURCE_QUOTAS))
-        for evaluated in _EVALUATED_KINDS
+        for evaluated in EVALUATED_KINDS
     )
+    debounce_s_min = 0.05  # Each admitted pod changes the quota too.
 
     def __init__(self, caches: WatchCacheManager) -> None:
         self._caches = caches
@@ -76,15 +104,13 @@ class ResourceQuotaController(Controller[ResourceQuota]):
     def plan(self, quota: ResourceQuota, snapshot: CacheSnapshot) -> ReconcilePlan:
         status = self._calculate_status(quota, snapshot)
         if status == quota.get("status"):
-            watched_counts = {
-                name for kind in _EVALUATED_KINDS for name in object_count_usage(kind)
-            }
+            watched_counts = {name for kind in EVALUATED_KINDS for name in object_count_usage(kind)}
             needs_polling = not status["hard"].keys() <= watched_counts
             return ReconcilePlan(requeue_after_s=_RECOUNT_S if needs_polling else None)
 
         async def is_quota_usage_still_current(_: Registry) -> bool:
             revision = Revision(int(quota["metadata"]["resourceVersion"]))
-            for kind in _EVALUATED_KINDS:
+            for kind in EVALUATED_KINDS:
                 await self._caches.for_kind(kind).cache.wait_until(revision)
             await self._caches.owner_graph.wait_for_revision(revision)
             return self._calculate_status(quota, snapshot) == status
@@ -100,26 +126,22 @@ class ResourceQuotaController(Controller[ResourceQuota]):
         spec, namespace = quota["spec"], namespace_of(quota)
         hard = spec.get("hard", {})
         used: ResourceList = {name: Quantity(0) for name in hard}
-        for kind in _EVALUATED_KINDS:
-            for obj in map(
-                snapshot.decode_full_object, snapshot.list_undecoded_objects(kind, namespace)
-            ):
-                if matches_scopes(quota, kind, obj):
-                    used = add_resources(used, quota_usage_of_object(kind, obj, snapshot.now))
+        for charge, count in _count_charges(namespace, snapshot).items():
+            if matches_scopes(quota, charge.scopes):
+                total = {
+                    name: Quantity(nano * count, family) for name, (nano, family) in charge.usage
+                }
+                used = add_resources(used, total)
         if not spec.get("scopes") and not spec.get("scopeSelector"):
             used = add_resources(used, self._object_count_usage_in_namespace(namespace))
         return {"hard": hard, "used": format_resources({name: used[name] for name in hard})}
 
     def _object_count_usage_in_namespace(self, namespace: str) -> ResourceList:
         """Return a namespace's usage of object count quotas, such as `count/secrets`."""
-        graph = self._caches.owner_graph
-        entries = chain(
-            graph.objects_in_namespace(namespace), graph.aggregated.select("namespace", namespace)
-        )
-        counts = Counter(graph.kind_of_storage_key(entry.row.key) for entry in entries)
+        counts = self._caches.owner_graph.count_objects_by_kind(namespace)
         return {
             name: Quantity(usage.nano * count)
             for kind, count in counts.items()
-            if kind not in _EVALUATED_KINDS
+            if kind not in EVALUATED_KINDS
             for name, usage in object_count_usage(kind).items()
         }

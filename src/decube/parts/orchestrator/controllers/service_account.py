@@ -10,6 +10,7 @@ import msgspec
 from typing_extensions import override
 
 from decube.parts.orchestrator.controllers.runtime.controller import Controller
+from decube.parts.orchestrator.controllers.runtime.indexes import ObjectIndex
 from decube.parts.orchestrator.controllers.runtime.plan import (
     CreateStep,
     ReconcilePlan,
@@ -125,6 +126,9 @@ class _PartialSecret(msgspec.Struct):
 
 
 _SECRET_TYPE: Final = new_partial_object_decoder(_PartialSecret)
+_SECRETS_BY_TYPE: Final = ObjectIndex(
+    SECRETS, lambda secret: [secret.decode_selected_fields(_SECRET_TYPE).type]
+)
 
 
 def _key_if_token_secret(secret: CachedObject[Secret], _: CacheSnapshot) -> Iterator[ObjectKey]:
@@ -134,9 +138,8 @@ def _key_if_token_secret(secret: CachedObject[Secret], _: CacheSnapshot) -> Iter
 
 def _map_to_token_secrets_in_namespace(
     account: CachedObject[ServiceAccount], snapshot: CacheSnapshot
-) -> Iterator[ObjectKey]:
-    for secret in snapshot.list_undecoded_objects(SECRETS, account.namespace):
-        yield from _key_if_token_secret(secret, snapshot)
+) -> list[ObjectKey]:
+    return _SECRETS_BY_TYPE.find_keys(snapshot, TOKEN_SECRET_TYPE, account.namespace)
 
 
 class ServiceAccountTokenController(Controller[Secret]):

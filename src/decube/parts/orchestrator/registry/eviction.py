@@ -11,9 +11,6 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-import msgspec
-
-from decube.model.selector import LabelSelector
 from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.model import conditions
 from decube.parts.orchestrator.model.errors import StatusError
@@ -24,7 +21,10 @@ from decube.parts.orchestrator.registry.deletion import check_preconditions
 from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
 from decube.parts.orchestrator.registry.storage.listing import ListParameters, read_list_page
 from decube.parts.orchestrator.registry.storage.rows import decode_stored_object
-from decube.parts.orchestrator.registry.storage.selection import SelectionPredicate
+from decube.parts.orchestrator.registry.storage.selection import (
+    SelectionPredicate,
+    decode_label_selector,
+)
 from decube.parts.orchestrator.registry.storage.unreadable import unreadable_object_message
 
 if TYPE_CHECKING:
@@ -105,18 +105,20 @@ async def _read_pdbs_for_pod(store: Store, pod: Pod) -> list[PodDisruptionBudget
         raise StatusError(
             "InternalError", unreadable_object_message(POD_DISRUPTION_BUDGETS, key, reason)
         )
-    budgets = [
+    return [
         decode_stored_object(POD_DISRUPTION_BUDGETS, row.value, row.mod_revision)
         for row in page.rows
+        if _pdb_selects_pod(row.value, metadata.get("labels", {}))
     ]
-    return [budget for budget in budgets if _pdb_selects_pod(budget, metadata.get("labels", {}))]
 
 
-def _pdb_selects_pod(budget: PodDisruptionBudget, labels: dict[str, str]) -> bool:
-    selector = budget["spec"].get("selector")
-    if selector is None:
-        return False
-    return msgspec.convert(selector, LabelSelector).selector().matches(labels)
+def _pdb_selects_pod(budget_json: bytes, labels: dict[str, str]) -> bool:
+    selector = decode_label_selector(budget_json)
+    return (
+        selector is not None
+        and selector.match_labels.items() <= labels.items()  # saves parsing most of them
+        and selector.selector().matches(labels)
+    )
 
 
 def _decrement_disruptions_allowed(

@@ -19,6 +19,7 @@ from decube.kit.errors import Denied
 from decube.parts.orchestrator.model.errors import forbidden
 from decube.parts.orchestrator.model.field_errors import format_value
 from decube.parts.orchestrator.model.kinds import CLUSTER_ROLES, ResourceKind, built_in_kind
+from decube.parts.orchestrator.model.metadata import labels_of
 from decube.parts.orchestrator.registry.aggregated_roles import AGGREGATION_RULE, aggregated_rules
 
 if TYPE_CHECKING:
@@ -64,7 +65,13 @@ class RbacEscalationChecker:
             cluster_roles = (
                 await self._listers.list_objects(CLUSTER_ROLES) if AGGREGATION_RULE in role else ()
             )
-            granted = _parse_policy_rules(aggregated_rules(role, cluster_roles))
+            rules = aggregated_rules(
+                role,
+                lambda selector: [
+                    other for other in cluster_roles if selector.matches(labels_of(other))
+                ],
+            )
+            granted = _parse_policy_rules(rules)
         elif held.allows(Attributes(Permission("escalate", kind.resource, GROUP), name=name)):
             return
         else:

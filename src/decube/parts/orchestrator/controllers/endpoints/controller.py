@@ -21,6 +21,11 @@ from decube.parts.orchestrator.controllers.endpoints.slices import (
 )
 from decube.parts.orchestrator.controllers.endpoints.subsets import SubsetAddress, repack_subsets
 from decube.parts.orchestrator.controllers.runtime.controller import Controller
+from decube.parts.orchestrator.controllers.runtime.indexes import (
+    ObjectIndex,
+    SelectorOwnerIndex,
+    map_selector_of,
+)
 from decube.parts.orchestrator.controllers.runtime.plan import (
     CreateStep,
     ReconcilePlan,
@@ -37,6 +42,7 @@ from decube.parts.orchestrator.controllers.runtime.watches import (
     map_object_to_own_key,
 )
 from decube.parts.orchestrator.controllers.workloads.counts import omit_empty_fields
+from decube.parts.orchestrator.controllers.workloads.pod_summaries import summarize_selected_pods
 from decube.parts.orchestrator.model.api import (
     Endpoint,
     EndpointAddress,
@@ -78,7 +84,6 @@ _ADDRESSES_MAX: Final = 1000
 
 
 class _PartialServiceSpec(msgspec.Struct):
-    selector: dict[str, str] | None = None
     traffic_distribution: str = msgspec.field(default="", name="trafficDistribution")
 
 
@@ -86,26 +91,19 @@ class _PartialService(msgspec.Struct):
     spec: _PartialServiceSpec = msgspec.field(default_factory=_PartialServiceSpec)
 
 
-_PARTIAL_SERVICE: Final = new_partial_object_decoder(_PartialService, memoize=True)
-
-
-def _map_pod_to_services(pod: CachedObject[Pod], snapshot: CacheSnapshot) -> list[ObjectKey]:
-    labels = pod.labels.items()
-
-    def selects_pod(service: _PartialService) -> object:
-        return (selector := service.spec.selector) and selector.items() <= labels
-
-    return snapshot.object_keys_matching_predicate(
-        SERVICES, _PARTIAL_SERVICE, selects_pod, pod.namespace
-    )
+_PARTIAL_SERVICE: Final = new_partial_object_decoder(_PartialService)
+_SERVICES_BY_TOPOLOGY_AWARENESS: Final = ObjectIndex(
+    SERVICES,
+    lambda service: [
+        bool(service.decode_selected_fields(_PARTIAL_SERVICE).spec.traffic_distribution)
+    ],
+)
 
 
 def _map_node_to_topology_aware_services(
     _: CachedObject[Node], snapshot: CacheSnapshot
 ) -> list[ObjectKey]:
-    return snapshot.object_keys_matching_predicate(
-        SERVICES, _PARTIAL_SERVICE, lambda service: service.spec.traffic_distribution
-    )
+    return _SERVICES_BY_TOPOLOGY_AWARENESS.find_keys(snapshot, value=True)
 
 
 def _has_node_zone_changed(old: CachedObject[Node] | None, new: CachedObject[Node] | None) -> bool:
@@ -119,7 +117,7 @@ class EndpointSliceController(Controller[Service]):
     event_source = "endpoint-slice-controller"
     kind = SERVICES
     watches = (
-        Watch(PODS, _map_pod_to_services),
+        Watch(PODS, SelectorOwnerIndex(SERVICES, map_selector_of).keys_selecting),
         Watch(ENDPOINT_SLICES, map_endpoint_slice_to_service),
         Watch(ENDPOINTS, map_object_to_own_key),
         Watch(NODES, _map_node_to_topology_aware_services, _has_node_zone_changed),
@@ -130,8 +128,8 @@ class EndpointSliceController(Controller[Service]):
         spec = service["spec"]
         if spec["type"] == "ExternalName" or not spec.get("selector"):
             return ReconcilePlan()
-        selected = snapshot.list_by_selector(
-            PODS, namespace_of(service), Selector.equal_to(spec["selector"])
+        selected = summarize_selected_pods(
+            snapshot, namespace_of(service), Selector.equal_to(spec["selector"])
         )
         pods = [pod for pod in selected if not is_terminal(pod) and _pod_ips(pod)]
         annotations = {LAST_CHANGE_TRIGGER_TIME: _last_change_trigger_time(service, pods)}
@@ -153,7 +151,9 @@ def _plan_endpoint_slice_writes(
     labels, families = _labels_from_service(service, own_labels), _service_ip_families(service)
     owned = snapshot.list_owned_objects(ENDPOINT_SLICES, service)
     node_names = {pod["spec"].get("nodeName", "") for pod in pods}
-    zones = {name: _zone_of_node(name, snapshot) for name in node_names if name}
+    zones = {
+        name: snapshot.object_labels(NODES, "", name).get(LABEL_ZONE, "") for name in node_names
+    }
     steps: list[Step] = []
     for family in families:
         template = EndpointSliceTemplate(service, labels, annotations, family)
@@ -173,11 +173,6 @@ def _plan_endpoint_slice_writes(
     message = f"Error updating Endpoint Slices for Service {'/'.join(key_of(service))}: {{error}}"
     failed = warning_event("FailedToUpdateEndpointSlices", message)
     return [with_success_and_failure_events(step, on_failure=failed) for step in steps]
-
-
-def _zone_of_node(node_name: str, snapshot: CacheSnapshot) -> str:
-    node = snapshot.get(NODES, "", node_name)
-    return "" if node is None else labels_of(node).get(LABEL_ZONE, "")
 
 
 def _pod_to_endpoint(pod: Pod, ip: str, service: Service, zones: Mapping[str, str]) -> Endpoint:

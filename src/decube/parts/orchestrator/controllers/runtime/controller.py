@@ -108,6 +108,8 @@ class ObjectController(BaseController, ABC, Generic[AnyObjectT]):
     """The kinds that the controller reads from the snapshot without watching them."""
     resync_period_s: ClassVar[float | None] = None
     """The requeue delay for plans that set none."""
+    debounce_s_min: ClassVar[float] = 0.0
+    """How long watch events are batched for an object that has been reconciled before."""
     field_manager: ClassVar[str] = FIELD_MANAGER
 
     @abstractmethod

@@ -218,7 +218,8 @@ class ControllerRunner(CustomQueueController[ObjectKey]):
             context.record_event(obj, self._event_for_reconcile_error(error))
             raise
         is_costly = snapshot.decode_count > _DEBOUNCE_OBJECTS_MIN
-        state.debounce_s = snapshot.decode_count * _DEBOUNCE_S_PER_OBJECT if is_costly else 0.0
+        debounce_s = snapshot.decode_count * _DEBOUNCE_S_PER_OBJECT if is_costly else 0.0
+        state.debounce_s = max(debounce_s, controller.debounce_s_min)
 
         result = await send_api_writes(context.registry, plan.steps, controller.field_manager)
         for event in self._events_to_record(plan, result, state):

@@ -7,15 +7,15 @@ Code that scans many objects uses `CachedObject`, whose key, labels and owner ne
 from __future__ import annotations
 
 from collections.abc import Callable
-from functools import lru_cache
-from typing import TYPE_CHECKING, Any, Final, Generic, Protocol, TypeAlias
+from operator import attrgetter
+from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeAlias
 
 import msgspec
 from typing_extensions import TypeVar
 
 from decube.kit.errors import Corrupt
 from decube.model.timestamps import rfc3339
-from decube.objects.cache_storage import Entry
+from decube.objects.cache_storage import Entry, IndexFunction, IndexScope
 from decube.parts.orchestrator.model.kinds import PODS, ResourceKind
 from decube.parts.orchestrator.model.metadata import (
     AnyObject,
@@ -30,17 +30,17 @@ from decube.parts.orchestrator.registry.storage.selection import IndexedObjectFi
 from decube.parts.orchestrator.registry.storage.unreadable import unreadable_object_message
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping
+    from collections.abc import ItemsView, Iterator, Mapping
     from datetime import datetime
 
     from decube.model.selector import Selector
+    from decube.objects.lazy_index import LazyIndex
     from decube.parts.orchestrator.model.api import Pod
     from decube.parts.orchestrator.registry.storage.selection import PartialOwnerReference
 
 _ObjectT_co = TypeVar("_ObjectT_co", covariant=True, default=Any)
 _PartialT = TypeVar("_PartialT")
 PartialDecoder: TypeAlias = Callable[[Entry[IndexedObjectFields]], _PartialT]
-_MEMOIZED_MAX: Final = 4096
 
 
 class Indexer(Protocol):
@@ -61,6 +61,12 @@ class Indexer(Protocol):
 
     def select(self, index: str, value: str) -> Iterator[Entry[IndexedObjectFields]]:
         """Return the cache entries under one key of an index, like client-go's `ByIndex`."""
+        ...
+
+    def lazy_index(
+        self, values_of: IndexFunction[IndexedObjectFields], scope: IndexScope
+    ) -> LazyIndex[Entry[IndexedObjectFields]]:
+        """Return the index of a function, creating it if necessary."""
         ...
 
 
@@ -109,24 +115,31 @@ class CachedObject(msgspec.Struct, Generic[_ObjectT_co], frozen=True, eq=False, 
         """Return whether the undecoded JSON contains `text`: a cheap filter before decoding."""
         return text in self.entry.row.value
 
+    def decode(self) -> _ObjectT_co:
+        """Decode the whole object. Plans use `CacheSnapshot.decode_full_object`, which counts."""
+        return decode_stored_object(self.kind, self.entry.row.value, self.resource_version)
+
     def decode_selected_fields(self, decoder: PartialDecoder[_PartialT]) -> _PartialT:
         """Decode only some fields, with a function from `new_partial_object_decoder`."""
         return decoder(self.entry)
 
 
-def new_partial_object_decoder(
-    partial_type: type[_PartialT], *, memoize: bool = False
-) -> PartialDecoder[_PartialT]:
-    """Return a function that decodes the fields that a type declares, and skips all others.
-
-    Set `memoize` for kinds that are scanned on every event. Callers must not mutate the results.
-    """
+def new_partial_object_decoder(partial_type: type[_PartialT]) -> PartialDecoder[_PartialT]:
+    """Return a function that decodes the fields that a type declares, and skips all others."""
     decoder = msgspec.json.Decoder(partial_type)
 
     def decode(entry: Entry[IndexedObjectFields]) -> _PartialT:
         return decoder.decode(entry.row.value)
 
-    return lru_cache(_MEMOIZED_MAX)(decode) if memoize else decode
+    return decode
+
+
+def _scope_of_namespace(namespace: str) -> IndexScope:
+    return ("namespace", namespace) if namespace else None
+
+
+def _labels_of_entry(entry: Entry[IndexedObjectFields]) -> ItemsView[str, str]:
+    return entry.view.labels.items()
 
 
 class CacheSnapshot:
@@ -177,28 +190,34 @@ class CacheSnapshot:
         self, kind: ResourceKind[AnyObjectT], namespace: str, selector: Selector
     ) -> list[AnyObjectT]:
         """Return the objects that match a label selector and have no controller, sorted by name."""
-        return self._decode_matching_objects(
-            kind, self._indexer_of(kind).select("unowned", namespace), selector
-        )
+        orphans = self._select(kind, ("unowned", namespace), selector)
+        return list(map(self.decode_full_object, orphans))
 
     def list_by_selector(
         self, kind: ResourceKind[AnyObjectT], namespace: str, selector: Selector
     ) -> list[AnyObjectT]:
-        """Return the objects in a namespace that match a label selector, sorted by name."""
-        return self._decode_matching_objects(
-            kind, self._indexer_of(kind).select("namespace", namespace), selector
-        )
+        """Return the objects in a namespace, or "", that match a label selector, sorted by name."""
+        selected = self.list_undecoded_by_selector(kind, namespace, selector)
+        return list(map(self.decode_full_object, selected))
 
-    def _decode_matching_objects(
-        self,
-        kind: ResourceKind[AnyObjectT],
-        entries: Iterable[Entry[IndexedObjectFields]],
-        selector: Selector,
-    ) -> list[AnyObjectT]:
+    def list_undecoded_by_selector(
+        self, kind: ResourceKind[AnyObjectT], namespace: str, selector: Selector
+    ) -> list[CachedObject[AnyObjectT]]:
+        """Return the same objects as `list_by_selector`, without decoding them."""
+        return self._select(kind, _scope_of_namespace(namespace), selector)
+
+    def _select(
+        self, kind: ResourceKind[AnyObjectT], scope: IndexScope, selector: Selector
+    ) -> list[CachedObject[AnyObjectT]]:
+        indexer = self._indexer_of(kind)
+        if labels := selector.required_labels:
+            index = indexer.lazy_index(_labels_of_entry, scope)
+            index.refresh()
+            entries = index.select(min(labels, key=index.count))
+        else:
+            entries = indexer.entries() if scope is None else indexer.select(*scope)
         matching = (entry for entry in entries if selector.matches(entry.view.labels))
-        return sorted(
-            (self.decode_full_object(CachedObject(kind, entry)) for entry in matching), key=name_of
-        )
+        return [CachedObject(kind, entry) for entry in sorted(matching, key=attrgetter("row.key"))]
 
     def pods_on_node(self, node_name: str) -> list[Pod]:
         """Return the pods that are bound to a node, sorted by namespace and name."""
@@ -219,16 +238,13 @@ class CacheSnapshot:
         """Return the objects under one key of an index, without decoding them, like `ByIndex`."""
         return [CachedObject(kind, entry) for entry in self._indexer_of(kind).select(index, value)]
 
-    def object_keys_matching_predicate(
-        self,
-        kind: ResourceKind,
-        decoder: PartialDecoder[_PartialT],
-        predicate: Callable[[_PartialT], object],
-        namespace: str | None = None,
-    ) -> list[ObjectKey]:
-        """Return the keys of the objects whose partially decoded fields satisfy a predicate."""
-        entries = self._list_cache_entries(kind, namespace)
-        return [kind.parse_key(entry.row.key) for entry in entries if predicate(decoder(entry))]
+    def index(
+        self, kind: ResourceKind, values_of: IndexFunction[IndexedObjectFields], namespace: str
+    ) -> LazyIndex[Entry[IndexedObjectFields]]:
+        """Return a current index of a namespace, or of all. Controllers use `ObjectIndex`."""
+        index = self._indexer_of(kind).lazy_index(values_of, _scope_of_namespace(namespace))
+        index.refresh()
+        return index
 
     def _list_cache_entries(
         self, kind: ResourceKind, namespace: str | None
@@ -249,8 +265,12 @@ class CacheSnapshot:
     def decode_full_object(self, cached: CachedObject[AnyObjectT]) -> AnyObjectT:
         """Decode a cached object completely."""
         self.decode_count += 1
-        row = cached.entry.row
-        return decode_stored_object(cached.kind, row.value, row.mod_revision)
+        return cached.decode()
+
+    def object_labels(self, kind: ResourceKind, namespace: str, name: str) -> Mapping[str, str]:
+        """Return the labels of an object without decoding it; none if it does not exist."""
+        entry = self._indexer_of(kind).get(kind.key(namespace, name))
+        return {} if entry is None else entry.view.labels
 
     def object_resource_version(self, kind: ResourceKind, namespace: str, name: str) -> int:
         """Return the `resourceVersion` of an object, or 0 if it does not exist."""

@@ -79,10 +79,10 @@ def _map_claim_to_stateful_sets(
     claim: CachedObject[PersistentVolumeClaim], snapshot: CacheSnapshot
 ) -> Iterator[ObjectKey]:
     """Map a PVC to StatefulSets by its name, `<template>-<StatefulSet>-<ordinal>`, not by owner."""
-    without_ordinal = claim.name.rpartition("-")[0]
-    for stateful_set in snapshot.list_undecoded_objects(STATEFUL_SETS, claim.namespace):
-        if without_ordinal.endswith(f"-{stateful_set.name}"):
-            yield stateful_set.key
+    name = claim.name.rpartition("-")[0]
+    while name := name.partition("-")[2]:  # the template's name can contain dashes too
+        if snapshot.object_resource_version(STATEFUL_SETS, claim.namespace, name):
+            yield claim.namespace, name
 
 
 class StatefulSetController(Controller[StatefulSet]):

@@ -22,6 +22,7 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
 )
 from decube.parts.orchestrator.controllers.runtime.watches import Watch
 from decube.parts.orchestrator.controllers.volumes.references import (
+    ATTACHMENTS_BY_VOLUME,
     claim_names_of_pod,
     csi_driver_of_volume,
     pv_name_of_attachment,
@@ -93,10 +94,8 @@ def _map_pod_to_volumes(pod: CachedObject[Pod], snapshot: CacheSnapshot) -> Iter
 def _map_node_to_attached_volumes(
     node: CachedObject[Node], snapshot: CacheSnapshot
 ) -> Iterator[ObjectKey]:
-    node_name = node.name
-    for attachment in snapshot.list_undecoded_objects(VOLUME_ATTACHMENTS):
-        if attachment.node_name == node_name:
-            yield from _map_attachment_to_volume(attachment, snapshot)
+    for attachment in snapshot.list_by_index(VOLUME_ATTACHMENTS, "node", node.name):
+        yield from _map_attachment_to_volume(attachment, snapshot)
 
 
 def _map_csi_driver_to_volumes(
@@ -129,11 +128,9 @@ class AttachDetachController(Controller[PersistentVolume]):
         if csi_driver_requires_attach(snapshot.get(CSI_DRIVERS, "", source["driver"])):
             desired_nodes = _node_names_using_volume(volume, snapshot)
         plan, name = ReconcilePlan(), name_of(volume)
-        attachments = [
-            snapshot.decode_full_object(attachment)
-            for attachment in snapshot.list_undecoded_objects(VOLUME_ATTACHMENTS)
-            if pv_name_of_attachment(attachment) == name
-        ]
+        attachments = list(
+            map(snapshot.decode_full_object, ATTACHMENTS_BY_VOLUME.find(snapshot, name))
+        )
         for attachment in attachments:
             node_name = attachment["spec"]["nodeName"]
             if node_name in desired_nodes or is_terminating(attachment):

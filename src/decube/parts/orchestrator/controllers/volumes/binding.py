@@ -18,7 +18,6 @@ from typing import TYPE_CHECKING, Final
 
 from typing_extensions import override
 
-from decube.model.selector import read_selector
 from decube.parts.orchestrator.controllers.runtime.controller import Controller
 from decube.parts.orchestrator.controllers.runtime.plan import (
     EventToRecord,
@@ -29,8 +28,15 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
     warning_event,
 )
 from decube.parts.orchestrator.controllers.runtime.watches import Watch
+from decube.parts.orchestrator.controllers.volumes.matching import (
+    find_available_volume,
+    find_reserved_volume,
+    is_reserved_for_claim,
+    volume_mismatch_reason,
+)
 from decube.parts.orchestrator.controllers.volumes.references import (
-    bound_volume_name,
+    CLAIMS_BY_VOLUME_NAME,
+    VOLUMES_BY_CLAIM,
     claim_ref_namespace_and_name,
 )
 from decube.parts.orchestrator.model.api import (
@@ -39,7 +45,6 @@ from decube.parts.orchestrator.model.api import (
     PersistentVolumeClaim,
     PersistentVolumeClaimStatus,
     PersistentVolumeStatus,
-    StorageClass,
 )
 from decube.parts.orchestrator.model.kinds import (
     PERSISTENT_VOLUME_CLAIMS,
@@ -49,15 +54,11 @@ from decube.parts.orchestrator.model.kinds import (
 from decube.parts.orchestrator.model.metadata import (
     ObjectKey,
     annotations_of,
-    is_terminating,
-    key_of,
-    labels_of,
     name_of,
     object_reference,
     uid_of,
     with_annotations,
 )
-from decube.parts.orchestrator.model.quantities import parse_quantity
 from decube.parts.orchestrator.model.volumes import (
     BIND_COMPLETED,
     BOUND_BY_CONTROLLER,
@@ -77,6 +78,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, CacheSnapshot
     from decube.parts.orchestrator.registry.service import Registry
 
+_LOST_RACE_RETRY_S: Final = 0.05
 _EVENT_SOURCE: Final = "persistentvolume-controller"
 _PROVISIONER_ANNOTATIONS: Final = (
     "volume.beta.kubernetes.io/storage-provisioner",
@@ -84,13 +86,17 @@ _PROVISIONER_ANNOTATIONS: Final = (
 )
 
 
-def _map_pv_or_storage_class_to_claims(
-    changed: CachedObject[PersistentVolume | StorageClass], snapshot: CacheSnapshot
+def _map_to_unbound_claims(_: CachedObject, snapshot: CacheSnapshot) -> list[ObjectKey]:
+    return CLAIMS_BY_VOLUME_NAME.find_keys(snapshot, "")
+
+
+def _map_volume_to_claims(
+    volume: CachedObject[PersistentVolume], snapshot: CacheSnapshot
 ) -> Iterable[ObjectKey]:
-    """Map a changed PV or StorageClass to all unbound PVCs, and to the PVC bound to that PV."""
-    names = ("", changed.name) if changed.kind is PERSISTENT_VOLUMES else ("",)
-    claims = snapshot.list_undecoded_objects(PERSISTENT_VOLUME_CLAIMS)
-    return (claim.key for claim in claims if bound_volume_name(claim) in names)
+    """Map a PV to the PVCs that name it, and to its `claimRef` or else all unbound PVCs."""
+    yield from CLAIMS_BY_VOLUME_NAME.find_keys(snapshot, volume.name)
+    claim_key = claim_ref_namespace_and_name(volume)
+    yield from [claim_key] if any(claim_key) else _map_to_unbound_claims(volume, snapshot)
 
 
 class ClaimBindingController(Controller[PersistentVolumeClaim]):
@@ -100,8 +106,8 @@ class ClaimBindingController(Controller[PersistentVolumeClaim]):
     event_source = _EVENT_SOURCE
     kind = PERSISTENT_VOLUME_CLAIMS
     watches = (
-        Watch(PERSISTENT_VOLUMES, _map_pv_or_storage_class_to_claims),
-        Watch(STORAGE_CLASSES, _map_pv_or_storage_class_to_claims),
+        Watch(PERSISTENT_VOLUMES, _map_volume_to_claims),
+        Watch(STORAGE_CLASSES, _map_to_unbound_claims),
     )
 
     @override
@@ -114,12 +120,10 @@ class ClaimBindingController(Controller[PersistentVolumeClaim]):
             return _plan_unbound_claim_sync(claim, snapshot)
         if volume is None:
             return ReconcilePlan()
-        if "claimRef" in volume["spec"] and not _is_reserved_for_claim(volume, claim):
+        if "claimRef" in volume["spec"] and not is_reserved_for_claim(volume, claim):
             message = f'volume "{volume_name}" already bound to a different claim.'
             return ReconcilePlan(events=[warning_event("FailedBinding", message)])
-        if "claimRef" not in volume["spec"] and (
-            mismatch := _volume_mismatch_reason(volume, claim)
-        ):
+        if "claimRef" not in volume["spec"] and (mismatch := volume_mismatch_reason(volume, claim)):
             message = f'Cannot bind to requested volume "{volume_name}": {mismatch}'
             return ReconcilePlan(events=[warning_event("VolumeMismatch", message)])
         return _plan_next_binding_write(claim, volume)
@@ -132,11 +136,14 @@ def _plan_unbound_claim_sync(
     class_name = storage_class_of(claim)
     storage_class = snapshot.get(STORAGE_CLASSES, "", class_name) if class_name else None
     is_delayed = (storage_class or {}).get("volumeBindingMode") == "WaitForFirstConsumer"
-    volume = _find_matching_volume(
-        claim, snapshot.list_all_objects(PERSISTENT_VOLUMES), is_delayed=is_delayed
-    )
+    volume = find_reserved_volume(claim, snapshot)
+    if volume is None and not is_delayed:  # otherwise the scheduler chooses
+        volume = find_available_volume(claim, snapshot)
     if volume is not None:
-        return _plan_next_binding_write(claim, volume)
+        # If another claim gets the volume first, no event names this one.
+        return ReconcilePlan(
+            _plan_next_binding_write(claim, volume).steps, requeue_after_s=_LOST_RACE_RETRY_S
+        )
     if needs_default_storage_class(claim):
         classes = snapshot.list_all_objects(STORAGE_CLASSES)
         if default := newest_default_class_name(classes, DEFAULT_STORAGE_CLASS_ANNOTATIONS):
@@ -189,7 +196,7 @@ def _plan_bound_claim_sync(
         lost = "its" if claim["spec"].get("volumeName") else "reference to"
         message = f"Bound claim has lost {lost} PersistentVolume. Data on the volume is lost!"
         event = warning_event("ClaimLost", message)
-    elif "claimRef" not in volume["spec"] or _is_reserved_for_claim(volume, claim):
+    elif "claimRef" not in volume["spec"] or is_reserved_for_claim(volume, claim):
         return _plan_next_binding_write(claim, volume)
     else:
         message = "Two claims are bound to the same volume, this one is bound incorrectly"
@@ -237,7 +244,7 @@ def _plan_next_binding_write(
 def _with_claim_ref(volume: PersistentVolume, claim: PersistentVolumeClaim) -> PersistentVolume:
     """Point a volume's `claimRef` to a claim, unless it already points to another one."""
     old_reference = volume["spec"].get("claimRef")
-    if old_reference is not None and not _is_reserved_for_claim(volume, claim):
+    if old_reference is not None and not is_reserved_for_claim(volume, claim):
         return volume
     reference: ObjectReference = {
         **object_reference(claim),
@@ -249,74 +256,10 @@ def _with_claim_ref(volume: PersistentVolume, claim: PersistentVolumeClaim) -> P
     return {**volume, "spec": {**volume["spec"], "claimRef": reference}}
 
 
-def _is_reserved_for_claim(volume: PersistentVolume, claim: PersistentVolumeClaim) -> bool:
-    """Return whether a volume's `claimRef` points to a claim. An empty uid matches any uid."""
-    reference = volume["spec"].get("claimRef")
-    return (
-        reference is not None
-        and (reference.get("namespace"), reference.get("name")) == key_of(claim)
-        and reference.get("uid", "") in ("", uid_of(claim))
-    )
-
-
-def _volume_mismatch_reason(volume: PersistentVolume, claim: PersistentVolumeClaim) -> str:
-    """Return why a PV does not satisfy a PVC, or "" if it does. Like `checkVolumeSatisfyClaim`."""
-    requested, offered = claim["spec"], volume["spec"]
-    requested_size = parse_quantity(requested["resources"]["requests"]["storage"]).nano
-    mismatches = {
-        f'the volume is marked for deletion "{name_of(volume)}"': is_terminating(volume),
-        "requested PV is too small": _volume_capacity_nanobytes(volume) < requested_size,
-        "storageClassName does not match": storage_class_of(volume) != storage_class_of(claim),
-        "volumeAttributesClassName does not match": (
-            offered.get("volumeAttributesClassName") != requested.get("volumeAttributesClassName")
-        ),
-        "incompatible volumeMode": offered["volumeMode"] != requested["volumeMode"],
-        "incompatible accessMode": not set(requested["accessModes"]) <= set(offered["accessModes"]),
-    }
-    return next((message for message, applies in mismatches.items() if applies), "")
-
-
-def _find_matching_volume(
-    claim: PersistentVolumeClaim, volumes: Iterable[PersistentVolume], *, is_delayed: bool
-) -> PersistentVolume | None:
-    """Return a volume reserved for the claim, or else the available one that fits most closely.
-
-    With delayed binding only a reserved volume matches. Like `FindMatchingVolume`.
-    """
-    selector = read_selector(claim["spec"].get("selector") or {})
-    candidates = []
-    for volume in volumes:
-        if _is_reserved_for_claim(volume, claim):
-            if not _volume_mismatch_reason(volume, claim):
-                return volume
-        elif (
-            not is_delayed
-            and "claimRef" not in volume["spec"]
-            and volume.get("status", {}).get("phase") == "Available"
-            and selector.matches(labels_of(volume))
-            and not _volume_mismatch_reason(volume, claim)
-        ):
-            candidates.append(volume)
-    return min(candidates, key=_best_fit_volume_sort_key, default=None)
-
-
-def _best_fit_volume_sort_key(volume: PersistentVolume) -> tuple[int, int, str]:
-    return len(volume["spec"]["accessModes"]), _volume_capacity_nanobytes(volume), name_of(volume)
-
-
-def _volume_capacity_nanobytes(volume: PersistentVolume) -> int:
-    return parse_quantity(volume["spec"]["capacity"].get("storage", "0")).nano
-
-
 def _map_claim_to_volumes(
     claim: CachedObject[PersistentVolumeClaim], snapshot: CacheSnapshot
 ) -> Iterable[ObjectKey]:
-    key = claim.key
-    return (
-        volume.key
-        for volume in snapshot.list_undecoded_objects(PERSISTENT_VOLUMES)
-        if claim_ref_namespace_and_name(volume) == key
-    )
+    return VOLUMES_BY_CLAIM.find_keys(snapshot, claim.key)
 
 
 class VolumeStatusController(Controller[PersistentVolume]):

@@ -9,8 +9,14 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from decube.parts.orchestrator.controllers.runtime.indexes import ObjectIndex
 from decube.parts.orchestrator.controllers.runtime.snapshot import new_partial_object_decoder
-from decube.parts.orchestrator.model.kinds import PODS
+from decube.parts.orchestrator.model.kinds import (
+    PERSISTENT_VOLUME_CLAIMS,
+    PERSISTENT_VOLUMES,
+    PODS,
+    VOLUME_ATTACHMENTS,
+)
 from decube.parts.orchestrator.model.volumes import ephemeral_claim_name
 
 if TYPE_CHECKING:
@@ -19,7 +25,6 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, CacheSnapshot
     from decube.parts.orchestrator.model.api import (
         PersistentVolume,
-        PersistentVolumeClaim,
         Pod,
         VolumeAttachment,
     )
@@ -68,19 +73,14 @@ class _PartialPvPvcOrAttachmentSpec(_PartialObjectBase, frozen=True):
     source: _VolumeAttachmentSource = _VolumeAttachmentSource()
 
 
-class _PartialPvcStatus(_PartialObjectBase, frozen=True):
-    phase: str = ""
-
-
 class _PartialPvPvcOrAttachment(_PartialObjectBase, frozen=True):
     """The fields by which a claim, volume or VolumeAttachment refers to other objects."""
 
     spec: _PartialPvPvcOrAttachmentSpec = _PartialPvPvcOrAttachmentSpec()
-    status: _PartialPvcStatus = _PartialPvcStatus()
 
 
 _POD: Final = new_partial_object_decoder(_PartialPod)
-_STORAGE_OBJECT: Final = new_partial_object_decoder(_PartialPvPvcOrAttachment, memoize=True)
+_STORAGE_OBJECT: Final = new_partial_object_decoder(_PartialPvPvcOrAttachment)
 
 
 def _volumes_of_pod(pod: CachedObject[Pod]) -> tuple[_PartialPodVolume, ...]:
@@ -113,14 +113,8 @@ def scheduled_pods_using_claim(
 ) -> Iterator[CachedObject[Pod]]:
     """Return the pods that have a node and mount a claim."""
     namespace, name = claim_key
-    pods = snapshot.list_undecoded_objects(PODS, namespace)
-    return (pod for pod in pods if pod.node_name and name in claim_names_of_pod(pod))
-
-
-def bound_volume_name(claim: CachedObject[PersistentVolumeClaim]) -> str:
-    """Return `spec.volumeName` of a claim in the phase Bound, else ""."""
-    fields = claim.decode_selected_fields(_STORAGE_OBJECT)
-    return fields.spec.volume_name if fields.status.phase == "Bound" else ""
+    pods = _PODS_BY_CLAIM.find(snapshot, name, namespace) if namespace else ()
+    return (pod for pod in pods if pod.node_name)
 
 
 def claim_ref_namespace_and_name(volume: CachedObject[PersistentVolume]) -> ObjectKey:
@@ -137,3 +131,16 @@ def csi_driver_of_volume(volume: CachedObject[PersistentVolume]) -> str:
 def pv_name_of_attachment(attachment: CachedObject[VolumeAttachment]) -> str:
     """Return `spec.source.persistentVolumeName` of a VolumeAttachment, or ""."""
     return attachment.decode_selected_fields(_STORAGE_OBJECT).spec.source.persistent_volume_name
+
+
+_PODS_BY_CLAIM: Final = ObjectIndex(PODS, claim_names_of_pod)
+CLAIMS_BY_VOLUME_NAME: Final = ObjectIndex(
+    PERSISTENT_VOLUME_CLAIMS,
+    lambda claim: [claim.decode_selected_fields(_STORAGE_OBJECT).spec.volume_name],
+)
+VOLUMES_BY_CLAIM: Final = ObjectIndex(
+    PERSISTENT_VOLUMES, lambda volume: [claim_ref_namespace_and_name(volume)]
+)
+ATTACHMENTS_BY_VOLUME: Final = ObjectIndex(
+    VOLUME_ATTACHMENTS, lambda attachment: [pv_name_of_attachment(attachment)]
+)

@@ -6,13 +6,14 @@ object whose labels no longer match loses the reference, so that another owner c
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, cast
+from typing import TYPE_CHECKING, cast
 
-import msgspec
-
-from decube.model.selector import EVERYTHING, LabelSelector, Selector, read_selector
+from decube.model.selector import Selector, read_selector
+from decube.parts.orchestrator.controllers.runtime.indexes import (
+    SelectorOwnerIndex,
+    label_selector_of,
+)
 from decube.parts.orchestrator.controllers.runtime.plan import Step, plan_update
-from decube.parts.orchestrator.controllers.runtime.snapshot import new_partial_object_decoder
 from decube.parts.orchestrator.controllers.runtime.watches import Watch
 from decube.parts.orchestrator.model.api import (
     DaemonSet,
@@ -49,38 +50,19 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.registry.service import Registry
 
 
-class _PartialWorkloadSpec(msgspec.Struct):
-    selector: LabelSelector | None = None
-
-
-class _PartialWorkload(msgspec.Struct):
-    spec: _PartialWorkloadSpec = msgspec.field(default_factory=_PartialWorkloadSpec)
-
-
-_OWNER_SELECTOR: Final = new_partial_object_decoder(_PartialWorkload)
-
-
-def _workload_label_selector(owner: CachedObject) -> Selector:
-    selector = owner.decode_selected_fields(_OWNER_SELECTOR).spec.selector
-    return EVERYTHING if selector is None else selector.selector()
-
-
 def watch_orphans_for_adoption(
     kind: ResourceKind,
     owner_kind: ResourceKind,
-    selector_of: Callable[[CachedObject], Selector] = _workload_label_selector,
+    selector_of: Callable[[CachedObject], Selector | None] = label_selector_of,
 ) -> Watch:
     """Return a watch that maps an orphan of `kind` to the owners whose selectors match it."""
+    owners = SelectorOwnerIndex(owner_kind, selector_of)
 
     def owners_selecting_orphan(
         changed: CachedObject, snapshot: CacheSnapshot
     ) -> Iterator[ObjectKey]:
-        if changed.controller_reference is not None or not changed.labels:
-            return
-        for owner in snapshot.list_undecoded_objects(owner_kind, changed.namespace):
-            selector = selector_of(owner)
-            if not selector.is_everything and selector.matches(changed.labels):
-                yield owner.key
+        if changed.controller_reference is None and changed.labels:
+            yield from owners.keys_selecting(changed, snapshot)
 
     return Watch(kind, owners_selecting_orphan)
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import sys
+from collections import Counter
 from itertools import chain
 from operator import attrgetter
 from typing import TYPE_CHECKING, Final
@@ -230,6 +231,18 @@ class OwnerGraph:
                 if self.is_key_of_served_kind(entry.row.key):
                     yield entry
 
+    def count_objects_by_kind(self, namespace: str) -> Counter[ResourceKind]:
+        """Count the objects in a namespace, including those of extension API servers."""
+        aggregated = self.aggregated.select("namespace", namespace)
+        counts = Counter(self.kind_of_storage_key(entry.row.key) for entry in aggregated)
+        for cache in self.caches:
+            index = cache.lazy_index(_index_by_kind_prefix, ("namespace", namespace))
+            index.refresh()
+            for prefix in index.values():
+                if kind := self._find_kind_of_key(next(index.select(prefix)).row.key):
+                    counts[kind] += index.count(prefix)
+        return counts
+
     def objects_of_resource(self, group: str, resource: str) -> Iterator[Entry[GraphNode]]:
         """Yield all objects of a `GroupResource`."""
         prefix = f"{group}/{resource}/".encode()
@@ -250,6 +263,10 @@ class OwnerGraph:
         if kind is None or (kind.is_namespaced and not namespace):
             return None
         return kind.key(namespace, owner.name)
+
+
+def _index_by_kind_prefix(entry: Entry[GraphNode]) -> tuple[str]:
+    return (sys.intern(_kind_prefix_of_storage_key(entry.row.key)),)
 
 
 def _kind_prefix_of_storage_key(key: bytes) -> str:

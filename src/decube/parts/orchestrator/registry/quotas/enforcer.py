@@ -2,7 +2,7 @@
 
 An update is charged only for its increase; the quota controller accounts for decreases. The
 transaction requires each quota to be unchanged, so two servers cannot both use the remainder.
-Within one server, the writes to a namespace with quotas are serialized.
+Within one server, the writes that the quotas of a namespace may limit are serialized.
 """
 
 from __future__ import annotations
@@ -32,8 +32,11 @@ from decube.parts.orchestrator.model.resource_lists import (
 )
 from decube.parts.orchestrator.registry.cpu_cost import estimate_validation_cpu_cost
 from decube.parts.orchestrator.registry.quotas.evaluator import (
+    EVALUATED_KINDS,
     matches_scopes,
+    object_count_usage,
     quota_resource_names_for_kind,
+    quota_scopes_of_object,
     quota_usage_of_object,
 )
 from decube.parts.orchestrator.registry.storage.rows import encode_for_storage
@@ -86,7 +89,8 @@ class QuotaEnforcer:
         self, listers: ObjectLister, kind: ResourceKind, item: Object, old: Object | None
     ) -> AsyncIterator[ExtraTxnOperations]:
         namespace = item["metadata"].get("namespace", "")
-        if not await listers.list_objects(RESOURCE_QUOTAS, namespace):
+        quotas = await listers.list_objects(RESOURCE_QUOTAS, namespace)
+        if not any(_may_limit_kind(quota, kind) for quota in quotas):
             yield NO_EXTRA_OPERATIONS
             return
         lock = self._locks.setdefault(namespace, asyncio.Lock())
@@ -112,11 +116,14 @@ class QuotaEnforcer:
             if old is None
             else positive_resource_difference(usage, quota_usage_of_object(kind, old, now))
         )
+        scopes = quota_scopes_of_object(kind, item)
         changed: list[ResourceQuota] = []
         for quota in quotas:
-            if not matches_scopes(quota, kind, item):
+            if not matches_scopes(quota, scopes):
                 continue
-            was_counted = old is not None and matches_scopes(quota, kind, old)
+            was_counted = old is not None and matches_scopes(
+                quota, quota_scopes_of_object(kind, old)
+            )
             needed = increase if was_counted else usage
             if needed and (used := _check_quota_and_add_usage(quota, kind, item, needed)):
                 changed.append(
@@ -129,6 +136,11 @@ class QuotaEnforcer:
             ),
             tuple(Put(key, encode_for_storage(RESOURCE_QUOTAS, quota)) for quota, key in keyed),
         )
+
+
+def _may_limit_kind(quota: ResourceQuota, kind: ResourceKind) -> bool:
+    hard = quota.get("status", {}).get("hard", {})
+    return kind in EVALUATED_KINDS or not hard.keys().isdisjoint(object_count_usage(kind))
 
 
 def _update_can_increase_usage(kind: ResourceKind, item: Object, old: Object) -> bool:

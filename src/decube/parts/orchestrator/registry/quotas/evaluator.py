@@ -42,6 +42,15 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import AnyObject, Object
 
+ObjectScopes = tuple[tuple[str, str | None], ...]
+"""The names of quota scopes, each with the object's class if the scope has classes."""
+EVALUATED_KINDS: Final[tuple[ResourceKind, ...]] = (
+    PODS,
+    PERSISTENT_VOLUME_CLAIMS,
+    SERVICES,
+    RESOURCE_CLAIMS,
+)
+"""The kinds whose usage depends on the content of each object. All others are only counted."""
 _ONE: Final = parse_quantity("1")
 _ZERO: Final = Quantity(0)
 _LEGACY_COUNTS: Final = frozenset(
@@ -162,40 +171,40 @@ def _pod_quota_usage(pod: Pod, now: datetime) -> ResourceList:
     return usage
 
 
-def matches_scopes(quota: ResourceQuota, kind: ResourceKind, item: AnyObject) -> bool:
+def matches_scopes(quota: ResourceQuota, scopes: ObjectScopes) -> bool:
     """Return whether an object matches all `scopes` and the `scopeSelector` of a quota."""
     spec = quota["spec"]
     requirements: list[ScopedResourceSelectorRequirement] = [
         {"scopeName": name, "operator": "Exists"} for name in spec.get("scopes", ())
     ]
     requirements += spec.get("scopeSelector", {}).get("matchExpressions", ())
-    return all(_matches_quota_scope(requirement, kind, item) for requirement in requirements)
-
-
-def _matches_quota_scope(
-    requirement: ScopedResourceSelectorRequirement, kind: ResourceKind, item: AnyObject
-) -> bool:
-    scope = requirement["scopeName"]
-    if kind is PERSISTENT_VOLUME_CLAIMS and scope == "VolumeAttributesClass":
-        names = _volume_attributes_class_names(cast("PersistentVolumeClaim", item)) or {""}
-        return any(_matches_scope_selector_requirement(requirement, name) for name in names)
-    if kind is not PODS:
-        return False
-    spec = cast("Pod", item)["spec"]
-    if scope == "PriorityClass":
-        return _matches_scope_selector_requirement(requirement, spec.get("priorityClassName", ""))
-    if scope == "CrossNamespacePodAffinity":
-        return any(
-            term.get("namespaces") or "namespaceSelector" in term
-            for term in _pod_affinity_terms(spec)
+    return all(
+        any(
+            name is None or _matches_scope_selector_requirement(requirement, name)
+            for scope, name in scopes
+            if scope == requirement["scopeName"]
         )
-    has_deadline, is_best_effort = "activeDeadlineSeconds" in spec, qos_class(spec) == _BEST_EFFORT
-    return {
-        "Terminating": has_deadline,
-        "NotTerminating": not has_deadline,
-        "BestEffort": is_best_effort,
-        "NotBestEffort": not is_best_effort,
-    }.get(scope, False)
+        for requirement in requirements
+    )
+
+
+def quota_scopes_of_object(kind: ResourceKind, item: AnyObject) -> ObjectScopes:
+    """Return the quota scopes that an object belongs to."""
+    if kind is PERSISTENT_VOLUME_CLAIMS:
+        names = _volume_attributes_class_names(cast("PersistentVolumeClaim", item)) or {""}
+        return tuple(("VolumeAttributesClass", name) for name in sorted(names))
+    if kind is not PODS:
+        return ()
+    spec = cast("Pod", item)["spec"]
+    scopes = [
+        ("PriorityClass", spec.get("priorityClassName", "")),
+        ("Terminating" if "activeDeadlineSeconds" in spec else "NotTerminating", None),
+        ("BestEffort" if qos_class(spec) == _BEST_EFFORT else "NotBestEffort", None),
+    ]
+    terms = _pod_affinity_terms(spec)
+    if any(term.get("namespaces") or "namespaceSelector" in term for term in terms):
+        scopes.append(("CrossNamespacePodAffinity", None))
+    return tuple(scopes)
 
 
 def _volume_attributes_class_names(claim: PersistentVolumeClaim) -> set[str]:

@@ -11,9 +11,11 @@ from tests.support.orchestrator.controllers import Json, snapshot_of
 from decube.parts.orchestrator.controllers.cluster_role_aggregation import (
     ClusterRoleAggregationController,
 )
+from decube.parts.orchestrator.controllers.disruption import DisruptionController
 from decube.parts.orchestrator.controllers.job.controller import JobPodFinalizerController
 from decube.parts.orchestrator.controllers.replica_set import ReplicaSetController
 from decube.parts.orchestrator.controllers.runtime.watches import spec_labels_or_owners_changed
+from decube.parts.orchestrator.controllers.stateful_set.controller import StatefulSetController
 from decube.parts.orchestrator.controllers.volumes.attach_detach import AttachDetachController
 from decube.parts.orchestrator.controllers.volumes.binding import (
     ClaimBindingController,
@@ -23,12 +25,15 @@ from decube.parts.orchestrator.controllers.volumes.ephemeral import EphemeralVol
 from decube.parts.orchestrator.model.kinds import (
     CLUSTER_ROLES,
     CSI_DRIVERS,
+    DEPLOYMENTS,
     JOBS,
     NODES,
     PERSISTENT_VOLUME_CLAIMS,
     PERSISTENT_VOLUMES,
+    POD_DISRUPTION_BUDGETS,
     PODS,
     REPLICA_SETS,
+    STATEFUL_SETS,
     STORAGE_CLASSES,
     VOLUME_ATTACHMENTS,
     ResourceKind,
@@ -124,7 +129,8 @@ def test_claims_and_volumes_enqueue_each_other() -> None:
         build(PERSISTENT_VOLUMES, name, spec={"claimRef": {"namespace": namespace, "name": "own"}})
         for name, namespace in (("a", "default"), ("b", "elsewhere"))
     ]
-    assert enqueued(ClaimBindingController(), volumes[0], *claims) == {"own", "new"}
+    assert enqueued(ClaimBindingController(), volumes[0], *claims) == {"own"}
+    assert enqueued(ClaimBindingController(), build(PERSISTENT_VOLUMES, "c"), *claims) == {"new"}
     assert enqueued(ClaimBindingController(), build(STORAGE_CLASSES, "a"), *claims) == {"new"}
     assert enqueued(VolumeStatusController(), claims[0], *volumes) == {"a"}
 
@@ -157,3 +163,43 @@ def test_a_record_with_arbitrary_volumes_enqueues_nothing() -> None:
     record = build(PODS, "a", spec={"nodeName": "a", "volumes": "anything"})
     assert enqueued(EphemeralVolumeController(), record) == set()
     assert enqueued(AttachDetachController(), record) == set()
+
+
+def test_a_pod_enqueues_exactly_the_budgets_that_select_it() -> None:
+    not_beta = [{"key": "track", "operator": "NotIn", "values": ["beta"]}]
+    selectors = {
+        "both": {"matchLabels": {"app": "web", "track": "beta"}},
+        "everything": {},
+        "expression": {"matchExpressions": [{"key": "track", "operator": "Exists"}]},
+        "empty-value": {"matchLabels": {"absent": ""}},
+        "excluded": {"matchLabels": {"app": "web"}, "matchExpressions": not_beta},
+        "nothing": None,
+        "other": {"matchLabels": {"app": "api", "track": "beta"}},
+    }
+    budgets = [
+        build(POD_DISRUPTION_BUDGETS, name, spec={"selector": selector})
+        for name, selector in selectors.items()
+    ]
+    pod = build(PODS, "a", {"labels": {"track": "beta", "app": "web"}})
+    assert enqueued(DisruptionController(), pod, *budgets) == {"both", "everything", "expression"}
+
+
+def test_a_deployment_enqueues_only_the_budgets_of_its_pods() -> None:
+    """Each workload enqueued all budgets of its namespace, and each of these scanned all pods."""
+    deployment = build(DEPLOYMENTS, "web")
+    replica_set = build(
+        REPLICA_SETS, "web-1", {"ownerReferences": [new_controller_reference(deployment)]}
+    )
+    owners = [new_controller_reference(replica_set)]
+    pod = build(PODS, "a", {"labels": {"app": "web"}, "ownerReferences": owners})
+    budgets = [
+        build(POD_DISRUPTION_BUDGETS, name, spec={"selector": {"matchLabels": {"app": name}}})
+        for name in ("web", "api")
+    ]
+    assert enqueued(DisruptionController(), deployment, replica_set, pod, *budgets) == {"web"}
+
+
+def test_a_claim_enqueues_the_stateful_sets_that_its_name_can_mean() -> None:
+    sets = [build(STATEFUL_SETS, name) for name in ("db", "main-db", "main", "log-data-main-db")]
+    claim = build(PERSISTENT_VOLUME_CLAIMS, "log-data-main-db-0")
+    assert enqueued(StatefulSetController(), claim, *sets) == {"db", "main-db"}

@@ -150,3 +150,16 @@ def test_a_waiting_claim_without_a_class_gets_a_later_default() -> None:
     assert not plan(claim(storageClassName=""), default).steps
     assert not plan(claim(), storage_class()).steps
     assert "storageClassName" not in settle(claim(), default, volume("disk"))["data"]["spec"]
+
+
+def test_concurrent_claims_spread_over_equal_volumes() -> None:
+    """All competed for the first volume, so that each round of plans bound only one claim."""
+    names = [f"claim-{number}" for number in range(20)]
+    claims = [
+        {**claim(), "metadata": {**claim()["metadata"], "name": name, "uid": name}}
+        for name in names
+    ]
+    volumes = [volume(f"volume-{number}") for number in range(20)]
+    assert plan(claims[0], *volumes).requeue_after_s is not None
+    found = settle(*claims, *volumes)
+    assert len({found[name]["spec"]["volumeName"] for name in names}) == len(names)

@@ -26,6 +26,7 @@ from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheMana
 from decube.parts.orchestrator.registry.options import WriteOptions
 from decube.parts.orchestrator.registry.quotas.evaluator import (
     matches_scopes,
+    quota_scopes_of_object,
     quota_usage_of_object,
 )
 from decube.parts.orchestrator.registry.service import Registry
@@ -119,7 +120,7 @@ def test_a_quota_counts_pods_in_its_scope(spec: dict[str, Any], scopes: set[str]
     matching = {
         scope
         for scope in all_scopes
-        if matches_scopes({"spec": {"scopes": [scope]}}, PODS, pod(**spec))
+        if matches_scopes({"spec": {"scopes": [scope]}}, quota_scopes_of_object(PODS, pod(**spec)))
     }
     assert matching == scopes
 

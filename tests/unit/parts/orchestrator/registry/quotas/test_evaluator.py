@@ -9,6 +9,7 @@ from decube.parts.orchestrator.model.kinds import PERSISTENT_VOLUME_CLAIMS, RESO
 from decube.parts.orchestrator.model.resource_lists import format_resources
 from decube.parts.orchestrator.registry.quotas.evaluator import (
     matches_scopes,
+    quota_scopes_of_object,
     quota_usage_of_object,
 )
 
@@ -24,7 +25,7 @@ def test_a_claim_counts_for_both_classes_while_its_volume_is_modified() -> None:
     def counts_for(name: str) -> bool:
         requirement = {"scopeName": "VolumeAttributesClass", "operator": "In", "values": [name]}
         quota: Any = {"spec": {"scopeSelector": {"matchExpressions": [requirement]}}}
-        return matches_scopes(quota, PERSISTENT_VOLUME_CLAIMS, claim)
+        return matches_scopes(quota, quota_scopes_of_object(PERSISTENT_VOLUME_CLAIMS, claim))
 
     assert list(filter(counts_for, ["gold", "silver", "bronze"])) == ["gold", "silver"]
 

@@ -1,0 +1,127 @@
+"""Indexes that controllers declare, like controller-runtime's `IndexField`.
+
+A watch handler that scans a kind makes the start of N applications take N² steps. With an index it
+reads only the objects that it finds:
+
+    _PODS_BY_CLAIM = ObjectIndex(PODS, claim_names_of_pod)
+    pods = _PODS_BY_CLAIM.find(snapshot, "data", namespace="default")
+
+The caches build an index at its first use, separately for each namespace.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Generic, TypeVar, cast
+
+import msgspec
+
+from decube.model.selector import Selector
+from decube.parts.orchestrator.controllers.runtime.snapshot import (
+    CachedObject,
+    CacheSnapshot,
+    new_partial_object_decoder,
+)
+from decube.parts.orchestrator.model.metadata import AnyObjectT, ObjectKey
+from decube.parts.orchestrator.registry.storage.selection import decode_label_selector
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Collection, Hashable, Iterator
+
+    from decube.objects.cache_storage import Entry
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.registry.storage.selection import IndexedObjectFields
+
+_ValueT = TypeVar("_ValueT", bound="Hashable")
+
+
+class ObjectIndex(Generic[AnyObjectT, _ValueT]):
+    """Finds the objects of a kind by values that depend only on the object itself.
+
+    The namespace "" stands for the whole cluster.
+    """
+
+    def __init__(
+        self,
+        kind: ResourceKind[AnyObjectT],
+        values_of: Callable[[CachedObject[AnyObjectT]], Collection[_ValueT]],
+    ) -> None:
+        self.kind = kind
+        self._values_of = values_of
+
+    def find(
+        self, snapshot: CacheSnapshot, value: _ValueT, namespace: str = ""
+    ) -> list[CachedObject[AnyObjectT]]:
+        """Return the objects with a value, without decoding them."""
+        index = snapshot.index(self.kind, self._values_of_entry, namespace)
+        return [CachedObject(self.kind, entry) for entry in index.select(value)]
+
+    def find_keys(
+        self, snapshot: CacheSnapshot, value: _ValueT, namespace: str = ""
+    ) -> list[ObjectKey]:
+        """Return the keys of the objects with a value."""
+        return [cached.key for cached in self.find(snapshot, value, namespace)]
+
+    def count_by_value(self, snapshot: CacheSnapshot, namespace: str = "") -> dict[_ValueT, int]:
+        """Return the distinct values, each with its number of objects."""
+        index = snapshot.index(self.kind, self._values_of_entry, namespace)
+        return {cast("_ValueT", value): index.count(value) for value in index.values()}
+
+    def _values_of_entry(self, entry: Entry[IndexedObjectFields]) -> Collection[_ValueT]:
+        return self._values_of(CachedObject(self.kind, entry))
+
+
+class SelectorOwnerIndex:
+    """Finds the objects whose label selector matches another object, such as a pod's Services.
+
+    A selector is indexed by all the labels that it requires together. The selectors of a namespace
+    use few combinations of label keys, and each combination takes one lookup.
+    """
+
+    def __init__(
+        self, kind: ResourceKind, selector_of: Callable[[CachedObject], Selector | None]
+    ) -> None:
+        """`selector_of` returns None for an object that selects nothing."""
+        self._selector_of = selector_of
+        self._by_labels = ObjectIndex(kind, self._required_labels)
+        self._by_label_keys = ObjectIndex(kind, self._required_label_keys)
+
+    def keys_selecting(
+        self, selected: CachedObject, snapshot: CacheSnapshot
+    ) -> Iterator[ObjectKey]:
+        """Yield the keys of the objects that select an object of their namespace."""
+        labels, namespace = selected.labels, selected.namespace
+        for label_keys in self._by_label_keys.count_by_value(snapshot, namespace):
+            required = tuple([(key, labels.get(key, "")) for key in label_keys])
+            for owner in self._by_labels.find(snapshot, required, namespace):
+                if (selector := self._selector_of(owner)) and selector.matches(labels):
+                    yield owner.key
+
+    def _required_labels(self, owner: CachedObject) -> list[tuple[tuple[str, str], ...]]:
+        selector = self._selector_of(owner)
+        return [] if selector is None else [selector.required_labels]
+
+    def _required_label_keys(self, owner: CachedObject) -> list[tuple[str, ...]]:
+        return [tuple(key for key, _ in labels) for labels in self._required_labels(owner)]
+
+
+class _SpecWithMapSelector(msgspec.Struct, frozen=True):
+    selector: dict[str, str] | None = None
+
+
+class _ObjectWithMapSelector(msgspec.Struct):
+    spec: _SpecWithMapSelector = _SpecWithMapSelector()
+
+
+_MAP_SELECTOR = new_partial_object_decoder(_ObjectWithMapSelector)
+
+
+def label_selector_of(owner: CachedObject) -> Selector | None:
+    """Return the `spec.selector` of a workload or a PodDisruptionBudget, if it has one."""
+    selector = decode_label_selector(owner.entry.row.value)
+    return None if selector is None else selector.selector()
+
+
+def map_selector_of(owner: CachedObject) -> Selector | None:
+    """Return the `spec.selector` of a Service or a ReplicationController, unless it is empty."""
+    labels = owner.decode_selected_fields(_MAP_SELECTOR).spec.selector
+    return Selector.equal_to(labels) if labels else None

@@ -1,0 +1,113 @@
+"""Finds the PersistentVolume for a claim, like upstream's `FindMatchingVolume`."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, NamedTuple
+from zlib import crc32
+
+from decube.model.selector import read_selector
+from decube.parts.orchestrator.controllers.runtime.indexes import ObjectIndex
+from decube.parts.orchestrator.controllers.volumes.references import VOLUMES_BY_CLAIM
+from decube.parts.orchestrator.model.kinds import PERSISTENT_VOLUMES
+from decube.parts.orchestrator.model.metadata import is_terminating, key_of, name_of, uid_of
+from decube.parts.orchestrator.model.quantities import parse_quantity
+from decube.parts.orchestrator.model.volumes import storage_class_of
+
+if TYPE_CHECKING:
+    from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, CacheSnapshot
+    from decube.parts.orchestrator.model.api import PersistentVolume, PersistentVolumeClaim
+
+
+def find_reserved_volume(
+    claim: PersistentVolumeClaim, snapshot: CacheSnapshot
+) -> PersistentVolume | None:
+    """Return a volume whose `claimRef` points to the claim, and that satisfies it."""
+    for volume in map(snapshot.decode_full_object, VOLUMES_BY_CLAIM.find(snapshot, key_of(claim))):
+        if is_reserved_for_claim(volume, claim) and not volume_mismatch_reason(volume, claim):
+            return volume
+    return None
+
+
+def find_available_volume(
+    claim: PersistentVolumeClaim, snapshot: CacheSnapshot
+) -> PersistentVolume | None:
+    """Return the smallest available volume among those with the fewest access modes that fit.
+
+    The claim's uid picks among equal volumes, so that concurrent claims rarely compete for one.
+    """
+    selector = read_selector(claim["spec"].get("selector") or {})
+    offers = _AVAILABLE_VOLUMES.count_by_value(snapshot)
+    for offer in sorted(offers, key=lambda offer: (len(offer.access_modes), offer.nanobytes)):
+        if offer.mismatch_reason(claim):
+            continue
+        equal = _AVAILABLE_VOLUMES.find(snapshot, offer)
+        if selected := [volume for volume in equal if selector.matches(volume.labels)]:
+            return snapshot.decode_full_object(
+                selected[crc32(uid_of(claim).encode()) % len(selected)]
+            )
+    return None
+
+
+def is_reserved_for_claim(volume: PersistentVolume, claim: PersistentVolumeClaim) -> bool:
+    """Return whether a volume's `claimRef` points to a claim. An empty uid matches any uid."""
+    reference = volume["spec"].get("claimRef")
+    return (
+        reference is not None
+        and (reference.get("namespace"), reference.get("name")) == key_of(claim)
+        and reference.get("uid", "") in ("", uid_of(claim))
+    )
+
+
+def volume_mismatch_reason(volume: PersistentVolume, claim: PersistentVolumeClaim) -> str:
+    """Return why a PV does not satisfy a PVC, or "" if it does. Like `checkVolumeSatisfyClaim`."""
+    if is_terminating(volume):
+        return f'the volume is marked for deletion "{name_of(volume)}"'
+    return _offer_of_volume(volume).mismatch_reason(claim)
+
+
+class _VolumeOffer(NamedTuple):
+    """The fields of a PersistentVolume that are compared with a claim's request."""
+
+    nanobytes: int
+    storage_class: str
+    attributes_class: str | None
+    volume_mode: str
+    access_modes: frozenset[str]
+
+    def mismatch_reason(self, claim: PersistentVolumeClaim) -> str:
+        spec = claim["spec"]
+        requested_size = parse_quantity(spec["resources"]["requests"]["storage"]).nano
+        mismatches = {
+            "requested PV is too small": self.nanobytes < requested_size,
+            "storageClassName does not match": self.storage_class != storage_class_of(claim),
+            "volumeAttributesClassName does not match": (
+                self.attributes_class != spec.get("volumeAttributesClassName")
+            ),
+            "incompatible volumeMode": self.volume_mode != spec["volumeMode"],
+            "incompatible accessMode": not self.access_modes.issuperset(spec["accessModes"]),
+        }
+        return next((message for message, applies in mismatches.items() if applies), "")
+
+
+def _offer_of_volume(volume: PersistentVolume) -> _VolumeOffer:
+    spec = volume["spec"]
+    return _VolumeOffer(
+        parse_quantity(spec["capacity"].get("storage", "0")).nano,
+        storage_class_of(volume),
+        spec.get("volumeAttributesClassName"),
+        spec["volumeMode"],
+        frozenset(spec["accessModes"]),
+    )
+
+
+def _offer_if_available(cached: CachedObject[PersistentVolume]) -> list[_VolumeOffer]:
+    volume = cached.decode()
+    is_available = (
+        volume.get("status", {}).get("phase") == "Available"
+        and "claimRef" not in volume["spec"]
+        and not is_terminating(volume)
+    )
+    return [_offer_of_volume(volume)] if is_available else []
+
+
+_AVAILABLE_VOLUMES: Final = ObjectIndex(PERSISTENT_VOLUMES, _offer_if_available)

@@ -1,0 +1,41 @@
+"""A quota's usage follows the objects of its namespace."""
+
+from __future__ import annotations
+
+from tests.support.orchestrator.controllers import Cluster, Json, cluster
+
+from decube.parts.orchestrator.model.kinds import PODS, RESOURCE_QUOTAS, SECRETS
+
+
+def pod(name: str, memory: str, **spec: object) -> Json:
+    container = {"name": "a", "image": "a", "resources": {"requests": {"memory": memory}}}
+    return {"metadata": {"name": name}, "spec": {"containers": [container], **spec}}
+
+
+async def until_used(running: Cluster, **expected: dict[str, str]) -> None:
+    def used() -> Json:
+        quotas = running.all(RESOURCE_QUOTAS)
+        return {quota["metadata"]["name"]: quota["status"].get("used") for quota in quotas}
+
+    await running.until(lambda: used() == expected, f"the usage {expected}")
+
+
+async def test_equal_and_different_objects_are_added_up_by_scope() -> None:
+    async with cluster() as running:
+        for new in (
+            pod("a", "1Gi"),
+            pod("b", "1Gi"),
+            pod("c", "1Gi", activeDeadlineSeconds=600),
+            pod("d", "4Gi"),
+        ):
+            await running.create(PODS, new)
+        await running.create(SECRETS, {"metadata": {"name": "a"}})
+        for name, spec in (
+            ("total", {"hard": {"memory": "9Gi", "secrets": "9"}}),
+            ("batch", {"hard": {"pods": "9"}, "scopes": ["Terminating"]}),
+        ):
+            await running.create(RESOURCE_QUOTAS, {"metadata": {"name": name}, "spec": spec})
+        await until_used(running, total={"memory": "7Gi", "secrets": "1"}, batch={"pods": "1"})
+        for kind, name in ((SECRETS, "a"), (PODS, "a"), (PODS, "c")):
+            await running.delete(kind, name)
+        await until_used(running, total={"memory": "5Gi", "secrets": "0"}, batch={"pods": "0"})
