@@ -121,7 +121,7 @@ def stored_object_to_metadata_json(kind: ResourceKind, value: bytes, revision: i
     """Return the `metadata` of a stored object as JSON, usually without decoding it."""
     if value.startswith(_type_meta_json_prefix(kind)):
         metadata = _METADATA_DECODER.decode(value).metadata
-        return b'{"resourceVersion":"%d",%b' % (revision, memoryview(metadata)[1:])
+        return b'{"resourceVersion":"%d",%b' % (revision, bytes(metadata)[1:])
     return _ENCODER.encode(decode_stored_object(kind, value, revision)["metadata"])
 
 

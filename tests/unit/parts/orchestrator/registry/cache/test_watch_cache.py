@@ -112,3 +112,17 @@ async def test_a_client_that_is_ahead_of_the_cache_gets_only_later_changes(
     assert await write(store, "a", range(1)) == revision
     await write(store, "a", range(1, 2))
     assert await names(subscription, 1) == ["map-01"]
+
+
+async def test_a_watch_gets_only_objects_that_have_or_had_its_labels(
+    store: Store, watch_cache: WatchCache
+) -> None:
+    selection = parse_selection_predicate(CONFIG_MAPS, "app=web", "")
+    subscription = await watch_cache.subscribe("a", selection, watch_cache.revision)
+    for app in ("api", "web", "web", "db", "api"):
+        item = {"metadata": {"namespace": "a", "name": "b", "uid": "b", "labels": {"app": app}}}
+        put = Put(CONFIG_MAPS.key("a", "b"), encode_for_storage(CONFIG_MAPS, item))
+        await watch_cache.cache.wait_until((await store.txn(Txn(success=(put,)))).revision)
+    events = await subscription.next_events(30.0)
+    types = [event.event_type_for_selectors(selection) for event in events]
+    assert types == ["ADDED", "MODIFIED", "DELETED"]

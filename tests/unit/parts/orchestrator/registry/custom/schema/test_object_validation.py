@@ -205,3 +205,14 @@ def test_stored_objects_get_new_defaults() -> None:
     assert msgspec.json.decode(
         stored_object_to_response_json(kind, row, 7)
     ) == decode_stored_object(kind, row, 7)
+
+
+def test_an_object_that_needed_no_defaults_gets_those_of_a_later_schema() -> None:
+    plain = ResourceKind("example.com", "v1", "widgets", "Widget", is_namespaced=True, verbs=())
+    row = encode_for_storage(plain, {"metadata": {"name": "a"}, "size": 2})
+    for fields, expected in ((["size"], None), (["size", "count"], 1)):
+        properties = {name: {"type": "integer", "default": 1} for name in fields}
+        schema = msgspec.Raw(msgspec.json.encode({"type": "object", "properties": properties}))
+        kind = replace(plain, custom=CustomResourceVersion("widgets.example.com", schema))
+        served = msgspec.json.decode(stored_object_to_response_json(kind, row, 7))
+        assert (served["size"], served.get("count")) == (2, expected)
