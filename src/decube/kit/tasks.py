@@ -89,10 +89,10 @@ async def wait_for_any(*awaitables: Awaitable[object]) -> None:
             task.cancel()
 
 
-async def run_all(*awaitables: Awaitable[object]) -> None:
+async def run_all(*awaitables: Awaitable[T]) -> list[T]:
     """Run awaitables concurrently. The first error cancels the others, and is raised unwrapped."""
     tasks = [asyncio.ensure_future(awaitable) for awaitable in awaitables]
     try:
-        await asyncio.gather(*tasks)
+        return await asyncio.gather(*tasks)
     finally:
         await cancel_and_wait(*tasks)

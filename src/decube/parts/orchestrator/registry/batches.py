@@ -1,14 +1,15 @@
-"""Writes many objects of one kind in few transactions.
+"""Writes many complete objects of one kind, without defaulting, validation or admission.
 
-The scheduler and the node agents (kubelets) make the same small change to thousands of pods. They
-pass complete objects, so defaulting, validation and admission are skipped. Each transaction is
-atomic, and is retried with the current objects after a conflict.
+The scheduler makes the same small change to thousands of pods. Each gets its own transaction and
+its own `resourceVersion`: a client resumes a watch after the version of its last event, and would
+miss other objects with that version. The transactions start together and share the store's sync.
 """
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, Generic, NamedTuple
 
+from decube.kit.tasks import run_all
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import ObjectT, ResourceKind
 from decube.parts.orchestrator.registry.deletion import should_delete_during_update
@@ -68,17 +69,22 @@ async def update_many(
     if atomic and len(updates) > BATCH_SIZE_MAX:
         message = f"{len(updates)} objects cannot change together, at most {BATCH_SIZE_MAX} can"
         raise StatusError("BadRequest", message)
+    if atomic or len(updates) == 1:
+        return await _update_in_one_transaction(store, kind, updates)
     revisions: list[int] = []
     for start in range(0, len(updates), BATCH_SIZE_MAX):
         batch = updates[start : start + BATCH_SIZE_MAX]
-        revisions += await _update_batch_in_one_transaction(store, kind, batch, atomic=atomic)
+        results = await run_all(
+            *(_update_in_one_transaction(store, kind, [update]) for update in batch)
+        )
+        revisions += [revision for (revision,) in results]
     return revisions
 
 
-async def _update_batch_in_one_transaction(
-    store: Store, kind: ResourceKind, updates: Sequence[BatchUpdateItem], *, atomic: bool
+async def _update_in_one_transaction(
+    store: Store, kind: ResourceKind, updates: Sequence[BatchUpdateItem]
 ) -> list[int]:
-    """Update several objects in one store transaction, retrying after conflicts."""
+    """Update all of the objects or none, retrying with the current ones after a conflict."""
     rows: dict[int, KeyValue] = {index: update.row for index, update in enumerate(updates)}
     for _ in range(_ATTEMPTS_MAX):
         writes: dict[int, Put | Delete] = {}
@@ -89,7 +95,7 @@ async def _update_batch_in_one_transaction(
                 writes[index] = (
                     Delete(KeyRange(row.key)) if should_delete_during_update(new) else put
                 )
-        if not writes or (atomic and len(writes) < len(updates)):
+        if not writes or len(writes) < len(updates):
             return [0] * len(updates)
         reads = tuple(RangeRequest(range=KeyRange(rows[index].key)) for index in writes)
         compares = tuple(
@@ -99,7 +105,7 @@ async def _update_batch_in_one_transaction(
             Txn(compares=compares, success=tuple(writes.values()), failure=reads)
         )
         if result.succeeded:
-            return [result.revision if index in writes else 0 for index in range(len(updates))]
+            return [result.revision] * len(updates)
         rows = {
             index: read.kvs[0]
             for index, read in zip(writes, result.results, strict=True)
@@ -119,6 +125,7 @@ async def create_many(
 ) -> int:
     """Create already defaulted objects in batches, and return how many were created.
 
+    A batch shares one `resourceVersion`, so this is only for Events and default objects.
     Objects whose namespace is missing or terminating are skipped.
     """
     created = 0

@@ -11,6 +11,7 @@ import msgspec
 
 from decube.kit.documents.limits import EXPANSION_BYTES_MAX
 from decube.kit.offload import LARGE, offload
+from decube.kit.tasks import run_all
 from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.model.errors import (
     StatusError,
@@ -65,7 +66,7 @@ if TYPE_CHECKING:
 _ATTEMPTS_MAX: Final = 32
 """Concurrent requests compete for the last free cluster IPs, and only one wins each round."""
 _COPIED_BYTES_MAX: Final = 1024 * 1024
-"""The total size of the copies in one transaction."""
+"""The total size of the copies that are written together."""
 
 
 class ObjectCreator:
@@ -172,54 +173,51 @@ class ObjectCreator:
     ) -> tuple[int, list[str]]:
         """Create `count` objects from one template, each with its own generated name and uid.
 
-        Returns the last revision and the names, fewer than `count` if a later batch fails. Raises
+        Returns the last revision and the names, fewer than `count` if some copies fail. Raises
         `StatusError` if none could be created.
         """
         item = await self._default_admit_and_validate(kind, body, options)
         size = len(require_size_within_limit(encode_for_storage(kind, item)))
         batch_size = max(1, min(BATCH_SIZE_MAX, _COPIED_BYTES_MAX // size))
-        revision, names = 0, list[str]()
-        while len(names) < count:
-            try:
-                revision, written = await self._store_copies_with_generated_names(
-                    kind, item, min(batch_size, count - len(names))
-                )
-            except StatusError:
-                if not names:
-                    raise
-                break
-            names += written
-        return revision, names
+        revisions: dict[str, int] = {}
+        errors: list[StatusError] = []
 
-    async def _store_copies_with_generated_names(
-        self, kind: ResourceKind, item: Object, count: int
-    ) -> tuple[int, list[str]]:
-        metadata = item["metadata"]
+        async def store_copy() -> None:
+            try:
+                name, revision = await self._store_copy_with_generated_name(kind, item)
+                revisions[name] = revision
+            except StatusError as error:
+                errors.append(error)
+
+        # Once here, or each copy would read the namespace itself.
+        await self._namespaces.active_namespace_preconditions(kind, item["metadata"])
+        while len(revisions) < count and not errors:
+            await run_all(*(store_copy() for _ in range(min(batch_size, count - len(revisions)))))
+        if not revisions:
+            raise errors[0]
+        last_revision = max(revisions.values())
+        if self._listers is not None:
+            self._listers.record_write_revision(kind, last_revision)
+        return last_revision, list(revisions)
+
+    async def _store_copy_with_generated_name(
+        self, kind: ResourceKind, item: Object
+    ) -> tuple[str, int]:
+        """Store a copy in its own transaction (see `batches.py`). Return its name and revision."""
+        metadata = {**item["metadata"], "uid": self._ids.uid()}
+        namespace = metadata.get("namespace", "")
         for _ in range(_ATTEMPTS_MAX):
-            namespace_conditions = await self._namespaces.active_namespace_preconditions(
-                kind, metadata
+            name = metadata["name"] = generate_name(metadata["generateName"])
+            conditions = await self._namespaces.active_namespace_preconditions(kind, metadata)
+            put = Put(
+                kind.key(namespace, name), encode_for_storage(kind, {**item, "metadata": metadata})
             )
-            names = {generate_name(metadata["generateName"]) for _ in range(count)}
-            puts = [
-                Put(
-                    kind.key(metadata.get("namespace", ""), name),
-                    encode_for_storage(
-                        kind,
-                        {**item, "metadata": {**metadata, "name": name, "uid": self._ids.uid()}},
-                    ),
-                )
-                for name in names
-            ]
-            compares = (
-                *(is_absent(put.key) for put in puts),
-                *namespace_conditions,
+            result = await self._store.txn(
+                Txn(compares=(is_absent(put.key), *conditions), success=(put,))
             )
-            result = await self._store.txn(Txn(compares=compares, success=tuple(puts)))
             if result.succeeded:
-                if self._listers is not None:
-                    self._listers.record_write_revision(kind, result.revision)
-                return result.revision, list(names)
-            self._namespaces.invalidate_cached_namespace(metadata.get("namespace", ""))
+                return name, result.revision
+            self._namespaces.invalidate_cached_namespace(namespace)
         raise StatusError("ServiceUnavailable", "the namespace changes all the time: try again")
 
     async def create_many(self, kind: ResourceKind, items: Sequence[Object]) -> int:

@@ -1,4 +1,4 @@
-"""The scheduler's main loop: pops a batch of pods, schedules them, and binds them in one write."""
+"""The scheduler's main loop: pops a batch of pods, schedules them, and binds them together."""
 
 from __future__ import annotations
 

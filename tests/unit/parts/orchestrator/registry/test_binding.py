@@ -88,7 +88,7 @@ async def test_many_pods_change_though_others_changed_them(
         WriteOptions(),
     )
     revisions = await registry.update_many(PODS, [BatchUpdateItem(row, to_node) for row in rows])
-    assert revisions[0] == revisions[1] > 0
+    assert all(revisions)
     pod = await registry.get(PODS, "default", "a")
     assert (pod["metadata"]["labels"], pod["spec"]["nodeName"]) == (label, "node-1")
 
@@ -102,3 +102,12 @@ async def test_a_deleted_pod_stops_only_its_group(
     updates = [BatchUpdateItem(row, to_node) for row in rows]
     revisions = await registry.update_many(PODS, updates, atomic=atomic)
     assert [bool(revision) for revision in revisions] == [False, not atomic]
+
+
+async def test_each_binding_has_its_own_version(registry: Registry, store: Store) -> None:
+    """They shared one, so a watch that resumed after the first never got the second."""
+    rows = [await read_stored_object(store, PODS, "default", name) for name in ("a", "b")]
+    first, second = await registry.update_many(
+        PODS, [BatchUpdateItem(row, to_node) for row in rows]
+    )
+    assert 0 < first < second

@@ -31,8 +31,8 @@ def config_map(namespace: str = "default", **data: str) -> dict[str, Any]:
 
 
 @pytest.mark.parametrize("size", [1, 400_000])
-async def test_copies_differ_in_name_and_uid(registry: Registry, size: int) -> None:
-    """Few large objects fit into one transaction."""
+async def test_copies_differ_in_name_uid_and_version(registry: Registry, size: int) -> None:
+    """They shared a version, so a watch that resumed after the first never got the others."""
     count = 300 if size == 1 else 5
     body = config_map(x="x" * size)
     revision, names = await registry.create_many_from_template(
@@ -40,6 +40,7 @@ async def test_copies_differ_in_name_and_uid(registry: Registry, size: int) -> N
     )
     created = [await registry.get(CONFIG_MAPS, "default", name) for name in names]
     assert len({item["metadata"]["uid"] for item in created}) == count
+    assert len({item["metadata"]["resourceVersion"] for item in created}) == count
     assert all(item["data"] == body["data"] for item in created)
     assert max(int(item["metadata"]["resourceVersion"]) for item in created) == revision
 
