@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from functools import lru_cache
 from itertools import chain, product
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar
 
 from decube.model.selector import read_selector
 from decube.parts.orchestrator.model.errors import not_found
@@ -11,10 +12,12 @@ from decube.parts.orchestrator.model.kinds import NAMESPACES, ResourceKind
 from decube.parts.orchestrator.model.metadata import AnyObject, labels_of
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Callable, Iterable, Mapping, Sequence
 
     from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
     from decube.parts.orchestrator.registry.cache.listers import ObjectLister
+
+_RESOURCES_MAX: Final = 256
 
 
 class RequestMatcher:
@@ -30,6 +33,14 @@ class RequestMatcher:
         self._is_exact = source.get("matchPolicy") == "Exact"
         self._namespace_selector = read_selector(source.get("namespaceSelector") or {})
         self._object_selector = read_selector(source.get("objectSelector") or {})
+
+    def has_rule_for_resource(self, group: str, resource: str) -> bool:
+        """Return whether any request for a resource or its subresources can match."""
+        return any(
+            _contains_value_or_wildcard(rule["apiGroups"], group)
+            and any(pattern.partition("/")[0] in ("*", resource) for pattern in rule["resources"])
+            for rule in self._rules
+        )
 
     async def find_matching_api_version(
         self, attributes: AdmissionAttributes, listers: ObjectLister
@@ -65,6 +76,28 @@ class RequestMatcher:
             return True
         namespace = await get_namespace_object(attributes, listers)
         return self._namespace_selector.matches(labels_of(namespace))
+
+
+class _WebhookOrPolicy(Protocol):
+    @property
+    def matcher(self) -> RequestMatcher: ...
+
+
+_HookT = TypeVar("_HookT", bound=_WebhookOrPolicy)
+
+
+def new_lookup_by_resource(hooks: Iterable[_HookT]) -> Callable[[str, str], list[_HookT]]:
+    """Return a memoized function from a group and resource to the hooks that have a rule for it.
+
+    Each add-on brings webhooks for its own kinds, which must not slow down all other writes.
+    """
+    candidates = list(hooks)
+
+    @lru_cache(_RESOURCES_MAX)
+    def lookup(group: str, resource: str) -> list[_HookT]:
+        return [hook for hook in candidates if hook.matcher.has_rule_for_resource(group, resource)]
+
+    return lookup
 
 
 async def get_namespace_object(attributes: AdmissionAttributes, listers: ObjectLister) -> AnyObject:

@@ -76,6 +76,19 @@ class KindCatalogue:
         found = self.groups().get(group)
         return None if found is None else found.by_resource.get((version, resource))
 
+    def resolve_group_version_kind(self, api_version: str, kind: str) -> ResourceKind | None:
+        """Return the kind of a `GroupVersionKind`."""
+        group, _, version = api_version.rpartition("/")
+        found = self.groups().get(group)
+        kinds = () if found is None else found.by_version.get(version, ())
+        return next((served for served in kinds if served.kind == kind), None)
+
+    def versions_of_resource(self, group: str, resource: str) -> list[ResourceKind]:
+        """Return all served versions of a `GroupResource`."""
+        found = self.groups().get(group)
+        kinds = () if found is None else found.by_resource.values()
+        return [served for served in kinds if served.resource == resource]
+
     def resolve_group_kind(self, group: str, kind: str) -> ResourceKind | None:
         """Return the preferred version of a `GroupKind`."""
         found = self.groups().get(group)

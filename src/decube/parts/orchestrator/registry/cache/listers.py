@@ -68,19 +68,12 @@ class ObjectLister:
 
     def other_api_versions_of_kind(self, kind: ResourceKind) -> list[ResourceKind]:
         """Return the other served versions of the same resource, such as `v1` for a `v2` HPA."""
-        return [
-            served
-            for served in self._watch_caches.catalogue
-            if served.group_resource == kind.group_resource and served is not kind
-        ]
+        versions = self._watch_caches.catalogue.versions_of_resource(kind.group, kind.resource)
+        return [served for served in versions if served is not kind]
 
     def find_kind(self, api_version: str, kind: str) -> ResourceKind | None:
         """Return the served kind with an `apiVersion` and `kind`."""
-        kinds = self._watch_caches.catalogue
-        matches = (
-            served for served in kinds if (served.api_version, served.kind) == (api_version, kind)
-        )
-        return next(matches, None)
+        return self._watch_caches.catalogue.resolve_group_version_kind(api_version, kind)
 
     async def get_raw_from_cache_or_store(
         self, kind: ResourceKind, namespace: str, name: str

@@ -15,7 +15,10 @@ from decube.parts.orchestrator.model.api import (
     ValidatingAdmissionPolicyBinding,
 )
 from decube.parts.orchestrator.model.metadata import Object, labels_of, name_of
-from decube.parts.orchestrator.registry.admission.matching import RequestMatcher
+from decube.parts.orchestrator.registry.admission.matching import (
+    RequestMatcher,
+    new_lookup_by_resource,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -85,16 +88,20 @@ class AdmissionPolicyLister(Generic[PolicyT, BindingT]):
         self._binding_kind = binding_kind
         self._listers = listers
         self._last_inputs: tuple[list[PolicyT], list[BindingT]] = ([], [])
-        self._policies: list[PolicyWithBindings[PolicyT, BindingT]] = []
+        self._policies_of = new_lookup_by_resource(list[PolicyWithBindings[PolicyT, BindingT]]())
 
-    async def list_policies_with_bindings(self) -> list[PolicyWithBindings[PolicyT, BindingT]]:
-        """Return the admission policies that have bindings, sorted by name. The list is cached."""
+    async def list_policies_with_bindings(
+        self, kind: ResourceKind
+    ) -> list[PolicyWithBindings[PolicyT, BindingT]]:
+        """Return the bound policies with a rule for a kind, sorted by name. The list is cached."""
         policies = await self._listers.list_objects(self._kind)
         bindings = await self._listers.list_objects(self._binding_kind)
         if policies is not self._last_inputs[0] or bindings is not self._last_inputs[1]:
-            self._policies = list(_join_policies_with_bindings(policies, bindings, self._guard))
+            self._policies_of = new_lookup_by_resource(
+                _join_policies_with_bindings(policies, bindings, self._guard)
+            )
             self._last_inputs = (policies, bindings)
-        return self._policies
+        return self._policies_of(kind.group, kind.resource)
 
 
 def _join_policies_with_bindings(

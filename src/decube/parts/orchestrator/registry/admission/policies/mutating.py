@@ -104,7 +104,7 @@ class MutatingPolicyDispatcher:
         is_first_pass: bool,
     ) -> bool:
         """Apply all matching policies. Return whether the object changed. Raises `StatusError`."""
-        policies = await self._policies.list_policies_with_bindings()
+        policies = await self._policies.list_policies_with_bindings(attributes.kind)
         if not policies or attributes.new is None:
             return False
         if not is_first_pass:

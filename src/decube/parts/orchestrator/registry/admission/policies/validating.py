@@ -59,7 +59,7 @@ class ValidatingPolicyDispatcher:
     async def validate(self, attributes: AdmissionAttributes) -> None:
         """Evaluate all matching policies. Raises a `StatusError` for the first denial."""
         denials: list[StatusError] = []
-        for policy in await self._policies.list_policies_with_bindings():
+        for policy in await self._policies.list_policies_with_bindings(attributes.kind):
             kind = await policy.matcher.find_matching_api_version(attributes, self._listers)
             for binding, matcher in policy.bindings if kind else ():
                 if kind and await matcher.find_matching_api_version(attributes, self._listers):

@@ -28,7 +28,10 @@ from decube.parts.orchestrator.registry.admission.attributes import (
     convert_attributes_to_version,
     convert_object_to_request_version,
 )
-from decube.parts.orchestrator.registry.admission.matching import RequestMatcher
+from decube.parts.orchestrator.registry.admission.matching import (
+    RequestMatcher,
+    new_lookup_by_resource,
+)
 from decube.parts.orchestrator.registry.admission.webhooks.admission_review import (
     AdmissionResponse,
     AdmissionReviewClient,
@@ -80,7 +83,7 @@ class WebhookDispatcher:
         if not is_first_pass:
             reinvocation.schedule_reinvocation_if_changed(attributes.new)
         is_changed = False
-        for webhook in await self._mutating.list_webhooks():
+        for webhook in await self._mutating.list_webhooks(attributes.kind):
             if not is_first_pass and webhook.key not in reinvocation.to_reinvoke:
                 continue
             kind, converted = await self._match_and_convert_request(webhook, attributes)
@@ -103,7 +106,7 @@ class WebhookDispatcher:
         """Call the validating webhooks. Raises the first denial as a `StatusError`."""
         matches = [
             (webhook, *await self._match_and_convert_request(webhook, attributes))
-            for webhook in await self._validating.list_webhooks()
+            for webhook in await self._validating.list_webhooks(attributes.kind)
         ]
         calls = [
             self._call_webhook_and_raise_if_denied(webhook, converted, kind, is_mutating=False)
@@ -236,13 +239,13 @@ class _WebhookLister:
         self._configurations: list[
             MutatingWebhookConfiguration | ValidatingWebhookConfiguration
         ] = []
-        self._webhooks: tuple[_WebhookWithMatcher, ...] = ()
+        self._webhooks_of = new_lookup_by_resource(list[_WebhookWithMatcher]())
 
-    async def list_webhooks(self) -> tuple[_WebhookWithMatcher, ...]:
-        """Return all admission webhooks, cached until a webhook configuration changes."""
+    async def list_webhooks(self, kind: ResourceKind) -> list[_WebhookWithMatcher]:
+        """Return the webhooks with a rule for a kind, cached until a configuration changes."""
         configurations = await self._listers.list_objects(self._kind)
         if configurations is not self._configurations:
-            self._webhooks = tuple(
+            self._webhooks_of = new_lookup_by_resource(
                 _WebhookWithMatcher(
                     (name_of(configuration), index),
                     source,
@@ -255,7 +258,7 @@ class _WebhookLister:
                 for index, source in enumerate(configuration.get("webhooks") or ())
             )
             self._configurations = configurations
-        return self._webhooks
+        return self._webhooks_of(kind.group, kind.resource)
 
     def _new_match_condition_evaluator(self, name: str) -> ExpressionEvaluator:
         from decube.parts.orchestrator.registry.admission.expressions.evaluator import (  # noqa: PLC0415 - only conditions need CEL
