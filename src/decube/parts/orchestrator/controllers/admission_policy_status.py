@@ -19,7 +19,6 @@ from decube.parts.orchestrator.controllers.runtime.controller import (
 from decube.parts.orchestrator.controllers.runtime.plan import ReconcilePlan, plan_update
 from decube.parts.orchestrator.model.api import (
     ExpressionWarning,
-    ParamKind,
     ValidatingAdmissionPolicy,
     ValidatingAdmissionPolicySpec,
     ValidatingAdmissionPolicyStatus,
@@ -75,7 +74,10 @@ async def _cel_type_check_warnings(
     from decube.parts.orchestrator.registry.custom.cel_types import cel_type_of_kind  # noqa: PLC0415
 
     spec = policy["spec"]
-    param_kind = _resolve_policy_param_kind(spec.get("paramKind") or {}, catalogue)
+    param = spec.get("paramKind") or {}
+    param_kind = catalogue.resolve_group_version_kind(
+        param.get("apiVersion", ""), param.get("kind", "")
+    )
     params_type = DYN if param_kind is None else cel_type_of_kind(param_kind)
     kinds = islice(dict.fromkeys(_kinds_matched_by_policy(spec, catalogue)), _KINDS_TO_CHECK_MAX)
     warnings: dict[str, list[str]] = {
@@ -108,10 +110,3 @@ def _kinds_matched_by_policy(
                         kind := catalogue.resolve_group_version_resource(group, version, resource)
                     ) is not None:
                         yield kind
-
-
-def _resolve_policy_param_kind(
-    param_kind: ParamKind, catalogue: KindCatalogue
-) -> ResourceKind | None:
-    names = param_kind.get("apiVersion"), param_kind.get("kind")
-    return next((kind for kind in catalogue if (kind.api_version, kind.kind) == names), None)
