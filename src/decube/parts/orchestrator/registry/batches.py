@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, Generic, NamedTuple
 
+from decube.kit.errors import DecubeError
 from decube.kit.tasks import run_all
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import ObjectT, ResourceKind
@@ -61,56 +62,59 @@ class BatchUpdateItem(NamedTuple, Generic[ObjectT]):
 async def update_many(
     store: Store, kind: ResourceKind, updates: Sequence[BatchUpdateItem], *, atomic: bool = False
 ) -> list[int]:
-    """Update objects and return the new revision of each, or 0 for an unchanged one.
+    """Update objects and return the new revision of each, or 0 if it was skipped or failed.
 
-    With `atomic`, all objects are written in one transaction. Raises `StatusError` if that
-    transaction is too large, or if conflicts persist.
+    With `atomic`, all objects are written in one transaction. An error is raised only if none was
+    written: the store's, or `StatusError` for a transaction that is too large or keeps conflicting.
     """
     if atomic and len(updates) > BATCH_SIZE_MAX:
         message = f"{len(updates)} objects cannot change together, at most {BATCH_SIZE_MAX} can"
         raise StatusError("BadRequest", message)
     if atomic or len(updates) == 1:
-        return await _update_in_one_transaction(store, kind, updates)
+        return [await _update_in_one_transaction(store, kind, updates)] * len(updates)
     revisions: list[int] = []
-    for start in range(0, len(updates), BATCH_SIZE_MAX):
-        batch = updates[start : start + BATCH_SIZE_MAX]
-        results = await run_all(
-            *(_update_in_one_transaction(store, kind, [update]) for update in batch)
-        )
-        revisions += [revision for (revision,) in results]
-    return revisions
+    errors: list[Exception] = []
+
+    async def update_one(update: BatchUpdateItem) -> int:
+        try:
+            return await _update_in_one_transaction(store, kind, [update])
+        except (StatusError, DecubeError) as error:
+            errors.append(error)
+            return 0
+
+    while len(revisions) < len(updates) and not errors:
+        batch = updates[len(revisions) : len(revisions) + BATCH_SIZE_MAX]
+        revisions += await run_all(*map(update_one, batch))
+    if errors and not any(revisions):
+        raise errors[0]
+    return revisions + [0] * (len(updates) - len(revisions))
 
 
 async def _update_in_one_transaction(
     store: Store, kind: ResourceKind, updates: Sequence[BatchUpdateItem]
-) -> list[int]:
-    """Update all of the objects or none, retrying with the current ones after a conflict."""
-    rows: dict[int, KeyValue] = {index: update.row for index, update in enumerate(updates)}
+) -> int:
+    """Update all objects and return the revision, or none and return 0. Retries conflicts."""
+    rows = [update.row for update in updates]
     for _ in range(_ATTEMPTS_MAX):
-        writes: dict[int, Put | Delete] = {}
-        for index, row in rows.items():
-            new = updates[index].change(decode_stored_object(kind, row.value, row.mod_revision))
-            if new is not None:
-                put = Put(row.key, encode_update_for_storage(kind, new, row), row.lease)
-                writes[index] = (
-                    Delete(KeyRange(row.key)) if should_delete_during_update(new) else put
-                )
-        if not writes or len(writes) < len(updates):
-            return [0] * len(updates)
-        reads = tuple(RangeRequest(range=KeyRange(rows[index].key)) for index in writes)
-        compares = tuple(
-            has_revision(rows[index].key, rows[index].mod_revision) for index in writes
-        )
-        result = await store.txn(
-            Txn(compares=compares, success=tuple(writes.values()), failure=reads)
-        )
+        if not rows or len(rows) < len(updates):
+            return 0
+        writes: list[Put | Delete] = []
+        for row, update in zip(rows, updates, strict=True):
+            new = update.change(decode_stored_object(kind, row.value, row.mod_revision))
+            if new is None:
+                return 0
+            put = Put(row.key, encode_update_for_storage(kind, new, row), row.lease)
+            writes.append(Delete(KeyRange(row.key)) if should_delete_during_update(new) else put)
+        compares = tuple(has_revision(row.key, row.mod_revision) for row in rows)
+        reads = tuple(RangeRequest(range=KeyRange(row.key)) for row in rows)
+        result = await store.txn(Txn(compares=compares, success=tuple(writes), failure=reads))
         if result.succeeded:
-            return [result.revision] * len(updates)
-        rows = {
-            index: read.kvs[0]
-            for index, read in zip(writes, result.results, strict=True)
+            return result.revision
+        rows = [
+            read.kvs[0]
+            for read in result.results
             if isinstance(read, RangeResult) and read.kvs and not unreadable_reason(read.kvs[0])
-        }
+        ]
     raise StatusError(
         "Conflict", f"the {kind.group_resource} are changed by others all the time: try again"
     )

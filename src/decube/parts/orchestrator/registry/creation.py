@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from decube.kit.documents.limits import EXPANSION_BYTES_MAX
+from decube.kit.errors import DecubeError
 from decube.kit.offload import LARGE, offload
 from decube.kit.tasks import run_all
 from decube.model.timestamps import rfc3339
@@ -180,21 +181,23 @@ class ObjectCreator:
         size = len(require_size_within_limit(encode_for_storage(kind, item)))
         batch_size = max(1, min(BATCH_SIZE_MAX, _COPIED_BYTES_MAX // size))
         revisions: dict[str, int] = {}
-        errors: list[StatusError] = []
+        errors: list[Exception] = []
 
         async def store_copy() -> None:
             try:
                 name, revision = await self._store_copy_with_generated_name(kind, item)
                 revisions[name] = revision
-            except StatusError as error:
+            except (StatusError, DecubeError) as error:
                 errors.append(error)
 
         # Once here, or each copy would read the namespace itself.
         await self._namespaces.active_namespace_preconditions(kind, item["metadata"])
         while len(revisions) < count and not errors:
             await run_all(*(store_copy() for _ in range(min(batch_size, count - len(revisions)))))
-        if not revisions:
-            raise errors[0]
+        for error in errors:
+            # After an error of the store, the caller must expect copies that it does not know.
+            if not revisions or not isinstance(error, StatusError):
+                raise error
         last_revision = max(revisions.values())
         if self._listers is not None:
             self._listers.record_write_revision(kind, last_revision)

@@ -8,20 +8,23 @@ import pytest
 from tests.support.store.backends import embedded
 
 from decube.kit.clock import ManualClock
+from decube.kit.errors import Unavailable
 from decube.kit.ids import SequentialIds
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import NAMESPACES, PODS
-from decube.parts.orchestrator.registry.batches import BatchUpdateItem
+from decube.parts.orchestrator.registry.batches import BatchUpdateItem, update_many
 from decube.parts.orchestrator.registry.binding import with_node_assigned
 from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
 from decube.parts.orchestrator.registry.service import Registry
 from decube.parts.orchestrator.registry.storage.rows import read_stored_object
+from decube.store.wrappers import DelegatingStore
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
     from decube.parts.orchestrator.model.metadata import Object
     from decube.store.protocol import Store
+    from decube.store.types import Txn, TxnResult
 
 
 @pytest.fixture
@@ -111,3 +114,19 @@ async def test_each_binding_has_its_own_version(registry: Registry, store: Store
         PODS, [BatchUpdateItem(row, to_node) for row in rows]
     )
     assert 0 < first < second
+
+
+class StoreThatRejectsPodA(DelegatingStore):
+    async def txn(self, txn: Txn) -> TxnResult:
+        if txn.compares[0].range.key == PODS.key("default", "a"):
+            raise Unavailable("overloaded")
+        return await super().txn(txn)
+
+
+async def test_a_failed_binding_does_not_hide_the_others(registry: Registry, store: Store) -> None:
+    """The scheduler would take their nodes for free."""
+    rows = [await read_stored_object(store, PODS, "default", name) for name in ("a", "b")]
+    updates = [BatchUpdateItem(row, to_node) for row in rows]
+    revisions = await update_many(StoreThatRejectsPodA(store), PODS, updates)
+    bound = await registry.get(PODS, "default", "b")
+    assert revisions == [0, int(bound["metadata"]["resourceVersion"])]
