@@ -140,9 +140,11 @@ class Cache(Generic[V]):
             raise _unknown_index_error(index)
         return self._entries.values(index)
 
-    def lazy_index(self, values_of: IndexFunction[V], scope: IndexScope) -> LazyIndex[Entry[V]]:
+    def lazy_index(
+        self, values_of: IndexFunction[V], scope: IndexScope, *, is_evictable: bool = False
+    ) -> LazyIndex[Entry[V]]:
         """Return the index of a function, creating it if necessary. Get it again after an await."""
-        return self._entries.lazy_index(values_of, scope)
+        return self._entries.lazy_index(values_of, scope, is_evictable=is_evictable)
 
     def has(self, revision: Revision) -> bool:
         """Return whether the cache has synced and has all changes up to a revision."""

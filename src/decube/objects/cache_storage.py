@@ -15,8 +15,8 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, KeysView
 
 V = TypeVar("V")
-LAZY_INDEXES_MAX: Final = 12
-"""For each scope, because clients' requests create them. The least recently used one is dropped."""
+EVICTABLE_INDEXES_MAX: Final = 8
+"""For each scope. The least recently used one is dropped."""
 
 
 class Entry(msgspec.Struct, Generic[V], eq=False, gc=False):
@@ -36,6 +36,13 @@ IndexScope: TypeAlias = tuple[str, str] | None
 """The entries with a value in a permanent index, like `("namespace", "default")`; None for all."""
 
 
+class _LazyIndexes(msgspec.Struct, Generic[V]):
+    """The lazy indexes of one scope."""
+
+    pinned: dict[IndexFunction[V], LazyIndex[Entry[V]]] = {}
+    evictable: dict[IndexFunction[V], LazyIndex[Entry[V]]] = {}
+
+
 class Entries(Generic[V]):
     """The entries of a cache, by key and by secondary index."""
 
@@ -44,7 +51,7 @@ class Entries(Generic[V]):
         self._by_index: defaultdict[str, defaultdict[str, dict[bytes, Entry[V]]]] = defaultdict(
             lambda: defaultdict(dict)
         )
-        self._lazy_indexes: dict[IndexScope, dict[IndexFunction[V], LazyIndex[Entry[V]]]] = {}
+        self._lazy_indexes: dict[IndexScope, _LazyIndexes[V]] = {}
 
     def __len__(self) -> int:
         return len(self.by_key)
@@ -65,17 +72,26 @@ class Entries(Generic[V]):
         """Return the distinct values of an index."""
         return self._by_index[index].keys()
 
-    def lazy_index(self, values_of: IndexFunction[V], scope: IndexScope) -> LazyIndex[Entry[V]]:
-        """Return the index of a function, creating it if necessary. Get it again after an await."""
+    def lazy_index(
+        self, values_of: IndexFunction[V], scope: IndexScope, *, is_evictable: bool = False
+    ) -> LazyIndex[Entry[V]]:
+        """Return the index of a function, creating it if necessary. Get it again after an await.
+
+        An index that a client's request defines must be evictable.
+        """
         entries = self.by_key if scope is None else self._by_index[scope[0]].get(scope[1])
         if not entries:
             return LazyIndex({}, values_of)
-        indexes = self._lazy_indexes.setdefault(scope, {})
-        index = indexes.pop(values_of) if values_of in indexes else LazyIndex(entries, values_of)
-        indexes[values_of] = index
-        if len(indexes) > LAZY_INDEXES_MAX:
-            del indexes[next(iter(indexes))]
-        return index
+        indexes = self._lazy_indexes.setdefault(scope, _LazyIndexes())
+        if not is_evictable:
+            if values_of not in indexes.pinned:
+                indexes.pinned[values_of] = LazyIndex(entries, values_of)
+            return indexes.pinned[values_of]
+        recent = indexes.evictable
+        recent[values_of] = recent.pop(values_of, None) or LazyIndex(entries, values_of)
+        if len(recent) > EVICTABLE_INDEXES_MAX:
+            del recent[next(iter(recent))]
+        return recent[values_of]
 
     def add(self, entry: Entry[V]) -> None:
         """Add and index a cache entry. It replaces an entry with the same key."""
@@ -107,8 +123,9 @@ class Entries(Generic[V]):
 
     def _lazy_indexes_of(self, entry: Entry[V]) -> Iterator[LazyIndex[Entry[V]]]:
         for scope in (None, *entry.indexed):
-            if scope in self._lazy_indexes:
-                yield from self._lazy_indexes[scope].values()
+            if indexes := self._lazy_indexes.get(scope):
+                yield from indexes.pinned.values()
+                yield from indexes.evictable.values()
 
 
 class CacheEvent(msgspec.Struct, Generic[V], frozen=True, gc=False):

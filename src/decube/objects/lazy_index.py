@@ -28,14 +28,17 @@ class LazyIndex(Generic[EntryT]):
         self._stale = dict.fromkeys(entries)
         self._keys_by_value: dict[Hashable, dict[bytes, None]] = {}
         self._values_by_key: dict[bytes, Collection[Hashable]] = {}
+        self._last_values: Collection[Hashable] = ()
 
     def refresh(self, count_max: int | None = None) -> bool:
         """Index the stale entries, at most `count_max`. Return whether none is left."""
         for key in list(islice(self._stale, count_max)):
             values = self._values_of(self._entries[key])
             self.remove(key)
+            if values != self._last_values:  # Replicas follow each other, and share one copy.
+                self._last_values = values
             if values:
-                self._values_by_key[key] = values
+                self._values_by_key[key] = self._last_values
             for value in values:
                 self._keys_by_value.setdefault(value, {})[key] = None
         if not self._stale:

@@ -7,7 +7,7 @@ from functools import partial
 from hypothesis import given
 from hypothesis import strategies as st
 
-from decube.objects.cache_storage import LAZY_INDEXES_MAX, Entries, Entry
+from decube.objects.cache_storage import EVICTABLE_INDEXES_MAX, Entries, Entry
 from decube.store.types import KeyValue, Revision
 
 KEYS = st.sampled_from([b"1", b"2", b"3"])
@@ -58,12 +58,15 @@ def test_only_the_latest_version_of_a_changed_entry_is_evaluated() -> None:
     assert evaluated == ["a", "b", "e"]
 
 
-def test_the_least_recently_used_index_is_dropped() -> None:
+def test_the_least_recently_used_index_is_dropped_unless_it_is_pinned() -> None:
     entries: Entries[str] = Entries()
     entries.add(entry_of(b"1", "a"))
-    functions = [partial(letters_of) for _ in range(LAZY_INDEXES_MAX)]
-    first, second, *_ = [entries.lazy_index(function, None) for function in functions]
-    entries.lazy_index(functions[0], None)
-    entries.lazy_index(letters_of, None)
-    assert entries.lazy_index(functions[0], None) is first
-    assert entries.lazy_index(functions[1], None) is not second
+    pinned = entries.lazy_index(letters_of, None)
+    evictable = partial(entries.lazy_index, scope=None, is_evictable=True)
+    functions = [partial(letters_of) for _ in range(EVICTABLE_INDEXES_MAX)]
+    first, second, *_ = map(evictable, functions)
+    evictable(functions[0])
+    evictable(partial(letters_of))
+    assert evictable(functions[0]) is first
+    assert evictable(functions[1]) is not second
+    assert entries.lazy_index(letters_of, None) is pinned

@@ -129,19 +129,19 @@ def _may_write_load_balancer_status(service: Service) -> bool:
 
 def _load_balancer_ingress_ips(service: Service, snapshot: CacheSnapshot) -> list[str]:
     """Return the sorted addresses of the nodes that accept a Service's external traffic."""
-    nodes = list(_NODES_BY_INGRESS_ADDRESS.count_by_value(snapshot))
+    addresses = list(_NODES_BY_INGRESS_ADDRESS.count_by_value(snapshot))
     if service["spec"].get("externalTrafficPolicy") == "Local":
         serving = _node_names_with_ready_endpoints(service, snapshot)
-        nodes = [node for node in nodes if node.name in serving]
+        addresses = [address for address in addresses if address.node_name in serving]
     return [
-        address
+        ip
         for family in service["spec"].get("ipFamilies") or [IPV4]
-        for address in sorted({node.ip for node in nodes if node.family == family})
+        for ip in sorted({address.ip for address in addresses if address.family == family})
     ]
 
 
 class _NodeIngressAddress(NamedTuple):
-    name: str
+    node_name: str
     family: str
     ip: str
 

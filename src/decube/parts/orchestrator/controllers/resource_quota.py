@@ -62,7 +62,7 @@ class _QuotaCharge(NamedTuple):
 
 def _charge_of_object(kind: ResourceKind, obj: AnyObject, now: datetime) -> _QuotaCharge:
     usage = quota_usage_of_object(kind, obj, now)
-    return _QuotaCharge(tuple(usage.items()), quota_scopes_of_object(kind, obj))
+    return _QuotaCharge(tuple(usage.items()), quota_scopes_of_object(kind, obj) if usage else ())
 
 
 def _charge_unless_terminating(cached: CachedObject) -> list[_QuotaCharge | None]:
@@ -126,7 +126,9 @@ class ResourceQuotaController(Controller[ResourceQuota]):
         spec, namespace = quota["spec"], namespace_of(quota)
         hard = spec.get("hard", {})
         used: ResourceList = {name: Quantity(0) for name in hard}
-        for charge, count in _count_charges(namespace, snapshot).items():
+        charges = _count_charges(namespace, snapshot)
+        # Sorted, because a sum has the format of its first term.
+        for charge, count in sorted(charges.items(), key=lambda item: item[0].usage):
             if matches_scopes(quota, charge.scopes):
                 total = {
                     name: Quantity(nano * count, family) for name, (nano, family) in charge.usage

@@ -122,13 +122,13 @@ async def _select_entries(
     selection, scope = query.selection, ("namespace", query.namespace) if query.namespace else None
     values_of = _SelectedValuesGetter(
         selection.kind,
-        tuple(sorted(requirement.key for requirement in selection.labels.requirements)),
-        tuple(sorted(field for field, _, _ in selection.fields)),
+        tuple(sorted({requirement.key for requirement in selection.labels.requirements})),
+        tuple(sorted({field for field, _, _ in selection.fields})),
     )
-    index = cache.lazy_index(values_of, scope)
+    index = cache.lazy_index(values_of, scope, is_evictable=True)
     while not index.refresh(_INDEXED_PER_ITERATION):
         await asyncio.sleep(0)
-        if cache.lazy_index(values_of, scope) is not index:
+        if cache.lazy_index(values_of, scope, is_evictable=True) is not index:
             return None  # the cache has reloaded, or has dropped the index for others
     values = _matching_values(index, selection)
     if values is None or sum(map(index.count, values)) > _MATCHES_MAX:
@@ -139,8 +139,8 @@ async def _select_entries(
 def _matching_values(
     index: LazyIndex[Entry[IndexedObjectFields]], selection: SelectionPredicate
 ) -> list[Hashable] | None:
-    labels = selection.labels.required_labels
-    fields = sorted((field, value) for field, value, is_equal in selection.fields if is_equal)
+    labels = sorted(set(selection.labels.required_labels))
+    fields = sorted({(field, value) for field, value, is_equal in selection.fields if is_equal})
     if len(labels) == len(selection.labels.requirements) and len(fields) == len(selection.fields):
         return [tuple(value for _, value in (*labels, *fields))]
     if len(index.values()) > _TESTED_VALUES_MAX:

@@ -107,11 +107,11 @@ class CacheWatcher:
     """
 
     def __init__(
-        self, watch_cache: WatchCache, scope: Scope, labels: Selector, start_revision: int
+        self, watch_cache: WatchCache, scope: Scope, label_selector: Selector, start_revision: int
     ) -> None:
         self._watch_cache = watch_cache
         self._scope = scope
-        self.labels = labels
+        self.label_selector = label_selector
         """Events of objects that do not match it do not wake the watch."""
         self._start_revision = start_revision
         self._buffer: list[WatchEvent] = []
@@ -246,7 +246,7 @@ class WatchCache:
                 labels = [entry.view.labels for entry in (change.before, change.after) if entry]
                 for scope in scopes:
                     for subscription in self._subscriptions[scope]:
-                        if any(map(subscription.labels.matches, labels)):
+                        if any(map(subscription.label_selector.matches, labels)):
                             subscription.add(event)
 
     def _new_watch_event(self, change: CacheEvent[IndexedObjectFields]) -> WatchEvent:
@@ -263,8 +263,8 @@ class WatchCache:
         """
         await self._synced.wait()
         scope = _index_key_for_watcher(namespace, selection)
-        labels = EVERYTHING if selection.kind.has_conversion_webhook else selection.labels
-        subscription = CacheWatcher(self, scope, labels, revision)
+        selector = EVERYTHING if selection.kind.has_conversion_webhook else selection.labels
+        subscription = CacheWatcher(self, scope, selector, revision)
         try:
             if any(self.cache.changes_between(Revision(revision), self.revision)):
                 subscription.replay_events_after_revision(revision)

@@ -35,9 +35,9 @@ _KINDS_MAX: Final = 1024
 _BYTES_MAX: Final = 1536 * 1024
 _ENCODER: Final = msgspec.json.Encoder()
 _DECODER: Final = msgspec.json.Decoder()
-_DEFAULTED_OBJECTS_MAX: Final = 32_000
-_defaulted_objects: Final[set[int]] = set()
-"""Hashes of a schema and a stored custom resource that its defaults do not change."""
+_CHECKED_OBJECTS_MAX: Final = 32_000
+_is_served_as_stored: Final[dict[int, bool]] = {}
+"""By the hash of a schema and a stored custom resource."""
 
 
 class _ObjectWithRawMetadata(msgspec.Struct, gc=False):
@@ -102,7 +102,9 @@ def is_encoded_in_api_version(kind: ResourceKind, value: bytes) -> bool:
 def stored_object_to_response_json(kind: ResourceKind, value: bytes, revision: int) -> bytes:
     """Return a stored object as JSON with its `resourceVersion`, usually without decoding it."""
     prefix = _type_meta_json_prefix(kind)
-    if value.startswith(prefix) and (kind.custom is None or _has_all_defaults(kind.custom, value)):
+    if value.startswith(prefix) and (
+        kind.custom is None or _can_serve_as_stored(kind.custom, value)
+    ):
         return b'%b"resourceVersion":"%d",%b' % (prefix, revision, value[len(prefix) :])
     return _ENCODER.encode(decode_stored_object(kind, value, revision))
 
@@ -156,19 +158,18 @@ def with_crd_status_defaults(kind: ResourceKind, item: Object) -> Object:
     return schema.prune_and_default(item, UnknownFieldCollector())
 
 
-def _has_all_defaults(custom: CustomResourceVersion, value: bytes) -> bool:
+def _can_serve_as_stored(custom: CustomResourceVersion, value: bytes) -> bool:
     """Return whether a custom resource can be served as stored: its CRD may have changed since."""
     schema = get_compiled_schema(custom)
     if not schema.structural_schema.has_defaults:
         return True
-    if (digest := hash((schema.digest, value))) not in _defaulted_objects:
+    if (digest := hash((schema.digest, value))) not in _is_served_as_stored:
+        if len(_is_served_as_stored) >= _CHECKED_OBJECTS_MAX:
+            _is_served_as_stored.clear()
         item = _DECODER.decode(value)
-        if not is_same_json(item, schema.prune_and_default(item, UnknownFieldCollector())):
-            return False
-        if len(_defaulted_objects) >= _DEFAULTED_OBJECTS_MAX:
-            _defaulted_objects.clear()
-        _defaulted_objects.add(digest)
-    return True
+        served = schema.prune_and_default(item, UnknownFieldCollector())
+        _is_served_as_stored[digest] = is_same_json(item, served)
+    return _is_served_as_stored[digest]
 
 
 async def read_stored_object(

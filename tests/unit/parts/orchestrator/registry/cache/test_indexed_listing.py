@@ -24,7 +24,8 @@ from decube.parts.orchestrator.registry.storage.listing import (
 from decube.parts.orchestrator.registry.storage.node_leases import NodeLeaseStore
 from decube.parts.orchestrator.registry.storage.rows import encode_for_storage
 from decube.parts.orchestrator.registry.storage.selection import parse_selection_predicate
-from decube.store.types import Delete, KeyRange, Put, Txn
+from decube.store.types import Delete, KeyRange, Put, RangeRequest, RangeResult, Txn
+from decube.store.wrappers import DelegatingStore
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -127,6 +128,27 @@ async def write_varied_pods(store: Store, version: int) -> None:
         await store.txn(Txn(success=(Delete(KeyRange(put.key)) if mix % 11 == 1 else put,)))
 
 
+class CountingStore(DelegatingStore):
+    rows_read = 0
+
+    async def range(self, request: RangeRequest) -> RangeResult:
+        result = await super().range(request)
+        self.rows_read += len(result.kvs)
+        return result
+
+
+async def test_a_selector_reads_no_objects_from_the_store(store: Store) -> None:
+    watch_cache = WatchCache(store, PODS)
+    running = asyncio.create_task(watch_cache.run())
+    await write_varied_pods(store, 1)
+    await watch_cache.cache.wait_until(await write(store, "a", "last", "one"))
+    counting = CountingStore(store)
+    query = ListParameters(selection=parse_selection_predicate(PODS, "app=0,tier=1", ""))
+    assert await names(counting, watch_cache, query) == (["pod-21", "pod-33", "pod-9"], "")
+    assert counting.rows_read == 0
+    running.cancel()
+
+
 @pytest.mark.parametrize(
     "limit", ["", "_INDEXED_PER_ITERATION", "_TESTED_VALUES_MAX", "_MATCHES_MAX"]
 )
@@ -136,7 +158,16 @@ async def test_an_index_selects_what_a_scan_does(
     if limit:
         monkeypatch.setattr(indexed_listing, limit, 2)
     selectors = itertools.product(
-        ("", "app=1", "tier=2,app=1", "app in (0,2),!tier", "app=1,app=2", "tier!=1", "tier="),
+        (
+            "",
+            "app=1",
+            "tier=2,app=1",
+            "app in (0,2),!tier",
+            "app=1,app=2",
+            "app=1,app=1",
+            "tier!=1",
+            "tier=",
+        ),
         ("", "status.phase=Failed", "status.phase!=Failed", "status.phase=Failed,spec.nodeName="),
     )
     queries = [
