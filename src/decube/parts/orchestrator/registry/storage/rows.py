@@ -14,7 +14,6 @@ from typing import TYPE_CHECKING, Any, Final, cast
 
 import msgspec
 
-from decube._native import is_same_json
 from decube.parts.orchestrator.model.errors import StatusError, not_found
 from decube.parts.orchestrator.model.kinds import EVENTS, HORIZONTAL_POD_AUTOSCALERS
 from decube.parts.orchestrator.model.pods import has_no_containers
@@ -168,7 +167,7 @@ def _can_serve_as_stored(custom: CustomResourceVersion, value: bytes) -> bool:
             _is_served_as_stored.clear()
         item = _DECODER.decode(value)
         served = schema.prune_and_default(item, UnknownFieldCollector())
-        _is_served_as_stored[digest] = is_same_json(item, served)
+        _is_served_as_stored[digest] = _ENCODER.encode(served) == _ENCODER.encode(item)
     return _is_served_as_stored[digest]
 
 
