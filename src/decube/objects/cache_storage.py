@@ -88,10 +88,11 @@ class Entries(Generic[V]):
                 indexes.pinned[values_of] = LazyIndex(entries, values_of)
             return indexes.pinned[values_of]
         recent = indexes.evictable
-        recent[values_of] = recent.pop(values_of, None) or LazyIndex(entries, values_of)
+        index = recent.pop(values_of) if values_of in recent else LazyIndex(entries, values_of)
+        recent[values_of] = index
         if len(recent) > EVICTABLE_INDEXES_MAX:
             del recent[next(iter(recent))]
-        return recent[values_of]
+        return index
 
     def add(self, entry: Entry[V]) -> None:
         """Add and index a cache entry. It replaces an entry with the same key."""

@@ -14,6 +14,7 @@ from decube.parts.orchestrator.controllers.runtime.controller import (
     CustomQueueController,
     ObjectController,
 )
+from decube.parts.orchestrator.controllers.runtime.indexes import ObjectIndex
 from decube.parts.orchestrator.controllers.runtime.plan import (
     CreateStep,
     ReconcilePlan,
@@ -22,6 +23,7 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
     plan_update,
     send_api_writes,
 )
+from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject
 from decube.parts.orchestrator.controllers.runtime.watches import (
     Watch,
     map_endpoint_slice_to_service,
@@ -40,6 +42,7 @@ from decube.parts.orchestrator.model.kinds import (
     ENDPOINT_SLICES,
     NAMESPACES,
     SERVICES,
+    ResourceKind,
 )
 from decube.parts.orchestrator.model.metadata import ObjectKey, name_of
 from decube.parts.orchestrator.model.networks import SERVICE_NAME
@@ -53,7 +56,7 @@ from decube.parts.orchestrator.registry.webhooks.service_resolver import (
     name_of_service_port,
     ready_endpoints_for_port,
 )
-from decube.reconcile.informer import list_and_watch
+from decube.reconcile.informer import EntryChange, list_and_watch
 from decube.store.types import Revision
 
 if TYPE_CHECKING:
@@ -62,11 +65,14 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.aggregation.aggregator import Aggregator
     from decube.parts.orchestrator.aggregation.client import ApiServiceBackend
     from decube.parts.orchestrator.aggregation.extension_server import ExtensionServer
-    from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, CacheSnapshot
+    from decube.parts.orchestrator.controllers.runtime.snapshot import CacheSnapshot
+    from decube.parts.orchestrator.registry.storage.selection import IndexedObjectFields
     from decube.reconcile.queue import WorkQueue
 
 _CHECK_S: Final = 30.0
 _RECHECK_S: Final = 2.0
+_REGISTRATION_RESYNC_S: Final = 300.0
+"""Finds the deletions that a relist does not report, or that an unreadable CRD has put off."""
 _ATTEMPTS: Final = 3
 """Each goes to a random endpoint, and one success is enough."""
 _AUTHENTICATION: Final = ("kube-system", "extension-apiserver-authentication")
@@ -172,29 +178,46 @@ def _plan_available_condition_update(
     )
 
 
+def _api_group_of(cached: CachedObject) -> str:
+    """Return the group of a CRD, named `plural.group`, or of an APIService, `version.group`."""
+    return cached.name.partition(".")[2]
+
+
+_API_SERVICES_BY_GROUP: Final = ObjectIndex(API_SERVICES, lambda cached: [_api_group_of(cached)])
+
+
 class CrdAPIServiceRegistrationController(CustomQueueController[str]):
-    """Registers an APIService for each served version of a CRD, like `autoRegisterController`."""
+    """Registers an APIService for each served version of a CRD, like `autoRegisterController`.
+
+    Its queue keys are API groups.
+    """
 
     name = "apiservice-registration-controller"
     workers = 1
 
     @override
     async def feed_work_queue(self, context: ControllerContext, queue: WorkQueue[str]) -> None:
-        caches = map(context.watch_cache_of_kind, (CUSTOM_RESOURCE_DEFINITIONS, API_SERVICES))
-        await run_all(*(list_and_watch(cache, lambda _: queue.add("all")) for cache in caches))
+        async def watch(kind: ResourceKind) -> None:
+            def enqueue(changes: Iterable[EntryChange[IndexedObjectFields]]) -> None:
+                for old, new in changes:
+                    if entry := new or old:
+                        queue.add(_api_group_of(CachedObject(kind, entry)))
+
+            await list_and_watch(context.watch_cache_of_kind(kind), enqueue)
+
+        await run_all(watch(CUSTOM_RESOURCE_DEFINITIONS), watch(API_SERVICES))
 
     @override
-    async def reconcile(self, key: str, context: ControllerContext) -> None:
+    async def reconcile(self, key: str, context: ControllerContext) -> float | None:
         for kind in (CUSTOM_RESOURCE_DEFINITIONS, API_SERVICES):
             await context.watch_cache_of_kind(kind).wait_until_loaded()
-        snapshot = context.new_cache_snapshot()
+        snapshot, group = context.new_cache_snapshot(), context.caches.catalogue.groups().get(key)
         served = {
-            f"{version}.{name}": kinds[-1]
-            for name, group in context.caches.catalogue.groups().items()
-            for version, kinds in group.by_version.items()
+            f"{version}.{key}": kinds[-1]
+            for version, kinds in (group.by_version.items() if group else ())
             if kinds[-1].custom is not None
         }
-        existing = {cached.name: cached for cached in snapshot.list_undecoded_objects(API_SERVICES)}
+        existing = {cached.name: cached for cached in _API_SERVICES_BY_GROUP.find(snapshot, key)}
         steps: list[Step] = [
             CreateStep(
                 API_SERVICES,
@@ -215,6 +238,7 @@ class CrdAPIServiceRegistrationController(CustomQueueController[str]):
         result.raise_if_any_write_failed()
         for revision in result.revisions.values():
             await context.watch_cache_of_kind(API_SERVICES).wait_until(Revision(revision))
+        return _REGISTRATION_RESYNC_S if served or existing else None
 
 
 def _map_auth_config_map_to_queue_key(

@@ -150,15 +150,17 @@ class DiscoveryHandler:
     def _aggregated_discovery_response(self, *, is_core: bool) -> Response:
         items, groups = [], self._catalogue.groups()
         extended = {server.group for server in self._aggregator.servers.values()}
-        for name, versions in self._versions_by_api_group().items():
-            if bool(name) is is_core:
-                continue
+        # Only extension servers change the order of the catalogue.
+        versions = self._versions_by_api_group() if extended else {}
+        for name in [""] if is_core else filter(None, versions or groups):
             if name in extended:
-                items.append(self._encode_api_group_discovery(name, versions))
+                items.append(self._encode_api_group_discovery(name, versions[name]))
                 continue
-            if (group := groups[name]) not in self._encoded_groups:
-                self._encoded_groups[group] = self._encode_api_group_discovery(name, versions)
-            items.append(self._encoded_groups[group])
+            group = groups[name]
+            if (encoded := self._encoded_groups.get(group)) is None:
+                encoded = self._encode_api_group_discovery(name, list(group.by_version))
+                self._encoded_groups[group] = encoded
+            items.append(encoded)
         response = json_response(
             {
                 "kind": "APIGroupDiscoveryList",

@@ -100,15 +100,17 @@ class KindCatalogue:
         return self._built_in_by_prefix.get(key_prefix) or self._custom_by_prefix.get(key_prefix)
 
     def _reindex_changed_api_groups(self, custom: KindsByGroup) -> None:
-        groups = {}
-        for name, kinds in self._indexed.items():
-            if custom.get(name) is not kinds:
-                for kind in kinds:
-                    self._custom_by_prefix.pop(kind.key_prefix, None)
-        for name in (*self._built_in, *sorted(custom.keys() - self._built_in.keys())):
-            kinds, group = custom.get(name, ()), self._groups.get(name)
-            if group is None or group.custom_kinds is not kinds:
-                group = ApiGroupKindIndex(self._built_in.get(name, ()), kinds)
-                self._custom_by_prefix |= {kind.key_prefix: kind for kind in reversed(kinds)}
-            groups[name] = group
+        groups, indexed = dict(self._groups), self._indexed
+        changed = [
+            name for name in {*indexed, *custom} if custom.get(name) is not indexed.get(name)
+        ]
+        for name in changed:
+            for kind in indexed.get(name, ()):
+                self._custom_by_prefix.pop(kind.key_prefix, None)
+            kinds = custom.get(name, ())
+            self._custom_by_prefix |= {kind.key_prefix: kind for kind in reversed(kinds)}
+            groups[name] = ApiGroupKindIndex(self._built_in.get(name, ()), kinds)
+        if custom.keys() != indexed.keys():
+            names = *self._built_in, *sorted(custom.keys() - self._built_in.keys())
+            groups = {name: groups[name] for name in names}
         self._indexed, self._groups = custom, groups

@@ -33,6 +33,7 @@ if TYPE_CHECKING:
 _KINDS_MAX: Final = 1024
 _BYTES_MAX: Final = 1536 * 1024
 _ENCODER: Final = msgspec.json.Encoder()
+_SORTING_ENCODER: Final = msgspec.json.Encoder(order="sorted")
 _DECODER: Final = msgspec.json.Decoder()
 _CHECKED_OBJECTS_MAX: Final = 32_000
 _is_served_as_stored: Final[dict[int, bool]] = {}
@@ -167,7 +168,9 @@ def _can_serve_as_stored(custom: CustomResourceVersion, value: bytes) -> bool:
             _is_served_as_stored.clear()
         item = _DECODER.decode(value)
         served = schema.prune_and_default(item, UnknownFieldCollector())
-        _is_served_as_stored[digest] = _ENCODER.encode(served) == _ENCODER.encode(item)
+        _is_served_as_stored[digest] = _SORTING_ENCODER.encode(served) == _SORTING_ENCODER.encode(
+            item
+        )
     return _is_served_as_stored[digest]
 
 
