@@ -51,7 +51,7 @@ class Entries(Generic[V]):
         self._by_index: defaultdict[str, defaultdict[str, dict[bytes, Entry[V]]]] = defaultdict(
             lambda: defaultdict(dict)
         )
-        self._lazy_indexes: dict[IndexScope, _LazyIndexes[V]] = {}
+        self._lazy_indexes: defaultdict[IndexScope, _LazyIndexes[V]] = defaultdict(_LazyIndexes)
 
     def __len__(self) -> int:
         return len(self.by_key)
@@ -82,7 +82,7 @@ class Entries(Generic[V]):
         entries = self.by_key if scope is None else self._by_index[scope[0]].get(scope[1])
         if not entries:
             return LazyIndex({}, values_of)
-        indexes = self._lazy_indexes.setdefault(scope, _LazyIndexes())
+        indexes = self._lazy_indexes[scope]
         if not is_evictable:
             if values_of not in indexes.pinned:
                 indexes.pinned[values_of] = LazyIndex(entries, values_of)

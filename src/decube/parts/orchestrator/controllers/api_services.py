@@ -14,7 +14,6 @@ from decube.parts.orchestrator.controllers.runtime.controller import (
     CustomQueueController,
     ObjectController,
 )
-from decube.parts.orchestrator.controllers.runtime.indexes import ObjectIndex
 from decube.parts.orchestrator.controllers.runtime.plan import (
     CreateStep,
     ReconcilePlan,
@@ -23,7 +22,6 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
     plan_update,
     send_api_writes,
 )
-from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject
 from decube.parts.orchestrator.controllers.runtime.watches import (
     Watch,
     map_endpoint_slice_to_service,
@@ -42,7 +40,6 @@ from decube.parts.orchestrator.model.kinds import (
     ENDPOINT_SLICES,
     NAMESPACES,
     SERVICES,
-    ResourceKind,
 )
 from decube.parts.orchestrator.model.metadata import ObjectKey, name_of
 from decube.parts.orchestrator.model.networks import SERVICE_NAME
@@ -65,7 +62,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.aggregation.aggregator import Aggregator
     from decube.parts.orchestrator.aggregation.client import ApiServiceBackend
     from decube.parts.orchestrator.aggregation.extension_server import ExtensionServer
-    from decube.parts.orchestrator.controllers.runtime.snapshot import CacheSnapshot
+    from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, CacheSnapshot
     from decube.parts.orchestrator.registry.storage.selection import IndexedObjectFields
     from decube.reconcile.queue import WorkQueue
 
@@ -178,14 +175,6 @@ def _plan_available_condition_update(
     )
 
 
-def _api_group_of(cached: CachedObject) -> str:
-    """Return the group of a CRD, named `plural.group`, or of an APIService, `version.group`."""
-    return cached.name.partition(".")[2]
-
-
-_API_SERVICES_BY_GROUP: Final = ObjectIndex(API_SERVICES, lambda cached: [_api_group_of(cached)])
-
-
 class CrdAPIServiceRegistrationController(CustomQueueController[str]):
     """Registers an APIService for each served version of a CRD, like `autoRegisterController`.
 
@@ -197,15 +186,13 @@ class CrdAPIServiceRegistrationController(CustomQueueController[str]):
 
     @override
     async def feed_work_queue(self, context: ControllerContext, queue: WorkQueue[str]) -> None:
-        async def watch(kind: ResourceKind) -> None:
-            def enqueue(changes: Iterable[EntryChange[IndexedObjectFields]]) -> None:
-                for old, new in changes:
-                    if entry := new or old:
-                        queue.add(_api_group_of(CachedObject(kind, entry)))
+        def enqueue(changes: Iterable[EntryChange[IndexedObjectFields]]) -> None:
+            for old, new in changes:
+                if entry := new or old:
+                    queue.add(entry.view.spec.group)
 
-            await list_and_watch(context.watch_cache_of_kind(kind), enqueue)
-
-        await run_all(watch(CUSTOM_RESOURCE_DEFINITIONS), watch(API_SERVICES))
+        caches = map(context.watch_cache_of_kind, (CUSTOM_RESOURCE_DEFINITIONS, API_SERVICES))
+        await run_all(*(list_and_watch(cache, enqueue) for cache in caches))
 
     @override
     async def reconcile(self, key: str, context: ControllerContext) -> float | None:
@@ -217,7 +204,9 @@ class CrdAPIServiceRegistrationController(CustomQueueController[str]):
             for version, kinds in (group.by_version.items() if group else ())
             if kinds[-1].custom is not None
         }
-        existing = {cached.name: cached for cached in _API_SERVICES_BY_GROUP.find(snapshot, key)}
+        existing = {
+            cached.name: cached for cached in snapshot.list_by_index(API_SERVICES, "group", key)
+        }
         steps: list[Step] = [
             CreateStep(
                 API_SERVICES,

@@ -230,7 +230,9 @@ class CacheSnapshot:
         self, kind: ResourceKind[AnyObjectT], namespace: str | None = None
     ) -> Iterator[CachedObject[AnyObjectT]]:
         """Return the objects of a kind, optionally of one namespace, without decoding them."""
-        return (CachedObject(kind, entry) for entry in self._list_cache_entries(kind, namespace))
+        indexer = self._indexer_of(kind)
+        entries = indexer.entries() if namespace is None else indexer.select("namespace", namespace)
+        return (CachedObject(kind, entry) for entry in list(entries))
 
     def list_by_index(
         self, kind: ResourceKind[AnyObjectT], index: str, value: str
@@ -245,14 +247,6 @@ class CacheSnapshot:
         index = self._indexer_of(kind).lazy_index(values_of, _scope_of_namespace(namespace))
         index.refresh()
         return index
-
-    def _list_cache_entries(
-        self, kind: ResourceKind, namespace: str | None
-    ) -> list[Entry[IndexedObjectFields]]:
-        indexer = self._indexer_of(kind)
-        return list(
-            indexer.entries() if namespace is None else indexer.select("namespace", namespace)
-        )
 
     def list_owned_undecoded_objects(
         self, kind: ResourceKind[AnyObjectT], owner_uid: str

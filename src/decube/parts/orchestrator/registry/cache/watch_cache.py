@@ -16,7 +16,11 @@ from decube.model.selector import EVERYTHING, Selector
 from decube.objects.cache import Cache
 from decube.objects.cache_storage import Entry
 from decube.parts.orchestrator.model.errors import StatusError
-from decube.parts.orchestrator.model.kinds import CUSTOM_RESOURCE_DEFINITIONS, ResourceKind
+from decube.parts.orchestrator.model.kinds import (
+    API_SERVICES,
+    CUSTOM_RESOURCE_DEFINITIONS,
+    ResourceKind,
+)
 from decube.parts.orchestrator.model.schema import protobuf
 from decube.parts.orchestrator.registry.cache.notifier import WatcherNotifier, WatcherWakeupQueue
 from decube.parts.orchestrator.registry.storage.rows import stored_object_to_response_json
@@ -182,7 +186,7 @@ def index_functions_of_kind(
     kind: ResourceKind,
 ) -> Mapping[str, Callable[[IndexedObjectFields], Iterable[str]]]:
     """Return the index functions of a kind's watch cache by name, like `cache.Indexers`."""
-    if kind is CUSTOM_RESOURCE_DEFINITIONS:
+    if kind in (CUSTOM_RESOURCE_DEFINITIONS, API_SERVICES):
         return {**_INDEXES, "group": index_by_api_group}
     return _INDEXES
 

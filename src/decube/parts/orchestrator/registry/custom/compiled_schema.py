@@ -48,7 +48,6 @@ class CompiledSchema:
 
     def __init__(self, schema_json: msgspec.Raw) -> None:
         self._schema_json = schema_json
-        self.digest = hash(bytes(schema_json))
 
     @cached_property
     def structural_schema(self) -> StructuralSchema:

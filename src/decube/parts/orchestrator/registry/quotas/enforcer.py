@@ -117,13 +117,12 @@ class QuotaEnforcer:
             else positive_resource_difference(usage, quota_usage_of_object(kind, old, now))
         )
         scopes = quota_scopes_of_object(kind, item)
+        old_scopes = () if old is None else quota_scopes_of_object(kind, old)
         changed: list[ResourceQuota] = []
         for quota in quotas:
             if not matches_scopes(quota, scopes):
                 continue
-            was_counted = old is not None and matches_scopes(
-                quota, quota_scopes_of_object(kind, old)
-            )
+            was_counted = old is not None and matches_scopes(quota, old_scopes)
             needed = increase if was_counted else usage
             if needed and (used := _check_quota_and_add_usage(quota, kind, item, needed)):
                 changed.append(

@@ -163,7 +163,7 @@ def _can_serve_as_stored(custom: CustomResourceVersion, value: bytes) -> bool:
     schema = get_compiled_schema(custom)
     if not schema.structural_schema.has_defaults:
         return True
-    if (digest := hash((schema.digest, value))) not in _is_served_as_stored:
+    if (digest := hash((custom.schema_digest, value))) not in _is_served_as_stored:
         if len(_is_served_as_stored) >= _CHECKED_OBJECTS_MAX:
             _is_served_as_stored.clear()
         item = _DECODER.decode(value)

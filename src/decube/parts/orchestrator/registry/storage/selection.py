@@ -193,7 +193,7 @@ def index_by_node(view: IndexedObjectFields) -> Sequence[str]:
 
 
 def index_by_api_group(view: IndexedObjectFields) -> Sequence[str]:
-    """Return the `spec.group` of a CustomResourceDefinition."""
+    """Return the `spec.group` of a CustomResourceDefinition or an APIService."""
     return (view.spec.group,)
 
 

@@ -36,7 +36,7 @@ def store_with_version_conversion(
     store: Store, kind: ResourceKind, converter: CustomResourceConverter | None
 ) -> Store:
     """Return the store for a kind, wrapped to convert versions if it has a conversion webhook."""
-    if converter is None or kind.custom is None or kind.custom.conversion is None:
+    if converter is None or not kind.has_conversion_webhook:
         return store
     return VersionConvertingStore(store, kind, converter)
 
