@@ -73,7 +73,7 @@ _CONDITIONS: Final = (
         "it applies to the backend cluster",
     ),
     _IneffectiveKeysRule(
-        ("cluster.re", "cluster.etcd_"),
+        ("cluster.re", "cluster.etcd_", "etcd.snapshot_catchup_entries"),
         lambda settings: settings.store.backend not in ("auto", "cluster"),
         "it applies to the backend cluster",
     ),

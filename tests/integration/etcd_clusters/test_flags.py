@@ -23,6 +23,7 @@ ALL_TUNING = Tuning(
     heartbeat_interval_ms=50,
     election_timeout_ms=500,
     snapshot_count=5000,
+    snapshot_catchup_entries=1000,
     max_snapshots=3,
     max_wals=3,
     quota_backend_bytes=1 << 30,

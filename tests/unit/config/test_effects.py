@@ -139,6 +139,7 @@ KEY_TESTS = {
     "store.connect_timeout": f"{EXIT_CODES}::test_unreachable_endpoints_are_reported_in_time",
     "store.request_timeout": f"{OUTAGES}::test_calls_end_in_time_while_there_is_no_server",
     "store.leader_ttl": f"{SHARED_STORE}::test_when_the_leader_is_killed_the_other_leads",
+    "etcd.snapshot_catchup_entries": CLUSTER_OPTIONS,
     "etcd.heartbeat_interval": CLUSTER_OPTIONS,
     "etcd.election_timeout": CLUSTER_OPTIONS,
     "cluster.own_address": CLUSTER_OPTIONS,

@@ -33,6 +33,14 @@ class EtcdSettings(Section, frozen=True, kw_only=True):
             least=0,
         ),
     ] = 10_000
+    snapshot_catchup_entries: Annotated[
+        int,
+        integer_setting(
+            "Backend `cluster`, with etcd 3.6 or later: recent writes that each member keeps in "
+            "memory. A member that falls further behind receives the whole database. Use etcd's "
+            "own default, 5000, for databases of gigabytes or thousands of writes a second."
+        ),
+    ] = 1000
     heartbeat_interval: Annotated[
         int, integer_setting("Backend `cluster`: interval of the leader's heartbeats, in ms.")
     ] = 100

@@ -184,6 +184,7 @@ def _etcd_tuning(settings: Settings) -> Tuning:
         heartbeat_interval_ms=etcd.heartbeat_interval,
         election_timeout_ms=etcd.election_timeout,
         snapshot_count=etcd.snapshot_count,
+        snapshot_catchup_entries=etcd.snapshot_catchup_entries,
         max_snapshots=etcd.max_snapshots,
         max_wals=etcd.max_wals,
         quota_backend_bytes=etcd.quota_backend_bytes,

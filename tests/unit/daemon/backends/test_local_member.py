@@ -17,6 +17,8 @@ from decube.daemon.backends.cluster_options import (
 from decube.daemon.backends.local_member import LocalMember, find_local_member
 from decube.kit.exit_codes import StartFailure
 from decube.kit.net.addresses import parse_address
+from decube.parts.etcd_clusters.process.binary import Version
+from decube.parts.etcd_clusters.process.flags import command_line
 
 
 def find(peers: str, own: str = "") -> LocalMember:
@@ -67,6 +69,7 @@ def test_the_settings_reach_etcd_and_gossip(tmp_path: Path) -> None:
         "DECUBE_CLUSTER_ETCD_BINARIES": "/opt/etcd-*/etcd",
         "DECUBE_ETCD_HEARTBEAT_INTERVAL": "50",
         "DECUBE_ETCD_ELECTION_TIMEOUT": "700",
+        "DECUBE_ETCD_SNAPSHOT_CATCHUP_ENTRIES": "3000",
     }
     settings = load(environment=environment).settings
     own = find_local_member(settings)
@@ -78,6 +81,7 @@ def test_the_settings_reach_etcd_and_gossip(tmp_path: Path) -> None:
     assert options.member.client_tls == certificates.files.server
     assert options.member.tuning.heartbeat_interval_ms == 50
     assert options.member.tuning.election_timeout_ms == 700
+    assert "--snapshot-catchup-entries=3000" in command_line(options.member, None, Version(3, 6))
     assert (options.size, options.restore, options.dead_after_s) == (3, "never", 90)
     assert options.binary == Path("/opt/etcd/etcd")
     assert options.binaries == ("/opt/etcd-*/etcd",)

@@ -118,6 +118,7 @@ def _version_specific_flags(tuning: Tuning, version: Version) -> dict[str, str]:
     if version >= _STABLE_NAMES:
         return {
             "feature-gates": "CompactHashCheck=true",
+            "snapshot-catchup-entries": str(tuning.snapshot_catchup_entries or ""),
             "watch-progress-notify-interval": interval,
         }
     flags = {}
