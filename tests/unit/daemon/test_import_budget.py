@@ -8,6 +8,9 @@ import sys
 from typing import TYPE_CHECKING
 
 import pytest
+from tests.support.peers import etcd_of
+from tests.support.replication.three_machines import free_peer_port
+from tools.ports import free_port
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -48,19 +51,31 @@ def modules_of(program: str, *arguments: str, **environment: str) -> set[str]:
     return set(done.stdout.strip().splitlines()[-1].split())
 
 
+def modules_of_server(directory: Path, **environment: str) -> set[str]:
+    listeners = ("NODE_LISTEN_ADDRESS", "API_REST_ADDRESS", "API_GRPC_ADDRESS")
+    defaults = {f"DECUBE_{name}": "127.0.0.1:0" for name in listeners}
+    defaults["DECUBE_LOGGING_OUTPUT"] = str(directory / "log")
+    return modules_of(SERVER, str(directory), **(defaults | environment))
+
+
+def test_a_server_with_its_own_etcd_imports_no_terminal_libraries(tmp_path: Path) -> None:
+    """This backend imported structlog first, and with it rich and Pygments."""
+    modules = modules_of_server(
+        tmp_path,
+        DECUBE_STORE_BACKEND="cluster",
+        DECUBE_NODE_LISTEN_ADDRESS=f"127.0.0.1:{free_port()}",
+        DECUBE_NODE_PEER_ADDRESSES=f"127.0.0.1:{free_peer_port()}",
+        DECUBE_CLUSTER_ETCD_BINARY=str(etcd_of("3.7")),
+    )
+    assert "decube.daemon.backends.cluster" in modules
+    assert not modules & {"rich", "pygments"}
+
+
 @pytest.mark.parametrize(("grpc", "budget"), [("true", 1240), ("false", 1115)])
 def test_a_server_imports_no_more_modules_than_its_budget(
     tmp_path: Path, grpc: str, budget: int
 ) -> None:
-    listeners = ("NODE_LISTEN_ADDRESS", "API_REST_ADDRESS", "API_GRPC_ADDRESS")
-    environment = {f"DECUBE_{name}": "127.0.0.1:0" for name in listeners}
-    modules = modules_of(
-        SERVER,
-        str(tmp_path),
-        DECUBE_API_GRPC_ENABLED=grpc,
-        DECUBE_LOGGING_OUTPUT=str(tmp_path / "log"),
-        **environment,
-    )
+    modules = modules_of_server(tmp_path, DECUBE_API_GRPC_ENABLED=grpc)
     has_api = "decube.serving.grpc" in modules
     assert has_api == (grpc == "true"), "a disabled API must not be imported"
     assert not modules & {"grpc", "rich", "obstore", "cyclopts"}

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from decube.config.replication import is_replication_enabled
 from decube.daemon.backends.stores import open_embedded, open_remote
 from decube.kit.errors import Invalid
+from decube.kit.imports import import_structlog
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -72,6 +73,7 @@ async def open_backend(
     """Open the store. For an embedded store, also open the etcd and replication listeners."""
     settings = node.settings
     if settings.store.backend == "cluster":
+        import_structlog()
         from decube.daemon.backends.cluster import open_cluster  # noqa: PLC0415 - only this backend
 
         cluster = await open_cluster(directory.path, node, resources)
