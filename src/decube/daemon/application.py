@@ -36,6 +36,7 @@ from decube.kit.clock import SystemClock
 from decube.kit.errors import Exhausted
 from decube.kit.ids import RandomIds
 from decube.kit.log_file import Rotation
+from decube.kit.process.memory import trim_heap_periodically
 from decube.kit.tasks import cancel_and_wait
 from decube.model.replication import NOT_REPLICATED
 from decube.model.reserved_keys import OwnerToken
@@ -277,7 +278,7 @@ def _process_tasks(
 ) -> list[Task]:
     """Return the tasks of the process itself: the watchdog, and certificate reloads."""
     settings = node.settings
-    tasks = []
+    tasks = [Task("heap-trimming", lambda: trim_heap_periodically(SystemClock()))]
     if interval_s := watchdog_interval_s():
         tasks.append(Task("watchdog", lambda: ping_watchdog(interval_s)))
     by_listener = dict(certificates.by_listener)

@@ -3,11 +3,20 @@
 from __future__ import annotations
 
 import gc
-from typing import Final
+import time
+from functools import cache
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from ctypes import CDLL
+
+    from decube.kit.clock import Clock
 
 LARGE_BYTES: Final = 128 << 10
 SERVER_GC_THRESHOLDS: Final = (50_000, 10, 10)
 """Requests in flight hold tens of thousands of containers, which are freed without a collection."""
+_TRIM_INTERVAL_S_MIN: Final = 2.0
+_TRIM_TIME_SHARE_MAX: Final = 0.001
 _M_MMAP_THRESHOLD: Final = -3
 _M_ARENA_MAX: Final = -8
 _keeps_startup_garbage = False
@@ -48,9 +57,26 @@ def release_free_memory() -> None:
     _call_libc("malloc_trim", 0)
 
 
+async def trim_heap_periodically(clock: Clock) -> None:
+    """Return the free pages of the heap to the system, which glibc would keep after a burst.
+
+    A large, fragmented heap takes longer to trim, so it is trimmed less often.
+    """
+    duration_s = 0.0
+    while True:
+        await clock.sleep(max(_TRIM_INTERVAL_S_MIN, duration_s / _TRIM_TIME_SHARE_MAX))
+        started_s = time.thread_time()
+        _call_libc("malloc_trim", 0)
+        duration_s = time.thread_time() - started_s
+
+
 def _call_libc(name: str, *arguments: int) -> None:
+    if (function := getattr(_libc(), name, None)) is not None:
+        function(*arguments)
+
+
+@cache
+def _libc() -> CDLL:
     import ctypes  # noqa: PLC0415 - only where it is used
 
-    function = getattr(ctypes.CDLL(None), name, None)
-    if function is not None:
-        function(*arguments)
+    return ctypes.CDLL(None)

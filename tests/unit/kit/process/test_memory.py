@@ -34,6 +34,22 @@ used = use_and_free(100_000, 1000)
 assert resident_mib() - before > 90
 freeze_startup_objects()
 """
+AFTER_A_BURST = """
+import asyncio
+from decube.kit.clock import ManualClock
+from decube.kit.process.memory import trim_heap_periodically
+
+async def pass_time():
+    clock = ManualClock()
+    trimming = asyncio.create_task(trim_heap_periodically(clock))
+    await asyncio.sleep(0)
+    await clock.advance(10)
+    trimming.cancel()
+
+before = resident_mib()
+used = use_and_free(100_000, 1000)
+asyncio.run(pass_time())
+"""
 MEMORY_OF_OTHERS = """
 use_single_malloc_arena()
 before = resident_mib()
@@ -63,6 +79,10 @@ def test_large_blocks_are_returned_to_the_system() -> None:
 def test_free_memory_is_returned_to_the_system() -> None:
     """A server kept 16 MB that only its imports had used."""
     assert growth_mib(FREE_MEMORY) < 10
+
+
+def test_the_memory_of_a_burst_is_returned_to_the_system() -> None:
+    assert growth_mib(AFTER_A_BURST) < 10
 
 
 def test_threads_use_memory_that_others_have_freed() -> None:
