@@ -298,6 +298,7 @@ class KubernetesControlPlanePart(Part):
             networks=self._networks,
             disabled_plugins=self._options.disabled_plugins,
             guard=self._guard,
+            is_store_remote=self._is_store_remote,
         )
 
     async def _bootstrap_and_run_controllers(self, registry: Registry, store: Store) -> None:

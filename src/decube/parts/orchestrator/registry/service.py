@@ -135,10 +135,12 @@ class Registry:
         networks: ClusterNetworks = DEFAULT_NETWORKS,
         disabled_plugins: DisabledPlugins = frozenset(),
         guard: Guard | None = None,
+        is_store_remote: Callable[[], bool] = lambda: False,
     ) -> None:
         self.networks = networks
         self.disabled_plugins = disabled_plugins
         self._store = store
+        self._is_store_remote = is_store_remote
         self._leases = leases
         self._listers = listers
         self._converter = None if listers is None else listers.converter
@@ -214,8 +216,7 @@ class Registry:
         After a concurrent write, `change` is called again with the latest object. The object that
         `change` returns must have the current `resourceVersion`, or none. Raises `StatusError`.
         """
-        cached = self._get_raw_from_watch_cache(kind, key) if options.replaced_version else None
-        if cached is not None and str(cached.mod_revision) == options.replaced_version:
+        if (cached := self._cached_object_to_update(kind, key, options)) is not None:
             return cast(
                 "ObjectT", await self._update_from_cached_object(kind, cached, change, options)
             )
@@ -223,13 +224,23 @@ class Registry:
         row = await read_stored_object(store, kind, *key)
         return cast("ObjectT", await self._update_with_retries(store, kind, row, change, options))
 
+    def _cached_object_to_update(
+        self, kind: ResourceKind, key: ObjectKey, options: WriteOptions
+    ) -> KeyValue | None:
+        """Return the cached object if an update should start from it, not from a store read."""
+        if not options.replaced_version:
+            # A stale object costs a second attempt, which is more than a read of a local store.
+            return self._get_raw_from_watch_cache(kind, key) if self._is_store_remote() else None
+        cached = self._get_raw_from_watch_cache(kind, key)
+        return cached if cached and str(cached.mod_revision) == options.replaced_version else None
+
     def _get_raw_from_watch_cache(self, kind: ResourceKind, key: ObjectKey) -> KeyValue | None:
         """Return an object from the watch cache, to save a store read before a write.
 
-        Returns None on a cache miss, and always for custom resources and Leases.
+        Returns None on a cache miss, and for kinds whose reads change the stored object: by a
+        conversion webhook, or by the in-memory renewals of Leases.
         """
-        # The cache lacks the conversions of custom resources, and the renewals of Leases.
-        if self._listers is None or kind.custom is not None or kind is LEASES:
+        if self._listers is None or kind.has_conversion_webhook or kind is LEASES:
             return None
         return self._listers.get_raw_from_cache(kind, key)
 
@@ -243,26 +254,23 @@ class Registry:
         """Update an object starting from its cached, possibly stale, key-value pair.
 
         A successful compare-and-swap proves that the cache was current. After an error or a no-op
-        update, the store is read to check that.
+        update, the store is read, and the update is repeated if the cache was stale.
         """
+        key, warning_count = kind.parse_key(row.key), len(options.warnings)
         try:
             updated = await self._update_with_retries(self._store, kind, row, change, options)
         except StatusError:
-            await self._raise_if_cached_object_stale(kind, row, change)
-            raise
-        if updated["metadata"]["resourceVersion"] == options.replaced_version:
-            await self._raise_if_cached_object_stale(kind, row, change)
-        return updated
-
-    async def _raise_if_cached_object_stale(
-        self, kind: ResourceKind, row: KeyValue, check: Callable[[Any], Any]
-    ) -> None:
-        """Raise Conflict or NotFound if a cached object was changed or deleted in the store."""
-        key = kind.parse_key(row.key)
-        current = await read_stored_object(self._store, kind, *key)
-        if current.mod_revision != row.mod_revision:
-            check(decode_stored_object(kind, current.value, current.mod_revision))
-            raise conflict(kind, key[1])
+            current = await read_stored_object(self._store, kind, *key)
+            if current.mod_revision == row.mod_revision:
+                raise
+        else:
+            if updated["metadata"]["resourceVersion"] != str(row.mod_revision):
+                return updated
+            current = await read_stored_object(self._store, kind, *key)
+            if current.mod_revision == row.mod_revision:
+                return updated
+        del options.warnings[warning_count:]
+        return await self._update_with_retries(self._store, kind, current, change, options)
 
     async def _update_with_retries(
         self,
@@ -272,8 +280,9 @@ class Registry:
         change: Callable[[Any], Any],
         options: WriteOptions,
     ) -> Object:
-        key = kind.parse_key(row.key)
+        key, warning_count = kind.parse_key(row.key), len(options.warnings)
         for attempt in range(_ATTEMPTS_MAX):
+            del options.warnings[warning_count:]  # They were about an outdated object.
             old, new, weight = await _compute_updated_object(kind, row, change, options)
             expected_version = new["metadata"].pop("resourceVersion", "")
             if expected_version not in ("", "0", str(row.mod_revision)):
