@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
@@ -29,6 +30,7 @@ _DURATION_FORMATS: Final = (
     (8 * _YEAR, _YEAR, "y", _DAY, "d"),
     (float("inf"), _YEAR, "y", 0, ""),
 )
+_UPPER_BOUNDS_S: Final = [bound_s for bound_s, *_ in _DURATION_FORMATS]
 
 
 class Column(NamedTuple):
@@ -58,9 +60,7 @@ def human_duration(seconds: float) -> str:
     """Format a duration like upstream's `HumanDuration`: `41s`, `2m17s`, `3d4h`."""
     if seconds < 0:
         return "0s" if seconds >= -_CLOCK_SKEW_S else "<invalid>"
-    _, size_s, unit, rest_s, rest_unit = next(
-        bounds for bounds in _DURATION_FORMATS if seconds < bounds[0]
-    )
+    _, size_s, unit, rest_s, rest_unit = _DURATION_FORMATS[bisect_right(_UPPER_BOUNDS_S, seconds)]
     count, left_s = divmod(int(seconds), size_s)
     rest = left_s // rest_s if rest_s else 0
     return f"{count}{unit}{rest}{rest_unit}" if rest else f"{count}{unit}"

@@ -48,18 +48,14 @@ def _find_pod_condition(pod: Pod, condition_type: str) -> PodCondition:
 
 def _format_ready_containers(pod: Pod, _: datetime) -> str:
     """Return the number of ready containers and their total, such as `1/2`, including sidecars."""
-    sidecars = _sidecar_container_names(pod)
-    containers = _container_statuses(pod)
-    count = sum(
-        bool(container.get("ready") and container["state"].get("running"))
-        for container in containers
-    )
-    count += sum(
-        bool(container.get("ready") and container.get("started"))
-        for container in _init_container_statuses(pod)
-        if container["name"] in sidecars
-    )
-    return f"{count}/{len(pod['spec'].get('containers') or ()) + len(sidecars)}"
+    ready, total = 0, len(pod["spec"].get("containers") or ())
+    for container in _container_statuses(pod):
+        ready += bool(container.get("ready") and container["state"].get("running"))
+    if sidecars := _sidecar_container_names(pod):
+        for container in _init_container_statuses(pod):
+            if container["name"] in sidecars:
+                ready += bool(container.get("ready") and container.get("started"))
+    return f"{ready}/{total + len(sidecars)}"
 
 
 def _termination_reason(state: ContainerStateTerminated) -> str:
@@ -73,7 +69,6 @@ def _termination_reason(state: ContainerStateTerminated) -> str:
 
 def _format_pod_init_progress(pod: Pod) -> str:
     """Return the progress or failure of init containers, such as `Init:0/2`; "" once done."""
-    sidecars = _sidecar_container_names(pod)
     for index, container in enumerate(_init_container_statuses(pod)):
         terminated, waiting = (
             container["state"].get("terminated"),
@@ -81,7 +76,7 @@ def _format_pod_init_progress(pod: Pod) -> str:
         )
         if terminated is not None and not terminated.get("exitCode"):
             continue
-        if container["name"] in sidecars and container.get("started"):
+        if container.get("started") and container["name"] in _sidecar_container_names(pod):
             continue
         if terminated is not None:
             return f"Init:{_termination_reason(terminated)}"
@@ -122,27 +117,32 @@ def _format_pod_status(pod: Pod, _: datetime) -> str:
             return "Terminating"
     if _find_pod_condition(pod, "PodScheduled").get("reason") == "SchedulingGated":
         reason = "SchedulingGated"
-    is_initialized = _find_pod_condition(pod, "Initialized").get("status") == "True"
     initializing = _format_pod_init_progress(pod)
-    if initializing and not is_initialized:
+    if initializing and _find_pod_condition(pod, "Initialized").get("status") != "True":
         return initializing
     return _pod_status_text_from_containers(pod, reason)
 
 
 def _format_restarts(pod: Pod, now: datetime) -> str:
     """Return the restart count and the time since the last restart, such as `3 (5m ago)`."""
-    sidecars = _sidecar_container_names(pod)
-    statuses = _init_container_statuses(pod)
-    if not _format_pod_init_progress(pod):
-        statuses = [container for container in statuses if container["name"] in sidecars]
-        statuses += _container_statuses(pod)
-    count = sum(container.get("restartCount", 0) for container in statuses)
-    finish_times = [
-        container.get("lastState", {}).get("terminated", {}).get("finishedAt")
-        for container in statuses
-    ]
-    last = max((finished for finished in finish_times if finished), default="")
+    count, last = 0, ""
+    for container in _statuses_with_counted_restarts(pod):
+        count += container.get("restartCount", 0)
+        if terminated := container.get("lastState", {}).get("terminated"):
+            last = max(last, terminated.get("finishedAt") or "")
     return f"{count} ({format_age(last, now)} ago)" if count and last else str(count)
+
+
+def _statuses_with_counted_restarts(pod: Pod) -> list[ContainerStatus]:
+    """Return a pod's init container statuses while it initializes, then all long-running ones."""
+    init_statuses = _init_container_statuses(pod)
+    if not init_statuses:
+        return _container_statuses(pod)
+    if _format_pod_init_progress(pod):
+        return init_statuses
+    sidecars = _sidecar_container_names(pod)
+    sidecar_statuses = [status for status in init_statuses if status["name"] in sidecars]
+    return sidecar_statuses + _container_statuses(pod)
 
 
 def _format_readiness_gates(pod: Pod, _: datetime) -> str:
@@ -180,13 +180,13 @@ class _PartialPodMetadata(TypedDict, total=False):
     deletionTimestamp: Any
     deletionGracePeriodSeconds: Any
     labels: Any
-    annotations: Any
-    ownerReferences: Any
+    annotations: msgspec.Raw
+    ownerReferences: msgspec.Raw
     finalizers: Any
 
 
 class _PartialPodSpec(TypedDict, total=False):
-    containers: Any
+    containers: list[msgspec.Raw] | None
     initContainers: Any
     nodeName: Any
     readinessGates: Any
