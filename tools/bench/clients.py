@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import os
+import shutil
 import time
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from operator import attrgetter
 from platform import python_version
 from statistics import harmonic_mean, mean
 from typing import TYPE_CHECKING, NamedTuple
@@ -24,15 +26,16 @@ pods, {nodes:,} nodes renew their leases and report the pods as running, and an 
 The pods are deleted, and the load runs again on the same server. Then come {deployments}
 Deployments of one replica (median), and ConfigMaps from 32 clients. Memory is that of a new server.
 
-Each control plane runs once. Kubernetes is kube-apiserver, kube-controller-manager and
-kube-scheduler on etcd 3.7.1, without their limits on requests in a second. DeCube runs on Python
-{python}. `store.backend: cluster` has one member here, so it shows the cost of etcd but not that of
+The control planes take turns for {rounds} rounds, each on new servers, and each load counts with
+its median round. Kubernetes is kube-apiserver, kube-controller-manager and kube-scheduler on
+etcd 3.7.1, without their limits on requests in a second. DeCube runs on Python {python}.
+`store.backend: cluster` has one member here, so it shows the cost of etcd but not that of
 replication or of TLS between servers. CPU time and memory include etcd."""
 FLOOR = """\
 The floor: the clients share the {cores} cores with the server. The best ratio is that of a server
 that needs no CPU time at all. CPU time per pod ends when all pods run, and includes the nodes.
 With `store.backend: cluster`, etcd's CPU time is part of the floor."""
-NODES, PODS, POD_ROUNDS = 1000, 3000, 2
+NODES, PODS, POD_REPETITIONS = 1000, 3000, 2
 FEW_NODES = 100
 DEPLOYMENTS = 20
 CONFIG_MAPS_S = 10
@@ -51,7 +54,7 @@ class Run:
 
     @property
     def pod_rate(self) -> float:
-        """Pods per second, over all rounds."""
+        """Pods per second, over all repetitions."""
         return harmonic_mean([load.rate for load in self.pods])
 
 
@@ -65,18 +68,34 @@ class Metric(NamedTuple):
 
 
 def measure(bench: Bench) -> Section:
-    """Measure each control plane in turn."""
-    runs = []
-    for start in (planes.kubernetes, planes.decube, planes.decube_on_etcd):
-        runs.append(_run(bench, start))
-        print(f"  {start.__name__}: {runs[-1]}", flush=True)
-    return section(bench, *runs)
+    """Measure the control planes in turns, because the speed of a machine drifts."""
+    starts = (planes.kubernetes, planes.decube, planes.decube_on_etcd)
+    runs: dict[planes.Start, list[Run]] = {start: [] for start in starts}
+    for start in starts * bench.rounds:
+        runs[start].append(_run(bench, start))
+        print(f"  {start.__name__}: {runs[start][-1]}", flush=True)
+    return section(bench, *map(median_run, runs.values()))
+
+
+def median_run(runs: Sequence[Run]) -> Run:
+    """Combine the median round of each load."""
+
+    def median_by(figure: str) -> Run:
+        return sorted(runs, key=attrgetter(figure))[len(runs) // 2]
+
+    return replace(
+        median_by("memory_mib"),
+        pods=median_by("pod_rate").pods,
+        deployments=median_by("deployments.p50_ms").deployments,
+        config_maps=median_by("config_maps.rate").config_maps,
+    )
 
 
 def _run(bench: Bench, start: planes.Start) -> Run:
     directory, pods = bench.directory / "clients" / start.__name__, bench.sized(PODS)
+    shutil.rmtree(directory, ignore_errors=True)
     with start(directory / "load") as plane, kubesim.cluster(plane, bench.sized(NODES)) as cluster:
-        rounds = [cluster.load("schedule", pods=pods) for _ in range(POD_ROUNDS)]
+        pod_loads = [cluster.load("schedule", pods=pods) for _ in range(POD_REPETITIONS)]
         deployments = cluster.load("deploy", times=DEPLOYMENTS, keep=True)
         duration = f"{bench.sized(1000 * CONFIG_MAPS_S)}ms"
         config_maps = cluster.load("create", keep=True, **{"for": duration})
@@ -86,7 +105,7 @@ def _run(bench: Bench, start: planes.Start) -> Run:
     ):
         cluster.load("schedule", pods=pods, keep=True)
         time.sleep(SETTLE_S)  # noqa: TID251 - until the controllers have finished
-        return Run(rounds, deployments, config_maps, plane.memory_mib(), plane.etcd.memory_mib())
+        return Run(pod_loads, deployments, config_maps, plane.memory_mib(), plane.etcd.memory_mib())
 
 
 def section(bench: Bench, peer: Run, embedded: Run, on_etcd: Run) -> Section:
@@ -128,7 +147,11 @@ def section(bench: Bench, peer: Run, embedded: Run, on_etcd: Run) -> Section:
         f"- etcd alone, below DeCube: {amount(etcd_mib)} MiB, {etcd_mib / peer.memory_mib:.2f}x",
     ]
     about = ABOUT.format(
-        pods=pods, nodes=bench.sized(NODES), deployments=DEPLOYMENTS, python=python_version()
+        pods=pods,
+        nodes=bench.sized(NODES),
+        deployments=DEPLOYMENTS,
+        rounds=bench.rounds,
+        python=python_version(),
     )
     return Section(TITLE, about, lines=lines)
 
