@@ -81,6 +81,7 @@ __all__ = [
     "is_same_json",
     "lz4_compress",
     "lz4_decompress",
+    "purge_free_memory",
     "read_log",
     "with_sorted_keys",
 ]
@@ -555,6 +556,9 @@ class PartsDigest:
 
     def hexdigest(self) -> str:
         """Return the digest of the stream in hex."""
+
+def purge_free_memory() -> None:
+    """Return the free pages of the core's allocator to the system."""
 
 def lz4_compress(data: bytes, dictionary: bytes) -> bytes:
     """Compress data into a block, which begins with the data's length: 32 bits, little-endian."""

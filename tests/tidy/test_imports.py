@@ -21,6 +21,7 @@ def imported(path: Path) -> set[str]:
 BRIDGES = (
     "store/",
     "kit/grpc/transport.py",
+    "kit/process/memory.py",
     "objects/cache_compression.py",
     "parts/etcd_clusters/peers/gossip.py",
     "parts/orchestrator/model/schema/",

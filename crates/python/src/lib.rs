@@ -84,6 +84,8 @@ mod _native {
     #[pymodule_export]
     use crate::offline::{PyOfflineRestore, import_etcd_file};
     #[pymodule_export]
+    use crate::purge::purge_free_memory;
+    #[pymodule_export]
     use crate::range::PyRangePages;
     #[pymodule_export]
     use crate::read_log::read;

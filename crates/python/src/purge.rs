@@ -11,6 +11,7 @@ use std::thread::{Builder, JoinHandle};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use pyo3::pyfunction;
 
 /// Half of the allocator's delay. Memory that was freed just before is returned too, and costs a page
 /// fault for each 4 KiB when it is needed again.
@@ -45,7 +46,13 @@ impl Drop for Purger {
 
 fn run(stopped: &Receiver<Infallible>) {
     while let Err(RecvTimeoutError::Timeout) = stopped.recv_timeout(INTERVAL) {
-        // SAFETY: it takes no pointers, and any thread may call it at any time.
-        unsafe { libmimalloc_sys::mi_collect(true) };
+        purge_free_memory();
     }
+}
+
+/// Python calls it too, because only a server with an embedded store has a [`Purger`].
+#[pyfunction]
+pub(crate) fn purge_free_memory() {
+    // SAFETY: it takes no pointers, and any thread may call it at any time.
+    unsafe { libmimalloc_sys::mi_collect(true) };
 }

@@ -58,15 +58,18 @@ def release_free_memory() -> None:
 
 
 async def trim_heap_periodically(clock: Clock) -> None:
-    """Return the free pages of the heap to the system, which glibc would keep after a burst.
+    """Return the free pages of glibc and of the Rust core to the system after a burst.
 
     A large, fragmented heap takes longer to trim, so it is trimmed less often.
     """
+    from decube._native import purge_free_memory  # noqa: PLC0415 - only in a server
+
     duration_s = 0.0
     while True:
         await clock.sleep(max(_TRIM_INTERVAL_S_MIN, duration_s / _TRIM_TIME_SHARE_MAX))
         started_s = time.thread_time()
         _call_libc("malloc_trim", 0)
+        purge_free_memory()
         duration_s = time.thread_time() - started_s
 
 

@@ -35,7 +35,7 @@ assert resident_mib() - before > 90
 freeze_startup_objects()
 """
 AFTER_A_BURST = """
-import asyncio
+import asyncio, decube._native
 from decube.kit.clock import ManualClock
 from decube.kit.process.memory import trim_heap_periodically
 
