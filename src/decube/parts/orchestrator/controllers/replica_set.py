@@ -23,6 +23,7 @@ from decube.parts.orchestrator.controllers.workloads.counts import omit_empty_fi
 from decube.parts.orchestrator.controllers.workloads.pod_summaries import summarize_pod
 from decube.parts.orchestrator.controllers.workloads.pods import (
     BURST_REPLICAS,
+    POD_BINDING_S,
     plan_pod_creates,
     plan_pod_delete,
     pod_from_template,
@@ -55,6 +56,7 @@ class ReplicaSetController(Controller[ReplicaSet]):
     kind = REPLICA_SETS
     owns = (PODS,)
     watches = (watch_orphans_for_adoption(PODS, REPLICA_SETS),)
+    debounce_s_after_writes = POD_BINDING_S
 
     def __init__(self) -> None:
         self._summaries = _DecodedPodCache()
@@ -72,6 +74,7 @@ class ReplicationControllerController(Controller[ReplicationController]):
     kind = REPLICATION_CONTROLLERS
     owns = (PODS,)
     watches = (watch_orphans_for_adoption(PODS, REPLICATION_CONTROLLERS, map_selector_of),)
+    debounce_s_after_writes = POD_BINDING_S
 
     def __init__(self) -> None:
         self._summaries = _DecodedPodCache()

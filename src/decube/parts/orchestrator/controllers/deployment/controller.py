@@ -36,6 +36,7 @@ from decube.parts.orchestrator.controllers.workloads.adoption import (
     plan_adoption_and_release,
     watch_orphans_for_adoption,
 )
+from decube.parts.orchestrator.controllers.workloads.pods import POD_BINDING_S
 from decube.parts.orchestrator.model.api import (
     Deployment,
     DeploymentStatus,
@@ -65,6 +66,7 @@ class DeploymentController(Controller[Deployment]):
     kind = DEPLOYMENTS
     owns = (REPLICA_SETS,)
     watches = (watch_orphans_for_adoption(REPLICA_SETS, DEPLOYMENTS),)
+    debounce_s_after_writes = POD_BINDING_S
 
     @override
     def plan(self, deployment: Deployment, snapshot: CacheSnapshot) -> ReconcilePlan:

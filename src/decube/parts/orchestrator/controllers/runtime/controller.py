@@ -110,6 +110,8 @@ class ObjectController(BaseController, ABC, Generic[AnyObjectT]):
     """The requeue delay for plans that set none."""
     debounce_s_min: ClassVar[float] = 0.0
     """How long watch events are batched for an object that has been reconciled before."""
+    debounce_s_after_writes: ClassVar[float] = 0.0
+    """The same after a plan with writes, so that their first effects share one status update."""
     field_manager: ClassVar[str] = FIELD_MANAGER
 
     @abstractmethod

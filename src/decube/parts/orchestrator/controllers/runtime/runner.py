@@ -217,9 +217,7 @@ class ControllerRunner(CustomQueueController[ObjectKey]):
         except Exception as error:
             context.record_event(obj, self._event_for_reconcile_error(error))
             raise
-        is_costly = snapshot.decode_count > _DEBOUNCE_OBJECTS_MIN
-        debounce_s = snapshot.decode_count * _DEBOUNCE_S_PER_OBJECT if is_costly else 0.0
-        state.debounce_s = max(debounce_s, controller.debounce_s_min)
+        state.debounce_s = self._debounce_s_after(plan, snapshot.decode_count)
 
         result = await send_api_writes(context.registry, plan.steps, controller.field_manager)
         for event in self._events_to_record(plan, result, state):
@@ -237,6 +235,14 @@ class ControllerRunner(CustomQueueController[ObjectKey]):
         if result.name_conflict:
             return _NAME_CONFLICT_RETRY_S
         return controller.resync_period_s if plan.requeue_after_s is None else plan.requeue_after_s
+
+    def _debounce_s_after(self, plan: ReconcilePlan, decode_count: int) -> float:
+        """Return how long to batch watch events before the object is reconciled again."""
+        return max(
+            self._controller.debounce_s_min,
+            self._controller.debounce_s_after_writes if plan.steps else 0.0,
+            decode_count * _DEBOUNCE_S_PER_OBJECT if decode_count > _DEBOUNCE_OBJECTS_MIN else 0.0,
+        )
 
     def _events_to_record(
         self, plan: ReconcilePlan, result: ApiWriteResults, state: _PreviousReconcileResult

@@ -32,6 +32,8 @@ from decube.parts.orchestrator.model.pods import (
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import ObjectMeta, Pod, PodTemplateSpec
 
+POD_BINDING_S: Final = 0.025
+"""About how long a new pod takes to reach its node. Status updates in that time would delay it."""
 BURST_REPLICAS: Final = 500
 """The maximum number of pods that one plan creates or deletes."""
 _PHASE_ORDER: Final = ("Pending", "Unknown", "Running")

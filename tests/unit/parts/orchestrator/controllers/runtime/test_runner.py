@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from contextlib import asynccontextmanager
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from tests.support.orchestrator.controllers import cluster
 from tests.support.store.backends import embedded
@@ -18,11 +18,12 @@ from decube.parts.orchestrator.model.kinds import PODS, REPLICA_SETS, built_in_k
 from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
 from decube.parts.orchestrator.registry.options import WriteOptions
 from decube.parts.orchestrator.registry.service import Registry
-from decube.store.types import KeyRange, RangeRequest, Revision
+from decube.store.types import KeyRange, RangeRequest
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
+    from decube.objects.cache import Cache
     from decube.parts.orchestrator.controllers.runtime.plan import ReconcilePlan
     from decube.parts.orchestrator.controllers.runtime.snapshot import CacheSnapshot
     from decube.parts.orchestrator.model.api import ReplicaSet
@@ -111,43 +112,67 @@ class Counting(ReplicaSetController):
         return super().plan(item, snapshot)
 
 
-async def test_changes_of_many_pods_are_planned_for_together() -> None:
-    """A plan reads all pods of its owner: one for each changed pod would be quadratic work."""
+class Running(NamedTuple):
+    """The ReplicaSet controller on a manual clock."""
+
+    controller: Counting
+    clock: ManualClock
+    registry: Registry
+    pods: Cache[Any]
+
+    async def settle(self, step_s: float = 1) -> int:
+        """Let the controller do all that is due, and return the number of its plans."""
+        before = -1
+        while before != self.controller.plans:
+            before = self.controller.plans
+            await self.clock.advance(step_s)
+            await self.pods.wait_until(await self.registry.current_store_revision())
+            for _ in range(100):
+                await asyncio.sleep(0)
+        return self.controller.plans
+
+    async def start_pods(self) -> None:
+        for entry in list(self.pods.entries()):
+            key, status = PODS.parse_key(entry.row.key), WriteOptions(subresource="status")
+            await self.registry.update(PODS, key, partial(with_phase, "Running"), status)
+
+
+@asynccontextmanager
+async def controller_with_pods(replicas: int) -> AsyncIterator[Running]:
+    """Run the controller until it has created the pods of a ReplicaSet, without passing time."""
     clock, counting = ManualClock(), Counting()
-    async with embedded() as store, asyncio.TaskGroup() as group:
+    async with embedded() as store, asyncio.TaskGroup() as group, asyncio.timeout(60):
         registry, caches = Registry(store, clock, SequentialIds()), WatchCacheManager(store)
         await registry.create(
             built_in_kind("v1", "Namespace"), {"metadata": {"name": "default"}}, WriteOptions()
         )
-        item = replica_set("a", 200)
+        item = replica_set("a", replicas)
         item["metadata"]["namespace"] = "default"
         await registry.create(REPLICA_SETS, item, WriteOptions())
-        running = run_controller(counting, registry, caches, clock)
-        tasks = [group.create_task(caches.run()), group.create_task(running)]
-        cache = caches.for_kind(PODS).cache
-
-        async def settle() -> int:
-            """Let the controller do all that is due, and return the number of its plans."""
-            before = -1
-            while before != counting.plans:
-                before = counting.plans
-                await clock.advance(1)
-                await cache.wait_until(Revision(await registry.current_store_revision()))
-                for _ in range(100):
-                    await asyncio.sleep(0)
-            return counting.plans
-
-        async with asyncio.timeout(30):
-            while len(cache) < 200:
-                await settle()
-        before = await settle()
-        for entry in list(cache.entries()):
-            key = PODS.parse_key(entry.row.key)
-            status = WriteOptions(subresource="status")
-            await registry.update(PODS, key, partial(with_phase, "Running"), status)
-        assert await settle() - before < 10
+        controller = run_controller(counting, registry, caches, clock)
+        tasks = [group.create_task(caches.run()), group.create_task(controller)]
+        running = Running(counting, clock, registry, caches.for_kind(PODS).cache)
+        while len(running.pods) < replicas:
+            await running.settle(step_s=0)
+        yield running
         for task in tasks:
             task.cancel()
+
+
+async def test_changes_of_many_pods_are_planned_for_together() -> None:
+    """A plan reads all pods of its owner: one for each changed pod would be quadratic work."""
+    async with controller_with_pods(200) as running:
+        before = await running.settle()
+        await running.start_pods()
+        assert await running.settle() - before < 10
+
+
+async def test_the_first_changes_of_a_new_pod_share_one_plan() -> None:
+    async with controller_with_pods(1) as running:
+        await running.start_pods()
+        assert await running.settle(step_s=0) == 1
+        while not (await running.registry.get(REPLICA_SETS, "default", "a"))["status"]["replicas"]:
+            await running.settle()
 
 
 def with_phase(phase: str, pod: Object) -> Object:
