@@ -90,6 +90,8 @@ class Cache(Generic[V]):
         """Like `revision`, but below every revision while the cache loads or reloads."""
         self.loads = 0
         """How often the entries were read from the store. The history has only later changes."""
+        self.is_rolled_back = False
+        """Set by a reader who finds that the store went back in time, until the next load."""
         self.row_count = 0
         """The number of stored rows, including unreadable ones."""
         self.unreadable: dict[bytes, str] = {}
@@ -240,6 +242,7 @@ class Cache(Generic[V]):
         self._sorted_keys, self.last_repair_revision = None, Revision(0)
         self.row_count = row_count
         self.loads += 1
+        self.is_rolled_back = False
         self.loaded_revision = revision
         self._count_change()
         self._history.restart(revision)

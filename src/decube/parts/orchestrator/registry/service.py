@@ -228,11 +228,14 @@ class Registry:
         self, kind: ResourceKind, key: ObjectKey, options: WriteOptions
     ) -> KeyValue | None:
         """Return the cached object if an update should start from it, not from a store read."""
-        if not options.replaced_version:
-            # A stale object costs a second attempt, which is more than a read of a local store.
-            return self._get_raw_from_watch_cache(kind, key) if self._is_store_remote() else None
-        cached = self._get_raw_from_watch_cache(kind, key)
-        return cached if cached and str(cached.mod_revision) == options.replaced_version else None
+        if version := options.replaced_version:
+            cached = self._get_raw_from_watch_cache(kind, key)
+            return cached if cached and str(cached.mod_revision) == version else None
+        if not self._is_store_remote():
+            return None  # A second attempt after a stale object would cost more than many reads.
+        if self._admission.may_have_dynamic_admission(kind, options.user):
+            return None  # Webhooks and policies must not see a stale object.
+        return self._get_raw_from_watch_cache(kind, key)
 
     def _get_raw_from_watch_cache(self, kind: ResourceKind, key: ObjectKey) -> KeyValue | None:
         """Return an object from the watch cache, to save a store read before a write.

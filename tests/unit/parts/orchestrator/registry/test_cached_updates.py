@@ -11,7 +11,7 @@ from tests.support.store.backends import embedded
 from decube.kit.clock import SystemClock
 from decube.kit.ids import SequentialIds
 from decube.parts.orchestrator.model.errors import StatusError, bad_request
-from decube.parts.orchestrator.model.kinds import CONFIG_MAPS, NAMESPACES
+from decube.parts.orchestrator.model.kinds import CONFIG_MAPS, NAMESPACES, built_in_kind
 from decube.parts.orchestrator.registry.cache.listers import ObjectLister
 from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
 from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
@@ -43,6 +43,7 @@ class Servers(NamedTuple):
     lagging: Registry
     other: Registry
     reads: CountedReads
+    caches: WatchCacheManager
 
 
 @pytest.fixture
@@ -61,7 +62,7 @@ async def servers() -> AsyncIterator[Servers]:
             await patch(lagging, {})  # loads the caches of admission
             running.cancel()
         reads.count = 0
-        yield Servers(lagging, other, reads)
+        yield Servers(lagging, other, reads, caches)
 
 
 async def patch(
@@ -85,6 +86,29 @@ def reject_red(color: str) -> None:
 async def test_an_update_of_a_cached_object_does_not_read_the_store(servers: Servers) -> None:
     assert await patch(servers.lagging, {"size": "1"}) == {"color": "red", "size": "1"}
     assert servers.reads.count == 0
+
+
+async def test_an_update_ignores_the_cache_after_a_rollback(servers: Servers) -> None:
+    servers.caches.for_kind(CONFIG_MAPS).cache.is_rolled_back = True
+    await patch(servers.other, {"color": "blue"})
+    seen: list[str] = []
+    await patch(servers.lagging, {"size": "1"}, see_color=seen.append)
+    assert seen == ["blue"]
+
+
+async def test_an_update_ignores_the_cache_if_there_are_webhooks(servers: Servers) -> None:
+    kind = built_in_kind("admissionregistration.k8s.io/v1", "ValidatingWebhookConfiguration")
+    await patch(servers.other, {"color": "blue"})
+    seen: list[str] = []
+    async with asyncio.TaskGroup() as tasks:
+        # Admission needs the cache of webhooks again, and starts further ones.
+        caches = (servers.caches.for_kind(kind), servers.caches)
+        running = [tasks.create_task(cache.run()) for cache in caches]
+        await servers.lagging.create(kind, {"metadata": {"name": "audit"}}, WriteOptions())
+        await patch(servers.lagging, {"size": "1"}, see_color=seen.append)
+        for task in running:
+            task.cancel()
+    assert seen == ["blue"]
 
 
 @pytest.mark.parametrize("is_dry_run", [False, True])

@@ -38,11 +38,10 @@ class CacheFreshnessChecker:
         self._revisions = revisions
         self._on_rollback = on_rollback
         self._missed_revision = Revision(0)
-        self._rolled_back_load: int | None = None
 
     def is_fresh_at_revision(self, revision: int) -> bool:
         """Return whether the cache can serve a read that must not be older than a revision."""
-        return self.cache.has(Revision(revision)) and self.cache.loads != self._rolled_back_load
+        return self.cache.has(Revision(revision)) and not self.cache.is_rolled_back
 
     @property
     def is_cache_likely_to_catch_up(self) -> bool:
@@ -71,7 +70,7 @@ class CacheFreshnessChecker:
 
     def bypass_cache_until_relist(self) -> None:
         """Stop serving reads from the watch cache until it relists, after a store rollback."""
-        self._rolled_back_load, self._missed_revision = self.cache.loads, Revision(0)
+        self.cache.is_rolled_back, self._missed_revision = True, Revision(0)
 
     async def wait_until_fresh(self, revision: Revision) -> bool:
         """Wait briefly for the cache to reach a revision, and return whether it has."""

@@ -92,7 +92,10 @@ class ObjectLister:
     def get_raw_from_cache(self, kind: ResourceKind, key: ObjectKey) -> KeyValue | None:
         """Return an object's possibly stale key-value pair, if a running watch cache has it."""
         watch_cache = self._watch_caches.get_cache_if_started(kind)
-        entry = None if watch_cache is None else watch_cache.cache.get(kind.key(*key))
+        # After a rollback, the store can have another object with the same revision.
+        if watch_cache is None or watch_cache.cache.is_rolled_back:
+            return None
+        entry = watch_cache.cache.get(kind.key(*key))
         return None if entry is None else entry.row
 
     async def get_with_read_your_writes(
