@@ -180,8 +180,8 @@ class _PartialPodMetadata(TypedDict, total=False):
     deletionTimestamp: Any
     deletionGracePeriodSeconds: Any
     labels: Any
-    annotations: msgspec.Raw
-    ownerReferences: msgspec.Raw
+    annotations: Any
+    ownerReferences: Any
     finalizers: Any
 
 
