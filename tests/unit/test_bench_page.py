@@ -94,3 +94,13 @@ def test_reads_scale_until_the_shared_part_needs_a_core() -> None:
         "| etcd | GET | 200 | 25 | 8 |",
         "| etcd | cached GET | 200 | 0 | not known |",
     ]
+
+
+def test_each_load_counts_with_its_own_median_round() -> None:
+    def run(seconds: float, p50_ms: float, memory_mib: float) -> clients.Run:
+        load = Load(100, seconds, p50_ms, 0, "", 0, 0, 0)
+        return clients.Run([load], load, load, memory_mib)
+
+    median = clients.median_run([run(1, 20, 300), run(2, 30, 100), run(4, 10, 200)])
+    assert (median.pod_rate, median.config_maps.rate) == (50, 50)
+    assert (median.deployments.p50_ms, median.memory_mib) == (20, 200)
