@@ -37,8 +37,8 @@ class EtcdSettings(Section, frozen=True, kw_only=True):
         int,
         integer_setting(
             "Backend `cluster`, with etcd 3.6 or later: recent writes that each member keeps in "
-            "memory. A member that falls further behind receives the whole database. Use etcd's "
-            "own default, 5000, for databases of gigabytes or thousands of writes a second."
+            "memory. A member that misses more, as in a restart of 5 s at 200 writes a second, "
+            "receives the whole database. With gigabytes, use at least etcd's own default of 5000."
         ),
     ] = 1000
     heartbeat_interval: Annotated[
