@@ -276,7 +276,7 @@ def _process_tasks(
     orchestrator: Orchestrator | None,
     metrics: CollectorRegistry,
 ) -> list[Task]:
-    """Return the tasks of the process itself: the watchdog, and certificate reloads."""
+    """Return the tasks of the process itself: heap trimming, watchdog, certificate reloads."""
     settings = node.settings
     tasks = [Task("heap-trimming", lambda: trim_heap_periodically(SystemClock()))]
     if interval_s := watchdog_interval_s():

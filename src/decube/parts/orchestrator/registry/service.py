@@ -259,17 +259,17 @@ class Registry:
         A successful compare-and-swap proves that the cache was current. After an error or a no-op
         update, the store is read, and the update is repeated if the cache was stale.
         """
-        key, warning_count = kind.parse_key(row.key), len(options.warnings)
+        warning_count = len(options.warnings)
         try:
             updated = await self._update_with_retries(self._store, kind, row, change, options)
         except StatusError:
-            current = await read_stored_object(self._store, kind, *key)
+            current = await read_stored_object(self._store, kind, *kind.parse_key(row.key))
             if current.mod_revision == row.mod_revision:
                 raise
         else:
             if updated["metadata"]["resourceVersion"] != str(row.mod_revision):
                 return updated
-            current = await read_stored_object(self._store, kind, *key)
+            current = await read_stored_object(self._store, kind, *kind.parse_key(row.key))
             if current.mod_revision == row.mod_revision:
                 return updated
         del options.warnings[warning_count:]

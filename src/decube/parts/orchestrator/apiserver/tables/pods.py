@@ -69,14 +69,17 @@ def _termination_reason(state: ContainerStateTerminated) -> str:
 
 def _format_pod_init_progress(pod: Pod) -> str:
     """Return the progress or failure of init containers, such as `Init:0/2`; "" once done."""
-    for index, container in enumerate(_init_container_statuses(pod)):
+    if not (init_statuses := _init_container_statuses(pod)):
+        return ""
+    sidecars = _sidecar_container_names(pod)
+    for index, container in enumerate(init_statuses):
         terminated, waiting = (
             container["state"].get("terminated"),
             container["state"].get("waiting", {}),
         )
         if terminated is not None and not terminated.get("exitCode"):
             continue
-        if container.get("started") and container["name"] in _sidecar_container_names(pod):
+        if container["name"] in sidecars and container.get("started"):
             continue
         if terminated is not None:
             return f"Init:{_termination_reason(terminated)}"

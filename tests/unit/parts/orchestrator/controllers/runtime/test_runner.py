@@ -152,8 +152,9 @@ async def controller_with_pods(replicas: int) -> AsyncIterator[Running]:
         controller = run_controller(counting, registry, caches, clock)
         tasks = [group.create_task(caches.run()), group.create_task(controller)]
         running = Running(counting, clock, registry, caches.for_kind(PODS).cache)
-        while len(running.pods) < replicas:
-            await running.settle(step_s=0)
+        async with asyncio.timeout(30):
+            while len(running.pods) < replicas:
+                await running.settle(step_s=0)
         yield running
         for task in tasks:
             task.cancel()
