@@ -1,124 +1,291 @@
-"""Defaults, prepares and validates the object of an update, like `rest.BeforeUpdate`."""
+"""Updates objects, like `Store.Update`: admission, validation, one compare-and-swap.
+
+The transaction compares the object's revision, so it replaces exactly the version from which the
+update was computed.
+"""
 
 from __future__ import annotations
 
-import re
-from collections import Counter
-from copy import deepcopy
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 
-from decube.parts.orchestrator.model.errors import invalid
-from decube.parts.orchestrator.model.field_errors import FieldError, FieldErrorList
-from decube.parts.orchestrator.model.kinds import CUSTOM_RESOURCE_DEFINITIONS
-from decube.parts.orchestrator.model.metadata import name_of
-from decube.parts.orchestrator.model.node_users import node_name_of_user
+from decube.kit.offload import offload
+from decube.model.timestamps import rfc3339
+from decube.parts.orchestrator.model.errors import (
+    StatusError,
+    bad_request,
+    conflict,
+    not_found,
+)
+from decube.parts.orchestrator.model.kinds import (
+    RESOURCE_QUOTAS,
+)
+from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
+from decube.parts.orchestrator.registry.before_update import (
+    prepare_and_validate_update,
+    set_defaults_and_managed_fields,
+)
+from decube.parts.orchestrator.registry.cel_validation import validate_cel_and_raise_errors
+from decube.parts.orchestrator.registry.cpu_cost import estimate_validation_cpu_cost
+from decube.parts.orchestrator.registry.decoding import decode_request_object
+from decube.parts.orchestrator.registry.deletion import (
+    should_delete_during_update,
+)
 from decube.parts.orchestrator.registry.field_manager import (
-    record_managed_fields_of_update,
+    is_noop_update,
 )
-from decube.parts.orchestrator.registry.strategies.lookup import strategy_of
-from decube.parts.orchestrator.validation.metadata import (
-    preserve_system_fields,
-    validate_object_meta_update,
+from decube.parts.orchestrator.registry.full_store import (
+    update_unblocks_deletion,
 )
+from decube.parts.orchestrator.registry.reservations import (
+    operations_to_release_ips_and_ports,
+    plan_ip_and_port_reservations,
+)
+from decube.parts.orchestrator.registry.storage.rows import (
+    decode_stored_object,
+    encode_for_storage,
+    encode_update_for_storage,
+    read_stored_object,
+    require_size_within_limit,
+)
+from decube.parts.orchestrator.registry.storage.transactions import (
+    EventTtlLeaseManager,
+    ExtraTxnOperations,
+    compare_and_swap,
+)
+from decube.parts.orchestrator.registry.storage.unreadable import require_readable_object
+from decube.parts.orchestrator.registry.storage.versioned_store import (
+    convert_dry_run_object_for_response,
+    convert_written_object_for_response,
+    has_read_outdated_storage_version,
+    store_with_version_conversion,
+)
+from decube.store.types import Delete, KeyRange, KeyValue, Operation, Put
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from decube.kit.clock import Clock
     from decube.model.cluster_networks import ClusterNetworks
-    from decube.parts.orchestrator.model.metadata import Object
-    from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
-    from decube.parts.orchestrator.registry.strategies.base import Strategy
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.model.metadata import Object, ObjectKey
+    from decube.parts.orchestrator.registry.admission.chain import AdmissionChain
+    from decube.parts.orchestrator.registry.cache.listers import ObjectLister
+    from decube.parts.orchestrator.registry.options import (
+        WriteOptions,
+    )
+    from decube.parts.orchestrator.registry.quotas.enforcer import QuotaEnforcer
+    from decube.parts.orchestrator.registry.storage.node_leases import NodeLeaseStore
+    from decube.store.protocol import Store
+
+_ATTEMPTS_MAX: Final = 8
 
 
-def set_defaults_and_managed_fields(attributes: AdmissionAttributes, now: str) -> None:
-    """Default the updated object and track its managed fields, before mutating admission."""
-    new, old, strategy = attributes.new or {}, attributes.old or {}, strategy_of(attributes.kind)
-    preserve_system_fields(new["metadata"], old["metadata"])
-    strategy.set_defaults(new)
-    if attributes.options.subresource == "status":
-        strategy.prepare_for_status_update(new, old)
-    record_managed_fields_of_update(attributes.kind, new, old, attributes.options, now)
-    strategy.set_status_timestamps(new, old, now)
+class ObjectUpdater:
+    """Updates objects for the `Registry`: defaults, admits, validates and stores them."""
 
+    def __init__(  # noqa: PLR0913 - the collaborators that `Registry` shares with it
+        self,
+        store: Store,
+        clock: Clock,
+        *,
+        listers: ObjectLister | None,
+        admission: AdmissionChain,
+        quotas: QuotaEnforcer,
+        event_leases: EventTtlLeaseManager,
+        node_leases: NodeLeaseStore | None,
+        networks: ClusterNetworks,
+        is_store_remote: Callable[[], bool],
+    ) -> None:
+        self._store = store
+        self._clock = clock
+        self._listers = listers
+        self._converter = None if listers is None else listers.converter
+        self._admission = admission
+        self._quotas = quotas
+        self._event_leases = event_leases
+        self._node_leases = node_leases
+        self._networks = networks
+        self._is_store_remote = is_store_remote
 
-def prepare_and_validate_update(
-    attributes: AdmissionAttributes, networks: ClusterNetworks, *, is_mutated: bool
-) -> FieldErrorList:
-    """Prepare and validate an updated object with its kind's strategy, like `rest.BeforeUpdate`.
+    async def update(
+        self,
+        kind: ResourceKind,
+        key: ObjectKey,
+        change: Callable[[Any], Any],
+        options: WriteOptions,
+    ) -> Object:
+        """Replace an object with the result of `change`; see `Registry.update`."""
+        if (cached := self._cached_object_to_update(kind, key, options)) is not None:
+            return await self._update_from_cached_object(kind, cached, change, options)
+        store = store_with_version_conversion(self._store, kind, self._converter)
+        row = await read_stored_object(store, kind, *key)
+        return await self._update_with_retries(store, kind, row, change, options)
 
-    Returns the field errors. Raises `StatusError` if a Service's IP families are invalid.
-    """
-    new, old, strategy = attributes.new or {}, attributes.old or {}, strategy_of(attributes.kind)
-    subresource = attributes.options.subresource
-    if subresource != "status":
-        if subresource:
-            strategy.prepare_for_subresource_update(new, old, subresource)
+    def _cached_object_to_update(
+        self, kind: ResourceKind, key: ObjectKey, options: WriteOptions
+    ) -> KeyValue | None:
+        """Return the cached object if an update should start from it, not from a store read."""
+        if self._listers is None:
+            return None
+        if version := options.replaced_version:
+            cached = self._listers.get_raw_from_cache(kind, key)
+            return cached if cached and str(cached.mod_revision) == version else None
+        if not self._is_store_remote():
+            return None  # A second attempt after a stale object would cost more than many reads.
+        if self._admission.may_have_dynamic_admission(kind, options.user):
+            return None  # Webhooks and policies must not see a stale object.
+        return self._listers.get_raw_from_cache(kind, key)
+
+    async def _update_from_cached_object(
+        self,
+        kind: ResourceKind,
+        row: KeyValue,
+        change: Callable[[Any], Any],
+        options: WriteOptions,
+    ) -> Object:
+        """Update an object starting from its cached, possibly stale, key-value pair.
+
+        A successful compare-and-swap proves that the cache was current. After an error or a no-op
+        update, the store is read, and the update is repeated if the cache was stale.
+        """
+        warning_count = len(options.warnings)
+        try:
+            updated = await self._update_with_retries(self._store, kind, row, change, options)
+        except StatusError:
+            current = await read_stored_object(self._store, kind, *kind.parse_key(row.key))
+            if current.mod_revision == row.mod_revision:
+                raise
         else:
-            strategy.prepare_for_update(new, old)
-        if errors := strategy.init_ip_families(new, old, networks):
-            raise invalid(attributes.kind, name_of(old), errors)
-        if _should_increment_generation(strategy, new, old):
-            new["metadata"]["generation"] = old["metadata"].get("generation", 0) + 1
-    elif is_mutated:
-        strategy.prepare_for_status_update(new, old)
-    if errors := _validate_update(attributes, new, old):
-        errors = _drop_preexisting_errors(attributes, errors)
-    if not errors and not subresource:
-        attributes.options.add_warnings(strategy.warnings_on_update(new, old))
-    return errors
+            if updated["metadata"]["resourceVersion"] != str(row.mod_revision):
+                return updated
+            current = await read_stored_object(self._store, kind, *kind.parse_key(row.key))
+            if current.mod_revision == row.mod_revision:
+                return updated
+        del options.warnings[warning_count:]
+        return await self._update_with_retries(self._store, kind, current, change, options)
+
+    async def _update_with_retries(
+        self,
+        store: Store,
+        kind: ResourceKind,
+        row: KeyValue,
+        change: Callable[[Any], Any],
+        options: WriteOptions,
+    ) -> Object:
+        key, warning_count = kind.parse_key(row.key), len(options.warnings)
+        for attempt in range(_ATTEMPTS_MAX):
+            del options.warnings[warning_count:]  # They were about an outdated object.
+            old, new, weight = await _compute_updated_object(kind, row, change, options)
+            expected_version = new["metadata"].pop("resourceVersion", "")
+            if expected_version not in ("", "0", str(row.mod_revision)):
+                raise conflict(kind, key[1])
+            if self._node_leases is not None and self._node_leases.try_renew_in_memory(
+                row, new, old, options
+            ):
+                renewed = {**old, "spec": new["spec"]}
+                # In the field order of later renewals, so that the client's next request matches.
+                options.stored_json = encode_for_storage(kind, renewed)
+                return renewed
+            attributes = AdmissionAttributes(
+                kind=kind, operation="UPDATE", new=new, old=old, options=options
+            )
+            now = rfc3339(self._clock.now())
+            new = await self._mutate_and_validate_update(attributes, now, weight)
+            await self._admission.validate(attributes)
+            if is_noop_update(new, old) and not has_read_outdated_storage_version(store):
+                return old
+            read_all = attempt > 0 or options.is_dry_run
+            new, extra = await plan_ip_and_port_reservations(
+                self._store,
+                kind,
+                new,
+                old,
+                networks=self._networks,
+                read_all=read_all,
+            )
+            value = require_size_within_limit(encode_update_for_storage(kind, new, row, now))
+            if options.is_dry_run:
+                async with self._quotas.charge(kind, new, old):
+                    pass
+                new["metadata"]["resourceVersion"] = str(row.mod_revision)
+                return await convert_dry_run_object_for_response(store, new)
+            lease = await self._event_leases.get_or_grant_lease_if_event(kind) or row.lease
+            write: Operation = Put(row.key, value, lease)
+            if should_delete_during_update(new):
+                write, extra = (
+                    Delete(KeyRange(row.key)),
+                    operations_to_release_ips_and_ports(kind, old),
+                )
+            attributes.new = new
+            outcome = await self._commit_update(store, row, write, extra, attributes)
+            if isinstance(outcome, int):
+                new["metadata"]["resourceVersion"], options.stored_json = str(outcome), value
+                if isinstance(write, Delete):
+                    return new
+                return await convert_written_object_for_response(store, new)
+            if outcome is None:
+                raise not_found(kind, key[1])
+            row = require_readable_object(kind, outcome)
+        raise conflict(kind, key[1])
+
+    async def _commit_update(
+        self,
+        store: Store,
+        row: KeyValue,
+        write: Operation,
+        extra: ExtraTxnOperations,
+        attributes: AdmissionAttributes,
+    ) -> int | KeyValue | None:
+        """Store an update and its ResourceQuota usage by compare-and-swap. Raises `StatusError`."""
+        kind = attributes.kind
+        growth_bytes = len(write.value) - row.value_size if isinstance(write, Put) else 0
+        frees_space = isinstance(write, Delete) or update_unblocks_deletion(
+            attributes, growth_bytes
+        )
+        async with self._quotas.charge(kind, attributes.new or {}, attributes.old) as charge:
+            extra = extra.combined_with(charge)
+            outcome = await compare_and_swap(store, row, write, extra, frees_space=frees_space)
+            if self._listers is not None and isinstance(outcome, int):
+                self._listers.record_write_revision(kind, outcome)
+                if charge.compares:
+                    self._listers.record_write_revision(RESOURCE_QUOTAS, outcome)
+        return outcome
+
+    async def _mutate_and_validate_update(
+        self, attributes: AdmissionAttributes, now: str, weight: int
+    ) -> Object:
+        """Default, mutate and validate an update. Raises `StatusError`."""
+        await offload(weight, set_defaults_and_managed_fields, attributes, now)
+        unmutated = attributes.new
+        new = attributes.new = await self._admission.mutate(attributes)
+        errors = await offload(
+            weight,
+            prepare_and_validate_update,
+            attributes,
+            self._networks,
+            is_mutated=new is not unmutated,
+        )
+        await validate_cel_and_raise_errors(attributes, errors)
+        return new
 
 
-def _validate_update(attributes: AdmissionAttributes, new: Object, old: Object) -> FieldErrorList:
-    strategy, errors = strategy_of(attributes.kind), FieldErrorList()
-    subresource, user = attributes.options.subresource, attributes.options.user
-    validate_object_meta_update(new["metadata"], old["metadata"], errors)
-    if subresource == "status":
-        strategy.validate_status_update(new, old, errors)
-        if user is not None and not node_name_of_user(user):
-            strategy.validate_status_transition(new, old, errors)
-    elif subresource:
-        strategy.validate_subresource_update(new, old, subresource, errors)
-    else:
-        strategy.validate_update(new, old, errors)
-    return strategy.validate_metadata_and_merge_errors(attributes.kind, new, errors)
+async def _compute_updated_object(
+    kind: ResourceKind, row: KeyValue, change: Callable[[Object], Object], options: WriteOptions
+) -> tuple[Object, Object, int]:
+    """Decode a stored object and apply `change` to it, without storing the result.
 
-
-def _drop_preexisting_errors(
-    attributes: AdmissionAttributes, errors: FieldErrorList
-) -> FieldErrorList:
-    """Drop the validation errors that the stored object already had (validation ratcheting).
-
-    This keeps objects writable when validation gets stricter. It skips custom resources, which have
-    their own ratcheting, and CRDs, which are expensive to validate twice.
+    Returns the old object, the new object, and the estimated CPU cost of validating it.
     """
-    kind = attributes.kind
-    if kind.custom is not None or kind is CUSTOM_RESOURCE_DEFINITIONS or errors.is_truncated:
-        return errors
-    stored = deepcopy(attributes.old or {})
-    strategy_of(kind).set_defaults(stored)
-    # Both are compared with the defaulted object. Otherwise a default that it lacks would look
-    # like a change of an immutable field, and the same error would hide a real change.
-    lacked_defaults = stored != attributes.old
-    of_update = (
-        _validate_update(attributes, attributes.new or {}, stored) if lacked_defaults else errors
-    )
-    tolerated = Counter(
-        map(_error_key_for_ratcheting, _validate_update(attributes, stored, stored))
-    )
-    fields = {error.field for error in errors}
-    remaining = FieldErrorList()
-    for error in of_update:
-        tolerated[key := _error_key_for_ratcheting(error)] -= 1
-        if tolerated[key] < 0 and error.field in fields:
-            remaining.append(error)
-    return errors if of_update.is_truncated else remaining
-
-
-def _error_key_for_ratcheting(error: FieldError) -> tuple[str, str]:
-    """Return the key for comparing errors: the field path without list indexes, and the message."""
-    return re.sub(r"\[\d+\]", "", error.field), error.message
-
-
-def _should_increment_generation(strategy: Strategy[Any], new: Object, old: Object) -> bool:
-    ignored = ("metadata",) if strategy.status_bumps_generation else ("metadata", "status")
-    return strategy.has_generation and any(
-        new.get(name) != old.get(name) for name in new.keys() | old.keys() if name not in ignored
-    )
+    weight = await estimate_validation_cpu_cost(kind, row.value)
+    old = await offload(weight, decode_stored_object, kind, row.value, row.mod_revision)
+    live = old
+    if options.replaced_version is None:
+        live = await offload(weight, decode_stored_object, kind, row.value, row.mod_revision)
+    if options.patch_weight is None:
+        changed = change(live)
+    else:
+        changed = await offload(max(weight, options.patch_weight), change, live)
+    if not isinstance(changed, dict):
+        raise bad_request("the result of the patch is not an object")
+    weight = max(weight, await estimate_validation_cpu_cost(kind, changed, options.body_weight))
+    return old, await offload(weight, decode_request_object, kind, changed, options, old), weight

@@ -9,6 +9,7 @@ from __future__ import annotations
 from operator import attrgetter
 from typing import TYPE_CHECKING, Any, Final
 
+from decube.parts.orchestrator.model.kinds import LEASES
 from decube.parts.orchestrator.registry.storage.rows import decode_stored_object
 from decube.parts.orchestrator.registry.storage.unreadable import require_readable_object
 from decube.parts.orchestrator.registry.storage.versioned_store import convert_to_request_version
@@ -90,7 +91,13 @@ class ObjectLister:
         return require_readable_object(kind, result.kvs[0]) if result.kvs else None
 
     def get_raw_from_cache(self, kind: ResourceKind, key: ObjectKey) -> KeyValue | None:
-        """Return an object's possibly stale key-value pair, if a running watch cache has it."""
+        """Return an object's possibly stale key-value pair, to save a store read before a write.
+
+        Returns None on a cache miss, and for kinds whose reads change the stored object: by a
+        conversion webhook, or by the in-memory renewals of Leases.
+        """
+        if kind.has_conversion_webhook or kind is LEASES:
+            return None
         watch_cache = self._watch_caches.get_cache_if_started(kind)
         # After a rollback, the store can have another object with the same revision.
         if watch_cache is None or watch_cache.cache.is_rolled_back:

@@ -1,0 +1,124 @@
+"""Defaults, prepares and validates the object of an update, like `rest.BeforeUpdate`."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from copy import deepcopy
+from typing import TYPE_CHECKING, Any
+
+from decube.parts.orchestrator.model.errors import invalid
+from decube.parts.orchestrator.model.field_errors import FieldError, FieldErrorList
+from decube.parts.orchestrator.model.kinds import CUSTOM_RESOURCE_DEFINITIONS
+from decube.parts.orchestrator.model.metadata import name_of
+from decube.parts.orchestrator.model.node_users import node_name_of_user
+from decube.parts.orchestrator.registry.field_manager import (
+    record_managed_fields_of_update,
+)
+from decube.parts.orchestrator.registry.strategies.lookup import strategy_of
+from decube.parts.orchestrator.validation.metadata import (
+    preserve_system_fields,
+    validate_object_meta_update,
+)
+
+if TYPE_CHECKING:
+    from decube.model.cluster_networks import ClusterNetworks
+    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
+    from decube.parts.orchestrator.registry.strategies.base import Strategy
+
+
+def set_defaults_and_managed_fields(attributes: AdmissionAttributes, now: str) -> None:
+    """Default the updated object and track its managed fields, before mutating admission."""
+    new, old, strategy = attributes.new or {}, attributes.old or {}, strategy_of(attributes.kind)
+    preserve_system_fields(new["metadata"], old["metadata"])
+    strategy.set_defaults(new)
+    if attributes.options.subresource == "status":
+        strategy.prepare_for_status_update(new, old)
+    record_managed_fields_of_update(attributes.kind, new, old, attributes.options, now)
+    strategy.set_status_timestamps(new, old, now)
+
+
+def prepare_and_validate_update(
+    attributes: AdmissionAttributes, networks: ClusterNetworks, *, is_mutated: bool
+) -> FieldErrorList:
+    """Prepare and validate an updated object with its kind's strategy, like `rest.BeforeUpdate`.
+
+    Returns the field errors. Raises `StatusError` if a Service's IP families are invalid.
+    """
+    new, old, strategy = attributes.new or {}, attributes.old or {}, strategy_of(attributes.kind)
+    subresource = attributes.options.subresource
+    if subresource != "status":
+        if subresource:
+            strategy.prepare_for_subresource_update(new, old, subresource)
+        else:
+            strategy.prepare_for_update(new, old)
+        if errors := strategy.init_ip_families(new, old, networks):
+            raise invalid(attributes.kind, name_of(old), errors)
+        if _should_increment_generation(strategy, new, old):
+            new["metadata"]["generation"] = old["metadata"].get("generation", 0) + 1
+    elif is_mutated:
+        strategy.prepare_for_status_update(new, old)
+    if errors := _validate_update(attributes, new, old):
+        errors = _drop_preexisting_errors(attributes, errors)
+    if not errors and not subresource:
+        attributes.options.add_warnings(strategy.warnings_on_update(new, old))
+    return errors
+
+
+def _validate_update(attributes: AdmissionAttributes, new: Object, old: Object) -> FieldErrorList:
+    strategy, errors = strategy_of(attributes.kind), FieldErrorList()
+    subresource, user = attributes.options.subresource, attributes.options.user
+    validate_object_meta_update(new["metadata"], old["metadata"], errors)
+    if subresource == "status":
+        strategy.validate_status_update(new, old, errors)
+        if user is not None and not node_name_of_user(user):
+            strategy.validate_status_transition(new, old, errors)
+    elif subresource:
+        strategy.validate_subresource_update(new, old, subresource, errors)
+    else:
+        strategy.validate_update(new, old, errors)
+    return strategy.validate_metadata_and_merge_errors(attributes.kind, new, errors)
+
+
+def _drop_preexisting_errors(
+    attributes: AdmissionAttributes, errors: FieldErrorList
+) -> FieldErrorList:
+    """Drop the validation errors that the stored object already had (validation ratcheting).
+
+    This keeps objects writable when validation gets stricter. It skips custom resources, which have
+    their own ratcheting, and CRDs, which are expensive to validate twice.
+    """
+    kind = attributes.kind
+    if kind.custom is not None or kind is CUSTOM_RESOURCE_DEFINITIONS or errors.is_truncated:
+        return errors
+    stored = deepcopy(attributes.old or {})
+    strategy_of(kind).set_defaults(stored)
+    # Both are compared with the defaulted object. Otherwise a default that it lacks would look
+    # like a change of an immutable field, and the same error would hide a real change.
+    lacked_defaults = stored != attributes.old
+    of_update = (
+        _validate_update(attributes, attributes.new or {}, stored) if lacked_defaults else errors
+    )
+    tolerated = Counter(
+        map(_error_key_for_ratcheting, _validate_update(attributes, stored, stored))
+    )
+    fields = {error.field for error in errors}
+    remaining = FieldErrorList()
+    for error in of_update:
+        tolerated[key := _error_key_for_ratcheting(error)] -= 1
+        if tolerated[key] < 0 and error.field in fields:
+            remaining.append(error)
+    return errors if of_update.is_truncated else remaining
+
+
+def _error_key_for_ratcheting(error: FieldError) -> tuple[str, str]:
+    """Return the key for comparing errors: the field path without list indexes, and the message."""
+    return re.sub(r"\[\d+\]", "", error.field), error.message
+
+
+def _should_increment_generation(strategy: Strategy[Any], new: Object, old: Object) -> bool:
+    ignored = ("metadata",) if strategy.status_bumps_generation else ("metadata", "status")
+    return strategy.has_generation and any(
+        new.get(name) != old.get(name) for name in new.keys() | old.keys() if name not in ignored
+    )
