@@ -100,12 +100,12 @@ def node_with_heartbeat_status(
     """Return a Node with its status updated by a heartbeat."""
     timestamp, status = rfc3339(now), node.get("status", {})
     old_ready = find_condition(status.get("conditions"), "Ready")
-    since = old_ready["lastTransitionTime"] if old_ready.get("status") == "True" else timestamp
+    since = old_ready.get("lastTransitionTime") if old_ready.get("status") == "True" else None
     ready: NodeCondition = {
         "type": "Ready",
         "status": "True",
         "lastHeartbeatTime": timestamp,
-        "lastTransitionTime": since,
+        "lastTransitionTime": since or timestamp,
         "reason": "Heartbeat",
         "message": "the node sends heartbeats",
     }
