@@ -1,7 +1,7 @@
 """The `NodeResourcesFit` (`LeastAllocated`) and `NodeResourcesBalancedAllocation` plugins.
 
-Results are memoized for each `PodInfo`. When pods come or go, only the affected nodes are evaluated
-again, so the replicas of a large Deployment cost little.
+Results are memoized by the pod's requests. When pods come or go, only the affected nodes are
+evaluated again, so pods of a common size cost little, whatever their workload.
 """
 
 from __future__ import annotations
@@ -9,7 +9,6 @@ from __future__ import annotations
 from dataclasses import dataclass
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
-from weakref import WeakKeyDictionary
 
 import numpy as np
 
@@ -18,7 +17,7 @@ from decube.parts.orchestrator.scheduler.cache.node_table import CPU_COLUMN, MEM
 from decube.parts.orchestrator.scheduler.plugins.interface import MAX_NODE_SCORE, FilterRejection
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Hashable, Sequence
 
     from decube.parts.orchestrator.scheduler.cache.cache import SchedulerCache
     from decube.parts.orchestrator.scheduler.cache.node_table import NodeMask, NodeValues
@@ -27,6 +26,7 @@ if TYPE_CHECKING:
 
 _Amount: TypeAlias = Any
 """A number for one node, or an array for many. The scores use only operators that both have."""
+_MEMOIZED_REQUESTS_MAX: Final = 256
 _SINGLE_NODES_MAX: Final = 6
 """Up to this number of changed nodes, plain numbers are faster than arrays."""
 
@@ -41,7 +41,7 @@ class _PodRequestsForScoring(NamedTuple):
 
 @dataclass(slots=True)
 class _CachedFitAndScores:
-    """A pod's cached filter and score results: the nodes short of each resource, and the scores."""
+    """The results for pods of one size: the nodes short of each resource, and the scores."""
 
     nodes_version: int
     log_position: int
@@ -58,7 +58,8 @@ class NodeResourcesPlugin:
     def __init__(self, cache: SchedulerCache) -> None:
         self._nodes = cache.nodes
         self._dirty_rows = cache.dirty_rows
-        self._states: WeakKeyDictionary[PodInfo, _CachedFitAndScores] = WeakKeyDictionary()
+        self._states: dict[Hashable, _CachedFitAndScores] = {}
+        """By requests, the most recently used last."""
 
     def filter(self, pod: PodInfo) -> Rejections:
         """Reject, for each requested resource, the nodes that have too little of it left."""
@@ -70,9 +71,10 @@ class NodeResourcesPlugin:
 
     def _filter_and_score_with_cache(self, pod: PodInfo) -> _CachedFitAndScores:
         nodes, log = self._nodes, self._dirty_rows
-        state = self._states.get(pod)
+        requests = (pod.non_zero_requests, *pod.requests.items())
+        state = self._states.pop(requests, None)
         if state is None or state.nodes_version != nodes.version or state.log_position < log.start:
-            state = self._states[pod] = self._filter_and_score_all_nodes(pod)
+            state = self._filter_and_score_all_nodes(pod)
         elif state.log_position < log.end_position:
             changed = log.node_indexes_changed_since(state.log_position)
             if len(changed) > _SINGLE_NODES_MAX:
@@ -81,6 +83,9 @@ class NodeResourcesPlugin:
                 for row in changed:
                     self._filter_and_score_node(state, row)
         state.log_position = log.end_position
+        self._states[requests] = state
+        if len(self._states) > _MEMOIZED_REQUESTS_MAX:
+            del self._states[next(iter(self._states))]
         return state
 
     def _filter_and_score_all_nodes(self, pod: PodInfo) -> _CachedFitAndScores:
