@@ -26,8 +26,10 @@ from decube._native_http import HttpServer as HttpServer
 from decube._native_http import HttpTls as HttpTls
 from decube._native_kubernetes import KubernetesCodec as KubernetesCodec
 from decube._native_kubernetes import Normalizer as Normalizer
+from decube._native_kubernetes import deep_copy as deep_copy
 from decube._native_kubernetes import diff_fields as diff_fields
 from decube._native_kubernetes import is_same_json as is_same_json
+from decube._native_kubernetes import json_value_end as json_value_end
 from decube._native_kubernetes import with_sorted_keys as with_sorted_keys
 from decube._native_listener import EtcdListenerOptions
 from decube._native_offline import OfflineRestore as OfflineRestore
@@ -74,11 +76,13 @@ __all__ = [
     "decode_range_response",
     "decode_txn_response",
     "decode_watch_response",
+    "deep_copy",
     "diff_fields",
     "encode_range_request",
     "encode_txn_request",
     "import_etcd_file",
     "is_same_json",
+    "json_value_end",
     "lz4_compress",
     "lz4_decompress",
     "purge_free_memory",

@@ -3,8 +3,9 @@
 # ruff: noqa: PYI021 - this stub is the module's documentation; stubtest compares both
 
 from collections.abc import Callable
-from typing import Any, NoReturn, TypeAlias, final
+from typing import Any, NoReturn, TypeAlias, TypeVar, final
 
+_T = TypeVar("_T")
 _Object: TypeAlias = dict[str, Any]
 _Reject: TypeAlias = Callable[[Any], NoReturn]
 # Each field's normalizer, and whether an empty value is kept; then the fields that are always
@@ -55,6 +56,12 @@ class Normalizer:
 
 def diff_fields(old: _Object, new: _Object, schema: object) -> tuple[_Object, _Object, _Object]:
     """Return the removed, modified and added fields as `FieldsV1` sets, by a `MergeSchema`."""
+
+def deep_copy(value: _T) -> _T:
+    """Copy the dictionaries and lists of decoded JSON, like `runtime.DeepCopyJSONValue`."""
+
+def json_value_end(text: bytes, start: int) -> int:
+    """Return the offset after the JSON value at `start`. Raises `ValueError` if it has no end."""
 
 def is_same_json(left: object, right: object) -> bool:
     """Compare decoded JSON. Unlike `==`, it distinguishes `true`, `1` and `1.0`."""

@@ -10,6 +10,13 @@ use crate::{Error, Result};
 
 pub(crate) const NOT_JSON: Error = Error::Malformed("a value is not JSON");
 
+/// Returns the offset after the value that begins at `start`, without reading what follows it.
+pub fn json_value_end(text: &[u8], start: usize) -> Result<usize> {
+    let mut json = Reader::new(text.get(start..).ok_or(NOT_JSON)?);
+    json.raw()?;
+    Ok(text.len() - json.rest.len())
+}
+
 #[derive(Clone, Copy)]
 pub(crate) struct Reader<'a> {
     rest: &'a [u8],

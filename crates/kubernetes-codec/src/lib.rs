@@ -10,6 +10,7 @@ mod to_json;
 mod to_protobuf;
 mod wire;
 
+pub use json::json_value_end;
 pub use schema::Schema;
 pub use to_protobuf::watch_frame;
 

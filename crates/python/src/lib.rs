@@ -73,7 +73,8 @@ mod _native {
     use crate::installer::PyDumpInstaller;
     #[pymodule_export]
     use crate::kubernetes::{
-        PyKubernetesCodec, PyNormalizer, diff_fields, is_same_json, with_sorted_keys,
+        PyKubernetesCodec, PyNormalizer, deep_copy, diff_fields, is_same_json, json_value_end,
+        with_sorted_keys,
     };
     #[pymodule_export]
     use crate::listener::PyEtcdListener;

@@ -13,6 +13,11 @@ type Dict<'py> = Bound<'py, PyDict>;
 const DEPTH_MAX: usize = 1000;
 
 #[pyfunction]
+pub(crate) fn deep_copy<'py>(value: Value<'py>) -> PyResult<Value<'py>> {
+    Walk::default().copy(value, 0)
+}
+
+#[pyfunction]
 pub(crate) fn is_same_json(left: &Value<'_>, right: &Value<'_>) -> PyResult<bool> {
     Walk::default().is_same(left, right, 0)
 }
@@ -28,6 +33,24 @@ struct Walk {
 }
 
 impl Walk {
+    fn copy<'py>(&mut self, value: Value<'py>, depth: usize) -> PyResult<Value<'py>> {
+        self.visit(value.py(), depth)?;
+        if let Ok(object) = value.cast::<PyDict>() {
+            let copy = object.copy()?;
+            for (name, member) in &copy {
+                if member.is_instance_of::<PyDict>() || member.is_instance_of::<PyList>() {
+                    copy.set_item(name, self.copy(member, depth + 1)?)?;
+                }
+            }
+            return Ok(copy.into_any());
+        }
+        if let Ok(list) = value.cast::<PyList>() {
+            let items = list.iter().map(|item| self.copy(item, depth + 1));
+            return Ok(PyList::new(value.py(), items.collect::<PyResult<Vec<_>>>()?)?.into_any());
+        }
+        Ok(value)
+    }
+
     fn is_same(&mut self, left: &Value<'_>, right: &Value<'_>, depth: usize) -> PyResult<bool> {
         self.visit(left.py(), depth)?;
         if left.get_type_ptr() != right.get_type_ptr() {

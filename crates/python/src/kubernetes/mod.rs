@@ -7,9 +7,9 @@ mod normalizer;
 
 use pyo3::prelude::*;
 
-pub(crate) use self::codec::PyKubernetesCodec;
+pub(crate) use self::codec::{PyKubernetesCodec, json_value_end};
 pub(crate) use self::field_diff::diff_fields;
-pub(crate) use self::json_values::{is_same_json, with_sorted_keys};
+pub(crate) use self::json_values::{deep_copy, is_same_json, with_sorted_keys};
 pub(crate) use self::normalizer::PyNormalizer;
 
 /// About a millisecond of work.

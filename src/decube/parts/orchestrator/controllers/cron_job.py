@@ -6,7 +6,6 @@ the latest is started, and only within `startingDeadlineSeconds`.
 
 from __future__ import annotations
 
-import copy
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Final
 from zoneinfo import ZoneInfo
@@ -38,6 +37,7 @@ from decube.parts.orchestrator.model.metadata import (
     object_reference,
     uid_of,
 )
+from decube.parts.orchestrator.model.schema.json_values import deep_copy
 from decube.parts.orchestrator.model.workloads import (
     JOB_COMPLETE,
     JOB_FAILED,
@@ -176,7 +176,7 @@ def _plan_scheduled_job_create(
 
 
 def _job_from_template(cron_job: CronJob, scheduled_time: datetime) -> Job:
-    template = copy.deepcopy(cron_job["spec"]["jobTemplate"])
+    template = deep_copy(cron_job["spec"]["jobTemplate"])
     metadata = template.get("metadata", {})
     local_time = scheduled_time.astimezone(ZoneInfo(cron_job["spec"].get("timeZone") or "UTC"))
     timestamp = local_time.isoformat(timespec="seconds").replace("+00:00", "Z")

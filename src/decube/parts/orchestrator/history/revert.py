@@ -6,7 +6,6 @@ deleted object is created again, without what referred to its former uid.
 
 from __future__ import annotations
 
-from copy import deepcopy
 from typing import TYPE_CHECKING, Final
 
 from decube.kit.errors import Compacted
@@ -20,6 +19,7 @@ from decube.parts.orchestrator.history.types import RevertResult
 from decube.parts.orchestrator.model.errors import StatusError, conflict
 from decube.parts.orchestrator.model.kinds import JOBS
 from decube.parts.orchestrator.model.metadata import annotations_of, labels_of
+from decube.parts.orchestrator.model.schema.json_values import deep_copy
 from decube.parts.orchestrator.model.volumes import BIND_COMPLETED, BOUND_BY_CONTROLLER
 from decube.parts.orchestrator.model.workloads import JOB_UID_LABELS
 from decube.parts.orchestrator.registry.storage.rows import decode_stored_object
@@ -82,8 +82,8 @@ class ObjectReverter:
             nonlocal replaced
             if version and not (expected and _is_equal_ignoring_status(kind, current, expected)):
                 raise self._conflict_error()
-            replaced = deepcopy(current)
-            return _with_reverted_spec_and_metadata(kind, current, deepcopy(earlier))
+            replaced = deep_copy(current)
+            return _with_reverted_spec_and_metadata(kind, current, deep_copy(earlier))
 
         key = (self._source.namespace, self._source.name)
         updated = await self._registry.update(kind, key, revert, options)

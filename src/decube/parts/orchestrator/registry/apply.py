@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import copy
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Final
 
@@ -16,6 +15,7 @@ from decube.parts.orchestrator.model.errors import (
     conflict,
 )
 from decube.parts.orchestrator.model.kinds import NODES
+from decube.parts.orchestrator.model.schema.json_values import deep_copy
 from decube.parts.orchestrator.registry.field_manager import (
     field_manager_of_request,
     merge_schema_of_kind,
@@ -79,7 +79,7 @@ async def server_side_apply(  # noqa: PLR0913 - the parts of a request
                 f"uid mismatch: the provided object specified uid {config['metadata']['uid']}, "
                 "and no existing object was found",
             )
-        empty = copy.deepcopy(merge_schema_of_kind(kind).empty)
+        empty = deep_copy(merge_schema_of_kind(kind).empty)
         empty |= {"apiVersion": kind.api_version, "kind": kind.kind}
         new = await offload(options.patch_weight or 0, merge_into_live_object, empty)
         new["metadata"] |= {"namespace": key[0], "name": key[1]}

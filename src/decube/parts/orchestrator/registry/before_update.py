@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from copy import deepcopy
 from typing import TYPE_CHECKING, Any
 
 from decube.parts.orchestrator.model.errors import invalid
@@ -12,6 +11,7 @@ from decube.parts.orchestrator.model.field_errors import FieldError, FieldErrorL
 from decube.parts.orchestrator.model.kinds import CUSTOM_RESOURCE_DEFINITIONS
 from decube.parts.orchestrator.model.metadata import name_of
 from decube.parts.orchestrator.model.node_users import node_name_of_user
+from decube.parts.orchestrator.model.schema.json_values import deep_copy
 from decube.parts.orchestrator.registry.field_manager import (
     record_managed_fields_of_update,
 )
@@ -92,7 +92,7 @@ def _drop_preexisting_errors(
     kind = attributes.kind
     if kind.custom is not None or kind is CUSTOM_RESOURCE_DEFINITIONS or errors.is_truncated:
         return errors
-    stored = deepcopy(attributes.old or {})
+    stored = deep_copy(attributes.old or {})
     strategy_of(kind).set_defaults(stored)
     # Both are compared with the defaulted object. Otherwise a default that it lacks would look
     # like a change of an immutable field, and the same error would hide a real change.

@@ -66,6 +66,9 @@ _DEFAULT_WATCH_TIMEOUT_S: Final = 1800
 _CHUNK_BYTES: Final = 256 * 1024
 _PROTOBUF_LIST_BYTES_MAX: Final = 8 * 1024 * 1024
 _UNREADABLE_WARNINGS_MAX: Final = 20
+_METADATA_ITEM: Final = msgspec.json.encode(
+    partial_object_metadata({"metadata": msgspec.Raw(b"%b")})
+)
 _OWN_USER_AGENT: Final = "decube"
 """Released agents and commands read the `kind` of list items, for example to decode Secrets."""
 
@@ -472,14 +475,10 @@ class _ListEncoder:
             table = stored_objects_to_table(kind, rows, self._include, self._now)
             return msgspec.json.encode(table["rows"])[1:-1]
         if self._representation == "PartialObjectMetadata":
-            encoded = (
-                stored_object_to_metadata_json(kind, row.value, row.mod_revision) for row in rows
-            )
-            items = [{"metadata": msgspec.Raw(metadata)} for metadata in encoded]
             # Items have no kind in protobuf, so they equal what client-go gets and watches.
-            if not self._prefers_protobuf:
-                items = list(map(partial_object_metadata, items))
-            return msgspec.json.encode(items)[1:-1]
+            item = b'{"metadata":%b}' if self._prefers_protobuf else _METADATA_ITEM
+            encode = stored_object_to_metadata_json
+            return b",".join([item % encode(kind, row.value, row.mod_revision) for row in rows])
         return b",".join([self._encode_item(kind, row.value, row.mod_revision) for row in rows])
 
 

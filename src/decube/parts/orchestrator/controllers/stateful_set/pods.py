@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import copy
 from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.controllers.workloads.counts import parse_non_negative_int
@@ -14,6 +13,7 @@ from decube.parts.orchestrator.model.metadata import (
     name_of,
     namespace_of,
 )
+from decube.parts.orchestrator.model.schema.json_values import deep_copy
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import (
@@ -79,7 +79,7 @@ def claims_from_templates(
                 "labels": {**labels_of(template), **selector_labels},
                 "annotations": annotations_of(template),
             },
-            "spec": copy.deepcopy(template["spec"]),
+            "spec": deep_copy(template["spec"]),
         }
         for template in stateful_set["spec"].get("volumeClaimTemplates", ())
     }

@@ -12,7 +12,6 @@ annotation on the claim names the provisioner.
 
 from __future__ import annotations
 
-import copy
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
@@ -59,6 +58,7 @@ from decube.parts.orchestrator.model.metadata import (
     uid_of,
     with_annotations,
 )
+from decube.parts.orchestrator.model.schema.json_values import deep_copy
 from decube.parts.orchestrator.model.volumes import (
     BIND_COMPLETED,
     BOUND_BY_CONTROLLER,
@@ -329,7 +329,7 @@ def _plan_volume_release(
 
 def _without_claim_binding(volume: PersistentVolume) -> PersistentVolume:
     """Clear `claimRef`, or only its uid if a user pre-bound the volume. Like `unbindVolume`."""
-    volume = copy.deepcopy(volume)
+    volume = deep_copy(volume)
     if annotations_of(volume).pop(BOUND_BY_CONTROLLER, None) is None:
         volume["spec"]["claimRef"].pop("uid", None)
     else:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import copy
 from collections import Counter
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Final
@@ -28,6 +27,7 @@ from decube.parts.orchestrator.model.pods import (
     phase_of,
     ready_condition,
 )
+from decube.parts.orchestrator.model.schema.json_values import deep_copy
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import ObjectMeta, Pod, PodTemplateSpec
@@ -46,7 +46,7 @@ def pod_from_template(owner: AnyObject, template: PodTemplateSpec, name: str = "
 
     Without `name`, the pod gets a `generateName` from the name of the owner.
     """
-    template = copy.deepcopy(template)
+    template = deep_copy(template)
     metadata = template.get("metadata", {})
     naming: ObjectMeta = {"name": name} if name else {"generateName": f"{name_of(owner)}-"}
     return {

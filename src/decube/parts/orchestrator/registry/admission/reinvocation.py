@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-import copy
 from typing import TYPE_CHECKING
+
+from decube.parts.orchestrator.model.schema.json_values import deep_copy
 
 if TYPE_CHECKING:
     from collections.abc import Hashable
@@ -30,7 +31,7 @@ class ReinvocationContext:
 
     def set_last_invocation_output(self, item: Object | None) -> None:
         """Remember the object after a round of mutating admission, to detect later changes."""
-        self._last_output = copy.deepcopy(item) if self.invoked else None
+        self._last_output = deep_copy(item) if self.invoked else None
 
     def schedule_reinvocation_if_changed(self, item: Object | None) -> None:
         """Schedule the `IfNeeded` mutators to run again if the object changed since they ran."""

@@ -9,6 +9,7 @@ from __future__ import annotations
 import heapq
 from bisect import bisect_left, insort
 from itertools import groupby
+from operator import attrgetter, itemgetter
 from typing import TYPE_CHECKING
 
 from decube.kit.errors import Compacted
@@ -95,9 +96,12 @@ class WatchCacheSnapshot:
             map(sorted_keys.__getitem__, _bisect_key_range(sorted_keys, keys))
             for sorted_keys in (self._cache.sorted_keys(), self._deleted)
         )
-        for key, _ in groupby(heapq.merge(current, deleted)):
-            if (entry := self._entry_at_snapshot_revision(key)) is not None:
-                yield entry.row
+        if self._first_changed_at:
+            merged = groupby(heapq.merge(current, deleted))
+            entries = map(self._entry_at_snapshot_revision, map(itemgetter(0), merged))
+        else:
+            entries = map(self._cache.get, current)
+        return map(attrgetter("row"), filter(None, entries))
 
     def _count_keys_in_range(self, keys: KeyRange) -> int:
         current, created, deleted = (

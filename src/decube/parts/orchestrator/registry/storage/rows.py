@@ -18,6 +18,7 @@ from decube.parts.orchestrator.model.errors import StatusError, not_found
 from decube.parts.orchestrator.model.kinds import EVENTS, HORIZONTAL_POD_AUTOSCALERS
 from decube.parts.orchestrator.model.pods import has_no_containers
 from decube.parts.orchestrator.model.schema.decoder import UnknownFieldCollector
+from decube.parts.orchestrator.model.schema.json_values import json_value_end
 from decube.parts.orchestrator.registry.custom.compiled_schema import get_compiled_schema
 from decube.parts.orchestrator.registry.storage import containerless_pods, versions
 from decube.parts.orchestrator.registry.storage.unreadable import require_readable_object
@@ -38,13 +39,6 @@ _DECODER: Final = msgspec.json.Decoder()
 _CHECKED_OBJECTS_MAX: Final = 32_000
 _is_served_as_stored: Final[dict[int, bool]] = {}
 """By the hash of a schema and a stored custom resource."""
-
-
-class _ObjectWithRawMetadata(msgspec.Struct, gc=False):
-    metadata: msgspec.Raw
-
-
-_METADATA_DECODER: Final = msgspec.json.Decoder(_ObjectWithRawMetadata)
 
 
 @lru_cache(_KINDS_MAX)
@@ -121,9 +115,10 @@ def stored_object_to_list_item_json(kind: ResourceKind, value: bytes, revision: 
 
 def stored_object_to_metadata_json(kind: ResourceKind, value: bytes, revision: int) -> bytes:
     """Return the `metadata` of a stored object as JSON, usually without decoding it."""
-    if value.startswith(_type_meta_json_prefix(kind)):
-        metadata = _METADATA_DECODER.decode(value).metadata
-        return b'{"resourceVersion":"%d",%b' % (revision, bytes(metadata)[1:])
+    prefix = _type_meta_json_prefix(kind)
+    if value.startswith(prefix):
+        end = json_value_end(value, len(prefix) - 1)
+        return b'{"resourceVersion":"%d",%b' % (revision, value[len(prefix) : end])
     return _ENCODER.encode(decode_stored_object(kind, value, revision)["metadata"])
 
 

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import copy
 from typing import TYPE_CHECKING, Any, Final, cast
 
 from decube.parts.orchestrator.model.api import HorizontalPodAutoscaler
 from decube.parts.orchestrator.model.quantities import parse_quantity
+from decube.parts.orchestrator.model.schema.json_values import deep_copy
 from decube.parts.orchestrator.registry.strategies.base import Strategy
 from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.resources import validate_container_resource_name
@@ -68,11 +68,11 @@ class HorizontalPodAutoscalerStrategy(Strategy[HorizontalPodAutoscaler]):
         if autoscaler["apiVersion"] != "autoscaling/v2":
             return
         if not spec.get("metrics"):
-            spec["metrics"] = [copy.deepcopy(_DEFAULT_METRIC)]
+            spec["metrics"] = [deep_copy(_DEFAULT_METRIC)]
         if "behavior" in spec:
             behavior = cast("Object", spec["behavior"])
             for direction, rules in _DEFAULT_BEHAVIOR.items():
-                behavior[direction] = {**copy.deepcopy(rules), **behavior.get(direction, {})}
+                behavior[direction] = {**deep_copy(rules), **behavior.get(direction, {})}
 
     def validate(self, autoscaler: HorizontalPodAutoscaler, errors: FieldErrorList) -> None:
         """Validate the replica bounds, `scaleTargetRef`, the metrics and the scaling behavior."""

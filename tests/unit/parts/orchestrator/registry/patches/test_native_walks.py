@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from decube._native import is_same_json, with_sorted_keys
+from decube._native import deep_copy, is_same_json, json_value_end, with_sorted_keys
 from decube.parts.orchestrator.model.schema.decoder import (
     UnknownFieldCollector,
     normalize_json_as_go_struct,
@@ -32,6 +32,29 @@ def test_values_are_the_same_only_if_their_json_is() -> None:
     for left, right in product(values, repeat=2):
         expected = json.dumps(left, sort_keys=True) == json.dumps(right, sort_keys=True)
         assert is_same_json(left, right) is expected, (left, right)
+
+
+def test_a_deep_copy_shares_no_dictionary_or_list() -> None:
+    original = {"z": [{"a": [1]}], "all": SIMILAR}
+    before, copy = json.dumps(original), deep_copy(original)
+    assert json.dumps(copy) == before
+    copy["z"][0]["a"].append(2)
+    assert json.dumps(original) == before
+
+
+def test_a_deep_copy_of_a_cycle_fails() -> None:
+    cycle: list[Any] = []
+    cycle.append(cycle)
+    with pytest.raises(RecursionError):
+        deep_copy(cycle)
+
+
+def test_brackets_in_strings_do_not_end_a_value() -> None:
+    value = json.dumps({"a": '}"]', "b": [{"\\": "{"}]}).encode()
+    assert json_value_end(b"[%b,{}]" % value, 1) == 1 + len(value)
+    for text, start in ((value[:-1], 0), (value, len(value) + 1)):
+        with pytest.raises(ValueError, match="not JSON"):
+            json_value_end(text, start)
 
 
 @given(TREES)

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import copy
 from typing import TYPE_CHECKING, Final
 from zoneinfo import ZoneInfo
 
 from decube.parts.orchestrator.model.api import CronJob
+from decube.parts.orchestrator.model.schema.json_values import deep_copy
 from decube.parts.orchestrator.registry.strategies.base import Strategy
 from decube.parts.orchestrator.registry.strategies.batch.jobs import (
     job_spec_warnings,
@@ -51,7 +51,7 @@ class CronJobStrategy(Strategy[CronJob]):
         validate_enum(
             spec["concurrencyPolicy"], _CONCURRENCY_POLICIES, "spec.concurrencyPolicy", errors
         )
-        job_spec = copy.deepcopy(spec["jobTemplate"]["spec"])
+        job_spec = deep_copy(spec["jobTemplate"]["spec"])
         set_job_spec_defaults(job_spec)
         validate_job_spec(job_spec, "spec.jobTemplate.spec", errors)
         if "selector" in job_spec:

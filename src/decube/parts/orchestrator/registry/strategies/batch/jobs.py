@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import copy
 from typing import TYPE_CHECKING, Final
 
 from decube.model.selector import read_selector
 from decube.parts.orchestrator.model.api import Job
 from decube.parts.orchestrator.model.conditions import is_condition_true
 from decube.parts.orchestrator.model.field_errors import IMMUTABLE, FieldErrorList
+from decube.parts.orchestrator.model.schema.json_values import deep_copy
 from decube.parts.orchestrator.model.workloads import JOB_UID_LABELS
 from decube.parts.orchestrator.registry.strategies.base import Strategy, copy_or_remove_field
 from decube.parts.orchestrator.registry.strategies.batch.job_policies import (
@@ -265,7 +265,7 @@ def _old_template_with_allowed_changes(job: Job, old: Job) -> PodTemplateSpec:
     is_idle = not status.get("active") and (was_suspended or not status.get("startTime"))
     if not old["spec"].get("suspend") or not is_idle:
         return old_template
-    allowed = copy.deepcopy(old_template)
+    allowed = deep_copy(old_template)
     for name in ("labels", "annotations"):
         copy_or_remove_field(allowed["metadata"], template["metadata"], name)
     for name in _SCHEDULING_FIELDS:

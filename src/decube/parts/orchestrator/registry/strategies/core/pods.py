@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from copy import deepcopy
 from typing import TYPE_CHECKING, Final, cast
 
 from decube.parts.orchestrator.model.api import Pod, PodSpec
 from decube.parts.orchestrator.model.field_errors import IMMUTABLE, FieldErrorList
 from decube.parts.orchestrator.model.pods import has_no_containers, is_terminal
 from decube.parts.orchestrator.model.resize import RESIZE_SUBRESOURCE
+from decube.parts.orchestrator.model.schema.json_values import deep_copy
 from decube.parts.orchestrator.registry.strategies.base import (
     CoreV1BaseStrategy,
     copy_missing_fields,
@@ -86,7 +86,7 @@ class PodStrategy(CoreV1BaseStrategy[Pod]):
 
     def _undo_containerless_pod_defaulting(self, pod: Pod, old: Pod) -> None:
         """Keep defaulting from changing the immutable spec of a pod stored without containers."""
-        defaulted = deepcopy(old)
+        defaulted = deep_copy(old)
         self.set_defaults(defaulted)
         if {**pod["spec"], "containers": pod["spec"].get("containers") or []} == defaulted["spec"]:
             copy_or_remove_field(pod, old, "spec")
@@ -193,7 +193,7 @@ def _drop_non_ephemeral_container_updates(pod: Pod, old: Pod) -> None:
 
 def _drop_non_resize_updates(pod: Pod, old: Pod) -> None:
     """Undo all changes but those of `resources` and `resizePolicy`, like `dropNonResizeUpdates`."""
-    sent, spec = pod["spec"], deepcopy(old["spec"])
+    sent, spec = pod["spec"], deep_copy(old["spec"])
     for field in CONTAINER_LISTS:
         containers, stored = sent.get(field) or [], spec.get(field, [])
         if [item["name"] for item in containers] != [item["name"] for item in stored]:
