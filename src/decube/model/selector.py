@@ -14,7 +14,7 @@ from __future__ import annotations
 import re
 from collections import defaultdict
 from enum import Enum
-from functools import cached_property
+from functools import cached_property, lru_cache
 from typing import TYPE_CHECKING, Final
 
 import msgspec
@@ -141,10 +141,11 @@ class Selector(msgspec.Struct, frozen=True, dict=True):
 
     requirements: tuple[Requirement, ...] = ()
 
-    @classmethod
-    def equal_to(cls, labels: Mapping[str, str]) -> Selector:
+    @staticmethod
+    def equal_to(labels: Mapping[str, str]) -> Selector:
         """Return a selector for objects that have all of these labels and values."""
-        return cls(tuple(Requirement(k, Operator.IN, (v,)) for k, v in sorted(labels.items())))
+        build = _recent_selector_of_labels if len(labels) <= _SCANNED_MAX else _selector_of_labels
+        return build(tuple(labels.items()))
 
     @property
     def is_everything(self) -> bool:
@@ -188,6 +189,14 @@ class Selector(msgspec.Struct, frozen=True, dict=True):
 EVERYTHING = Selector()
 
 
+def _selector_of_labels(labels: tuple[tuple[str, str], ...]) -> Selector:
+    return Selector(tuple(Requirement(key, Operator.IN, (value,)) for key, value in sorted(labels)))
+
+
+# A controller needs the same selector for each reconciliation of an object.
+_recent_selector_of_labels: Final = lru_cache(64)(_selector_of_labels)
+
+
 _EXPRESSION_OPERATORS: Final = {
     "In": Operator.IN,
     "NotIn": Operator.NOT_IN,
@@ -212,7 +221,10 @@ class LabelSelector(msgspec.Struct, frozen=True, rename="camel", omit_defaults=T
 
     def selector(self, field: str = "labelSelector") -> Selector:
         """Convert this `LabelSelector` to a `Selector`. Raises `Invalid` for `field`."""
-        requirements = list(Selector.equal_to(self.match_labels).requirements)
+        of_labels = Selector.equal_to(self.match_labels)
+        if not self.match_expressions:
+            return of_labels
+        requirements = list(of_labels.requirements)
         for index, expression in enumerate(self.match_expressions):
             path = f"{field}.matchExpressions[{index}]"
             operator = _EXPRESSION_OPERATORS.get(expression.operator)

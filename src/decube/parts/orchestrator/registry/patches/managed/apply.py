@@ -114,7 +114,7 @@ def apply_to_live_object(
     ).without_fields(writer.ignored)
     if not is_forced:
         _raise_on_field_conflicts(managers, diff.added_or_modified, entry)
-    revoke_ownership_of_changed_fields(managers, diff, name)
+    revoke_ownership_of_changed_fields(managers, diff.added_or_modified, diff.removed, name)
     if not owned_fields:
         del managers[name]
     elif item == live:

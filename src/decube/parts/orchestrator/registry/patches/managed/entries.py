@@ -199,7 +199,7 @@ def _take_field_ownership(
 ) -> None:
     """Make the writer of an update the owner of the fields that it changed."""
     written = diff.added_or_modified
-    revoke_ownership_of_changed_fields(managers, diff)
+    revoke_ownership_of_changed_fields(managers, written, diff.removed)
     if written:
         entry = writer.managed_fields_entry(UPDATE, written)
         name = manager_id(entry)
@@ -209,14 +209,13 @@ def _take_field_ownership(
 
 
 def revoke_ownership_of_changed_fields(
-    managers: Managers, diff: FieldDiff, kept: JsonValue = None
+    managers: Managers, written: FieldSet, removed: FieldSet, kept: JsonValue = None
 ) -> None:
     """Remove the changed fields from the `managedFields` entry of every manager except `kept`."""
-    written = diff.added_or_modified
     for name, entry in list(managers.items()):
         if name == kept:
             continue
-        fields = difference(difference(entry["fieldsV1"], written), diff.removed)
+        fields = difference(difference(entry["fieldsV1"], written), removed)
         if not fields:
             del managers[name]
         elif fields != entry["fieldsV1"]:

@@ -61,6 +61,8 @@ def union_all(sets: Iterable[FieldSet]) -> FieldSet:
 
 def difference(left: FieldSet, right: FieldSet) -> FieldSet:
     """Return the paths in `left` but not in `right`. Removing a path keeps its descendants."""
+    if left.keys().isdisjoint(right):
+        return left
     result = {}
     for step, node in left.items():
         right_node = right.get(step)
@@ -89,6 +91,8 @@ def intersection(left: FieldSet, right: FieldSet) -> FieldSet:
 
 def recursive_difference(fields: FieldSet, roots: FieldSet) -> FieldSet:
     """Return a `FieldsV1` set without the paths in `roots` and all their descendants."""
+    if fields.keys().isdisjoint(roots):
+        return fields
     result = {}
     for step, node in fields.items():
         root = roots.get(step)
