@@ -36,7 +36,6 @@ from decube.parts.orchestrator.registry.storage.rows import (
     with_crd_status_defaults,
 )
 from decube.parts.orchestrator.registry.storage.transactions import (
-    ExtraTxnOperations,
     NamespaceLifecycle,
     stored_object_after_conflict,
 )
@@ -48,7 +47,7 @@ from decube.parts.orchestrator.registry.storage.versioned_store import (
 )
 from decube.parts.orchestrator.registry.strategies.lookup import strategy_of
 from decube.parts.orchestrator.validation.metadata import generate_name, init_system_metadata
-from decube.store.types import KeyRange, KeyValue, Put, RangeRequest, Txn, TxnResult, is_absent
+from decube.store.types import KeyRange, KeyValue, Put, RangeRequest, Txn, is_absent
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -118,18 +117,21 @@ class ObjectCreator:
                 read_all=read_all,
             )
             if options.is_dry_run:
-                async with self._quotas.charge(kind, allocated):
-                    pass
+                await self._quotas.check(kind, allocated)
                 if rows := (await self._store.range(RangeRequest(range=KeyRange(key)))).kvs:
                     raise _name_in_use_error(kind, rows[0])
                 unwritten = await convert_dry_run_object_for_response(store, allocated)
                 return with_crd_status_defaults(kind, unwritten)
-            conditions = ExtraTxnOperations((is_absent(key), *namespace_conditions))
             value = require_size_within_limit(encode_for_storage(kind, allocated))
             put = Put(key, value, await self._event_leases.get_or_grant_lease_if_event(kind))
-            result = await self._commit_new_object(
-                store, kind, allocated, put, conditions.combined_with(extra)
+            txn = Txn(
+                compares=(is_absent(key), *namespace_conditions, *extra.compares),
+                success=(put, *extra.writes),
+                failure=(RangeRequest(range=KeyRange(key)),),
             )
+            result = await self._quotas.commit(store, txn, kind, allocated)
+            if self._listers is not None:
+                self._listers.record_write_revision(kind, result.revision)
             if result.succeeded:
                 options.stored_json = value
                 metadata["resourceVersion"] = str(result.revision)
@@ -255,28 +257,6 @@ class ObjectCreator:
                 "InternalError", "resourceVersion should not be set on objects to be created"
             )
         return item
-
-    async def _commit_new_object(
-        self, store: Store, kind: ResourceKind, item: Object, put: Put, extra: ExtraTxnOperations
-    ) -> TxnResult:
-        """Store a new object and its ResourceQuota usage atomically. Raises `StatusError`.
-
-        If the transaction fails, its result holds any existing object with the same name.
-        """
-        read = RangeRequest(range=KeyRange(put.key))
-        async with self._quotas.charge(kind, item) as charge:
-            result = await store.txn(
-                Txn(
-                    compares=(*extra.compares, *charge.compares),
-                    success=(put, *extra.writes, *charge.writes),
-                    failure=(read,),
-                )
-            )
-            if self._listers is not None:
-                self._listers.record_write_revision(kind, result.revision)
-                if charge.compares:
-                    self._listers.record_write_revision(RESOURCE_QUOTAS, result.revision)
-        return result
 
 
 def _name_in_use_error(kind: ResourceKind, row: KeyValue) -> StatusError:

@@ -16,9 +16,7 @@ from decube.parts.orchestrator.model.errors import (
     conflict,
     not_found,
 )
-from decube.parts.orchestrator.model.kinds import (
-    RESOURCE_QUOTAS,
-)
+from decube.parts.orchestrator.model.schema.json_values import deep_copy
 from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
 from decube.parts.orchestrator.registry.before_update import (
     prepare_and_validate_update,
@@ -50,7 +48,8 @@ from decube.parts.orchestrator.registry.storage.rows import (
 from decube.parts.orchestrator.registry.storage.transactions import (
     EventTtlLeaseManager,
     ExtraTxnOperations,
-    compare_and_swap,
+    compare_and_swap_txn,
+    stored_object_after_conflict,
 )
 from decube.parts.orchestrator.registry.storage.unreadable import require_readable_object
 from decube.parts.orchestrator.registry.storage.versioned_store import (
@@ -205,8 +204,7 @@ class ObjectUpdater:
             )
             value = require_size_within_limit(encode_update_for_storage(kind, new, row, now))
             if options.is_dry_run:
-                async with self._quotas.charge(kind, new, old):
-                    pass
+                await self._quotas.check(kind, new, old)
                 new["metadata"]["resourceVersion"] = str(row.mod_revision)
                 return await convert_dry_run_object_for_response(store, new)
             lease = await self._event_leases.get_or_grant_lease_if_event(kind) or row.lease
@@ -242,14 +240,13 @@ class ObjectUpdater:
         frees_space = isinstance(write, Delete) or update_unblocks_deletion(
             attributes, growth_bytes
         )
-        async with self._quotas.charge(kind, attributes.new or {}, attributes.old) as charge:
-            extra = extra.combined_with(charge)
-            outcome = await compare_and_swap(store, row, write, extra, frees_space=frees_space)
-            if self._listers is not None and isinstance(outcome, int):
-                self._listers.record_write_revision(kind, outcome)
-                if charge.compares:
-                    self._listers.record_write_revision(RESOURCE_QUOTAS, outcome)
-        return outcome
+        txn = compare_and_swap_txn(row, write, extra, frees_space=frees_space)
+        result = await self._quotas.commit(store, txn, kind, attributes.new or {}, attributes.old)
+        if not result.succeeded:
+            return stored_object_after_conflict(result.results)
+        if self._listers is not None:
+            self._listers.record_write_revision(kind, result.revision)
+        return result.revision
 
     async def _mutate_and_validate_update(
         self, attributes: AdmissionAttributes, now: str, weight: int
@@ -278,9 +275,7 @@ async def _compute_updated_object(
     """
     weight = await estimate_validation_cpu_cost(kind, row.value)
     old = await offload(weight, decode_stored_object, kind, row.value, row.mod_revision)
-    live = old
-    if options.replaced_version is None:
-        live = await offload(weight, decode_stored_object, kind, row.value, row.mod_revision)
+    live = await offload(weight, deep_copy, old) if options.replaced_version is None else old
     if options.patch_weight is None:
         changed = change(live)
     else:

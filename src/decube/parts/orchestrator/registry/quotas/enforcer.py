@@ -8,9 +8,10 @@ Within one server, the writes that the quotas of a namespace may limit are seria
 from __future__ import annotations
 
 import asyncio
-from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 from weakref import WeakValueDictionary
+
+import msgspec
 
 from decube.kit.offload import offload
 from decube.parts.orchestrator.model.errors import forbidden
@@ -20,7 +21,13 @@ from decube.parts.orchestrator.model.kinds import (
     RESOURCE_QUOTAS,
     SERVICES,
 )
-from decube.parts.orchestrator.model.metadata import Object, key_of, name_of
+from decube.parts.orchestrator.model.metadata import (
+    Object,
+    key_of,
+    name_of,
+    namespace_of,
+    with_metadata,
+)
 from decube.parts.orchestrator.model.resource_lists import (
     ResourceList,
     add_resources,
@@ -33,6 +40,7 @@ from decube.parts.orchestrator.model.resource_lists import (
 from decube.parts.orchestrator.registry.cpu_cost import estimate_validation_cpu_cost
 from decube.parts.orchestrator.registry.quotas.evaluator import (
     EVALUATED_KINDS,
+    ObjectScopes,
     matches_scopes,
     object_count_usage,
     quota_resource_names_for_kind,
@@ -40,23 +48,42 @@ from decube.parts.orchestrator.registry.quotas.evaluator import (
     quota_usage_of_object,
 )
 from decube.parts.orchestrator.registry.storage.rows import encode_for_storage
-from decube.parts.orchestrator.registry.storage.transactions import (
-    NO_EXTRA_OPERATIONS,
-    ExtraTxnOperations,
-)
-from decube.store.types import Put, has_revision
+from decube.store.types import Put, Txn, TxnResult, has_revision
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
+    from collections.abc import Awaitable
+    from datetime import datetime
 
     from decube.kit.clock import Clock
-    from decube.parts.orchestrator.model.api import PodSpec, ResourceQuota
+    from decube.parts.orchestrator.model.api import ObjectMeta, PodSpec, ResourceQuota
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.registry.cache.listers import ObjectLister
+    from decube.store.protocol import Store
 
 
-_NO_CHARGE: Final = nullcontext(NO_EXTRA_OPERATIONS)
 _QUOTAS: Final = (RESOURCE_QUOTAS,)
+
+
+class _RequestedUsage(NamedTuple):
+    """What a write needs of a quota: `increase` if that counts the old object, else `total`."""
+
+    total: ResourceList
+    increase: ResourceList
+    scopes: ObjectScopes
+    old_scopes: ObjectScopes | None
+
+
+class _NamespaceQueue:
+    """The writes that wait for the quotas of one namespace. It exists only while there are any."""
+
+    def __init__(self) -> None:
+        self.lock = asyncio.Lock()
+        self.charged: dict[str, ResourceQuota] = {}
+        """The quotas as these writes stored them, by name. The watch cache gets them later."""
+
+    def latest(self, cached: ResourceQuota) -> ResourceQuota:
+        """Return the newest known version of a quota from the watch cache."""
+        return max(cached, self.charged.get(name_of(cached), cached), key=_revision_of)
 
 
 class QuotaEnforcer:
@@ -65,76 +92,118 @@ class QuotaEnforcer:
     def __init__(self, listers: ObjectLister | None, clock: Clock) -> None:
         self._listers = listers
         self._clock = clock
-        self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
+        self._queues: WeakValueDictionary[str, _NamespaceQueue] = WeakValueDictionary()
 
-    def charge(
-        self, kind: ResourceKind, item: Object, old: Object | None = None
-    ) -> AbstractAsyncContextManager[ExtraTxnOperations]:
-        """Return an async context manager that charges a write to its namespace's ResourceQuotas.
+    async def check(self, kind: ResourceKind, item: Object, old: Object | None = None) -> None:
+        """Raise a 403 `StatusError` if a write would exceed a quota. For dry runs."""
+        if self._listers is None or not _can_increase_usage(kind, item, old):
+            return
+        if quotas := await _quotas_limiting(self._listers, kind, item):
+            weight = await _estimate_cpu_cost(kind, item)
+            usage = await offload(weight, _requested_usage, kind, item, old, self._clock.now())
+            await offload(weight, _charge_quotas, quotas, kind, item, usage)
 
-        It yields the transaction operations that update their `status.used`, or raises a 403
-        `StatusError` if a quota would be exceeded.
+    def commit(
+        self, store: Store, txn: Txn, kind: ResourceKind, item: Object, old: Object | None = None
+    ) -> Awaitable[TxnResult]:
+        """Run the transaction that writes an object, together with `status.used` of its quotas.
+
+        It also fails if a quota has changed. Raises a 403 `StatusError` if one would be exceeded.
         """
         if (
             self._listers is None
-            or not kind.is_namespaced
             or self._listers.are_caches_synced_and_empty(_QUOTAS)
-            or (old is not None and not _update_can_increase_usage(kind, item, old))
+            or not _can_increase_usage(kind, item, old)
         ):
-            return _NO_CHARGE
-        return self._lock_and_charge_quotas(self._listers, kind, item, old)
+            return store.txn(txn)
+        return self._charge_and_commit(self._listers, store, txn, kind, item, old=old)
 
-    @asynccontextmanager
-    async def _lock_and_charge_quotas(
-        self, listers: ObjectLister, kind: ResourceKind, item: Object, old: Object | None
-    ) -> AsyncIterator[ExtraTxnOperations]:
-        namespace = item["metadata"].get("namespace", "")
-        quotas = await listers.list_objects(RESOURCE_QUOTAS, namespace)
-        if not any(_may_limit_kind(quota, kind) for quota in quotas):
-            yield NO_EXTRA_OPERATIONS
-            return
-        lock = self._locks.setdefault(namespace, asyncio.Lock())
-        async with lock:
-            # The last readable version of a quota cannot be charged: its revision is outdated.
-            quotas = [
-                quota
-                for quota in await listers.list_objects(RESOURCE_QUOTAS, namespace)
-                if not listers.is_object_unreadable(RESOURCE_QUOTAS, *key_of(quota))
-            ]
-            weight = (
-                await estimate_validation_cpu_cost(kind, item) if kind in (PODS, SERVICES) else 0
-            )
-            yield await offload(weight, self._build_quota_usage_updates, kind, item, old, quotas)
+    async def _charge_and_commit(  # noqa: PLR0913 - those of `commit`
+        self,
+        listers: ObjectLister,
+        store: Store,
+        txn: Txn,
+        kind: ResourceKind,
+        item: Object,
+        *,
+        old: Object | None,
+    ) -> TxnResult:
+        if not (quotas := await _quotas_limiting(listers, kind, item)):
+            return await store.txn(txn)
+        weight = await _estimate_cpu_cost(kind, item)
+        usage = await offload(weight, _requested_usage, kind, item, old, self._clock.now())
+        queue = self._queues.setdefault(namespace_of(item), _NamespaceQueue())
+        async with queue.lock:
+            if not queue.charged:
+                quotas = await _quotas_limiting(listers, kind, item)
+            latest = list(map(queue.latest, quotas))
+            charged = await offload(weight, _charge_quotas, latest, kind, item, usage)
+            result = await store.txn(_with_quota_updates(txn, charged))
+            if charged:
+                listers.record_write_revision(RESOURCE_QUOTAS, result.revision)
+            if result.succeeded:
+                version: ObjectMeta = {"resourceVersion": str(result.revision)}
+                queue.charged |= {
+                    name_of(quota): with_metadata(quota, version) for quota in charged
+                }
+            else:
+                queue.charged.clear()
+        return result
 
-    def _build_quota_usage_updates(
-        self, kind: ResourceKind, item: Object, old: Object | None, quotas: list[ResourceQuota]
-    ) -> ExtraTxnOperations:
-        now = self._clock.now()
-        usage = quota_usage_of_object(kind, item, now)
-        increase = (
-            usage
-            if old is None
-            else positive_resource_difference(usage, quota_usage_of_object(kind, old, now))
-        )
-        scopes = quota_scopes_of_object(kind, item)
-        old_scopes = () if old is None else quota_scopes_of_object(kind, old)
-        changed: list[ResourceQuota] = []
-        for quota in quotas:
-            if not matches_scopes(quota, scopes):
-                continue
-            was_counted = old is not None and matches_scopes(quota, old_scopes)
-            needed = increase if was_counted else usage
-            if needed and (used := _check_quota_and_add_usage(quota, kind, item, needed)):
-                changed.append(
-                    {**quota, "status": {**quota["status"], "used": format_resources(used)}}
-                )
-        keyed = [(quota, RESOURCE_QUOTAS.key(*key_of(quota))) for quota in changed]
-        return ExtraTxnOperations(
-            tuple(
-                has_revision(key, int(quota["metadata"]["resourceVersion"])) for quota, key in keyed
-            ),
-            tuple(Put(key, encode_for_storage(RESOURCE_QUOTAS, quota)) for quota, key in keyed),
-        )
+
+async def _quotas_limiting(
+    listers: ObjectLister, kind: ResourceKind, item: Object
+) -> list[ResourceQuota]:
+    """Return the quotas of an object's namespace that may limit its kind."""
+    return [
+        quota
+        for quota in await listers.list_objects(RESOURCE_QUOTAS, namespace_of(item))
+        if _may_limit_kind(quota, kind)
+        # The last readable version of a quota cannot be charged: its revision is outdated.
+        and not listers.is_object_unreadable(RESOURCE_QUOTAS, *key_of(quota))
+    ]
+
+
+async def _estimate_cpu_cost(kind: ResourceKind, item: Object) -> int:
+    return await estimate_validation_cpu_cost(kind, item) if kind in (PODS, SERVICES) else 0
+
+
+def _requested_usage(
+    kind: ResourceKind, item: Object, old: Object | None, now: datetime
+) -> _RequestedUsage:
+    total, scopes = quota_usage_of_object(kind, item, now), quota_scopes_of_object(kind, item)
+    if old is None:
+        return _RequestedUsage(total, total, scopes, None)
+    increase = positive_resource_difference(total, quota_usage_of_object(kind, old, now))
+    return _RequestedUsage(total, increase, scopes, quota_scopes_of_object(kind, old))
+
+
+def _charge_quotas(
+    quotas: list[ResourceQuota], kind: ResourceKind, item: Object, usage: _RequestedUsage
+) -> list[ResourceQuota]:
+    """Return the quotas that a write changes, with their new usage. Raises `StatusError`."""
+    charged: list[ResourceQuota] = []
+    for quota in quotas:
+        if not matches_scopes(quota, usage.scopes):
+            continue
+        was_counted = usage.old_scopes is not None and matches_scopes(quota, usage.old_scopes)
+        needed = usage.increase if was_counted else usage.total
+        if needed and (used := _check_quota_and_add_usage(quota, kind, item, needed)):
+            charged.append({**quota, "status": {**quota["status"], "used": format_resources(used)}})
+    return charged
+
+
+def _with_quota_updates(txn: Txn, quotas: list[ResourceQuota]) -> Txn:
+    compares, writes = list(txn.compares), list(txn.success)
+    for quota in quotas:
+        key = RESOURCE_QUOTAS.key(*key_of(quota))
+        compares.append(has_revision(key, _revision_of(quota)))
+        writes.append(Put(key, encode_for_storage(RESOURCE_QUOTAS, quota)))
+    return msgspec.structs.replace(txn, compares=tuple(compares), success=tuple(writes))
+
+
+def _revision_of(quota: ResourceQuota) -> int:
+    return int(quota["metadata"]["resourceVersion"])
 
 
 def _may_limit_kind(quota: ResourceQuota, kind: ResourceKind) -> bool:
@@ -142,8 +211,10 @@ def _may_limit_kind(quota: ResourceQuota, kind: ResourceKind) -> bool:
     return kind in EVALUATED_KINDS or not hard.keys().isdisjoint(object_count_usage(kind))
 
 
-def _update_can_increase_usage(kind: ResourceKind, item: Object, old: Object) -> bool:
-    """Return whether an update can increase an object's quota usage."""
+def _can_increase_usage(kind: ResourceKind, item: Object, old: Object | None) -> bool:
+    """Return whether a create or an update can increase the usage of a quota."""
+    if old is None:
+        return kind.is_namespaced
     if kind not in (PERSISTENT_VOLUME_CLAIMS, PODS, SERVICES) or item["spec"] == old["spec"]:
         return False
     if kind is PODS:

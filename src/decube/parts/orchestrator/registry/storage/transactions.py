@@ -1,7 +1,7 @@
 """The building blocks of the registry's store transactions.
 
 Each write is a compare-and-swap on the object's revision. The same transaction requires that the
-namespace is active, and carries reservations and quota usage as `ExtraTxnOperations`.
+namespace is active, and carries reservations (`ExtraTxnOperations`) and quota usage.
 """
 
 from __future__ import annotations
@@ -37,14 +37,10 @@ _LEASE_REUSE_S: Final = 60
 
 
 class ExtraTxnOperations(msgspec.Struct, frozen=True):
-    """Conditions and writes, such as quota usage, committed atomically with an object's write."""
+    """Conditions and writes, such as reservations, committed atomically with an object's write."""
 
     compares: tuple[Compare, ...] = ()
     writes: tuple[Operation, ...] = ()
-
-    def combined_with(self, other: ExtraTxnOperations) -> ExtraTxnOperations:
-        """Return these transaction conditions and writes combined with those of `other`."""
-        return ExtraTxnOperations(self.compares + other.compares, self.writes + other.writes)
 
 
 NO_EXTRA_OPERATIONS: Final = ExtraTxnOperations()
@@ -63,12 +59,20 @@ async def compare_and_swap(
     Returns None if the key was deleted concurrently. With `frees_space`, the write is allowed even
     if the store exceeds its size quota.
     """
-    read = RangeRequest(range=KeyRange(row.key))
-    compares = (has_revision(row.key, row.mod_revision), *extra.compares)
-    writes = (write, *extra.writes)
-    request = Txn(compares=compares, success=writes, failure=(read,), beyond_quota=frees_space)
-    result = await store.txn(request)
+    result = await store.txn(compare_and_swap_txn(row, write, extra, frees_space=frees_space))
     return result.revision if result.succeeded else stored_object_after_conflict(result.results)
+
+
+def compare_and_swap_txn(
+    row: KeyValue, write: Operation, extra: ExtraTxnOperations, *, frees_space: bool
+) -> Txn:
+    """Return a transaction that writes a key if it is unchanged, and otherwise reads it."""
+    return Txn(
+        compares=(has_revision(row.key, row.mod_revision), *extra.compares),
+        success=(write, *extra.writes),
+        failure=(RangeRequest(range=KeyRange(row.key)),),
+        beyond_quota=frees_space,
+    )
 
 
 def stored_object_after_conflict(results: tuple[object, ...]) -> KeyValue | None:
