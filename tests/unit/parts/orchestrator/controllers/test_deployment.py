@@ -7,6 +7,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 from tests.support.orchestrator.controllers import Json, snapshot_of
 
+from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.controllers.deployment.controller import DeploymentController
 from decube.parts.orchestrator.controllers.deployment.replica_sets import (
     DESIRED_REPLICAS_ANNOTATION,
@@ -104,7 +105,23 @@ def test_the_first_plan_creates_a_replica_set_with_all_pods() -> None:
         MAX_REPLICAS_ANNOTATION: "13",
         REVISION_ANNOTATION: "1",
     }
-    assert reason(status_after(found, item)) == "NewReplicaSetCreated"
+    assert len(found.steps) == 1, "a status would delay the pods"
+
+
+def test_the_first_status_tells_a_created_replica_set_from_an_adopted_one() -> None:
+    item = deployment()
+    (create,) = plan(item).steps
+    stored = {"apiVersion": "apps/v1", "kind": "ReplicaSet", **create.obj}
+    stored["metadata"] |= {"uid": "new", "generation": 1, "creationTimestamp": rfc3339(NOW)}
+    assert reason(status_after(plan(item, stored), item)) == "NewReplicaSetCreated"
+    del stored["metadata"]["ownerReferences"]
+    assert reason(status_after(plan(item, stored), item)) == "FoundNewReplicaSet"
+
+
+def test_a_new_deployment_reports_that_its_replica_set_was_rejected() -> None:
+    item = deployment()
+    found = DeploymentController().plan(item, snapshot_of(NOW, item, last_rejection="no quota"))
+    assert reason(status_after(found, item)) == "ReplicaSetCreateError"
 
 
 @pytest.mark.parametrize(

@@ -57,6 +57,8 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.runtime.snapshot import CacheSnapshot
 
 _COLLISION_RETRY_S: Final = 1.0
+_FIRST_STATUS_S: Final = 2 * POD_BINDING_S
+"""A new Deployment gets its first status after its ReplicaSet has had time for its own."""
 
 
 class DeploymentController(Controller[Deployment]):
@@ -100,6 +102,8 @@ class DeploymentController(Controller[Deployment]):
 
         state = DeploymentWithReplicaSets(deployment, new, old, is_rolling)
         steps += filter(None, map(_plan_replica_set_write, state.replica_sets))
+        if _creates_first_pods(state) and not snapshot.last_rejection:
+            return ReconcilePlan(steps, debounce_s=_FIRST_STATUS_S)
         if is_paused or is_rollout_complete(deployment, state.stored_deployment_status):
             steps += map(plan_delete, replica_sets_beyond_history_limit(deployment, old))
         status = calculate_status(state, snapshot)
@@ -108,6 +112,12 @@ class DeploymentController(Controller[Deployment]):
         if not is_rolling or deadline_s is None:
             return ReconcilePlan(steps)
         return ReconcilePlan(steps, max(deadline_s, 0.0) + 1)
+
+
+def _creates_first_pods(state: DeploymentWithReplicaSets) -> bool:
+    """Return whether a new Deployment creates its ReplicaSet, which a status would only delay."""
+    new = state.new
+    return state.is_new and new is not None and not new.exists and new.replicas > 0
 
 
 def _plan_collision_count_increment(deployment: Deployment, namesake: ReplicaSet) -> list[Step]:

@@ -21,7 +21,7 @@ from decube.parts.orchestrator.model.conditions import (
     with_condition,
     without_condition,
 )
-from decube.parts.orchestrator.model.metadata import is_terminating, name_of
+from decube.parts.orchestrator.model.metadata import controller_of, is_terminating, name_of
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.runtime.snapshot import CacheSnapshot
@@ -54,6 +54,11 @@ class DeploymentWithReplicaSets(NamedTuple):
     def stored_deployment_status(self) -> DeploymentStatus:
         """The stored status of the Deployment."""
         return self.deployment.get("status", {})
+
+    @property
+    def is_new(self) -> bool:
+        """Whether the Deployment has neither been reported on nor had an earlier template."""
+        return not self.old and "observedGeneration" not in self.stored_deployment_status
 
     @property
     def has_progress_deadline(self) -> bool:
@@ -176,15 +181,16 @@ def _with_rollout_started_condition(
     if state.new is None or is_terminating(state.deployment):
         return conditions
     status, subject = "True", f'new replica set "{name_of(state.new.obj)}"'
+    reason, message = "NewReplicaSetCreated", f"Created {subject}"
     if state.new.exists:
         if find_condition(conditions, _PROGRESSING) or state.deployment["spec"].get("paused"):
             return conditions
-        reason, message = "FoundNewReplicaSet", f"Found {subject}"
+        is_adopted = controller_of(state.new.obj) is None
+        if is_adopted or not state.is_new:
+            reason, message = "FoundNewReplicaSet", f"Found {subject}"
     elif snapshot.last_rejection:
         status, reason = "False", CREATE_ERROR
         message = f"Failed to create {subject}: {snapshot.last_rejection}"
-    else:
-        reason, message = "NewReplicaSetCreated", f"Created {subject}"
     return with_condition(
         conditions, _new_deployment_condition(snapshot, _PROGRESSING, status, reason, message)
     )

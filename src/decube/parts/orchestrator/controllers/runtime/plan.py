@@ -8,7 +8,6 @@ and becomes the step's `on_failure` event.
 from __future__ import annotations
 
 import asyncio
-import copy
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import Any, Final, Generic, TypeAlias, TypeVar, cast
@@ -30,6 +29,7 @@ from decube.parts.orchestrator.model.metadata import (
     uid_of,
     without_finalizer,
 )
+from decube.parts.orchestrator.model.schema.json_values import deep_copy
 from decube.parts.orchestrator.registry.admission.webhooks.admission_review import WebhookDenial
 from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
 from decube.parts.orchestrator.registry.service import Registry
@@ -125,12 +125,14 @@ class ReconcilePlan(msgspec.Struct):
     """The result of a reconciliation: API writes (steps), an optional requeue delay, and Events.
 
     `events` describe a state, such as a claim that waits for a volume. They are recorded only when
-    they differ from the events of the previous plan for the same object.
+    they differ from the events of the previous plan for the same object. `debounce_s` batches watch
+    events for longer than the controller usually does.
     """
 
     steps: list[Step] = msgspec.field(default_factory=list)
     requeue_after_s: float | None = None
     events: list[EventToRecord] = msgspec.field(default_factory=list)
+    debounce_s: float = 0.0
 
 
 def plan_update(
@@ -348,8 +350,7 @@ async def _split_bulk_create_if_needed(
     if step.copies == 1 or await registry.can_create_in_bulk(step.kind, namespace_of(step.obj)):
         return [step]
     return [
-        msgspec.structs.replace(step, obj=copy.deepcopy(step.obj), copies=1)
-        for _ in range(step.copies)
+        msgspec.structs.replace(step, obj=deep_copy(step.obj), copies=1) for _ in range(step.copies)
     ]
 
 

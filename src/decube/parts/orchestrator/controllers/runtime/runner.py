@@ -239,6 +239,7 @@ class ControllerRunner(CustomQueueController[ObjectKey]):
     def _debounce_s_after(self, plan: ReconcilePlan, decode_count: int) -> float:
         """Return how long to batch watch events before the object is reconciled again."""
         return max(
+            plan.debounce_s,
             self._controller.debounce_s_min,
             self._controller.debounce_s_after_writes if plan.steps else 0.0,
             decode_count * _DEBOUNCE_S_PER_OBJECT if decode_count > _DEBOUNCE_OBJECTS_MIN else 0.0,
