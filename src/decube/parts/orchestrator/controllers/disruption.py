@@ -6,6 +6,7 @@ The eviction API decrements this number, and lists the pod in `disruptedPods` un
 from __future__ import annotations
 
 from datetime import datetime, timedelta
+from itertools import compress
 from typing import TYPE_CHECKING, Final
 
 from typing_extensions import override
@@ -26,7 +27,10 @@ from decube.parts.orchestrator.controllers.runtime.watches import (
     spec_labels_or_owners_changed,
 )
 from decube.parts.orchestrator.controllers.workloads.counts import resolve_int_or_percent
-from decube.parts.orchestrator.controllers.workloads.pod_summaries import summarize_selected_pods
+from decube.parts.orchestrator.controllers.workloads.partial_pods import decode_partial_pod
+from decube.parts.orchestrator.controllers.workloads.pod_summaries import (
+    PodSummary,
+)
 from decube.parts.orchestrator.model.api import (
     Condition,
     Deployment,
@@ -51,12 +55,10 @@ from decube.parts.orchestrator.model.kinds import (
 from decube.parts.orchestrator.model.metadata import (
     ObjectKey,
     controller_of,
-    is_terminating,
-    name_of,
     namespace_of,
     uid_of,
 )
-from decube.parts.orchestrator.model.pods import has_no_containers, is_ready
+from decube.parts.orchestrator.model.pods import has_no_containers
 from decube.parts.orchestrator.registry.scale import scale_of
 
 if TYPE_CHECKING:
@@ -112,14 +114,17 @@ class DisruptionController(Controller[PodDisruptionBudget]):
 
     @override
     def plan(self, budget: PodDisruptionBudget, snapshot: CacheSnapshot) -> ReconcilePlan:
-        pods = []
+        selected = []
         if (selector := budget["spec"].get("selector")) is not None:
-            selected = summarize_selected_pods(
-                snapshot, namespace_of(budget), read_selector(selector)
+            selected = snapshot.list_undecoded_by_selector(
+                PODS, namespace_of(budget), read_selector(selector)
             )
-            pods = [pod for pod in selected if not has_no_containers(pod)]
-        custom_scales = list(self._replicas_of_custom_resource_owners(pods, snapshot))
-        scale = _sum_workload_replicas(pods, snapshot) + sum(filter(None, custom_scales))
+        summaries = snapshot.summarize(_summarize_pod_with_containers, selected)
+        pods = list(filter(None, summaries))
+        by_owner = {cached.controller_reference: cached for cached in compress(selected, summaries)}
+        one_per_owner = [snapshot.decode_full_object(cached) for cached in by_owner.values()]
+        custom_scales = list(self._replicas_of_custom_resource_owners(one_per_owner, snapshot))
+        scale = _sum_workload_replicas(one_per_owner, snapshot) + sum(filter(None, custom_scales))
         if None in custom_scales:
             scale = 0  # unknown, so no disruption is allowed
         expected, desired_healthy = _expected_and_desired_healthy_counts(
@@ -127,8 +132,7 @@ class DisruptionController(Controller[PodDisruptionBudget]):
         )
         disrupted, expiry_s = _prune_expired_disrupted_pods(budget, pods, snapshot.now)
         healthy = sum(
-            is_ready(pod) and not is_terminating(pod) and name_of(pod) not in disrupted
-            for pod in pods
+            pod.is_ready and not pod.is_terminating and pod.name not in disrupted for pod in pods
         )
         allowed = max(0, healthy - desired_healthy) if expected else 0
         status: PodDisruptionBudgetStatus = {
@@ -169,6 +173,11 @@ class DisruptionController(Controller[PodDisruptionBudget]):
                 yield None if obj is None else scale_of(obj, kind.custom)["spec"]["replicas"]
 
 
+def _summarize_pod_with_containers(cached: CachedObject[Pod]) -> PodSummary | None:
+    pod = decode_partial_pod(cached)
+    return None if has_no_containers(pod) else PodSummary.of(pod)
+
+
 def _expected_and_desired_healthy_counts(
     spec: PodDisruptionBudgetSpec, pod_count: int, scale: int
 ) -> tuple[int, int]:
@@ -201,19 +210,19 @@ def _sum_workload_replicas(pods: list[Pod], snapshot: CacheSnapshot) -> int:
 
 
 def _prune_expired_disrupted_pods(
-    budget: PodDisruptionBudget, pods: list[Pod], now: datetime
+    budget: PodDisruptionBudget, pods: list[PodSummary], now: datetime
 ) -> tuple[dict[str, str], float | None]:
     """Return a PDB's unexpired `disruptedPods`, and the seconds until the next entry expires."""
     recorded = budget.get("status", {}).get("disruptedPods", {})
     kept: dict[str, str] = {}
     expiries_s = []
     for pod in pods:
-        eviction_time = recorded.get(name_of(pod))
-        if eviction_time is None or is_terminating(pod):
+        eviction_time = recorded.get(pod.name)
+        if eviction_time is None or pod.is_terminating:
             continue
         remaining = datetime.fromisoformat(eviction_time) + _DELETION_TIMEOUT - now
         if remaining >= timedelta(0):
-            kept[name_of(pod)] = eviction_time
+            kept[pod.name] = eviction_time
             expiries_s.append(remaining.total_seconds() + 1)
     return kept, shortest_requeue_delay_s(expiries_s)
 

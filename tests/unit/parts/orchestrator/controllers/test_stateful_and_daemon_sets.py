@@ -11,6 +11,7 @@ from tests.support.orchestrator.controllers import Json, snapshot_of
 from decube.parts.orchestrator.controllers.daemon_set.placement import (
     DaemonNodeMatcher,
     NodeEligibility,
+    summarize_node,
 )
 from decube.parts.orchestrator.controllers.daemon_set.rollout import DaemonSetRolloutPlanner
 from decube.parts.orchestrator.controllers.disruption import DisruptionController
@@ -20,6 +21,8 @@ from decube.parts.orchestrator.controllers.workloads.history import (
     REVISION_HASH_LABEL,
     ControllerRevisionHistory,
 )
+from decube.parts.orchestrator.controllers.workloads.pod_summaries import PodSummary
+from decube.parts.orchestrator.model.kinds import NODES
 from decube.parts.orchestrator.model.metadata import new_controller_reference
 
 NOW = datetime(2026, 1, 1, 0, 1, tzinfo=UTC)
@@ -122,8 +125,10 @@ def node(name: str, **spec: object) -> Json:
 )
 def test_taints_keep_daemons_away(taint: Json, fit: NodeEligibility) -> None:
     placement = DaemonNodeMatcher({"spec": {"nodeSelector": {"disk": "a"}}})
-    assert placement.node_eligibility(node("a", taints=[taint])) == fit
-    assert placement.node_eligibility(node("b")) == NodeEligibility(
+    nodes = snapshot_of(NOW, node("a", taints=[taint]), node("b")).list_undecoded_objects(NODES)
+    tainted, other = map(summarize_node, nodes)
+    assert placement.node_eligibility(tainted) == fit
+    assert placement.node_eligibility(other) == NodeEligibility(
         should_run=False, should_continue_running=False
     )
 
@@ -144,7 +149,7 @@ def test_an_update_of_daemons_has_limits(
     pods = [pod(name, ready=number < ready) for number, name in enumerate(names)]
     fits = {name: NodeEligibility(should_run=True, should_continue_running=True) for name in names}
     item = {"spec": {"updateStrategy": {"rollingUpdate": rolling}}}
-    daemons = DaemonSetRolloutPlanner(item, pods, fits, "new", NOW)
+    daemons = DaemonSetRolloutPlanner(item, [*map(PodSummary.of, pods)], fits, "new", NOW)
     daemons.plan_rolling_update()
     assert (len(daemons.nodes_needing_pods), len(daemons.pods_to_delete)) == (
         created_count,

@@ -10,6 +10,7 @@ from decube.parts.orchestrator.controllers.daemon_set.placement import (
     DaemonNodeMatcher,
     NodeEligibility,
     pin_pod_to_node,
+    summarize_node,
     tolerations_with_daemon_defaults,
 )
 from decube.parts.orchestrator.controllers.daemon_set.rollout import DaemonSetRolloutPlanner
@@ -34,6 +35,7 @@ from decube.parts.orchestrator.controllers.workloads.history import (
     ControllerRevisionHistory,
     controller_revision_hash_label,
 )
+from decube.parts.orchestrator.controllers.workloads.pod_summaries import summarize_pod
 from decube.parts.orchestrator.controllers.workloads.pods import (
     plan_pod_creates,
     plan_pod_delete,
@@ -41,8 +43,7 @@ from decube.parts.orchestrator.controllers.workloads.pods import (
 )
 from decube.parts.orchestrator.model.api import DaemonSet, DaemonSetStatus, Pod
 from decube.parts.orchestrator.model.kinds import CONTROLLER_REVISIONS, DAEMON_SETS, NODES, PODS
-from decube.parts.orchestrator.model.metadata import annotations_of, is_terminating, name_of
-from decube.parts.orchestrator.model.pods import is_ready
+from decube.parts.orchestrator.model.metadata import annotations_of, is_terminating
 from decube.parts.orchestrator.model.workloads import DAEMON_SET_GENERATION
 
 if TYPE_CHECKING:
@@ -67,11 +68,12 @@ class DaemonSetController(Controller[DaemonSet]):
     def plan(self, daemon_set: DaemonSet, snapshot: CacheSnapshot) -> ReconcilePlan:
         spec = daemon_set["spec"]
         history = ControllerRevisionHistory(daemon_set, snapshot)
-        pods, steps = plan_adoption_and_release(daemon_set, PODS, snapshot)
+        owned, steps = plan_adoption_and_release(daemon_set, PODS, snapshot)
+        pods = snapshot.summarize(summarize_pod, owned)
         placement = DaemonNodeMatcher(spec["template"])
         nodes = {
-            name_of(node): placement.node_eligibility(node)
-            for node in snapshot.list_all_objects(NODES)
+            node.name: placement.node_eligibility(node)
+            for node in snapshot.summarize(summarize_node, snapshot.list_undecoded_objects(NODES))
         }
         for _, name in snapshot.unreadable_object_keys(NODES):
             nodes[name] = NodeEligibility(should_run=False, should_continue_running=True)
@@ -87,9 +89,9 @@ class DaemonSetController(Controller[DaemonSet]):
                 plan_pod_creates(_new_daemon_pod(daemon_set, node_name, revision_hash))
                 for node_name in rollout.nodes_needing_pods
             ]
-            steps += map(plan_pod_delete, rollout.pods_to_delete)
+            steps += [plan_pod_delete(pod.reference) for pod in rollout.pods_to_delete]
             steps += history.plan_history_truncation(
-                spec["revisionHistoryLimit"], {*map(controller_revision_hash_label, pods)}
+                spec["revisionHistoryLimit"], {pod.revision_hash for pod in pods}
             )
         status = _new_daemon_set_status(daemon_set, rollout, history.collision_count)
         if status != daemon_set.get("status"):
@@ -131,7 +133,7 @@ def _new_daemon_set_status(
         "currentNumberScheduled": len(scheduled),
         "numberMisscheduled": len(occupied) - len(scheduled),
         "desiredNumberScheduled": rollout.desired_count,
-        "numberReady": sum(map(is_ready, scheduled)),
+        "numberReady": sum(pod.is_ready for pod in scheduled),
         **omit_empty_fields(optional),
     }
     # Validation rejects its removal, even if it is 0.

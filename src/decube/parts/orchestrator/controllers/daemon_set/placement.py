@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from decube.parts.orchestrator.model.metadata import labels_of, name_of
 from decube.parts.orchestrator.model.node_affinity import RequiredNodeAffinityMatcher
 from decube.parts.orchestrator.model.taints import (
     TAINT_DISK_PRESSURE,
@@ -19,12 +18,15 @@ from decube.parts.orchestrator.model.taints import (
 )
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
+
+    from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject
     from decube.parts.orchestrator.model.api import (
         Node,
         NodeSelectorTerm,
-        Pod,
         PodSpec,
         PodTemplateSpec,
+        Taint,
         Toleration,
     )
 
@@ -46,6 +48,23 @@ class NodeEligibility(NamedTuple):
     should_continue_running: bool
 
 
+_ELIGIBLE: Final = NodeEligibility(should_run=True, should_continue_running=True)
+
+
+class NodeSummary(NamedTuple):
+    """The fields of a Node that decide whether it runs a daemon pod."""
+
+    name: str
+    labels: Mapping[str, str]
+    taints: Sequence[Taint]
+
+
+def summarize_node(node: CachedObject[Node]) -> NodeSummary:
+    """Summarize a Node of the watch cache, for `CacheSnapshot.summarize`."""
+    taints = taints_of(node.decode()) if node.raw_json_contains(b'"taints"') else ()
+    return NodeSummary(node.name, node.labels, taints)
+
+
 class DaemonNodeMatcher:
     """Matches nodes against the node selector, node affinity and tolerations of a pod template."""
 
@@ -54,13 +73,15 @@ class DaemonNodeMatcher:
         self._affinity = RequiredNodeAffinityMatcher(template["spec"])
         self._tolerations = tolerations_with_daemon_defaults(template["spec"])
 
-    def node_eligibility(self, node: Node) -> NodeEligibility:
+    def node_eligibility(self, node: NodeSummary) -> NodeEligibility:
         """Return whether a node should run the daemon pod, like `NodeShouldRunDaemonPod`."""
-        if self._node_name not in ("", name_of(node)) or not self._affinity.matches(
-            name_of(node), labels_of(node)
+        if self._node_name not in ("", node.name) or not self._affinity.matches(
+            node.name, node.labels
         ):
             return NodeEligibility(should_run=False, should_continue_running=False)
-        taints = untolerated_blocking_taints(taints_of(node), self._tolerations)
+        if not node.taints:
+            return _ELIGIBLE
+        taints = untolerated_blocking_taints(node.taints, self._tolerations)
         is_evicted = any(taint["effect"] == "NoExecute" for taint in taints)
         return NodeEligibility(should_run=not taints, should_continue_running=not is_evicted)
 
@@ -85,16 +106,3 @@ def pin_pod_to_node(spec: PodSpec, node_name: str) -> None:
     }
     affinity = spec.setdefault("affinity", {}).setdefault("nodeAffinity", {})
     affinity["requiredDuringSchedulingIgnoredDuringExecution"] = {"nodeSelectorTerms": [term]}
-
-
-def target_node_name(pod: Pod) -> str:
-    """Return the node to which a daemon pod is bound or pinned, like `GetTargetNodeName`."""
-    if node_name := pod["spec"].get("nodeName"):
-        return node_name
-    affinity = pod["spec"].get("affinity", {}).get("nodeAffinity", {})
-    required = affinity.get("requiredDuringSchedulingIgnoredDuringExecution", {})
-    for term in required.get("nodeSelectorTerms", ()):
-        for requirement in term.get("matchFields", ()):
-            if requirement["key"] == "metadata.name" and requirement["values"]:
-                return requirement["values"][0]
-    return ""

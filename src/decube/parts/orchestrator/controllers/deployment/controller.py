@@ -68,12 +68,11 @@ class DeploymentController(Controller[Deployment]):
     kind = DEPLOYMENTS
     owns = (REPLICA_SETS,)
     watches = (watch_orphans_for_adoption(REPLICA_SETS, DEPLOYMENTS),)
-    debounce_s_after_writes = POD_BINDING_S
 
     @override
     def plan(self, deployment: Deployment, snapshot: CacheSnapshot) -> ReconcilePlan:
         owned, steps = plan_adoption_and_release(deployment, REPLICA_SETS, snapshot)
-        replica_sets = [PlannedReplicaSet(replica_set) for replica_set in owned]
+        replica_sets = [PlannedReplicaSet(snapshot.decode_full_object(cached)) for cached in owned]
         new = find_new_replica_set(deployment, replica_sets)
         old = [replica_set for replica_set in replica_sets if replica_set is not new]
         if is_terminating(deployment):

@@ -42,7 +42,7 @@ from decube.parts.orchestrator.controllers.runtime.watches import (
     map_object_to_own_key,
 )
 from decube.parts.orchestrator.controllers.workloads.counts import omit_empty_fields
-from decube.parts.orchestrator.controllers.workloads.pod_summaries import summarize_selected_pods
+from decube.parts.orchestrator.controllers.workloads.partial_pods import list_partial_pods
 from decube.parts.orchestrator.model.api import (
     Endpoint,
     EndpointAddress,
@@ -128,7 +128,7 @@ class EndpointSliceController(Controller[Service]):
         spec = service["spec"]
         if spec["type"] == "ExternalName" or not spec.get("selector"):
             return ReconcilePlan()
-        selected = summarize_selected_pods(
+        selected = list_partial_pods(
             snapshot, namespace_of(service), Selector.equal_to(spec["selector"])
         )
         pods = [pod for pod in selected if not is_terminal(pod) and _pod_ips(pod)]

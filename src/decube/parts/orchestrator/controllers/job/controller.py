@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from typing_extensions import override
 
+from decube.parts.orchestrator.controllers.job.failure_policy import pod_finish_time
 from decube.parts.orchestrator.controllers.job.outcome import (
     COMPLETIONS_REACHED,
     JobOutcome,
@@ -66,7 +67,7 @@ from decube.parts.orchestrator.model.metadata import (
     uid_of,
     without_finalizer,
 )
-from decube.parts.orchestrator.model.pods import is_ready
+from decube.parts.orchestrator.model.pods import is_ready, phase_of
 from decube.parts.orchestrator.model.workloads import (
     JOB_COMPLETE,
     TRACKING_FINALIZER,
@@ -102,8 +103,8 @@ class JobController(Controller[Job]):
             return ReconcilePlan()
         if finished := job_finished_condition(job):
             return _plan_job_delete_after_ttl(job, finished, snapshot)
-        pods, steps = plan_adoption_and_release(job, PODS, snapshot, finalizer=TRACKING_FINALIZER)
-        tracker = JobPodTracker(job, pods)
+        owned, steps = plan_adoption_and_release(job, PODS, snapshot, finalizer=TRACKING_FINALIZER)
+        tracker = JobPodTracker(job, _decode_relevant_pods(owned, snapshot))
         outcome = early_termination_outcome(tracker, snapshot.now)
         actions = JobPodPlan()
         if outcome is not None:
@@ -122,6 +123,23 @@ class JobController(Controller[Job]):
             steps.append(plan_status_update(job, status))
         deadline_s = None if outcome else seconds_until_active_deadline(tracker, snapshot.now)
         return ReconcilePlan(steps, shortest_requeue_delay_s([actions.requeue_after_s, deadline_s]))
+
+
+def _decode_relevant_pods(owned: list[CachedObject[Pod]], snapshot: CacheSnapshot) -> list[Pod]:
+    """Decode a Job's pods, but of the counted successes only the last, which resets the backoff."""
+    times = snapshot.summarize(_finish_time_if_counted_success, owned)
+    last = times.index(max(filter(None, times))) if any(times) else None
+    return [
+        snapshot.decode_full_object(pod)
+        for index, pod in enumerate(owned)
+        if times[index] is None or index == last
+    ]
+
+
+def _finish_time_if_counted_success(cached: CachedObject[Pod]) -> datetime | None:
+    pod = cached.decode()
+    is_counted = phase_of(pod) == "Succeeded" and not has_finalizer(pod, TRACKING_FINALIZER)
+    return pod_finish_time(pod) if is_counted else None
 
 
 def _plan_job_delete_after_ttl(

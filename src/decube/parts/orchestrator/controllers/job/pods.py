@@ -19,12 +19,15 @@ from decube.parts.orchestrator.controllers.job.tracking import (
     completion_index_of,
 )
 from decube.parts.orchestrator.controllers.runtime.plan import Step, shortest_requeue_delay_s
+from decube.parts.orchestrator.controllers.workloads.pod_summaries import (
+    PodSummary,
+    sort_for_scale_down,
+)
 from decube.parts.orchestrator.controllers.workloads.pods import (
     BURST_REPLICAS,
     plan_pod_creates,
     plan_pod_delete,
     pod_from_template,
-    sort_for_scale_down,
 )
 from decube.parts.orchestrator.model.metadata import name_of, uid_of
 from decube.parts.orchestrator.model.pods import phase_of
@@ -91,7 +94,12 @@ def _pods_to_delete(tracker: JobPodTracker, count: int) -> list[Pod]:
 
     Returns at least `count` pods, including all with a duplicate or invalid completion index.
     """
-    ranked = sort_for_scale_down(tracker.active)
+    if count <= 0 and not tracker.is_indexed:
+        return []
+    active = {name_of(pod): pod for pod in tracker.active}
+    ranked = [
+        active[pod.name] for pod in sort_for_scale_down([*map(PodSummary.of, tracker.active)])
+    ]
     invalid: dict[str, Pod] = {}
     if tracker.is_indexed:
         seen: set[int | None] = set()

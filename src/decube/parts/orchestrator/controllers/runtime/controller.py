@@ -40,6 +40,7 @@ from decube.parts.orchestrator.registry.event_sink import RegistryEventSink
 if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.objects.cache import Cache
+    from decube.parts.orchestrator.controllers.runtime.summaries import Summaries
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
     from decube.parts.orchestrator.registry.service import Registry
@@ -64,9 +65,11 @@ class ControllerContext:
         """Return the watch cache of a kind."""
         return self.caches.for_kind(kind).cache
 
-    def new_cache_snapshot(self, last_rejection: str = "") -> CacheSnapshot:
+    def new_cache_snapshot(
+        self, last_rejection: str = "", summaries: Summaries | None = None
+    ) -> CacheSnapshot:
         """Return listers for the watch caches, with the current time."""
-        return CacheSnapshot(self.watch_cache_of_kind, self.clock.now(), last_rejection)
+        return CacheSnapshot(self.watch_cache_of_kind, self.clock.now(), last_rejection, summaries)
 
     def record_event(self, obj: AnyObject, event: EventToRecord) -> None:
         """Record an Event about `obj`, unless the event names its own `involved_object`."""
@@ -110,8 +113,6 @@ class ObjectController(BaseController, ABC, Generic[AnyObjectT]):
     """The requeue delay for plans that set none."""
     debounce_s_min: ClassVar[float] = 0.0
     """How long watch events are batched for an object that has been reconciled before."""
-    debounce_s_after_writes: ClassVar[float] = 0.0
-    """The same after a plan with writes, so that their first effects share one status update."""
     field_manager: ClassVar[str] = FIELD_MANAGER
 
     @abstractmethod

@@ -4,8 +4,8 @@ An object is reconciled only when the caches contain the writes of its previous 
 earlier leaders. Otherwise a controller would create the same missing pods twice. This replaces
 upstream's `ControllerExpectations`.
 
-A reconciliation decodes all dependents of its object. The more it decoded, the longer the next one
-is delayed to batch watch events, so that starting 1,000 pods does not take quadratic time.
+A reconciliation reads all dependents of its object. The more work that was, the longer the pause
+before the next one, so that starting 1,000 pods does not take quadratic time.
 
 Each key fails alone: it is requeued with backoff, and its object gets a warning event.
 """
@@ -34,7 +34,8 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
     send_api_writes,
     warning_event,
 )
-from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject
+from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, CacheSnapshot
+from decube.parts.orchestrator.controllers.runtime.summaries import SummaryCache
 from decube.parts.orchestrator.model.metadata import ObjectKey
 from decube.reconcile.informer import LIST_BATCH_SIZE, EntryChange, list_and_watch
 from decube.reconcile.loop import ReconcileLoop
@@ -53,8 +54,9 @@ if TYPE_CHECKING:
     from decube.reconcile.queue import WorkQueue
     from decube.reconcile.supervisor import ControllerStatus, Start
 
-_DEBOUNCE_OBJECTS_MIN: Final = 50
-_DEBOUNCE_S_PER_OBJECT: Final = 0.0002
+_PAUSE_OBJECTS_MIN: Final = 50
+_PAUSE_S_PER_DECODED_OBJECT: Final = 0.0002
+_PAUSE_S_PER_SUMMARY: Final = 0.00001
 _RESYNC_PAUSE_S: Final = 1.0
 _RESYNC_PAUSE_S_PER_OBJECT: Final = 0.01
 _NAME_CONFLICT_RETRY_S: Final = 1.0
@@ -93,6 +95,7 @@ class _PreviousReconcileResult(msgspec.Struct):
     has_unknown_writes: bool = False
     last_rejection: str = ""
     debounce_s: float = 0.0
+    paused_until_s: float = 0.0
     plan_events: list[EventToRecord] = msgspec.field(default_factory=list)
 
 
@@ -107,6 +110,7 @@ class ControllerRunner(CustomQueueController[ObjectKey]):
         self._kinds = controller.required_cache_kinds()
         self._start_revision: int | None = None
         self._states: dict[ObjectKey, _PreviousReconcileResult] = {}
+        self._summaries = SummaryCache()
         self._needs_resync = asyncio.Event()
 
     @override
@@ -129,6 +133,9 @@ class ControllerRunner(CustomQueueController[ObjectKey]):
                 tasks.create_task(informer, name=f"{name}-{kind.resource}")
             tasks.create_task(
                 self._resync_after_handler_errors(context, queue), name=f"{name}-resync"
+            )
+            tasks.create_task(
+                self._summaries.evict_idle_forever(context.clock), name=f"{name}-summaries"
             )
 
     def _enqueue_affected_objects(
@@ -160,7 +167,9 @@ class ControllerRunner(CustomQueueController[ObjectKey]):
             except Exception:  # noqa: BLE001 - reconciling the malformed object reports the error
                 self._needs_resync.set()
             for key in keys:
-                queue.add(key, after_s=self._states.get(key, _INITIAL_STATE).debounce_s)
+                state = self._states.get(key, _INITIAL_STATE)
+                pause_s = state.paused_until_s - context.clock.monotonic_s()
+                queue.add(key, after_s=max(state.debounce_s, pause_s))
 
     async def _resync_after_handler_errors(
         self, context: ControllerContext, queue: WorkQueue[ObjectKey]
@@ -203,7 +212,8 @@ class ControllerRunner(CustomQueueController[ObjectKey]):
     async def _reconcile_and_send_writes(
         self, key: ObjectKey, state: _PreviousReconcileResult, context: ControllerContext
     ) -> float | None:
-        controller, snapshot = self._controller, context.new_cache_snapshot(state.last_rejection)
+        controller = self._controller
+        snapshot = context.new_cache_snapshot(state.last_rejection, self._summaries.pop(key))
         if snapshot.is_object_unreadable(controller.kind, *key):
             del self._states[key]
             return controller.resync_period_s
@@ -217,7 +227,9 @@ class ControllerRunner(CustomQueueController[ObjectKey]):
         except Exception as error:
             context.record_event(obj, self._event_for_reconcile_error(error))
             raise
-        state.debounce_s = self._debounce_s_after(plan, snapshot.decode_count)
+        self._summaries.put(key, snapshot.summaries)
+        state.debounce_s = max(plan.debounce_s, controller.debounce_s_min)
+        state.paused_until_s = _end_of_pause_s(snapshot, context.clock)
 
         result = await send_api_writes(context.registry, plan.steps, controller.field_manager)
         for event in self._events_to_record(plan, result, state):
@@ -236,15 +248,6 @@ class ControllerRunner(CustomQueueController[ObjectKey]):
             return _NAME_CONFLICT_RETRY_S
         return controller.resync_period_s if plan.requeue_after_s is None else plan.requeue_after_s
 
-    def _debounce_s_after(self, plan: ReconcilePlan, decode_count: int) -> float:
-        """Return how long to batch watch events before the object is reconciled again."""
-        return max(
-            plan.debounce_s,
-            self._controller.debounce_s_min,
-            self._controller.debounce_s_after_writes if plan.steps else 0.0,
-            decode_count * _DEBOUNCE_S_PER_OBJECT if decode_count > _DEBOUNCE_OBJECTS_MIN else 0.0,
-        )
-
     def _events_to_record(
         self, plan: ReconcilePlan, result: ApiWriteResults, state: _PreviousReconcileResult
     ) -> Iterator[EventToRecord]:
@@ -258,6 +261,17 @@ class ControllerRunner(CustomQueueController[ObjectKey]):
         cause = error.message if isinstance(error, DecubeError) else repr(error)
         message = f"the controller {self._controller.name} cannot reconcile this object: {cause}"
         return warning_event("ReconcileFailed", message)
+
+
+def _end_of_pause_s(snapshot: CacheSnapshot, clock: Clock) -> float:
+    """Return the earliest time of the next reconciliation, or 0 if this one was cheap."""
+    if max(snapshot.decode_count, snapshot.summary_count) <= _PAUSE_OBJECTS_MIN:
+        return 0.0
+    return (
+        clock.monotonic_s()
+        + snapshot.decode_count * _PAUSE_S_PER_DECODED_OBJECT
+        + snapshot.summary_count * _PAUSE_S_PER_SUMMARY
+    )
 
 
 def controller_task_factories(

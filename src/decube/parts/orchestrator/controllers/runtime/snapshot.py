@@ -1,14 +1,15 @@
 """The read side of a controller: the watch caches of this server, and the current time.
 
 The caches hold JSON. `CacheSnapshot.get` and the other typed methods decode a copy for each call.
-Code that scans many objects uses `CachedObject`, whose key, labels and owner need no decoding.
+Code that scans many objects uses `CachedObject`, whose key, labels and owner need no decoding,
+and `CacheSnapshot.summarize` for other fields.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
 from operator import attrgetter
-from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeAlias
+from typing import TYPE_CHECKING, Any, Final, Generic, Protocol, TypeAlias
 
 import msgspec
 from typing_extensions import TypeVar
@@ -22,7 +23,6 @@ from decube.parts.orchestrator.model.metadata import (
     AnyObjectT,
     ObjectKey,
     key_of,
-    name_of,
     uid_of,
 )
 from decube.parts.orchestrator.registry.storage.rows import decode_stored_object
@@ -30,15 +30,17 @@ from decube.parts.orchestrator.registry.storage.selection import IndexedObjectFi
 from decube.parts.orchestrator.registry.storage.unreadable import unreadable_object_message
 
 if TYPE_CHECKING:
-    from collections.abc import ItemsView, Iterator, Mapping
+    from collections.abc import ItemsView, Iterable, Iterator, Mapping
     from datetime import datetime
 
     from decube.model.selector import Selector
     from decube.objects.lazy_index import LazyIndex
+    from decube.parts.orchestrator.controllers.runtime.summaries import Summaries
     from decube.parts.orchestrator.model.api import Pod
     from decube.parts.orchestrator.registry.storage.selection import PartialOwnerReference
 
 _ObjectT_co = TypeVar("_ObjectT_co", covariant=True, default=Any)
+_STORAGE_KEY: Final = attrgetter("row.key")
 _PartialT = TypeVar("_PartialT")
 PartialDecoder: TypeAlias = Callable[[Entry[IndexedObjectFields]], _PartialT]
 
@@ -146,16 +148,24 @@ class CacheSnapshot:
     """The listers of all kinds for one reconciliation, and the time at which it started.
 
     `last_rejection` is the API error that rejected the previous plan for the same object, or "".
-    `decode_count` is the number of objects decoded so far, which measures the cost of a plan.
+    The cost of a plan is measured by `decode_count`, the number of objects decoded so far, and by
+    `summary_count`, the number of summaries read.
     """
 
     def __init__(
-        self, indexer_of: Callable[[ResourceKind], Indexer], now: datetime, last_rejection: str = ""
+        self,
+        indexer_of: Callable[[ResourceKind], Indexer],
+        now: datetime,
+        last_rejection: str = "",
+        previous_summaries: Summaries | None = None,
     ) -> None:
         self._indexer_of = indexer_of
         self.now = now
         self.last_rejection = last_rejection
         self.decode_count = 0
+        self.summary_count = 0
+        self.summaries: Summaries = {}
+        self._previous_summaries = previous_summaries or {}
 
     @property
     def timestamp(self) -> str:
@@ -167,11 +177,18 @@ class CacheSnapshot:
 
         Raises `Corrupt` if it is unreadable, so that no controller mistakes it for deleted.
         """
+        cached = self.get_undecoded(kind, namespace, name)
+        return None if cached is None else self.decode_full_object(cached)
+
+    def get_undecoded(
+        self, kind: ResourceKind[AnyObjectT], namespace: str, name: str
+    ) -> CachedObject[AnyObjectT] | None:
+        """Return the same object as `get`, without decoding it."""
         indexer, key = self._indexer_of(kind), kind.key(namespace, name)
         if error := indexer.unreadable.get(key):
             raise Corrupt(unreadable_object_message(kind, key, error))
         entry = indexer.get(key)
-        return None if entry is None else self.decode_full_object(CachedObject(kind, entry))
+        return None if entry is None else CachedObject(kind, entry)
 
     def list_all_objects(self, kind: ResourceKind[AnyObjectT]) -> Iterator[AnyObjectT]:
         """Return all objects of a kind."""
@@ -181,17 +198,14 @@ class CacheSnapshot:
         self, kind: ResourceKind[AnyObjectT], owner: AnyObject
     ) -> list[AnyObjectT]:
         """Return the objects whose controller reference points to `owner`, sorted by name."""
-        return sorted(
-            map(self.decode_full_object, self.list_owned_undecoded_objects(kind, uid_of(owner))),
-            key=name_of,
-        )
+        owned = self.list_owned_undecoded_objects(kind, uid_of(owner))
+        return list(map(self.decode_full_object, owned))
 
     def list_orphans(
         self, kind: ResourceKind[AnyObjectT], namespace: str, selector: Selector
-    ) -> list[AnyObjectT]:
+    ) -> list[CachedObject[AnyObjectT]]:
         """Return the objects that match a label selector and have no controller, sorted by name."""
-        orphans = self._select(kind, ("unowned", namespace), selector)
-        return list(map(self.decode_full_object, orphans))
+        return self._select(kind, ("unowned", namespace), selector)
 
     def list_by_selector(
         self, kind: ResourceKind[AnyObjectT], namespace: str, selector: Selector
@@ -217,7 +231,7 @@ class CacheSnapshot:
         else:
             entries = indexer.entries() if scope is None else indexer.select(*scope)
         matching = (entry for entry in entries if selector.matches(entry.view.labels))
-        return [CachedObject(kind, entry) for entry in sorted(matching, key=attrgetter("row.key"))]
+        return [CachedObject(kind, entry) for entry in sorted(matching, key=_STORAGE_KEY)]
 
     def pods_on_node(self, node_name: str) -> list[Pod]:
         """Return the pods that are bound to a node, sorted by namespace and name."""
@@ -250,16 +264,37 @@ class CacheSnapshot:
 
     def list_owned_undecoded_objects(
         self, kind: ResourceKind[AnyObjectT], owner_uid: str
-    ) -> Iterator[CachedObject[AnyObjectT]]:
-        """Return the objects whose controller has this uid, without decoding them."""
-        for entry in self._indexer_of(kind).select("owner", owner_uid):
-            if entry.view.is_controlled_by(owner_uid):
-                yield CachedObject(kind, entry)
+    ) -> list[CachedObject[AnyObjectT]]:
+        """Return the objects whose controller has this uid, undecoded and sorted by name."""
+        entries = sorted(self._indexer_of(kind).select("owner", owner_uid), key=_STORAGE_KEY)
+        return [
+            CachedObject(kind, entry) for entry in entries if entry.view.is_controlled_by(owner_uid)
+        ]
 
     def decode_full_object(self, cached: CachedObject[AnyObjectT]) -> AnyObjectT:
         """Decode a cached object completely."""
         self.decode_count += 1
         return cached.decode()
+
+    def summarize(
+        self,
+        summary_of: Callable[[CachedObject[AnyObjectT]], _PartialT],
+        objects: Iterable[CachedObject[AnyObjectT]],
+    ) -> list[_PartialT]:
+        """Return `summary_of` each object, from the previous reconciliation if it is unchanged.
+
+        So a summary must be immutable, and depend only on its object.
+        """
+        previous, current = self._previous_summaries.get(summary_of, {}), {}
+        for cached in objects:
+            if (entry := cached.entry) in previous:
+                current[entry] = previous[entry]
+            else:
+                current[entry] = summary_of(cached)
+                self.decode_count += 1
+        self.summaries[summary_of] = current
+        self.summary_count += len(current)
+        return list(current.values())
 
     def object_labels(self, kind: ResourceKind, namespace: str, name: str) -> Mapping[str, str]:
         """Return the labels of an object without decoding it; none if it does not exist."""

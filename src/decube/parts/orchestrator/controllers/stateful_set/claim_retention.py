@@ -11,11 +11,13 @@ from typing import TYPE_CHECKING
 from decube.parts.orchestrator.controllers.stateful_set.pods import desired_ordinals, pod_ordinal
 from decube.parts.orchestrator.model.metadata import (
     is_terminating,
+    name_of,
     new_controller_reference,
     with_metadata,
 )
 
 if TYPE_CHECKING:
+    from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject
     from decube.parts.orchestrator.model.api import (
         OwnerReference,
         PersistentVolumeClaim,
@@ -47,6 +49,15 @@ def with_retention_policy_owner_refs(
     return with_metadata(claim, {"ownerReferences": [*foreign, *desired]})
 
 
+def is_claim_owner_up_to_date(
+    claim: CachedObject[PersistentVolumeClaim], stateful_set: StatefulSet, pod: Pod
+) -> bool:
+    """Return whether a PVC has exactly the owners of the retention policy, without decoding it."""
+    owners = [(owner.uid, owner.controller) for owner in claim.entry.view.metadata.owner_references]
+    desired = _claim_owners_for_retention_policy(stateful_set, pod)
+    return owners == [(owner["uid"], True) for owner in desired]
+
+
 def is_claim_terminating_or_stale(claim: PersistentVolumeClaim, missing_pod_name: str) -> bool:
     """Return whether a claim is terminating, or owned by a former pod, like `PodClaimIsStale`."""
     owners = claim["metadata"].get("ownerReferences", ())
@@ -57,7 +68,9 @@ def is_claim_terminating_or_stale(claim: PersistentVolumeClaim, missing_pod_name
 
 def _claim_owners_for_retention_policy(stateful_set: StatefulSet, pod: Pod) -> list[OwnerReference]:
     policy = stateful_set["spec"].get("persistentVolumeClaimRetentionPolicy", {})
-    is_scaled_down = pod_ordinal(stateful_set, pod) not in desired_ordinals(stateful_set)
+    if "Delete" not in policy.values():
+        return []
+    is_scaled_down = pod_ordinal(stateful_set, name_of(pod)) not in desired_ordinals(stateful_set)
     if is_scaled_down and policy.get("whenScaled") == "Delete":
         return [new_controller_reference(pod)]
     return [new_controller_reference(stateful_set)] if policy.get("whenDeleted") == "Delete" else []

@@ -29,10 +29,12 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
 )
 from decube.parts.orchestrator.controllers.runtime.watches import Watch
 from decube.parts.orchestrator.controllers.stateful_set.claim_retention import (
+    is_claim_owner_up_to_date,
     is_claim_terminating_or_stale,
     with_retention_policy_owner_refs,
 )
 from decube.parts.orchestrator.controllers.stateful_set.pods import (
+    claim_name,
     claims_from_templates,
     desired_ordinals,
     new_stateful_pod,
@@ -48,15 +50,16 @@ from decube.parts.orchestrator.controllers.workloads.counts import (
 )
 from decube.parts.orchestrator.controllers.workloads.history import (
     ControllerRevisionHistory,
-    controller_revision_hash_label,
+)
+from decube.parts.orchestrator.controllers.workloads.pod_summaries import (
+    PodSummary,
+    summarize_pod,
 )
 from decube.parts.orchestrator.controllers.workloads.pods import (
     BURST_REPLICAS,
-    seconds_until_pod_available,
 )
 from decube.parts.orchestrator.model.api import (
     PersistentVolumeClaim,
-    Pod,
     StatefulSet,
     StatefulSetStatus,
 )
@@ -66,8 +69,13 @@ from decube.parts.orchestrator.model.kinds import (
     PODS,
     STATEFUL_SETS,
 )
-from decube.parts.orchestrator.model.metadata import ObjectKey, is_terminating, key_of, name_of
-from decube.parts.orchestrator.model.pods import is_ready, is_terminal, phase_of
+from decube.parts.orchestrator.model.metadata import (
+    ObjectKey,
+    is_terminating,
+    key_of,
+    name_of,
+    namespace_of,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -99,14 +107,15 @@ class StatefulSetController(Controller[StatefulSet]):
     @override
     def plan(self, stateful_set: StatefulSet, snapshot: CacheSnapshot) -> ReconcilePlan:
         history = ControllerRevisionHistory(stateful_set, snapshot)
-        pods, steps = plan_adoption_and_release(stateful_set, PODS, snapshot)
+        owned, steps = plan_adoption_and_release(stateful_set, PODS, snapshot)
+        pods = snapshot.summarize(summarize_pod, owned)
         rollout = _StatefulSetRolloutPlanner(stateful_set, pods, history, snapshot)
         if not is_terminating(stateful_set):
             steps += history.steps
             steps += rollout.plan_claim_owner_updates()
             steps += rollout.plan_scaling_or_rolling_update()[:BURST_REPLICAS]
             in_use = {
-                *map(controller_revision_hash_label, pods),
+                *(pod.revision_hash for pod in pods),
                 rollout.current_revision,
                 rollout.update_revision,
             }
@@ -116,10 +125,8 @@ class StatefulSetController(Controller[StatefulSet]):
         status = rollout.calculate_status()
         if status != stateful_set.get("status"):
             steps.append(plan_status_update(stateful_set, status))
-        return ReconcilePlan(
-            steps,
-            shortest_requeue_delay_s(filter(None, map(rollout.seconds_until_pod_available, pods))),
-        )
+        delays_s = filter(None, rollout.seconds_until_available.values())
+        return ReconcilePlan(steps, shortest_requeue_delay_s(delays_s))
 
 
 class _StatefulSetRolloutPlanner:
@@ -128,7 +135,7 @@ class _StatefulSetRolloutPlanner:
     def __init__(
         self,
         stateful_set: StatefulSet,
-        pods: list[Pod],
+        pods: list[PodSummary],
         history: ControllerRevisionHistory,
         snapshot: CacheSnapshot,
     ) -> None:
@@ -137,24 +144,24 @@ class _StatefulSetRolloutPlanner:
         self._is_ordered = self._spec["podManagementPolicy"] != "Parallel"
         self._ordinals = desired_ordinals(stateful_set)
         self._pods = {
-            ordinal: pod for pod in pods if (ordinal := pod_ordinal(stateful_set, pod)) is not None
+            ordinal: pod
+            for pod in pods
+            if (ordinal := pod_ordinal(stateful_set, pod.name)) is not None
+        }
+        min_ready_s = self._spec.get("minReadySeconds", 0)
+        self.seconds_until_available = {
+            pod.name: pod.seconds_until_available(min_ready_s, snapshot.now) for pod in pods
         }
         self.update_revision = name_of(history.latest)
         self.current_revision = stateful_set.get("status", {}).get("currentRevision", "")
         if self.current_revision not in map(name_of, history.older):
             self.current_revision = self.update_revision
 
-    def seconds_until_pod_available(self, pod: Pod) -> float | None:
-        """Return the seconds until a pod is available, or None if it is not ready."""
-        return seconds_until_pod_available(
-            pod, self._spec.get("minReadySeconds", 0), self._snapshot.now
-        )
-
-    def _is_pod_available(self, pod: Pod | None) -> bool:
+    def _is_pod_available(self, pod: PodSummary | None) -> bool:
         return (
             pod is not None
-            and not is_terminating(pod)
-            and self.seconds_until_pod_available(pod) == 0
+            and not pod.is_terminating
+            and self.seconds_until_available[pod.name] == 0
         )
 
     def plan_scaling_or_rolling_update(self) -> list[Step]:
@@ -164,29 +171,31 @@ class _StatefulSetRolloutPlanner:
             pod = self._pods.get(ordinal)
             if pod is None:
                 steps += self._plan_pod_and_claim_creates(ordinal)
-            elif is_terminal(pod) and not is_terminating(pod):
+            elif pod.is_terminal and not pod.is_terminating:
                 steps.append(self._plan_pod_delete(pod))
-            elif phase_of(pod) == "Pending":
+            elif pod.phase == "Pending":
                 steps += self._plan_missing_claim_creates(ordinal)
-            if self._is_ordered and not self._is_pod_available(pod):
+            if len(steps) >= BURST_REPLICAS or (
+                self._is_ordered and not self._is_pod_available(pod)
+            ):
                 return steps
         steps += map(self._plan_pod_delete, self._pods_to_delete_for_scale_down())
         return steps or [*map(self._plan_pod_delete, self._pods_to_delete_for_rolling_update())]
 
-    def _pods_to_delete_for_scale_down(self) -> list[Pod]:
+    def _pods_to_delete_for_scale_down(self) -> list[PodSummary]:
         """Return the pods outside the desired ordinals that can be deleted now, highest first."""
         ordinals = sorted(self._pods, reverse=True)
         condemned = [self._pods[ordinal] for ordinal in ordinals if ordinal not in self._ordinals]
         if not self._is_ordered:
-            return [pod for pod in condemned if not is_terminating(pod)]
-        if not condemned or any(map(is_terminating, condemned)):
+            return [pod for pod in condemned if not pod.is_terminating]
+        if not condemned or any(pod.is_terminating for pod in condemned):
             return []
         # An unavailable pod is deleted only if it is the lowest unavailable one.
         highest, *lower = condemned
         can_delete = self._is_pod_available(highest) or all(map(self._is_pod_available, lower))
         return [highest] if can_delete else []
 
-    def _pods_to_delete_for_rolling_update(self) -> list[Pod]:
+    def _pods_to_delete_for_rolling_update(self) -> list[PodSummary]:
         """Return the outdated pods that a rolling update can delete within `maxUnavailable`."""
         strategy = self._spec["updateStrategy"]
         if strategy["type"] != "RollingUpdate":
@@ -201,8 +210,8 @@ class _StatefulSetRolloutPlanner:
             pod
             for ordinal in reversed(self._ordinals[rolling_update.get("partition", 0) :])
             if (pod := self._pods.get(ordinal)) is not None
-            and controller_revision_hash_label(pod) != self.update_revision
-            and not is_terminating(pod)
+            and pod.revision_hash != self.update_revision
+            and not pod.is_terminating
         ]
         budget = max(0, max_unavailable - (replicas - available))
         if self._is_ordered:
@@ -214,7 +223,7 @@ class _StatefulSetRolloutPlanner:
         """Plan creating a pod's PVCs, then the pod from the template that `partition` selects."""
         pod_name = f"{name_of(self._stateful_set)}-{ordinal}"
         if any(
-            is_claim_terminating_or_stale(claim, pod_name)
+            is_claim_terminating_or_stale(self._snapshot.decode_full_object(claim), pod_name)
             for claim in self._existing_claims_of_ordinal(ordinal)
         ):
             return []
@@ -232,8 +241,8 @@ class _StatefulSetRolloutPlanner:
         create = CreateStep(PODS, pod, depends_on=frozenset(name_of(claim.obj) for claim in claims))
         return [*claims, self._with_pod_event_recording(create, "create")]
 
-    def _plan_pod_delete(self, pod: Pod) -> Step:
-        return self._with_pod_event_recording(plan_delete(pod), "delete")
+    def _plan_pod_delete(self, pod: PodSummary) -> Step:
+        return self._with_pod_event_recording(plan_delete(pod.reference), "delete")
 
     def _with_pod_event_recording(self, step: Step, verb: str) -> Step:
         """Attach the success and failure Events to a pod's write, like `recordPodEvent`."""
@@ -260,26 +269,36 @@ class _StatefulSetRolloutPlanner:
 
     def plan_claim_owner_updates(self) -> Iterator[Step]:
         """Plan updating PVCs' owner references to match `persistentVolumeClaimRetentionPolicy`."""
+        if not self._spec.get("volumeClaimTemplates"):
+            return
         for ordinal, pod in self._pods.items():
-            mutate = partial(
-                with_retention_policy_owner_refs, stateful_set=self._stateful_set, pod=pod
-            )
-            for claim in self._existing_claims_of_ordinal(ordinal):
+            for cached in self._existing_claims_of_ordinal(ordinal):
+                self._snapshot.summary_count += 1
+                if is_claim_owner_up_to_date(cached, self._stateful_set, pod.reference):
+                    continue
+                claim = self._snapshot.decode_full_object(cached)
+                mutate = partial(
+                    with_retention_policy_owner_refs,
+                    stateful_set=self._stateful_set,
+                    pod=pod.reference,
+                )
                 if mutate(claim) is not claim:
                     yield plan_update(claim, mutate)
 
-    def _existing_claims_of_ordinal(self, ordinal: int) -> Iterator[PersistentVolumeClaim]:
-        for template in claims_from_templates(self._stateful_set, ordinal).values():
-            if claim := self._snapshot.get(PERSISTENT_VOLUME_CLAIMS, *key_of(template)):
+    def _existing_claims_of_ordinal(
+        self, ordinal: int
+    ) -> Iterator[CachedObject[PersistentVolumeClaim]]:
+        namespace = namespace_of(self._stateful_set)
+        for template in self._spec.get("volumeClaimTemplates", ()):
+            name = claim_name(self._stateful_set, template, ordinal)
+            if claim := self._snapshot.get_undecoded(PERSISTENT_VOLUME_CLAIMS, namespace, name):
                 yield claim
 
     def calculate_status(self) -> StatefulSetStatus:
         """Return the StatefulSet's new status, advancing `currentRevision` once an update ends."""
         pods = self._pods.values()
-        ready = [pod for pod in pods if phase_of(pod) == "Running" and is_ready(pod)]
-        revisions = Counter(
-            controller_revision_hash_label(pod) for pod in pods if not is_terminating(pod)
-        )
+        ready = [pod for pod in pods if pod.phase == "Running" and pod.is_ready]
+        revisions = Counter(pod.revision_hash for pod in pods if not pod.is_terminating)
         updated = revisions[self.update_revision]
         is_update_complete = updated == len(ready) == len(pods) == len(self._ordinals)
         current_revision = self.update_revision if is_update_complete else self.current_revision
@@ -295,5 +314,5 @@ class _StatefulSetRolloutPlanner:
             "currentRevision": current_revision,
             "updateRevision": self.update_revision,
             "collisionCount": self._history.collision_count,
-            "availableReplicas": sum(self.seconds_until_pod_available(pod) == 0 for pod in ready),
+            "availableReplicas": sum(self.seconds_until_available[pod.name] == 0 for pod in ready),
         }

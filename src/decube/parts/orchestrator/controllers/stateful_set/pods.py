@@ -34,9 +34,9 @@ def desired_ordinals(stateful_set: StatefulSet) -> range:
     return range(start, start + stateful_set["spec"]["replicas"])
 
 
-def pod_ordinal(stateful_set: StatefulSet, pod: Pod) -> int | None:
+def pod_ordinal(stateful_set: StatefulSet, pod_name: str) -> int | None:
     """Return the ordinal in a pod's name, or None if the name is not `<StatefulSet>-<ordinal>`."""
-    parent_name, _, ordinal = name_of(pod).rpartition("-")
+    parent_name, _, ordinal = pod_name.rpartition("-")
     return parse_non_negative_int(ordinal) if parent_name == name_of(stateful_set) else None
 
 
@@ -66,6 +66,11 @@ def new_stateful_pod(
     return pod
 
 
+def claim_name(stateful_set: StatefulSet, template: PersistentVolumeClaim, ordinal: int) -> str:
+    """Return the name of a StatefulSet pod's PVC, like `getPersistentVolumeClaimName`."""
+    return f"{name_of(template)}-{name_of(stateful_set)}-{ordinal}"
+
+
 def claims_from_templates(
     stateful_set: StatefulSet, ordinal: int
 ) -> dict[str, PersistentVolumeClaim]:
@@ -74,7 +79,7 @@ def claims_from_templates(
     return {
         name_of(template): {
             "metadata": {
-                "name": f"{name_of(template)}-{name_of(stateful_set)}-{ordinal}",
+                "name": claim_name(stateful_set, template, ordinal),
                 "namespace": namespace_of(stateful_set),
                 "labels": {**labels_of(template), **selector_labels},
                 "annotations": annotations_of(template),

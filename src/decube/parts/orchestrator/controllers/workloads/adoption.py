@@ -72,29 +72,29 @@ def plan_adoption_and_release(
     kind: ResourceKind[AnyObjectT],
     snapshot: CacheSnapshot,
     *,
-    owned: list[AnyObjectT] | None = None,
     finalizer: str = "",
-) -> tuple[list[AnyObjectT], list[Step]]:
+) -> tuple[list[CachedObject[AnyObjectT]], list[Step]]:
     """Return the objects that belong to an owner, and the writes that adopt and release objects.
 
-    Like `ClaimPods`. Pass `owned` if the currently owned objects are already decoded. `finalizer`
-    is added on adoption and removed on release.
+    Like `ClaimPods`. `finalizer` is added on adoption and removed on release.
     """
     selector = read_selector(owner["spec"]["selector"])
-    claimed: list[AnyObjectT] = []
+    claimed: list[CachedObject[AnyObjectT]] = []
     steps: list[Step] = []
-    for obj in snapshot.list_owned_objects(kind, owner) if owned is None else owned:
-        if selector.matches(labels_of(obj)):
-            claimed.append(obj)
+    for cached in snapshot.list_owned_undecoded_objects(kind, uid_of(owner)):
+        if selector.matches(cached.labels):
+            claimed.append(cached)
         elif not is_terminating(owner):
+            obj = snapshot.decode_full_object(cached)
             steps.append(_plan_controller_reference_removal(obj, owner, finalizer))
     if is_terminating(owner) or selector.is_everything:
         return claimed, steps
-    for orphan in snapshot.list_orphans(kind, namespace_of(owner), selector):
+    for cached in snapshot.list_orphans(kind, namespace_of(owner), selector):
+        orphan = snapshot.decode_full_object(cached)
         if not is_terminating(orphan) and not (
             kind is PODS and has_no_containers(cast(Pod, orphan))
         ):
-            claimed.append(orphan)
+            claimed.append(cached)
             steps.append(_plan_orphan_adoption(orphan, owner, selector, finalizer))
     return claimed, steps
 

@@ -58,8 +58,8 @@ class ControllerRevisionHistory:
     """
 
     def __init__(self, owner: DaemonSet | StatefulSet, snapshot: CacheSnapshot) -> None:
-        revisions, self.steps = plan_adoption_and_release(owner, CONTROLLER_REVISIONS, snapshot)
-        revisions.sort(key=_revision_number)
+        owned, self.steps = plan_adoption_and_release(owner, CONTROLLER_REVISIONS, snapshot)
+        revisions = sorted(map(snapshot.decode_full_object, owned), key=_revision_number)
         patch = {"spec": {"template": {**owner["spec"]["template"], "$patch": "replace"}}}
         matching = [revision for revision in revisions if revision.get("data") == patch]
         highest = max(map(_revision_number, revisions), default=0)

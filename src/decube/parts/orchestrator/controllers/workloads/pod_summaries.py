@@ -1,89 +1,152 @@
-"""Decodes the fields of a pod that ReplicaSets, PodDisruptionBudgets and Services depend on.
-
-Their controllers read all their pods whenever one changes. Most of a pod is `managedFields`,
-volumes and the details of containers, which a summary skips.
-"""
+"""The facts about a pod by which workloads and PodDisruptionBudgets count and rank their pods."""
 
 from __future__ import annotations
 
-from contextlib import suppress
-from typing import TYPE_CHECKING, Final, TypedDict, cast
+from collections import Counter
+from datetime import datetime, timedelta
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from decube.parts.orchestrator.controllers.runtime.snapshot import new_partial_object_decoder
-from decube.parts.orchestrator.model.kinds import PODS
+from decube.parts.orchestrator.controllers.workloads.history import controller_revision_hash_label
+from decube.parts.orchestrator.controllers.workloads.partial_pods import decode_partial_pod
+from decube.parts.orchestrator.model.metadata import (
+    annotations_of,
+    is_terminating,
+    name_of,
+    namespace_of,
+    uid_of,
+)
+from decube.parts.orchestrator.model.pods import (
+    DELETION_COST_ANNOTATION,
+    is_active,
+    is_ready,
+    is_terminal,
+    phase_of,
+    ready_condition,
+)
 
 if TYPE_CHECKING:
-    from decube.model.selector import Selector
-    from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, CacheSnapshot
+    from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject
     from decube.parts.orchestrator.model.api import Pod
 
-
-def summarize_pod(pod: CachedObject[Pod]) -> Pod:
-    """Return a pod with at least the fields of `_PartialPod`."""
-    with suppress(msgspec.ValidationError):
-        summary = pod.decode_selected_fields(_POD_SUMMARY)
-        if summary.get("spec", {}).get("containers"):
-            return cast("Pod", {"kind": "Pod", "apiVersion": "v1", **summary})
-    return pod.decode()  # a record of the flat pod API, with a free-form status
+_PHASE_RANKS: Final = {"Unknown": 1, "Running": 2}
 
 
-def summarize_selected_pods(
-    snapshot: CacheSnapshot, namespace: str, selector: Selector
-) -> list[Pod]:
-    """Return the summaries of the pods that match a label selector, sorted by name."""
-    selected = snapshot.list_undecoded_by_selector(PODS, namespace, selector)
-    snapshot.decode_count += len(selected)
-    return list(map(summarize_pod, selected))
+class PodSummary(msgspec.Struct, frozen=True, kw_only=True, gc=False):
+    """The state of a pod, in flat fields that are small to keep and fast to read."""
+
+    namespace: str
+    name: str
+    uid: str
+    creation_timestamp: str
+    revision_hash: str
+    node_name: str
+    target_node_name: str
+    """The node to which the pod is bound, or to which a DaemonSet has pinned it."""
+    phase: str
+    is_active: bool
+    is_terminal: bool
+    is_terminating: bool
+    is_ready: bool
+    ready_transition_time: str
+    restart_count: int
+    """That of the container with the most restarts."""
+    deletion_cost: int
+
+    @classmethod
+    def of(cls, pod: Pod) -> PodSummary:
+        """Summarize a decoded pod."""
+        node_name = pod["spec"].get("nodeName", "")
+        return cls(
+            namespace=namespace_of(pod),
+            name=name_of(pod),
+            uid=uid_of(pod),
+            creation_timestamp=pod["metadata"].get("creationTimestamp") or "",
+            revision_hash=controller_revision_hash_label(pod),
+            node_name=node_name,
+            target_node_name=node_name or _pinned_node_name(pod),
+            phase=phase_of(pod),
+            is_active=is_active(pod),
+            is_terminal=is_terminal(pod),
+            is_terminating=is_terminating(pod),
+            is_ready=is_ready(pod),
+            ready_transition_time=ready_condition(pod).get("lastTransitionTime") or "",
+            restart_count=_max_restart_count(pod),
+            deletion_cost=_deletion_cost(pod),
+        )
+
+    @property
+    def reference(self) -> Pod:
+        """A pod with only its kind, name and uid, to delete it or to name it as an owner."""
+        return {
+            "apiVersion": "v1",
+            "kind": "Pod",
+            "metadata": {"namespace": self.namespace, "name": self.name, "uid": self.uid},
+        }
+
+    def seconds_until_available(self, min_ready_s: int, now: datetime) -> float | None:
+        """Return the seconds until the pod has been ready for `minReadySeconds`.
+
+        The result is 0 if it is already available, and None if it is not ready.
+        """
+        if not self.is_ready:
+            return None
+        if not min_ready_s:
+            return 0.0
+        if not self.ready_transition_time:
+            return None
+        ready_since = datetime.fromisoformat(self.ready_transition_time)
+        return max(0.0, (ready_since + timedelta(seconds=min_ready_s) - now).total_seconds())
 
 
-class _PartialPodMetadata(TypedDict, total=False):
-    name: object
-    namespace: object
-    uid: object
-    labels: object
-    annotations: object
-    ownerReferences: object
-    creationTimestamp: object
-    deletionTimestamp: object
+def summarize_pod(cached: CachedObject[Pod]) -> PodSummary:
+    """Summarize a pod of the watch cache, for `CacheSnapshot.summarize`."""
+    return PodSummary.of(decode_partial_pod(cached))
 
 
-class _PartialContainer(TypedDict, total=False):
-    ports: object
-    restartPolicy: object
+def sort_for_scale_down(pods: list[PodSummary]) -> list[PodSummary]:
+    """Sort pods so that those to delete first come first, like `ActivePodsWithRanks`.
+
+    In order: unscheduled, not running, not ready, lower `pod-deletion-cost`, more ready pods on the
+    same node, ready for a shorter time, more restarts, newer.
+    """
+    ready_pods_by_node = Counter(pod.node_name for pod in pods if pod.is_ready)
+
+    def deletion_priority(pod: PodSummary) -> tuple[object, ...]:
+        return (
+            not pod.node_name,
+            -_PHASE_RANKS.get(pod.phase, 0),
+            not pod.is_ready,
+            -pod.deletion_cost,
+            ready_pods_by_node[pod.node_name],
+            not pod.ready_transition_time,
+            pod.ready_transition_time,
+            pod.restart_count,
+            pod.creation_timestamp,
+        )
+
+    return sorted(pods, key=deletion_priority, reverse=True)
 
 
-class _PartialPodSpec(TypedDict, total=False):
-    nodeName: object
-    hostname: object
-    subdomain: object
-    containers: list[_PartialContainer]
-    initContainers: list[_PartialContainer]
+def _deletion_cost(pod: Pod) -> int:
+    try:
+        return int(annotations_of(pod).get(DELETION_COST_ANNOTATION, "0"))
+    except ValueError:
+        return 0
 
 
-class _PartialPodCondition(TypedDict, total=False):
-    type: object
-    status: object
-    lastTransitionTime: object
+def _max_restart_count(pod: Pod) -> int:
+    statuses = pod.get("status", {}).get("containerStatuses") or ()
+    return max((status.get("restartCount", 0) for status in statuses), default=0)
 
 
-class _PartialContainerStatus(TypedDict, total=False):
-    restartCount: object
-
-
-class _PartialPodStatus(TypedDict, total=False):
-    phase: object
-    podIP: object
-    podIPs: object
-    conditions: list[_PartialPodCondition] | None
-    containerStatuses: list[_PartialContainerStatus] | None
-
-
-class _PartialPod(TypedDict, total=False):
-    metadata: _PartialPodMetadata
-    spec: _PartialPodSpec
-    status: _PartialPodStatus
-
-
-_POD_SUMMARY: Final = new_partial_object_decoder(_PartialPod)
+def _pinned_node_name(pod: Pod) -> str:
+    """Return the node that a daemon pod's node affinity names, like `GetTargetNodeName`."""
+    affinity = pod["spec"].get("affinity", {}).get("nodeAffinity", {})
+    required = affinity.get("requiredDuringSchedulingIgnoredDuringExecution", {})
+    for term in required.get("nodeSelectorTerms") or ():
+        for requirement in term.get("matchFields", ()):
+            if requirement["key"] == "metadata.name" and requirement.get("values"):
+                return requirement["values"][0]
+    return ""

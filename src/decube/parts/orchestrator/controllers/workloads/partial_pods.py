@@ -1,0 +1,88 @@
+"""Decodes the fields of a pod that workloads, PodDisruptionBudgets and Services depend on.
+
+Their controllers read all their pods whenever one changes. Most of a pod is `managedFields`,
+volumes and the details of containers, which are skipped.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import TYPE_CHECKING, Final, TypedDict, cast
+
+import msgspec
+
+from decube.parts.orchestrator.controllers.runtime.snapshot import new_partial_object_decoder
+from decube.parts.orchestrator.model.kinds import PODS
+
+if TYPE_CHECKING:
+    from decube.model.selector import Selector
+    from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, CacheSnapshot
+    from decube.parts.orchestrator.model.api import Pod
+
+
+def decode_partial_pod(pod: CachedObject[Pod]) -> Pod:
+    """Return a pod with at least the fields of `_PartialPod`."""
+    with suppress(msgspec.ValidationError):
+        partial = pod.decode_selected_fields(_PARTIAL_POD)
+        if partial.get("spec", {}).get("containers"):
+            return cast("Pod", {"kind": "Pod", "apiVersion": "v1", **partial})
+    return pod.decode()  # a record of the flat pod API, with a free-form status
+
+
+def list_partial_pods(snapshot: CacheSnapshot, namespace: str, selector: Selector) -> list[Pod]:
+    """Return the partially decoded pods that match a label selector, sorted by name."""
+    selected = snapshot.list_undecoded_by_selector(PODS, namespace, selector)
+    snapshot.decode_count += len(selected)
+    return list(map(decode_partial_pod, selected))
+
+
+class _PartialPodMetadata(TypedDict, total=False):
+    name: object
+    namespace: object
+    uid: object
+    labels: object
+    annotations: object
+    ownerReferences: object
+    creationTimestamp: object
+    deletionTimestamp: object
+
+
+class _PartialContainer(TypedDict, total=False):
+    ports: object
+    restartPolicy: object
+
+
+class _PartialPodSpec(TypedDict, total=False):
+    nodeName: object
+    affinity: object
+    hostname: object
+    subdomain: object
+    containers: list[_PartialContainer]
+    initContainers: list[_PartialContainer]
+
+
+class _PartialPodCondition(TypedDict, total=False):
+    type: object
+    status: object
+    lastTransitionTime: object
+
+
+class _PartialContainerStatus(TypedDict, total=False):
+    restartCount: object
+
+
+class _PartialPodStatus(TypedDict, total=False):
+    phase: object
+    podIP: object
+    podIPs: object
+    conditions: list[_PartialPodCondition] | None
+    containerStatuses: list[_PartialContainerStatus] | None
+
+
+class _PartialPod(TypedDict, total=False):
+    metadata: _PartialPodMetadata
+    spec: _PartialPodSpec
+    status: _PartialPodStatus
+
+
+_PARTIAL_POD: Final = new_partial_object_decoder(_PartialPod)
