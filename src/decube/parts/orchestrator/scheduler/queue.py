@@ -7,12 +7,16 @@ cluster event may have made it schedulable, and then for the rest of its backoff
              ^        |
              |        v
          backoff <- unschedulable
+
+An idle scheduler cuts the backoff short, like `SchedulerPopFromBackoffQ`. It shares its thread with
+the API, so these early retries pause longer the more pods they try and the more often they fail.
 """
 
 from __future__ import annotations
 
 import heapq
 import itertools
+import math
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
@@ -24,6 +28,8 @@ if TYPE_CHECKING:
 
 _INITIAL_BACKOFF_S: Final = 1.0
 _BACKOFF_S_MAX: Final = 10.0
+_DOUBLINGS_MAX: Final = 16
+_EARLY_RETRY_PAUSE_S_PER_POD: Final = 0.0005
 _UNSCHEDULABLE_S_MAX: Final = 300.0
 
 
@@ -43,6 +49,7 @@ class QueuedPod:
     message: str = ""
     """The message last written to its `PodScheduled` condition."""
     backoff_until_s: float = 0.0
+    may_retry_early: bool = False
 
 
 class SchedulingQueue:
@@ -56,6 +63,10 @@ class SchedulingQueue:
         self._backoff: list[tuple[float, int, QueuedPod]] = []
         self._unschedulable: dict[ObjectKey, QueuedPod] = {}
         self._sequence = itertools.count()
+        self._has_early_retries = False
+        self._early_retry_rounds = 0
+        """Since a pod last became unschedulable, or such a pod left the queue."""
+        self._last_early_retry_s = -math.inf
         self._flushed_s = clock.monotonic_s()
 
     def __len__(self) -> int:
@@ -77,7 +88,8 @@ class SchedulingQueue:
 
     def remove(self, key: ObjectKey) -> None:
         """Remove a pod from the queue, if it is there."""
-        self._pods.pop(key, None)
+        if (pod := self._pods.pop(key, None)) is not None and pod.attempts:
+            self._early_retry_rounds = 0
         self._unschedulable.pop(key, None)
 
     def is_queued_and_unchanged(self, pod: QueuedPod) -> bool:
@@ -93,6 +105,8 @@ class SchedulingQueue:
             pod = heapq.heappop(self._backoff)[-1]
             if self.is_queued_and_unchanged(pod):
                 self._push_to_active_queue(pod)
+        if not self._active and now >= self._next_early_retry_s():
+            self._activate_early_retries(now)
         pods: list[QueuedPod] = []
         while self._active and len(pods) < count:
             pod = heapq.heappop(self._active)[-1]
@@ -114,13 +128,19 @@ class SchedulingQueue:
     def requeue_with_backoff(self, pod: QueuedPod) -> None:
         """Requeue a pod whose scheduling failed, to be tried again after its backoff."""
         if self.is_queued_and_unchanged(pod):
+            pod.may_retry_early = False
             self._start_pod_backoff(pod)
             self._push_to_backoff_queue(pod)
 
-    def add_unschedulable(self, pod: QueuedPod) -> None:
+    def add_unschedulable(self, pod: QueuedPod, *, may_retry_early: bool = False) -> None:
         """Keep a pod that fits on no node out of the active queue, until it is requeued."""
         if self.is_queued_and_unchanged(pod):
-            self._start_pod_backoff(pod)
+            if not pod.attempts:
+                self._early_retry_rounds = 0
+            # A failed early retry leaves the backoff as it is.
+            if not may_retry_early or self._clock.monotonic_s() >= pod.backoff_until_s:
+                self._start_pod_backoff(pod)
+            pod.may_retry_early = may_retry_early
             self._unschedulable[pod.key] = pod
 
     def requeue_unschedulable(self, *, only_pod_dependent: bool = False) -> None:
@@ -146,8 +166,26 @@ class SchedulingQueue:
         now = self._clock.monotonic_s()
         due = (self._flushed_s if self._unschedulable else now) + _UNSCHEDULABLE_S_MAX
         if self._backoff:
-            due = min(due, self._backoff[0][0])
+            due = min(due, self._backoff[0][0], self._next_early_retry_s())
         return max(0.0, due - now)
+
+    def _next_early_retry_s(self) -> float:
+        if not self._has_early_retries:
+            return math.inf
+        pause_s = len(self._backoff) * _EARLY_RETRY_PAUSE_S_PER_POD
+        return self._last_early_retry_s + _doubled(pause_s, self._early_retry_rounds)
+
+    def _activate_early_retries(self, now: float) -> None:
+        """Move them all at once, so that they compete by priority."""
+        backoff, self._backoff = self._backoff, []
+        for *_, pod in backoff:
+            if pod.may_retry_early:
+                self._push_to_active_queue(pod)
+            else:
+                self._push_to_backoff_queue(pod)
+        self._has_early_retries = False
+        self._early_retry_rounds += 1
+        self._last_early_retry_s = now
 
     def _push_to_active_queue(self, pod: QueuedPod) -> None:
         order = (-pod.info.priority, pod.creation_timestamp, next(self._sequence))
@@ -155,8 +193,13 @@ class SchedulingQueue:
 
     def _push_to_backoff_queue(self, pod: QueuedPod) -> None:
         heapq.heappush(self._backoff, (pod.backoff_until_s, next(self._sequence), pod))
+        self._has_early_retries |= pod.may_retry_early
 
     def _start_pod_backoff(self, pod: QueuedPod) -> None:
-        backoff_s = min(_INITIAL_BACKOFF_S * 2.0**pod.attempts, _BACKOFF_S_MAX)
+        backoff_s = min(_doubled(_INITIAL_BACKOFF_S, pod.attempts), _BACKOFF_S_MAX)
         pod.attempts += 1
         pod.backoff_until_s = self._clock.monotonic_s() + backoff_s
+
+
+def _doubled(delay_s: float, times: int) -> float:
+    return delay_s * 2.0 ** min(times, _DOUBLINGS_MAX)

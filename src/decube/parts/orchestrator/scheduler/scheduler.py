@@ -176,7 +176,9 @@ class Scheduler:
         for binding in plan.delayed:
             self._queue.add_unschedulable(binding.pod)
         for failure in plan.failures:
-            self._queue.add_unschedulable(failure.pod)
+            # Until the cache shows its victims as terminating, a pod could preempt further ones.
+            needs_backoff = failure.victims or failure.pod.info.pod_group_name
+            self._queue.add_unschedulable(failure.pod, may_retry_early=not needs_backoff)
         if plan.delayed:
             await self._binder.bind_pod_volumes(plan.delayed)
         if plan.failures:

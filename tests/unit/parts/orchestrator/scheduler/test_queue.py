@@ -77,3 +77,44 @@ async def test_an_unschedulable_pod_is_tried_again_after_five_minutes(
     assert queue.seconds_until_next_attempt() == 300
     await clock.advance(300)
     assert names(queue.pop(1)) == "a"
+
+
+def test_a_pod_can_fail_thousands_of_times(queue: SchedulingQueue) -> None:
+    """The backoff overflowed at attempt 1,025, after three hours in a busy cluster."""
+    pod = queued("a")
+    pod.attempts = 5000
+    queue.add(pod)
+    queue.pop(1)
+    queue.requeue_with_backoff(pod)
+    assert queue.seconds_until_next_attempt() == 10
+
+
+def test_an_idle_scheduler_retries_early_and_by_priority(queue: SchedulingQueue) -> None:
+    for pod, is_early in ((queued("a"), True), (queued("b", 5), True), (queued("c"), False)):
+        queue.add(pod)
+        queue.pop(1)
+        queue.add_unschedulable(pod, may_retry_early=is_early)
+    assert queue.pop(9) == [], "nothing has changed"
+    queue.requeue_unschedulable()
+    assert queue.seconds_until_next_attempt() == 0
+    queue.add(queued("d"))
+    assert [names(queue.pop(9)) for _ in range(3)] == ["d", "ba", ""]
+
+
+async def test_early_retries_that_keep_failing_become_rare(
+    queue: SchedulingQueue, clock: ManualClock
+) -> None:
+    queue.add(queued("a"))
+    started_s = clock.monotonic_s()
+    for _ in range(30):
+        for pod in queue.pop(1):
+            queue.add_unschedulable(pod, may_retry_early=True)
+        queue.requeue_unschedulable()
+        await clock.advance(queue.seconds_until_next_attempt())
+    assert clock.monotonic_s() - started_s > 60
+
+    queue.add(queued("b"))
+    for pod in queue.pop(9):
+        queue.add_unschedulable(pod, may_retry_early=True)
+    queue.requeue_unschedulable()
+    assert queue.seconds_until_next_attempt() < 0.01, "a new pod does not inherit the pause"
