@@ -38,6 +38,7 @@ class NodeSelectorTermMatcher:
         self._is_empty = self._labels.is_everything and self._fields.is_everything
         self.node_name = dict(self._fields.required_labels).get("metadata.name", "")
         """The only node that can match, or ""."""
+        self.required_labels = self._labels.required_labels
 
     def matches(self, node_name: str, labels: Mapping[str, str]) -> bool:
         """Return whether a node satisfies all `matchExpressions` and `matchFields`."""
@@ -58,6 +59,8 @@ class NodeSelectorMatcher:
         names = [term.node_name for term in self._terms]
         self.node_names = names if all(names) else None
         """The only nodes that can match, as for a daemon pod; None if a term names no node."""
+        self.required_labels = self._terms[0].required_labels if len(self._terms) == 1 else ()
+        """Labels that every matching node has, such as the hostname for a local volume."""
 
     def matches(self, node_name: str, labels: Mapping[str, str]) -> bool:
         """Return whether a node satisfies at least one of the `nodeSelectorTerms`."""

@@ -64,6 +64,7 @@ class NodeTable:
         """For each name of an image, its size by the rows of the nodes that have it."""
         self.version = 0
         self._domains: dict[str, NodeValues] = {}
+        self._names_by_label: dict[str, dict[str | None, list[str]]] = {}
 
     @property
     def node_count(self) -> int:
@@ -147,6 +148,14 @@ class NodeTable:
             mask[row] = predicate(self.nodes[row])
         return mask
 
+    def names_with_label(self, key: str, value: str) -> list[str]:
+        """Return the names of the nodes that have a label."""
+        if key not in self._names_by_label:
+            names = self._names_by_label[key] = {}
+            for node in self.nodes:
+                names.setdefault(node.metadata.labels.get(key), []).append(node.metadata.name)
+        return self._names_by_label[key].get(value, [])
+
     def topology_domain_ids(self, topology_key: str) -> NodeValues:
         """Return the id of each node's topology domain: equal label values have equal ids.
 
@@ -182,6 +191,7 @@ class NodeTable:
     def _bump_table_version(self) -> None:
         self.version += 1
         self._domains.clear()
+        self._names_by_label.clear()
 
     def _compact_or_grow_node_arrays(self) -> None:
         """Make room for new nodes in the per-node arrays.

@@ -9,6 +9,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
+import msgspec
+
 from decube.parts.orchestrator.model.node_affinity import NodeSelectorMatcher
 from decube.parts.orchestrator.model.quantities import parse_quantity
 from decube.parts.orchestrator.model.volumes import BIND_COMPLETED, NO_PROVISIONER, SELECTED_NODE
@@ -21,6 +23,7 @@ from decube.parts.orchestrator.scheduler.plugins.interface import (
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
+    from decube.model.selector import Selector
     from decube.parts.orchestrator.model.metadata import ObjectKey
     from decube.parts.orchestrator.scheduler.cache.cache import SchedulerCache
     from decube.parts.orchestrator.scheduler.cache.node_table import NodeMask
@@ -47,6 +50,9 @@ class VolumeBindingPlugin:
         self._nodes = cache.nodes
         self._storage = cache.storage
         self._rejections = PerPodResultCache(self._compute_filter_rejections)
+        self._affinity_masks: dict[bytes, NodeMask] = {}
+        """By the JSON of a `nodeAffinity`, for one version of the nodes. Never modified."""
+        self._nodes_version = self._nodes.version
 
     def pre_filter(self, pod: PodInfo) -> str:
         """Return why the pod's claims make it unschedulable on every node, or ""."""
@@ -146,9 +152,18 @@ class VolumeBindingPlugin:
         required = None if volume is None else volume.spec.node_affinity.required
         if required is None:
             return self._nodes.new_node_mask(value=volume is not None)
-        matcher = NodeSelectorMatcher(required)
+        masks = self._affinity_masks
+        if self._nodes_version != self._nodes.version or len(masks) > len(self._storage.volumes):
+            self._nodes_version = self._nodes.version
+            masks.clear()
+        if (key := msgspec.json.encode(required)) not in masks:
+            masks[key] = self._nodes_matching_selector(NodeSelectorMatcher(required))
+        return masks[key]
+
+    def _nodes_matching_selector(self, matcher: NodeSelectorMatcher) -> NodeMask:
         return self._nodes.mask_of_matching_nodes(
-            lambda node: matcher.matches(node.metadata.name, node.metadata.labels)
+            lambda node: matcher.matches(node.metadata.name, node.metadata.labels),
+            matcher.node_names or self._candidates(matcher.required_labels),
         )
 
     def _nodes_where_claim_can_bind(
@@ -156,9 +171,7 @@ class VolumeBindingPlugin:
     ) -> tuple[NodeMask, NodeMask]:
         """Return the nodes on which a claim can be bound, and the subset with enough storage."""
         if selected_name := claim.metadata.annotations.get(SELECTED_NODE):
-            selected = self._nodes.mask_of_matching_nodes(
-                lambda node: node.metadata.name == selected_name
-            )
+            selected = self._nodes.mask_of_matching_nodes(lambda _: True, [selected_name])
             return selected, selected
         bindable, has_capacity = self._nodes_that_can_provision_volume(claim)
         for accessible in nodes_by_volume.values():
@@ -196,9 +209,21 @@ class VolumeBindingPlugin:
             and parse_quantity(capacity.maximum_volume_size or capacity.capacity or "0").nano
             >= requested
         ]
+        nodes = self._nodes.new_node_mask(value=False)
+        for selector in selectors:
+            nodes |= self._nodes_with_labels(selector)
+        return nodes
+
+    def _nodes_with_labels(self, selector: Selector) -> NodeMask:
         return self._nodes.mask_of_matching_nodes(
-            lambda node: any(selector.matches(node.metadata.labels) for selector in selectors)
+            lambda node: selector.matches(node.metadata.labels),
+            self._candidates(selector.required_labels),
         )
+
+    def _candidates(self, required_labels: Iterable[tuple[str, str]]) -> list[str] | None:
+        """Return the names of the nodes with the rarest of some labels; None without labels."""
+        labeled = (self._nodes.names_with_label(*label) for label in required_labels)
+        return min(labeled, key=len, default=None)
 
     def _volumes_matching_claim(
         self, namespace: str, claim: PersistentVolumeClaim

@@ -78,6 +78,19 @@ def test_a_bound_volume_decides_the_node(cache: SchedulerCache) -> None:
     assert Framework(cache).volume_binding.choose_claim_bindings(pod_info(), "node-1") == []
 
 
+def test_a_volume_follows_the_labels_of_nodes(cache: SchedulerCache) -> None:
+    term = {"matchExpressions": [{"key": "rack", "operator": "In", "values": ["1"]}]}
+    volume = {"spec": {"nodeAffinity": {"required": {"nodeSelectorTerms": [term]}}}}
+    cache.storage.volumes["disk"] = msgspec.convert(volume, PersistentVolume)
+    add_claim(cache, "local", volume="disk")
+    framework = Framework(cache)
+    assert not framework.find_best_node(pod_info()).node
+    metadata = {"name": "node-1", "labels": {"rack": "1"}}
+    node = {"metadata": metadata, "status": {"allocatable": {"pods": "10"}}}
+    cache.nodes.add_or_update_node(msgspec.convert(node, Node))
+    assert framework.find_best_node(pod_info()).node == "node-1"
+
+
 def test_the_smallest_volume_is_taken(cache: SchedulerCache) -> None:
     for name, size in (("tiny", "1Mi"), ("large", "9Gi"), ("right", "2Gi")):
         add_volume(cache, name, "node-2", size)
