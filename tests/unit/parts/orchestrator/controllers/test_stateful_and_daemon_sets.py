@@ -86,6 +86,11 @@ def test_pods_start_in_order(policy: str, ready: str, started: list[str], ended:
     assert [step.name for step in steps if isinstance(step, DeleteStep)] == ended
 
 
+def test_a_huge_stateful_set_plans_only_its_first_pods() -> None:
+    item = stateful_set(podManagementPolicy="Parallel", replicas=2**31 - 1)
+    assert len(StatefulSetController().plan(item, snapshot_of(NOW, item)).steps) < 1000
+
+
 def test_a_pod_that_does_not_work_stops_an_ordered_update() -> None:
     item = stateful_set()
     pods = [pod(f"db-{number}", owner=item, ready=number != 1) for number in range(3)]

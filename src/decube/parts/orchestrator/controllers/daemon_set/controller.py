@@ -49,6 +49,8 @@ from decube.parts.orchestrator.model.workloads import DAEMON_SET_GENERATION
 if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.runtime.snapshot import CacheSnapshot
 
+_NODE_CHANGES_S: Final = 0.1
+"""Nodes are often labeled or tainted in bulk, and each change concerns every DaemonSet."""
 _TEMPLATE_GENERATION_LABEL: Final = "pod-template-generation"
 
 
@@ -61,7 +63,12 @@ class DaemonSetController(Controller[DaemonSet]):
     watches = (
         watch_orphans_for_adoption(PODS, DAEMON_SETS),
         watch_orphans_for_adoption(CONTROLLER_REVISIONS, DAEMON_SETS),
-        Watch(NODES, map_to_all_objects(DAEMON_SETS), spec_labels_or_owners_changed),
+        Watch(
+            NODES,
+            map_to_all_objects(DAEMON_SETS),
+            spec_labels_or_owners_changed,
+            debounce_s=_NODE_CHANGES_S,
+        ),
     )
 
     @override

@@ -14,6 +14,7 @@ from __future__ import annotations
 
 import asyncio
 from functools import partial
+from operator import attrgetter
 from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
@@ -57,6 +58,7 @@ if TYPE_CHECKING:
 _PAUSE_OBJECTS_MIN: Final = 50
 _PAUSE_S_PER_DECODED_OBJECT: Final = 0.0002
 _PAUSE_S_PER_SUMMARY: Final = 0.00001
+_DEBOUNCE_S: Final = attrgetter("debounce_s")
 _RESYNC_PAUSE_S: Final = 1.0
 _RESYNC_PAUSE_S_PER_OBJECT: Final = 0.01
 _NAME_CONFLICT_RETRY_S: Final = 1.0
@@ -151,6 +153,7 @@ class ControllerRunner(CustomQueueController[ObjectKey]):
         if not own_cache.row_count and kind is not self._controller.kind:
             return  # most controllers have no objects
         snapshot = context.new_cache_snapshot()
+        debounce_s = max(map(_DEBOUNCE_S, watches))
         for old_entry, new_entry in changes:
             old = None if old_entry is None else CachedObject(kind, old_entry)
             new = None if new_entry is None else CachedObject(kind, new_entry)
@@ -169,7 +172,7 @@ class ControllerRunner(CustomQueueController[ObjectKey]):
             for key in keys:
                 state = self._states.get(key, _INITIAL_STATE)
                 pause_s = state.paused_until_s - context.clock.monotonic_s()
-                queue.add(key, after_s=max(state.debounce_s, pause_s))
+                queue.add(key, after_s=max(debounce_s, state.debounce_s, pause_s))
 
     async def _resync_after_handler_errors(
         self, context: ControllerContext, queue: WorkQueue[ObjectKey]

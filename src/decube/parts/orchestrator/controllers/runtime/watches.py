@@ -38,6 +38,8 @@ class Watch(NamedTuple):
     kind: ResourceKind
     keys: MapFunc
     predicate: Predicate | None = None
+    debounce_s: float = 0.0
+    """How long the changes of this kind are batched."""
 
 
 def map_object_to_own_key(changed: CachedObject, _: CacheSnapshot) -> Iterable[ObjectKey]:

@@ -14,6 +14,7 @@ from decube.kit.clock import ManualClock
 from decube.kit.ids import SequentialIds
 from decube.parts.orchestrator.controllers.replica_set import ReplicaSetController
 from decube.parts.orchestrator.controllers.runtime.runner import run_controller
+from decube.parts.orchestrator.controllers.runtime.summaries import IDLE_S
 from decube.parts.orchestrator.model.kinds import PODS, REPLICA_SETS, built_in_kind
 from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
 from decube.parts.orchestrator.registry.options import WriteOptions
@@ -103,13 +104,16 @@ async def test_a_controller_waits_until_it_sees_what_it_created() -> None:
 
 
 class Counting(ReplicaSetController):
-    """Counts its plans."""
+    """Counts its plans, and the objects that they decode."""
 
     plans = 0
+    decoded = 0
 
     def plan(self, item: ReplicaSet, snapshot: CacheSnapshot) -> ReconcilePlan:
         self.plans += 1
-        return super().plan(item, snapshot)
+        plan = super().plan(item, snapshot)
+        self.decoded += snapshot.decode_count
+        return plan
 
 
 class Running(NamedTuple):
@@ -166,6 +170,25 @@ async def test_changes_of_many_pods_are_planned_for_together() -> None:
         before = await running.settle()
         await running.start_pods()
         assert await running.settle() - before < 10
+
+
+async def test_only_changed_pods_are_decoded_until_their_owner_is_idle() -> None:
+    async with controller_with_pods(100) as running:
+        key = PODS.parse_key(next(running.pods.entries()).row.key)
+
+        async def decoded_after(phase: str) -> int:
+            before, status = running.controller.decoded, WriteOptions(subresource="status")
+            await running.registry.update(PODS, key, partial(with_phase, phase), status)
+            while running.controller.decoded == before:
+                await running.settle(step_s=0.1)
+            return running.controller.decoded - before
+
+        while running.controller.plans < 3:  # They create pods, count them, and see the status.
+            await running.settle(step_s=0.1)
+        assert await decoded_after("Running") < 10
+        for _ in range(5):
+            await running.settle(step_s=IDLE_S)
+        assert await decoded_after("Unknown") > 100
 
 
 async def test_the_first_changes_of_a_new_pod_share_one_plan() -> None:
