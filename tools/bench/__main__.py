@@ -34,6 +34,7 @@ from tools.bench import (
     leases,
     migration,
     nodes,
+    operations,
     operators,
     orchestrator,
     processes,
@@ -61,6 +62,7 @@ ROUNDS = 3
 SECTIONS: dict[str, Callable[[Bench], Section]] = {
     "clients": clients.measure,
     "operators": operators.measure,
+    "operations": operations.measure,
     "store": store.measure,
     "kubernetes": kubernetes.measure,
     "tikv": tikv.measure,

@@ -49,7 +49,7 @@ func (f *fleet) runPods(ctx context.Context) {
 	informer.RunWithContext(ctx)
 }
 
-// syncPod starts a pending pod, and removes a terminating one.
+// syncPod starts a pending pod, completes one that never restarts, and removes a terminating one.
 func (f *fleet) syncPod(ctx context.Context, pod *corev1.Pod) (err error) {
 	pods := f.client(rand.IntN(len(f.clients))).CoreV1().Pods(pod.Namespace)
 	switch {
@@ -62,6 +62,10 @@ func (f *fleet) syncPod(ctx context.Context, pod *corev1.Pod) (err error) {
 		f.start(running)
 		defer f.statuses.record(time.Now())
 		_, err = pods.UpdateStatus(ctx, running, metav1.UpdateOptions{})
+	case pod.Status.Phase == corev1.PodRunning && pod.Spec.RestartPolicy == corev1.RestartPolicyNever:
+		succeeded := pod.DeepCopy()
+		succeeded.Status.Phase = corev1.PodSucceeded
+		_, err = pods.UpdateStatus(ctx, succeeded, metav1.UpdateOptions{})
 	}
 	if apierrors.IsNotFound(err) || apierrors.IsConflict(err) { // the informer will deliver the change
 		return nil
