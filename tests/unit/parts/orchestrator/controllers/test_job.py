@@ -108,6 +108,19 @@ def test_the_next_try_waits_twice_as_long_after_each_failure() -> None:
     assert plan(job(completions=2), *pods, success).requeue_after_s is None
 
 
+def test_the_last_counted_success_resets_the_backoff() -> None:
+    item = job({"succeeded": 3, "failed": 1}, completions=4)
+    failed = pod(item, "failed", "Failed", ended_s=55)
+    first, last, second = (
+        pod(item, name, "Succeeded", ended_s=ended_s)
+        for name, ended_s in (("a", 1), ("b", 58), ("c", 2))
+    )
+    for counted in (failed, first, last, second):
+        del counted["metadata"]["finalizers"]
+    assert not created(plan(item, failed, first, second))
+    assert created(plan(item, failed, first, last, second))
+
+
 def test_with_a_limit_for_each_index_only_that_index_fails() -> None:
     item = job(completionMode="Indexed", backoffLimitPerIndex=1, backoffLimit=100)
     again = pod(item, "p0", "Failed", **{COMPLETION_INDEX: "0", INDEX_FAILURE_COUNT: "0"})

@@ -137,6 +137,8 @@ def _decode_relevant_pods(owned: list[CachedObject[Pod]], snapshot: CacheSnapsho
 
 
 def _finish_time_if_counted_success(cached: CachedObject[Pod]) -> datetime | None:
+    if not cached.raw_json_contains(b"Succeeded"):
+        return None
     pod = cached.decode()
     is_counted = phase_of(pod) == "Succeeded" and not has_finalizer(pod, TRACKING_FINALIZER)
     return pod_finish_time(pod) if is_counted else None

@@ -30,9 +30,11 @@ from decube.parts.orchestrator.registry.quotas.evaluator import (
     quota_usage_of_object,
 )
 from decube.parts.orchestrator.registry.service import Registry
+from decube.store.wrappers import DelegatingStore
 
 if TYPE_CHECKING:
     from decube.store.protocol import Store
+    from decube.store.types import Txn, TxnResult
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 
@@ -60,22 +62,42 @@ async def create_maps(store: Store, server: str) -> int:
     return sum(allowed)
 
 
+async def limit_to_seven_maps(store: Store) -> Registry:
+    registry = Registry(store, SystemClock(), RandomIds())
+    namespace = {"metadata": {"name": "default"}}
+    await registry.create(NAMESPACES, namespace, WriteOptions())
+    hard = {"configmaps": "7"}
+    quota = {"metadata": {"name": "few", "namespace": "default"}, "spec": {"hard": hard}}
+    await registry.create(RESOURCE_QUOTAS, quota, WriteOptions())
+    status = {"hard": hard, "used": {"configmaps": "0"}}
+    options = WriteOptions(subresource="status")
+    key = ("default", "few")
+    await registry.update(RESOURCE_QUOTAS, key, lambda item: {**item, "status": status}, options)
+    return registry
+
+
+class ConflictCountingStore(DelegatingStore):
+    conflicts = 0
+
+    async def txn(self, request: Txn) -> TxnResult:
+        result = await super().txn(request)
+        self.conflicts += not result.succeeded
+        return result
+
+
+async def test_concurrent_writes_of_one_server_do_not_conflict_on_a_quota() -> None:
+    async with embedded() as store:
+        await limit_to_seven_maps(store)
+        counting = ConflictCountingStore(store)
+        assert await create_maps(counting, "a") == 7
+        assert counting.conflicts == 0
+
+
 async def test_two_servers_never_exceed_a_quota() -> None:
     async with embedded() as store:
-        registry = Registry(store, SystemClock(), RandomIds())
-        namespace = {"metadata": {"name": "default"}}
-        await registry.create(NAMESPACES, namespace, WriteOptions())
-        hard = {"configmaps": "7"}
-        quota = {"metadata": {"name": "few", "namespace": "default"}, "spec": {"hard": hard}}
-        await registry.create(RESOURCE_QUOTAS, quota, WriteOptions())
-        status = {"hard": hard, "used": {"configmaps": "0"}}
-        options = WriteOptions(subresource="status")
-        key = ("default", "few")
-        await registry.update(
-            RESOURCE_QUOTAS, key, lambda item: {**item, "status": status}, options
-        )
+        registry = await limit_to_seven_maps(store)
         assert sum(await asyncio.gather(create_maps(store, "a"), create_maps(store, "b"))) == 7
-        result = await registry.get(RESOURCE_QUOTAS, *key)
+        result = await registry.get(RESOURCE_QUOTAS, "default", "few")
         assert result["status"]["used"] == {"configmaps": "7"}
 
 
