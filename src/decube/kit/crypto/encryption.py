@@ -12,8 +12,10 @@ The first secret encrypts; all decrypt. A field can be written 2**32 times by a 
 from __future__ import annotations
 
 import os
-from base64 import b64decode, b64encode
+from base64 import b64encode
 from typing import TYPE_CHECKING, Final
+
+import msgspec
 
 from decube.kit.errors import Corrupt, Denied, Invalid
 
@@ -118,6 +120,7 @@ def secret_id(encrypted: str) -> str:
 
 def _decode_base64_or_empty(encrypted: object) -> bytes:
     try:
-        return b64decode(encrypted if isinstance(encrypted, str) else "", validate=True)
-    except ValueError:
+        # Several times faster than `b64decode`, which takes longer than the decryption.
+        return msgspec.convert(encrypted if isinstance(encrypted, str) else "", bytes)
+    except (msgspec.ValidationError, ValueError):
         return b""

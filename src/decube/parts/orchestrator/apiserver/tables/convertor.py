@@ -21,7 +21,10 @@ from decube.parts.orchestrator.apiserver.tables.workloads import (
 )
 from decube.parts.orchestrator.model.field_errors import format_value
 from decube.parts.orchestrator.registry.custom.json_path import evaluate_json_path
-from decube.parts.orchestrator.registry.storage.rows import decode_stored_object
+from decube.parts.orchestrator.registry.storage.rows import (
+    decode_stored_object,
+    stored_object_to_response_json,
+)
 from decube.parts.orchestrator.registry.storage.versions import (
     EVENTS_GROUP,
     is_autoscaling_v1_hpa,
@@ -80,9 +83,14 @@ def build_table_object(columns: Sequence[Column], rows: list[dict[str, Any]]) ->
 def _to_table_row(
     kind: ResourceKind, columns: Sequence[Column], row: KeyValue, now: datetime, include: str
 ) -> dict[str, Any]:
-    is_complete = include == "Object" or kind.group_resource != "pods"
-    decoder = _FULL_DECODER if is_complete else PRINTED_POD_DECODER
-    obj = decode_stored_object(kind, row.value, row.mod_revision, decoder)
+    if kind.custom is not None:  # Usually this needs no defaulting.
+        obj = _FULL_DECODER.decode(
+            stored_object_to_response_json(kind, row.value, row.mod_revision)
+        )
+    else:
+        is_complete = include == "Object" or kind.group_resource != "pods"
+        decoder = _FULL_DECODER if is_complete else PRINTED_POD_DECODER
+        obj = decode_stored_object(kind, row.value, row.mod_revision, decoder)
     # The columns of kinds with two versions read the stored one.
     is_converted = kind.group == EVENTS_GROUP or is_autoscaling_v1_hpa(kind)
     printed = _FULL_DECODER.decode(row.value) if is_converted else obj

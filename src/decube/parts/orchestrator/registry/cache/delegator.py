@@ -1,7 +1,7 @@
 """Serves a GET or LIST from the watch cache or from the store, like upstream's `CacheDelegator`.
 
-The embedded store of a primary is read directly, which is cheapest. Etcd or a standby's primary is
-shared by all servers, so objects come from this server's cache where possible:
+The embedded store of a primary is read directly, which is cheapest except for Secrets. Etcd or a
+standby's primary is shared by all servers, so objects come from this server's cache where possible:
 
     request                              the store is asked for
     `resourceVersion` 0, or a cached one nothing
@@ -22,6 +22,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from decube.parts.orchestrator.model.kinds import SECRETS
 from decube.parts.orchestrator.registry.cache.freshness import CacheFreshnessChecker
 from decube.parts.orchestrator.registry.cache.indexed_listing import (
     IndexedListIterator,
@@ -119,7 +120,8 @@ class CacheDelegator:
 
     def _store_for_request(self, watch_cache: WatchCache, revision_min: int | None) -> Store:
         store: Store = self._store
-        if self._is_store_remote():
+        # The cache has Secrets decrypted.
+        if self._is_store_remote() or watch_cache.kind is SECRETS:
             take_snapshot = partial(self._take_snapshot, watch_cache, revision_min)
             store = _WatchCacheSnapshotStore(self._store, take_snapshot)
         return store_with_version_conversion(store, watch_cache.kind, self._converter)

@@ -8,11 +8,14 @@ with equal values match alike, so one of them decides for all.
 from __future__ import annotations
 
 import asyncio
+from itertools import product
+from math import prod
 from operator import attrgetter
 from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from decube.model.selector import Operator
 from decube.parts.orchestrator.model.kinds import LEASES, ResourceKind
 from decube.parts.orchestrator.registry.storage.containerless_pods import POD_KEY_PREFIX
 from decube.parts.orchestrator.registry.storage.listing import CHUNK_BYTES, ListIterator
@@ -118,7 +121,7 @@ class _SelectedValuesGetter(msgspec.Struct, frozen=True):
 async def _select_entries(
     cache: Cache[IndexedObjectFields], query: ListParameters
 ) -> list[Entry[IndexedObjectFields]] | None:
-    """Return the matching entries at the cache's revision, or None if that takes a scan."""
+    """Return the candidate entries at the cache's revision, or None if that takes a scan."""
     selection, scope = query.selection, ("namespace", query.namespace) if query.namespace else None
     values_of = _SelectedValuesGetter(
         selection.kind,
@@ -130,19 +133,30 @@ async def _select_entries(
         await asyncio.sleep(0)
         if cache.lazy_index(values_of, scope, is_evictable=True) is not index:
             return None  # the cache has reloaded, or has dropped the index for others
-    values = _matching_values(index, selection)
+    values = _enumerate_values(values_of, selection) or _matching_values(index, selection)
     if values is None or sum(map(index.count, values)) > _MATCHES_MAX:
         return None
     return [entry for value in values for entry in index.select(value)]
 
 
+def _enumerate_values(
+    values_of: _SelectedValuesGetter, selection: SelectionPredicate
+) -> list[Hashable]:
+    """Return the index values that can match, if `=` or `in` limits each key. Otherwise none."""
+    labels = {
+        requirement.key: set(requirement.values)
+        for requirement in selection.labels.requirements
+        if requirement.operator is Operator.IN
+    }
+    fields = {field: {value} for field, value, is_equal in selection.fields if is_equal}
+    choices = [labels.get(key, ()) for key in values_of.label_keys]
+    choices += [fields.get(field, ()) for field in values_of.fields]
+    return list(product(*choices)) if prod(map(len, choices)) <= _TESTED_VALUES_MAX else []
+
+
 def _matching_values(
     index: LazyIndex[Entry[IndexedObjectFields]], selection: SelectionPredicate
 ) -> list[Hashable] | None:
-    labels = sorted(set(selection.labels.required_labels))
-    fields = sorted({(field, value) for field, value, is_equal in selection.fields if is_equal})
-    if len(labels) == len(selection.labels.requirements) and len(fields) == len(selection.fields):
-        return [tuple(value for _, value in (*labels, *fields))]
     if len(index.values()) > _TESTED_VALUES_MAX:
         return None
     samples = {value: next(index.select(value)) for value in index.values()}

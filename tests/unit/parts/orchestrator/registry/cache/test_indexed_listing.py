@@ -10,7 +10,7 @@ import pytest
 from tests.support.store.backends import embedded
 
 from decube.kit.clock import SystemClock
-from decube.parts.orchestrator.model.kinds import PODS
+from decube.parts.orchestrator.model.kinds import PODS, SECRETS
 from decube.parts.orchestrator.registry.cache import indexed_listing
 from decube.parts.orchestrator.registry.cache.delegator import CacheDelegator
 from decube.parts.orchestrator.registry.cache.watch_cache import WatchCache
@@ -135,6 +135,38 @@ class CountingStore(DelegatingStore):
         result = await super().range(request)
         self.rows_read += len(result.kvs)
         return result
+
+
+async def test_a_set_of_values_is_looked_up_among_many(store: Store) -> None:
+    """A label with a value for each pod, such as a StatefulSet's pod name, made it a scan."""
+
+    async def write_labeled(name: str) -> int:
+        metadata = {"namespace": "a", "name": name, "uid": name, "labels": {"id": name}}
+        pod = encode_for_storage(
+            PODS, {"metadata": metadata, "spec": {"containers": [{"name": "a"}]}}
+        )
+        return (await store.txn(Txn(success=(Put(PODS.key("a", name), pod),)))).revision
+
+    revisions = await asyncio.gather(*map(write_labeled, map(str, range(1100))))
+    watch_cache, counting = WatchCache(store, PODS), CountingStore(store)
+    running = asyncio.create_task(watch_cache.run())
+    await watch_cache.cache.wait_until(max(revisions))
+    query = ListParameters(selection=parse_selection_predicate(PODS, "id in (7,3,3,5,x),id!=5", ""))
+    assert await names(counting, watch_cache, query) == (["3", "7"], "")
+    assert counting.rows_read == 0
+    running.cancel()
+
+
+async def test_secrets_are_not_read_and_decrypted_for_each_list(store: Store) -> None:
+    watch_cache, counting = WatchCache(store, SECRETS), CountingStore(store)
+    running = asyncio.create_task(watch_cache.run())
+    secret = encode_for_storage(SECRETS, {"metadata": {"namespace": "a", "name": "b", "uid": "c"}})
+    written = await store.txn(Txn(success=(Put(SECRETS.key("a", "b"), secret),)))
+    await watch_cache.cache.wait_until(written.revision)
+    query = ListParameters(selection=parse_selection_predicate(SECRETS, "", ""))
+    (row,) = await open_list_iterator(counting, watch_cache, query).next_chunk()
+    assert (row.value, counting.rows_read) == (secret, 0)
+    running.cancel()
 
 
 async def test_a_selector_reads_no_objects_from_the_store(store: Store) -> None:
