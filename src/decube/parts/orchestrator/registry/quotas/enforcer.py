@@ -8,6 +8,7 @@ Within one server, the writes that the quotas of a namespace may limit are seria
 from __future__ import annotations
 
 import asyncio
+from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, Final, NamedTuple
 from weakref import WeakValueDictionary
 
@@ -51,7 +52,7 @@ from decube.parts.orchestrator.registry.storage.rows import encode_for_storage
 from decube.store.types import Put, Txn, TxnResult, has_revision
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable
+    from collections.abc import AsyncIterator, Awaitable
     from datetime import datetime
 
     from decube.kit.clock import Clock
@@ -77,9 +78,20 @@ class _NamespaceQueue:
     """The writes that wait for the quotas of one namespace. It exists only while there are any."""
 
     def __init__(self) -> None:
-        self.lock = asyncio.Lock()
+        self._lock = asyncio.Lock()
+        self.length = 0
         self.charged: dict[str, ResourceQuota] = {}
         """The quotas as these writes stored them, by name. The watch cache gets them later."""
+
+    @asynccontextmanager
+    async def turn(self) -> AsyncIterator[None]:
+        """Wait for the earlier writes, and keep later ones waiting."""
+        self.length += 1
+        try:
+            async with self._lock:
+                yield
+        finally:
+            self.length -= 1
 
     def latest(self, cached: ResourceQuota) -> ResourceQuota:
         """Return the newest known version of a quota from the watch cache."""
@@ -128,18 +140,17 @@ class QuotaEnforcer:
         *,
         old: Object | None,
     ) -> TxnResult:
-        if not (quotas := await _quotas_limiting(listers, kind, item)):
+        if not await _quotas_limiting(listers, kind, item):
             return await store.txn(txn)
         weight = await _estimate_cpu_cost(kind, item)
         usage = await offload(weight, _requested_usage, kind, item, old, self._clock.now())
         queue = self._queues.setdefault(namespace_of(item), _NamespaceQueue())
-        async with queue.lock:
-            if not queue.charged:
-                quotas = await _quotas_limiting(listers, kind, item)
-            latest = list(map(queue.latest, quotas))
+        async with queue.turn():
+            latest = list(map(queue.latest, await _quotas_limiting(listers, kind, item)))
             charged = await offload(weight, _charge_quotas, latest, kind, item, usage)
             result = await store.txn(_with_quota_updates(txn, charged))
-            if charged:
+            # Later reads wait for a recorded revision, which the next in the queue need not do.
+            if charged and (queue.length == 1 or not result.succeeded):
                 listers.record_write_revision(RESOURCE_QUOTAS, result.revision)
             if result.succeeded:
                 version: ObjectMeta = {"resourceVersion": str(result.revision)}

@@ -39,9 +39,9 @@ if TYPE_CHECKING:
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 
 
-async def create_maps(store: Store, server: str) -> int:
+async def create_maps(store: Store, server: str, caches: WatchCacheManager | None = None) -> int:
     """Create ten ConfigMaps at once as one server does, and return how many were allowed."""
-    watch_caches = WatchCacheManager(store)
+    watch_caches = caches or WatchCacheManager(store)
     registry = Registry(
         store, SystemClock(), RandomIds(), listers=ObjectLister(store, watch_caches, SystemClock())
     )
@@ -91,6 +91,32 @@ async def test_concurrent_writes_of_one_server_do_not_conflict_on_a_quota() -> N
         counting = ConflictCountingStore(store)
         assert await create_maps(counting, "a") == 7
         assert counting.conflicts == 0
+
+
+async def test_waiting_writes_see_a_quota_that_was_raised_meanwhile() -> None:
+    def raised(quota: Any) -> Any:  # noqa: ANN401 - any JSON
+        quota["status"]["hard"] = {"configmaps": "9"}
+        return quota
+
+    class RaisingStore(DelegatingStore):
+        """Raises the limit before it acknowledges the write that uses up the quota."""
+
+        writes = 0
+
+        async def txn(self, request: Txn) -> TxnResult:
+            result = await super().txn(request)
+            self.writes += 1
+            if self.writes == 7:
+                status = WriteOptions(subresource="status")
+                await registry.update(RESOURCE_QUOTAS, ("default", "few"), raised, status)
+                await caches.for_kind(RESOURCE_QUOTAS).cache.wait_until(
+                    await registry.current_store_revision()
+                )
+            return result
+
+    async with embedded() as store:
+        registry, caches = await limit_to_seven_maps(store), WatchCacheManager(store)
+        assert await create_maps(RaisingStore(store), "a", caches) == 9
 
 
 async def test_two_servers_never_exceed_a_quota() -> None:
