@@ -106,6 +106,7 @@ def test_the_first_plan_creates_a_replica_set_with_all_pods() -> None:
         REVISION_ANNOTATION: "1",
     }
     assert len(found.steps) == 1, "a status would delay the pods"
+    assert found.requeue_after_s, "no event follows a create that conflicts"
 
 
 def test_the_first_status_tells_a_created_replica_set_from_an_adopted_one() -> None:

@@ -56,7 +56,7 @@ from decube.parts.orchestrator.model.workloads import REVISION_ANNOTATION
 if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.runtime.snapshot import CacheSnapshot
 
-_COLLISION_RETRY_S: Final = 1.0
+_CREATE_RETRY_S: Final = 1.0
 _FIRST_STATUS_S: Final = 2 * POD_BINDING_S
 """A new Deployment gets its first status after its ReplicaSet has had time for its own."""
 
@@ -96,13 +96,13 @@ class DeploymentController(Controller[Deployment]):
                 set_new_replica_set_annotations(deployment, new, old)
                 if (namesake := snapshot.get(REPLICA_SETS, *key_of(new.obj))) is not None:
                     steps += _plan_collision_count_increment(deployment, namesake)
-                    return ReconcilePlan(steps, _COLLISION_RETRY_S)
+                    return ReconcilePlan(steps, _CREATE_RETRY_S)
             rollout.advance_rollout(deployment, new, old)
 
         state = DeploymentWithReplicaSets(deployment, new, old, is_rolling)
         steps += filter(None, map(_plan_replica_set_write, state.replica_sets))
         if _creates_first_pods(state) and not snapshot.last_rejection:
-            return ReconcilePlan(steps, debounce_s=_FIRST_STATUS_S)
+            return ReconcilePlan(steps, _CREATE_RETRY_S, debounce_s=_FIRST_STATUS_S)
         if is_paused or is_rollout_complete(deployment, state.stored_deployment_status):
             steps += map(plan_delete, replica_sets_beyond_history_limit(deployment, old))
         status = calculate_status(state, snapshot)
