@@ -9,7 +9,7 @@ cluster event may have made it schedulable, and then for the rest of its backoff
          backoff <- unschedulable
 
 An idle scheduler cuts the backoff short, like `SchedulerPopFromBackoffQ`. It shares its thread with
-the API, so these early retries pause longer the more pods they try and the more often they fail.
+the API, so these early retries take a limited share of the time, and less while they keep failing.
 """
 
 from __future__ import annotations
@@ -29,7 +29,8 @@ if TYPE_CHECKING:
 _INITIAL_BACKOFF_S: Final = 1.0
 _BACKOFF_S_MAX: Final = 10.0
 _DOUBLINGS_MAX: Final = 16
-_EARLY_RETRY_PAUSE_S_PER_POD: Final = 0.0005
+_ROUND_S_MIN: Final = 0.001
+_PAUSE_TO_ROUND: Final = 5
 _UNSCHEDULABLE_S_MAX: Final = 300.0
 
 
@@ -52,6 +53,33 @@ class QueuedPod:
     may_retry_early: bool = False
 
 
+class _EarlyRetryPacer:
+    """Spaces the rounds of early retries, by a multiple of the last one's duration."""
+
+    def __init__(self) -> None:
+        self.has_pods = False
+        self.futile_rounds = 0
+        """Since a new pod was unschedulable, or such a pod left the queue."""
+        self._started_s: float | None = None
+        self._ended_s = -math.inf
+        self._pause_s = 0.0
+
+    @property
+    def next_round_s(self) -> float:
+        if not self.has_pods:
+            return math.inf
+        return self._ended_s + _doubled(self._pause_s, self.futile_rounds)
+
+    def start_round(self, now: float) -> None:
+        self.has_pods, self._started_s = False, now
+        self.futile_rounds += 1
+
+    def end_round(self, now: float) -> None:
+        if self._started_s is not None:
+            self._pause_s = _PAUSE_TO_ROUND * max(now - self._started_s, _ROUND_S_MIN)
+            self._started_s, self._ended_s = None, now
+
+
 class SchedulingQueue:
     """The pods that wait to be scheduled: active, backing off, unschedulable or in progress."""
 
@@ -63,10 +91,7 @@ class SchedulingQueue:
         self._backoff: list[tuple[float, int, QueuedPod]] = []
         self._unschedulable: dict[ObjectKey, QueuedPod] = {}
         self._sequence = itertools.count()
-        self._has_early_retries = False
-        self._early_retry_rounds = 0
-        """Since a pod last became unschedulable, or such a pod left the queue."""
-        self._last_early_retry_s = -math.inf
+        self._early_retries = _EarlyRetryPacer()
         self._flushed_s = clock.monotonic_s()
 
     def __len__(self) -> int:
@@ -89,12 +114,16 @@ class SchedulingQueue:
     def remove(self, key: ObjectKey) -> None:
         """Remove a pod from the queue, if it is there."""
         if (pod := self._pods.pop(key, None)) is not None and pod.attempts:
-            self._early_retry_rounds = 0
+            self._early_retries.futile_rounds = 0
         self._unschedulable.pop(key, None)
 
     def is_queued_and_unchanged(self, pod: QueuedPod) -> bool:
         """Return whether a pod is still in the queue, and was not replaced by an update."""
         return self._pods.get(pod.key) is pod
+
+    def is_backing_off(self, pod: QueuedPod) -> bool:
+        """Return whether a pod's backoff has yet to end, so that an attempt is an early retry."""
+        return self._clock.monotonic_s() < pod.backoff_until_s
 
     def pop(self, count: int) -> list[QueuedPod]:
         """Return up to `count` pods from the head of the active queue."""
@@ -105,8 +134,11 @@ class SchedulingQueue:
             pod = heapq.heappop(self._backoff)[-1]
             if self.is_queued_and_unchanged(pod):
                 self._push_to_active_queue(pod)
-        if not self._active and now >= self._next_early_retry_s():
-            self._activate_early_retries(now)
+        if not self._active:
+            self._early_retries.end_round(now)
+            if now >= self._early_retries.next_round_s:
+                self._early_retries.start_round(now)
+                self._activate_early_retries()
         pods: list[QueuedPod] = []
         while self._active and len(pods) < count:
             pod = heapq.heappop(self._active)[-1]
@@ -136,9 +168,9 @@ class SchedulingQueue:
         """Keep a pod that fits on no node out of the active queue, until it is requeued."""
         if self.is_queued_and_unchanged(pod):
             if not pod.attempts:
-                self._early_retry_rounds = 0
+                self._early_retries.futile_rounds = 0
             # A failed early retry leaves the backoff as it is.
-            if not may_retry_early or self._clock.monotonic_s() >= pod.backoff_until_s:
+            if not may_retry_early or not self.is_backing_off(pod):
                 self._start_pod_backoff(pod)
             pod.may_retry_early = may_retry_early
             self._unschedulable[pod.key] = pod
@@ -166,26 +198,25 @@ class SchedulingQueue:
         now = self._clock.monotonic_s()
         due = (self._flushed_s if self._unschedulable else now) + _UNSCHEDULABLE_S_MAX
         if self._backoff:
-            due = min(due, self._backoff[0][0], self._next_early_retry_s())
+            due = min(due, self._backoff[0][0], self._early_retries.next_round_s)
         return max(0.0, due - now)
 
-    def _next_early_retry_s(self) -> float:
-        if not self._has_early_retries:
-            return math.inf
-        pause_s = len(self._backoff) * _EARLY_RETRY_PAUSE_S_PER_POD
-        return self._last_early_retry_s + _doubled(pause_s, self._early_retry_rounds)
-
-    def _activate_early_retries(self, now: float) -> None:
+    def _activate_early_retries(self) -> None:
         """Move them all at once, so that they compete by priority."""
-        backoff, self._backoff = self._backoff, []
-        for *_, pod in backoff:
-            if pod.may_retry_early:
+        waiting = [
+            entry for entry in sorted(self._backoff) if self.is_queued_and_unchanged(entry[-1])
+        ]
+        # A gang waits for its backoff, and could not preempt the pods that overtake it.
+        gangs = (pod.info.priority for *_, pod in waiting if pod.info.pod_group_name)
+        gang_priority = max(gangs, default=-math.inf)
+        self._backoff = []  # A sorted list is a heap.
+        for entry in waiting:
+            if (pod := entry[-1]).may_retry_early and pod.info.priority > gang_priority:
                 self._push_to_active_queue(pod)
             else:
-                self._push_to_backoff_queue(pod)
-        self._has_early_retries = False
-        self._early_retry_rounds += 1
-        self._last_early_retry_s = now
+                self._backoff.append(entry)
+        if not self._active:
+            self._early_retries.end_round(self._clock.monotonic_s())
 
     def _push_to_active_queue(self, pod: QueuedPod) -> None:
         order = (-pod.info.priority, pod.creation_timestamp, next(self._sequence))
@@ -193,7 +224,7 @@ class SchedulingQueue:
 
     def _push_to_backoff_queue(self, pod: QueuedPod) -> None:
         heapq.heappush(self._backoff, (pod.backoff_until_s, next(self._sequence), pod))
-        self._has_early_retries |= pod.may_retry_early
+        self._early_retries.has_pods |= pod.may_retry_early
 
     def _start_pod_backoff(self, pod: QueuedPod) -> None:
         backoff_s = min(_doubled(_INITIAL_BACKOFF_S, pod.attempts), _BACKOFF_S_MAX)

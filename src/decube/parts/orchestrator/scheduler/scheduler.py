@@ -15,6 +15,7 @@ from decube.parts.orchestrator.model.pods import DEFAULT_SCHEDULER
 from decube.parts.orchestrator.registry.event_sink import RegistryEventSink
 from decube.parts.orchestrator.scheduler.algorithm import (
     SchedulingAlgorithm,
+    SchedulingFailure,
     SchedulingPlan,
     all_pods_unschedulable_plan,
 )
@@ -175,11 +176,18 @@ class Scheduler:
             self._queue.requeue_with_backoff(pod)
         for binding in plan.delayed:
             self._queue.add_unschedulable(binding.pod)
+        # Early retries would flood a pod with Events.
+        reported = [
+            failure for failure in plan.failures if not self._is_futile_early_retry(failure)
+        ]
         for failure in plan.failures:
             # Until the cache shows its victims as terminating, a pod could preempt further ones.
-            needs_backoff = failure.victims or failure.pod.info.pod_group_name
-            self._queue.add_unschedulable(failure.pod, may_retry_early=not needs_backoff)
+            self._queue.add_unschedulable(failure.pod, may_retry_early=not failure.victims)
         if plan.delayed:
             await self._binder.bind_pod_volumes(plan.delayed)
-        if plan.failures:
-            await self._binder.handle_scheduling_failures(plan.failures)
+        if reported:
+            await self._binder.handle_scheduling_failures(reported)
+
+    def _is_futile_early_retry(self, failure: SchedulingFailure) -> bool:
+        is_unchanged = failure.message == failure.pod.message and not failure.victims
+        return is_unchanged and self._queue.is_backing_off(failure.pod)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import msgspec
 import pytest
 
@@ -105,11 +107,14 @@ async def test_early_retries_that_keep_failing_become_rare(
     queue: SchedulingQueue, clock: ManualClock
 ) -> None:
     queue.add(queued("a"))
+    queue.add_unschedulable(*queue.pop(1), may_retry_early=True)
+    queue.requeue_unschedulable()
     started_s = clock.monotonic_s()
     for _ in range(30):
         for pod in queue.pop(1):
             queue.add_unschedulable(pod, may_retry_early=True)
         queue.requeue_unschedulable()
+        assert queue.pop(1) == []
         await clock.advance(queue.seconds_until_next_attempt())
     assert clock.monotonic_s() - started_s > 60
 
@@ -118,3 +123,26 @@ async def test_early_retries_that_keep_failing_become_rare(
         queue.add_unschedulable(pod, may_retry_early=True)
     queue.requeue_unschedulable()
     assert queue.seconds_until_next_attempt() < 0.01, "a new pod does not inherit the pause"
+
+
+async def test_a_slow_round_of_early_retries_is_followed_by_a_longer_pause(
+    queue: SchedulingQueue, clock: ManualClock
+) -> None:
+    queue.add(queued("a"))
+    for _ in range(2):
+        (pod,) = queue.pop(1)
+        await clock.advance(0.05)
+        queue.add_unschedulable(pod, may_retry_early=True)
+        queue.requeue_unschedulable()
+    assert queue.pop(1) == []
+    assert queue.seconds_until_next_attempt() > 0.2
+
+
+def test_only_a_higher_priority_overtakes_a_gang(queue: SchedulingQueue) -> None:
+    member = queued("g", 5)
+    member.info = replace(member.info, pod_group_name="gang")
+    for pod in (member, queued("a", 5), queued("b", 6)):
+        queue.add(pod)
+        queue.add_unschedulable(*queue.pop(1), may_retry_early=True)
+    queue.requeue_unschedulable()
+    assert names(queue.pop(9)) == "b"
