@@ -116,7 +116,7 @@ async def test_early_retries_that_keep_failing_become_rare(
         queue.requeue_unschedulable()
         assert queue.pop(1) == []
         await clock.advance(queue.seconds_until_next_attempt())
-    assert clock.monotonic_s() - started_s > 60
+    assert 10 < clock.monotonic_s() - started_s < 30
 
     queue.add(queued("b"))
     for pod in queue.pop(9):
