@@ -43,6 +43,9 @@ def test_a_deployment_is_run_scaled_changed_and_restored(cli: InnerCli) -> None:
     undone = printed(cli, "rollout", "undo", "deploy/web")
     assert undone == f"{web} rolled back to revision 1"
     assert printed(cli, "rollout", "pause", "deploy/web") == f"{web} paused"
+    ambiguous = cli("rollout", "undo", "deploy/web")
+    assert (ambiguous.returncode, "--to-revision" in ambiguous.stderr) == (2, True)
+    assert printed(cli, "rollout", "undo", "deploy/web", "--to-revision=2").endswith("revision 2")
     assert printed(cli, "rollout", "resume", "deploy/web") == f"{web} resumed"
 
 

@@ -75,7 +75,7 @@ def kubeconfig(
         path = path or user_kubeconfig_file(connection.client.address)
         _write_kubeconfig(path, _user_kubeconfig(connection, options, server))
     if output == "table":
-        print_line(f"export KUBECONFIG={shlex.quote(str(path))}")
+        print_line(f"export KUBECONFIG={shlex.quote(str(path.absolute()))}")
     elif output == "name":
         print_line(str(path))
     else:

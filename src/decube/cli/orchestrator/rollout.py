@@ -116,6 +116,12 @@ def undo(
 
     async def work(session: Session) -> None:
         async for kind, name, obj in _get_workloads(session, resources):
+            # A template that changed during the pause has no revision, so one would be skipped.
+            if obj["spec"].get("paused") and not to_revision:
+                raise Invalid(
+                    f"{kind.reference(name)} is paused, so its previous revision is ambiguous",
+                    hint="choose one with --to-revision, or run `decube rollout resume` first",
+                )
             revision = _find_revision(await read_revisions(session, obj), to_revision)
             patched = await _patch_workload(session, kind, name, revision.patch)
             _print_result(kind, patched, f"rolled back to revision {revision.number}", output)
@@ -251,7 +257,8 @@ def rollout_status(kind: str, obj: dict[str, Any]) -> tuple[bool, str]:
             partition = min(desired, update.get("partition") or 0)
     updated = status.get(updated_field, 0)
     if updated < desired - partition:
-        return False, f"{updated} of {desired - partition} pods are updated"
+        pause = "; paused until `decube rollout resume`" if spec.get("paused") else ""
+        return False, f"{updated} of {desired - partition} pods are updated{pause}"
     if kind == "Deployment" and (old := status.get("replicas", 0) - updated) > 0:
         return False, f"{old} old pods still exist"
     if available < desired:
