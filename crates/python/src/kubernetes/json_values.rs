@@ -13,7 +13,7 @@ type Dict<'py> = Bound<'py, PyDict>;
 const DEPTH_MAX: usize = 1000;
 
 #[pyfunction]
-pub(crate) fn deep_copy<'py>(value: Value<'py>) -> PyResult<Value<'py>> {
+pub(crate) fn deep_copy(value: Value<'_>) -> PyResult<Value<'_>> {
     Walk::default().copy(value, 0)
 }
 
