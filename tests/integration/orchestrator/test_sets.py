@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 import pytest
 from tests.support.orchestrator.controllers import Cluster, cluster
 
-from decube.parts.orchestrator.controllers.daemon_set.placement import target_node_name
+from decube.parts.orchestrator.controllers.workloads.pod_summaries import PodSummary
 from decube.parts.orchestrator.model.kinds import (
     DAEMON_SETS,
     NODES,
@@ -80,7 +80,7 @@ async def test_a_daemon_set_follows_the_nodes(running: Cluster) -> None:
         await running.registry.create(NODES, node, WriteOptions())
 
     def nodes() -> list[str]:
-        return sorted(map(target_node_name, running.all(PODS)))
+        return sorted(PodSummary.of(pod).target_node_name for pod in running.all(PODS))
 
     await add("a")
     await add("tainted", taints=[{"key": "gpu", "effect": "NoSchedule"}])
