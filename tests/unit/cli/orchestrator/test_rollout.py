@@ -14,6 +14,10 @@ def check(kind: str, spec: dict[str, object], status: dict[str, object]) -> tupl
     return rollout_status(kind, item)
 
 
+def test_a_paused_rollout_names_the_command_that_continues_it() -> None:
+    assert "rollout resume" in check("Deployment", {"paused": True}, {"replicas": 1})[1]
+
+
 def test_old_pods_keep_a_deployment_unfinished() -> None:
     status = {"replicas": 3, "updatedReplicas": 2, "availableReplicas": 3}
     assert check("Deployment", {"replicas": 2}, status) == (False, "1 old pods still exist")

@@ -98,6 +98,8 @@ def _diagnose_unscheduled_pod(view: UserScopedLister, pod: Pod) -> Finding | Non
     detail = condition.get("message", "").partition(" preemption:")[0].rstrip(".")
     steps = (step for phrase, step in _SCHEDULING_STEPS.items() if phrase in detail)
     step = next(steps, "check the nodes with `decube get nodes`")
+    if "Insufficient" in detail and (node := pods.pinned_node_name(pod)):
+        step = f"lower its requests, or move other pods away; see `decube describe node/{node}`"
     since = condition.get("lastTransitionTime") or ""
     finding = Finding(subject, "Unschedulable", f"cannot be scheduled: {detail}", step, since=since)
     if "volume" not in detail.lower():

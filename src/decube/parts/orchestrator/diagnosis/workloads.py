@@ -36,13 +36,14 @@ _MISSING_ACCOUNT: Final = re.compile(r'serviceaccount "([a-z0-9.-]+)" not found'
 
 
 def diagnose_deployment(view: UserScopedLister, deployment: api.Deployment) -> Finding | None:
-    """Return a finding if a Deployment lacks ready pods, or its rollout is stuck."""
+    """Return a finding if a Deployment lacks ready pods, or its rollout is stuck or paused."""
     subject, status = (
         DiagnosedObjectRef.from_object(kinds.DEPLOYMENTS, deployment),
         deployment.get("status", {}),
     )
     desired, ready = deployment["spec"].get("replicas", 1), status.get("readyReplicas", 0)
-    if ready >= desired and status.get("updatedReplicas", 0) == status.get("replicas", 0):
+    updated = status.get("updatedReplicas", 0)
+    if ready >= desired and updated == status.get("replicas", 0):
         return None
 
     def failing_replica_set() -> Finding | None:
@@ -56,7 +57,11 @@ def diagnose_deployment(view: UserScopedLister, deployment: api.Deployment) -> F
         )
 
     finding = _unavailable_replicas_finding(subject, ready, desired).with_cause(failing_replica_set)
-    if ready and status.get("updatedReplicas", 0) < status.get("replicas", 0):
+    if deployment["spec"].get("paused") and updated < desired and not finding.cause:
+        message = f"is paused, with {updated} of {desired} pods updated"
+        step = f"continue with `decube rollout resume {subject}`"
+        return Finding(subject, "Paused", message, step, "warning", stopped=finding.stopped)
+    if ready and updated < status.get("replicas", 0):
         step = f"roll back with `decube rollout undo {subject}`"
         finding = replace(finding, reason="RolloutStuck", message="cannot roll out", next_step=step)
     progress = find_condition(status.get("conditions"), "Progressing")

@@ -167,3 +167,14 @@ def _objects_referenced_by_env_vars(
             yield "configmaps", config_map.get("name", "")
         if secret := source.get("secretRef"):
             yield "secrets", secret.get("name", "")
+
+
+def pinned_node_name(pod: Pod) -> str:
+    """Return the node that a daemon pod's node affinity names, like `GetTargetNodeName`."""
+    affinity = pod["spec"].get("affinity", {}).get("nodeAffinity", {})
+    required = affinity.get("requiredDuringSchedulingIgnoredDuringExecution", {})
+    for term in required.get("nodeSelectorTerms") or ():
+        for requirement in term.get("matchFields", ()):
+            if requirement["key"] == "metadata.name" and requirement.get("values"):
+                return requirement["values"][0]
+    return ""

@@ -112,6 +112,30 @@ async def test_a_rollout_that_fails_while_the_old_pods_serve() -> None:
     await check([overdue, old], "cannot roll out", "rollout undo deployment/web -n default")
 
 
+async def test_a_pause_is_reported_only_if_it_holds_back_a_rollout() -> None:
+    def paused(**counts: int) -> Stored:
+        kind, deployment = workload(kinds.DEPLOYMENTS, "web", **counts)
+        deployment["spec"]["paused"] = True
+        return kind, deployment
+
+    await check([paused(replicas=1, readyReplicas=1, updatedReplicas=1)], "")
+    await check([paused()], "is paused, with 0 of 1 pods updated", "rollout resume deployment/web")
+    await check([paused(replicas=1, readyReplicas=1)], "is paused")
+    web = paused(replicas=1)
+    old = workload(kinds.REPLICA_SETS, "a", web)
+    await check([web, old, pod("a", old, **crashed())], CRASH)
+
+
+async def test_another_node_does_not_help_a_daemon_pod() -> None:
+    pending = pod("a", phase="Pending", **condition("PodScheduled", "False", "1 Insufficient cpu"))
+    spec = pending[1]["spec"]
+    pin = {"key": "metadata.name", "operator": "In", "values": [spec.pop("nodeName")]}
+    await check([pending], "Insufficient cpu", "add a node")
+    terms = {"nodeSelectorTerms": [{"matchFields": [pin]}]}
+    spec["affinity"] = {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": terms}}
+    await check([pending], "Insufficient cpu", "describe node/one")
+
+
 async def test_an_overdue_deployment_without_a_failing_pod_has_a_next_step() -> None:
     web = workload(kinds.DEPLOYMENTS, "web", **condition("Progressing", "False"))
     await check([web], "has 0 of 1 pods ready", "decube describe deployment/web")

@@ -23,6 +23,7 @@ from decube.parts.orchestrator.model.pods import (
     is_ready,
     is_terminal,
     phase_of,
+    pinned_node_name,
     ready_condition,
 )
 
@@ -65,7 +66,7 @@ class PodSummary(msgspec.Struct, frozen=True, kw_only=True, gc=False):
             creation_timestamp=pod["metadata"].get("creationTimestamp") or "",
             revision_hash=controller_revision_hash_label(pod),
             node_name=node_name,
-            target_node_name=node_name or _pinned_node_name(pod),
+            target_node_name=node_name or pinned_node_name(pod),
             phase=phase_of(pod),
             is_active=is_active(pod),
             is_terminal=is_terminal(pod),
@@ -139,14 +140,3 @@ def _deletion_cost(pod: Pod) -> int:
 def _max_restart_count(pod: Pod) -> int:
     statuses = pod.get("status", {}).get("containerStatuses") or ()
     return max((status.get("restartCount", 0) for status in statuses), default=0)
-
-
-def _pinned_node_name(pod: Pod) -> str:
-    """Return the node that a daemon pod's node affinity names, like `GetTargetNodeName`."""
-    affinity = pod["spec"].get("affinity", {}).get("nodeAffinity", {})
-    required = affinity.get("requiredDuringSchedulingIgnoredDuringExecution", {})
-    for term in required.get("nodeSelectorTerms") or ():
-        for requirement in term.get("matchFields", ()):
-            if requirement["key"] == "metadata.name" and requirement.get("values"):
-                return requirement["values"][0]
-    return ""
