@@ -16,6 +16,7 @@ from decube.cli.terminal.output import OutputFormat, print_line, print_object
 from decube.cli.terminal.table import Columns, print_table
 from decube.client.rest import RestClient
 from decube.kit.errors import Invalid, NotFound
+from decube.kit.text import count_of
 
 Object = dict[str, Any]
 _IDS_SHOWN_MAX = 5
@@ -117,7 +118,7 @@ class RestResource:
         else:
             self._print_lines(listing.items, output)
         if listing.unreadable:
-            count = f"{listing.unreadable} {self.name}" + ("" if listing.unreadable == 1 else "s")
+            count = count_of(listing.unreadable, self.name)
             verb = "is" if listing.unreadable == 1 else "are"
             report(
                 f"{count} could not be read and {verb} not listed",

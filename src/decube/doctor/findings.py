@@ -87,11 +87,6 @@ def join_names(names: Sequence[str]) -> str:
     return ", ".join(names[:_NAMES_MAX]) + (f" and {more} more" if more > 0 else "")
 
 
-def count_of(number: int, noun: str) -> str:
-    """Return `1 node` or `2 nodes`."""
-    return f"{number} {noun}{'' if number == 1 else 's'}"
-
-
 class _RunningCheck:
     """A check in a daemon thread, which does not delay the exit if it hangs."""
 

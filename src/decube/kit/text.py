@@ -1,4 +1,4 @@
-"""Text: files, stdout and stderr, printable keys, and misspelled words."""
+"""Text: files, stdout and stderr, printable keys, plurals, and misspelled words."""
 
 from __future__ import annotations
 
@@ -84,3 +84,8 @@ def _unescape_byte(match: re.Match[bytes]) -> bytes:
         r"write \x5c for a backslash",
         field="key",
     )
+
+
+def count_of(number: int, noun: str) -> str:
+    """Return `1 node` or `2 nodes`."""
+    return f"{number} {noun}{'' if number == 1 else 's'}"

@@ -6,6 +6,7 @@ from decube.cli.addons.catalogue import ADDON_LABEL, Addon, image_of
 from decube.cli.orchestrator.apply import get_or_none
 from decube.cli.orchestrator.rollout import rollout_status
 from decube.client.kubernetes.resource import Resource
+from decube.kit.text import count_of
 
 if TYPE_CHECKING:
     from decube.client.kubernetes.client import KubernetesClient
@@ -54,7 +55,7 @@ async def read_status(api: "KubernetesClient", addon: Addon) -> AddonStatus:
             if not addresses:
                 return status._replace(detail=f"{manifest.reference} has no address yet")
             status = status._replace(addresses=addresses)
-    return status._replace(state="ready", detail=f"runs on {count} node" + "s" * (count > 1))
+    return status._replace(state="ready", detail=f"runs on {count_of(count, 'node')}")
 
 
 async def _explain_pods(api: "KubernetesClient", addon: Addon) -> tuple[str, str]:

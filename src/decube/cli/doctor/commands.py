@@ -126,7 +126,7 @@ def _print_findings(findings: Sequence["Finding"]) -> None:
 
 
 def _summary(errors: int, warnings: int) -> str:
-    from decube.doctor.findings import count_of
+    from decube.kit.text import count_of
 
     if not errors and not warnings:
         return "no problems found"

@@ -9,6 +9,7 @@ from decube.cli.options import ObjectOutput
 from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.errors import report
 from decube.kit.errors import DecubeError, Invalid
+from decube.kit.text import count_of
 
 if TYPE_CHECKING:
     from decube.installation.server_data import Restore
@@ -113,7 +114,8 @@ def _prepare_restore(snapshot: RestoreOptions) -> "Restore | None":
         report(f"restored the snapshot {result['snapshot']}, with {result['keys']} keys")
         if tokens := result.get("tokens"):
             report(
-                f"{len(tokens)} tokens are valid again", "`decube access tokens list` shows them"
+                f"the snapshot brought back {count_of(len(tokens), 'token')}",
+                "`decube access tokens list` shows them",
             )
 
     return Restore(snapshot.restore, restore_into)

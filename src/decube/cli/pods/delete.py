@@ -12,6 +12,7 @@ from decube.cli.terminal.output import OutputFormat, print_line, print_object
 from decube.client.rest import RestClient
 from decube.client.routes import PODS
 from decube.kit.errors import Conflict, DecubeError, Invalid
+from decube.kit.text import count_of
 
 _TRIES_MAX: Final = 5
 _NAMES_SHOWN_MAX: Final = 5
@@ -66,7 +67,7 @@ def _delete_pods_by_selector(
     if pods:
         listed = ", ".join(_namespaced_name(pod) for pod in pods[:_NAMES_SHOWN_MAX])
         more = ", ..." if len(pods) > _NAMES_SHOWN_MAX else ""
-        confirm(f"delete {_format_pod_count(len(pods))} in {scope} ({listed}{more})", yes=yes)
+        confirm(f"delete {count_of(len(pods), 'pod')} in {scope} ({listed}{more})", yes=yes)
     uids = {pod["uid"] for pod in pods}
     deleted: list[str] = []
     try:
@@ -86,15 +87,15 @@ def _delete_pods_by_selector(
             pods = [pod for pod in listing.items if pod["uid"] in uids]
         else:
             raise Conflict(
-                f"{_format_pod_count(len(pods))} changed during each attempt to delete them"
+                f"{count_of(len(pods), 'pod')} changed during each attempt to delete them"
             )
     except DecubeError as error:
-        error.message = f"{error.message} ({_format_pod_count(len(deleted))} deleted before)"
+        error.message = f"{error.message} ({count_of(len(deleted), 'pod')} deleted before)"
         raise
     if output in ("json", "yaml"):
         print_object({"deleted": deleted, "count": len(deleted)}, output)
     elif output == "table":
-        print_line(f"{_format_pod_count(len(deleted))} deleted")
+        print_line(f"{count_of(len(deleted), 'pod')} deleted")
 
 
 def _delete_pod_if_unchanged(
@@ -111,7 +112,3 @@ def _delete_pod_if_unchanged(
 
 def _namespaced_name(pod: Pod) -> str:
     return f"{pod['namespace']}/{pod['name']}"
-
-
-def _format_pod_count(count: int) -> str:
-    return f"{count} pod" + ("" if count == 1 else "s")

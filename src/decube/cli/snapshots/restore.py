@@ -19,6 +19,7 @@ from decube.cli.terminal.output import OutputFormat, print_line, print_object
 from decube.cli.terminal.progress import ProgressCallback, progress_bar
 from decube.kit.errors import Damaged, Invalid, Unavailable
 from decube.kit.ownership import creating_files_for_owner
+from decube.kit.text import count_of
 
 _REVISION_MAX: Final = 2**63 - 1
 
@@ -227,7 +228,7 @@ def _print_result(result: dict[str, Any], output: OutputFormat) -> None:
         print_line(f"  valid again: token {token['id']} of {token['user']}")
     if tokens:
         report(
-            f"the snapshot brought back {len(tokens)} tokens",
+            f"the snapshot brought back {count_of(len(tokens), 'token')}",
             "--end-tokens revokes all of them during a restore, `decube access tokens revoke` one "
             "on the running server",
         )

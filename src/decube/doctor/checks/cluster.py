@@ -9,13 +9,14 @@ from typing import TYPE_CHECKING, Final, NoReturn
 from decube.daemon.growth.registry import THIRD_NEEDED
 from decube.daemon.problems.server import find_quota_problems
 from decube.doctor.checks.secret import KEYRING_PROBLEM
-from decube.doctor.findings import Check, Result, count_of, join_names, ok_unless, result_of
+from decube.doctor.findings import Check, Result, join_names, ok_unless, result_of
 from decube.doctor.metrics import read_gauges
 from decube.installation.components import list_components, list_nodes
 from decube.installation.services import is_server_waiting
 from decube.installation.versions import SKEW_POLICY, may_be_mixed, parse_version
 from decube.kit.clock import SystemClock
 from decube.kit.errors import DecubeError, Unavailable
+from decube.kit.text import count_of
 from decube.kit.version import product_version
 from decube.model.problems import FULL_STORE_STEP
 from decube.parts.etcd_clusters.problems import find_cluster_problems

@@ -14,13 +14,14 @@ from urllib.parse import urlsplit
 
 from decube.client.responses import failure_reason
 from decube.config.clusters import GOSSIP_PORT_OFFSET, PEER_PORT
-from decube.doctor.findings import Check, Result, count_of, join_names, ok_unless
+from decube.doctor.findings import Check, Result, join_names, ok_unless
 from decube.installation.checks import check_networks
 from decube.installation.components import load_failover_config
 from decube.kit.errors import DecubeError
 from decube.kit.net.addresses import Address, parse_address
 from decube.kit.net.ip_families import ip_family_of
 from decube.kit.net.local_addresses import default_route_host
+from decube.kit.text import count_of
 from decube.model.cluster_networks import DEFAULT_NETWORKS, ClusterNetworks
 from decube.parts.orchestrator.agent.cluster_networks import read_saved_network_config
 from decube.parts.orchestrator.agent.network.cni_config import has_no_third_party_cni_config

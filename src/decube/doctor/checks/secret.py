@@ -8,12 +8,13 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 from decube.config.keys import keys
-from decube.doctor.findings import Check, Result, count_of, ok_unless
+from decube.doctor.findings import Check, Result, ok_unless
 from decube.doctor.redaction import secret_values
 from decube.installation.local_server import fetch_public
 from decube.keyring.row import secret_id
 from decube.keyring.sources import SecretSources
 from decube.kit.errors import Invalid, Unavailable
+from decube.kit.text import count_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
