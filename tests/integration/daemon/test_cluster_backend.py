@@ -2,12 +2,20 @@
 
 from __future__ import annotations
 
+import re
 import socket
 import subprocess
+from contextlib import closing
 from typing import TYPE_CHECKING, Any
 
+import httpx2
 from tests.support.peers import etcdctl_of
-from tests.support.replication.three_machines import ClusteredServer, free_peer_port, three_machines
+from tests.support.replication.three_machines import (
+    ClusteredServer,
+    call_rest,
+    free_peer_port,
+    three_machines,
+)
 from tests.support.waiting import wait_until
 from tools.servers import DECUBE, NodeProcess
 
@@ -57,6 +65,29 @@ def test_any_machine_may_fail_and_all_may_lose_power(tmp_path: Path) -> None:
             server.wait_until_healthy()
         assert {pod["name"] for pod in read(second, PODS)[1]["pods"]} == {"a", "b"}
         assert second.stop() == 0
+
+
+def test_alarms_are_polled_without_writes_to_the_raft_log(tmp_path: Path) -> None:
+    """Each list of alarms is a Raft entry, for which all members of an idle cluster synced."""
+    own = f"127.0.0.1:{free_peer_port()}"
+    with closing(ClusteredServer(tmp_path / "server", own, own)) as server:
+        server.ensure_started()
+        etcd = f"http://{server.etcd_address}"
+
+        def calls(method: str) -> int:
+            pattern = rf'grpc_server_started_total{{grpc_method="{method}".* (\d+)'
+            return sum(map(int, re.findall(pattern, httpx2.get(f"{etcd}/metrics").text)))
+
+        before = calls("MemberList")
+        wait_until(lambda: calls("MemberList") > before + 3, "the manager has checked the cluster")
+        assert calls("Alarm") == 0
+
+        def is_reported() -> bool:
+            # The manager disarms an alarm that has no cause.
+            call_rest(f"{etcd}/v3/maintenance/alarm", {"action": "ACTIVATE", "alarm": "NOSPACE"})
+            return server.call("/health")[1].get("reason") == "ALARM NOSPACE"
+
+        wait_until(is_reported, "health reports the alarm")
 
 
 def test_a_machine_without_a_majority_is_unhealthy(tmp_path: Path) -> None:

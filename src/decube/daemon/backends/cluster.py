@@ -203,9 +203,9 @@ class ClusterHealth:
         return self._manager.context.machines.metadata.reason or fallback
 
     async def _poll_alarm(self) -> str:
-        context = self._manager.context
+        """Read the alarm from the status, because etcd writes each list of alarms to its WAL."""
         try:
-            response = await context.etcd.alarms(context.options.local_url)
-        except DecubeError:
+            async with asyncio.timeout(_READ_TIMEOUT_S):
+                return "NOSPACE" if (await self._store.status()).is_full else ""
+        except (TimeoutError, DecubeError):
             return self._alarm
-        return next((alarm.alarm for alarm in response.alarms if alarm.alarm == "NOSPACE"), "")

@@ -73,7 +73,6 @@ async def fetch_cluster_state(context: ManagerContext) -> ClusterState:
     url, etcd = context.options.local_url, context.etcd
     member_list = await etcd.list_members(url)
     shared = await context.keys.settings()
-    alarms = await etcd.alarms(url)
     versions = await etcd.versions(url)
     statuses = await asyncio.gather(
         *(_status_or_none(context, member) for member in member_list.members)
@@ -82,16 +81,18 @@ async def fetch_cluster_state(context: ManagerContext) -> ClusterState:
         peer.peer_url: peer for peer in (context.machines.metadata, *context.machines.alive())
     }
     own = member_list.header.member_id
-    leaders = [status.leader for status in statuses if status and status.header.member_id == own]
+    own_status = next((item for item in statuses if item and item.header.member_id == own), None)
+    # All members write a request for the alarms to their WAL. The status shows if there are any.
+    alarms = () if own_status and not own_status.errors else (await etcd.alarms(url)).alarms
     return ClusterState(
         own=own,
-        leader=leaders[0] if leaders else NO_MEMBER,
+        leader=own_status.leader if own_status else NO_MEMBER,
         members=tuple(
             _build_member_state(member, status, metadata_by_url)
             for member, status in zip(member_list.members, statuses, strict=True)
         ),
         size=context.machines.desired_size(shared.size),
-        alarms=tuple(alarm for alarm in alarms.alarms if alarm.alarm != "NONE"),
+        alarms=tuple(alarm for alarm in alarms if alarm.alarm != "NONE"),
         shared=shared,
         versions=versions,
     )
