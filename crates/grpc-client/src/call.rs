@@ -8,6 +8,7 @@ use h2::{RecvStream, SendStream};
 use http::header::{CONTENT_TYPE, DATE, TE, TRAILER};
 use http::uri::PathAndQuery;
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
+use tokio::time::Instant;
 
 use crate::channel::Channel;
 use crate::status::Status;
@@ -61,8 +62,14 @@ pub async fn with_timeout<T>(
         None => call.await,
         Some(Duration::ZERO) => Err(Status { maybe_sent: false, ..Status::deadline_exceeded() }),
         Some(timeout) => {
-            let outcome = tokio::time::timeout(timeout, call).await;
-            outcome.unwrap_or_else(|_late| Err(Status::deadline_exceeded()))
+            let started = Instant::now();
+            match tokio::time::timeout(timeout, call).await {
+                // A Go server resets the stream at the same deadline, and can beat our timer.
+                Ok(Err(status)) if status.is_connection_lost() && started.elapsed() >= timeout => {
+                    Err(Status::deadline_exceeded())
+                }
+                outcome => outcome.unwrap_or_else(|_late| Err(Status::deadline_exceeded())),
+            }
         }
     }
 }
@@ -231,4 +238,21 @@ fn custom_metadata(headers: &HeaderMap) -> Metadata {
     custom
         .filter_map(|(name, value)| Some((name.to_string(), value.to_str().ok()?.to_owned())))
         .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_reset_at_the_deadline_is_a_timeout() {
+        for (after_s, expected) in [(4, "reset"), (5, "deadline exceeded")] {
+            let call = async {
+                tokio::time::sleep(Duration::from_secs(after_s)).await;
+                Err::<(), _>(Status::connection_lost("reset"))
+            };
+            let outcome = with_timeout(Some(Duration::from_secs(5)), call).await;
+            assert_eq!(outcome.expect_err("the call fails").message, expected);
+        }
+    }
 }

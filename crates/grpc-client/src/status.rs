@@ -38,6 +38,10 @@ impl Status {
         Self { code: UNAVAILABLE, message: message.into(), maybe_sent: true }
     }
 
+    pub(crate) fn is_connection_lost(&self) -> bool {
+        self.code == UNAVAILABLE && self.maybe_sent
+    }
+
     pub(crate) fn deadline_exceeded() -> Self {
         Self { code: DEADLINE_EXCEEDED, message: "deadline exceeded".to_owned(), maybe_sent: true }
     }
