@@ -6,7 +6,7 @@ standby's primary is shared by all servers, so objects come from this server's c
     request                              the store is asked for
     `resourceVersion` 0, or a cached one nothing
     consistent LIST                      its revision, and the progress of the cache's watch
-    consistent GET                       the same if many run at once, otherwise the object
+    consistent GET                       the same if several run at once, otherwise the object
     `continue`, or `Exact`               whether it has compacted the revision
 
 Whatever the cache cannot serve exactly as the store would, the store serves, also from the middle
@@ -49,7 +49,7 @@ if TYPE_CHECKING:
     from decube.store.protocol import Store
     from decube.store.types import KeyValue, RangeRequest, RangeResult, Revision
 
-_DIRECT_GETS_MAX: Final = 4
+_DIRECT_GETS_MAX: Final = 1
 """The revision and the progress take two round trips, the object one. So only a batch gains."""
 
 
