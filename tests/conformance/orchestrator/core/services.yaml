@@ -68,7 +68,7 @@ subsets: [{addresses: [{ip: 192.0.2.1}], ports: [{port: 80}]}]
 apiVersion: v1
 kind: Endpoints
 metadata: {name: wrong}
-subsets: [{}, {addresses: [{ip: 127.0.0.1}, {ip: a, nodeName: A}], notReadyAddresses: [{ip: 169.254.1.1, hostname: a.b}], ports: [{port: 0}, {port: 1, name: A, protocol: Odd}]}]
+subsets: [{}, {addresses: [{ip: 127.0.0.1}, {ip: a, nodeName: A}, {ip: 0.0.0.0}, {ip: 0.0.0.1}, {ip: 224.0.0.1}, {ip: 224.0.1.1}], notReadyAddresses: [{ip: 169.254.1.1, hostname: a.b}], ports: [{port: 0}, {port: 1, name: A, protocol: Odd}]}]
 ---
 apiVersion: v1
 kind: ReplicationController

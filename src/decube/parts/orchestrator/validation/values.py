@@ -128,17 +128,19 @@ def validate_ip(address: str, path: str, errors: FieldErrorList) -> None:
         errors.invalid(path, address, problem)
 
 
-def ip_address_error(address: str) -> str:
-    """Return the error message for an IP address, "" if it is valid."""
+def is_valid_ipv4(address: str) -> bool:
+    """Return whether a string is an IPv4 address, much faster than `ipaddress` can."""
     try:
-        # Fast path for pod status updates: `ipaddress` is a hundred times slower.
         socket.inet_pton(socket.AF_INET, address)
     except (OSError, ValueError):
-        return _ip_address_error_slow_path(address)
-    return ""
+        return False
+    return True
 
 
-def _ip_address_error_slow_path(address: str) -> str:
+def ip_address_error(address: str) -> str:
+    """Return the error message for an IP address, "" if it is valid."""
+    if is_valid_ipv4(address):
+        return ""
     try:
         parsed = ipaddress.ip_address(_discard_ip_with_zone_id(address))
     except ValueError:

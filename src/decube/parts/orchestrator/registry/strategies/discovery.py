@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-import ipaddress
 from typing import TYPE_CHECKING, Final, cast
 
+from decube.kit.net.ip_families import IP_FAMILIES, ip_family_of
 from decube.parts.orchestrator.model.api import EndpointSlice
 from decube.parts.orchestrator.model.field_errors import IMMUTABLE, FieldErrorList
 from decube.parts.orchestrator.model.metadata import Object, labels_of
@@ -24,8 +24,7 @@ if TYPE_CHECKING:
 
     from decube.parts.orchestrator.model.api import Endpoint
 
-_IP_VERSIONS: Final = {"IPv4": 4, "IPv6": 6}
-_ADDRESS_TYPES: Final = frozenset({*_IP_VERSIONS, "FQDN"})
+_ADDRESS_TYPES: Final = frozenset({*IP_FAMILIES, "FQDN"})
 _ENDPOINTS_MAX: Final = 1000
 _ADDRESSES_MAX: Final = 100
 _PORTS_MAX: Final = 20_000
@@ -134,14 +133,14 @@ def _validate_address(
     address: str, address_type: str, path: str, index: int, errors: FieldErrorList
 ) -> None:
     """Validate one address of an endpoint as IPv4, IPv6 or FQDN, according to `address_type`."""
-    version, field_path = _IP_VERSIONS.get(address_type), f"{path}[{index}]"
-    if version is None:
+    field_path = f"{path}[{index}]"
+    if address_type not in IP_FAMILIES:
         if address_type == "FQDN":
             validate_string_format(address, formats.subdomain, field_path, errors)
         return
     error_count = len(errors)
     validate_ip(address, field_path, errors)
     if len(errors) == error_count:
-        if ipaddress.ip_address(address).version != version:
+        if ip_family_of(address) != address_type:
             errors.invalid(path, address, f"must be an {address_type} address")
         validate_endpoint_ip(address, field_path, errors)

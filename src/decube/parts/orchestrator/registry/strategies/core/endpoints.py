@@ -10,6 +10,7 @@ from decube.parts.orchestrator.model.protocols import PROTOCOLS
 from decube.parts.orchestrator.registry.strategies.base import StatuslessStrategy
 from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.values import (
+    is_valid_ipv4,
     validate_enum,
     validate_ip,
     validate_port,
@@ -27,6 +28,7 @@ _ADDRESS_FIELDS: Final[tuple[Literal["addresses", "notReadyAddresses"], ...]] = 
     "addresses",
     "notReadyAddresses",
 )
+_SPECIAL_IPV4_PREFIXES: Final = ("0.", "127.", "169.254.", "224.0.0.")
 _LINK_LOCAL_MULTICAST: Final = (
     ipaddress.ip_network("224.0.0.0/24"),
     ipaddress.ip_network("ff02::/16"),
@@ -80,6 +82,8 @@ def _validate_endpoint_address(address: EndpointAddress, path: str, errors: Fiel
 
 def validate_endpoint_ip(address: str, path: str, errors: FieldErrorList) -> None:
     """Reject unspecified, loopback and link-local addresses, like `ValidateEndpointIP`."""
+    if is_valid_ipv4(address) and not address.startswith(_SPECIAL_IPV4_PREFIXES):
+        return
     try:
         ip = ipaddress.ip_address(address)
     except ValueError:
