@@ -31,33 +31,21 @@ _UNLIMITED: Final = ("--kube-api-qps=5000", "--kube-api-burst=5000")
 
 
 class ControlPlane:
-    """kube-apiserver, kube-controller-manager and kube-scheduler on etcd or on a `store`.
+    """kube-apiserver, kube-controller-manager and kube-scheduler on etcd or on `stores`.
 
-    As a context manager, it starts them and kills them at the end of the block.
+    Several stores are members of one cluster, each with its own API server. As a context manager,
+    it starts all and kills them at the end of the block.
     """
 
-    def __init__(self, directory: Path, store: EtcdProcess | NodeProcess | None = None) -> None:
-        self.kubeconfig = directory / "kubeconfig"
-        port = free_port()
-        etcd = store or EtcdProcess(directory)
-        _write_credentials(directory, port)
+    def __init__(self, directory: Path, *stores: EtcdProcess | NodeProcess) -> None:
+        stores = stores or (EtcdProcess(directory),)
+        self.kubeconfigs = [directory / f"kubeconfig{n or ''}" for n in range(len(stores))]
+        self.kubeconfig = self.kubeconfigs[0]
+        _write_credentials(directory)
         accounts, certificates = directory / "accounts.key", directory / "certificates"
         self._servers = (
-            etcd,
-            _Program(
-                directory,
-                "kube-apiserver",
-                port,
-                f"--etcd-servers=http://{etcd.etcd_address}",
-                f"--advertise-address={_ADVERTISED}",
-                f"--token-auth-file={directory}/tokens",
-                "--authorization-mode=RBAC",
-                "--allow-privileged",
-                "--service-cluster-ip-range=10.96.0.0/16",
-                "--service-account-issuer=https://kubernetes.default.svc",
-                f"--service-account-signing-key-file={accounts}",
-                f"--service-account-key-file={accounts}",
-            ),
+            *stores,
+            *map(_api_server, self.kubeconfigs, stores),
             _Program(
                 directory,
                 "kube-controller-manager",
@@ -115,13 +103,32 @@ class _Program(ServerProcess):
         self.tls.check_hostname, self.tls.verify_mode = False, ssl.CERT_NONE
 
 
-def _write_credentials(directory: Path, port: int) -> None:
+def _api_server(kubeconfig: Path, store: EtcdProcess | NodeProcess) -> _Program:
+    """Return a kube-apiserver on a free port, and write its kubeconfig."""
+    directory, port = kubeconfig.parent, free_port()
+    kubeconfig.write_text(json.dumps(_kubeconfig(f"https://127.0.0.1:{port}")))
+    return _Program(
+        directory,
+        "kube-apiserver",
+        port,
+        f"--etcd-servers=http://{store.etcd_address}",
+        f"--advertise-address={_ADVERTISED}",
+        f"--token-auth-file={directory}/tokens",
+        "--authorization-mode=RBAC",
+        "--allow-privileged",
+        "--service-cluster-ip-range=10.96.0.0/16",
+        "--service-account-issuer=https://kubernetes.default.svc",
+        f"--service-account-signing-key-file={directory}/accounts.key",
+        f"--service-account-key-file={directory}/accounts.key",
+    )
+
+
+def _write_credentials(directory: Path) -> None:
     key = rsa.generate_private_key(public_exponent=65537, key_size=2048)
     encoding, form = serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8
     pem = key.private_bytes(encoding, form, serialization.NoEncryption())
     (directory / "accounts.key").write_bytes(pem)
     (directory / "tokens").write_text(f"{_TOKEN},admin,admin,system:masters\n")
-    (directory / "kubeconfig").write_text(json.dumps(_kubeconfig(f"https://127.0.0.1:{port}")))
 
 
 def _kubeconfig(server: str) -> dict[str, Any]:

@@ -12,6 +12,7 @@ import subprocess
 import time
 import urllib.error
 import urllib.request
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -20,7 +21,7 @@ from tools.signals import restore_signals
 
 if TYPE_CHECKING:
     import ssl
-    from collections.abc import Mapping
+    from collections.abc import Iterator
     from typing import Self
 
 ROOT = Path(__file__).resolve().parents[1]
@@ -46,7 +47,7 @@ class ServerProcess:
         self.command = command
         self.ready_url = ready_url
         self.log = log
-        self.environment: Mapping[str, str] = {}
+        self.environment: dict[str, str] = {}
         self.starts = 0
         self.ready_seconds_max = READY_SECONDS_MAX
         # For a ready URL with https whose certificate no known CA signed.
@@ -184,3 +185,17 @@ class EtcdProcess(ServerProcess):
             *flags,
         ]
         super().__init__(command, f"{client}/readyz", directory / "etcd.log")
+
+
+@contextmanager
+def etcd_cluster(directory: Path, size: int) -> Iterator[list[EtcdProcess]]:
+    """Start the members of a new etcd cluster, without waiting for them."""
+    members = {f"member-{n}": EtcdProcess(directory / f"member-{n}") for n in range(size)}
+    peers = (f"{name}=http://127.0.0.1:{member.ports['peer']}" for name, member in members.items())
+    initial_cluster = f"--initial-cluster={','.join(peers)}"
+    with ExitStack() as stack:
+        for name, member in members.items():
+            (directory / name).mkdir()
+            member.command += [f"--name={name}", initial_cluster]  # the last flag wins
+            stack.enter_context(member).start()
+        yield list(members.values())

@@ -47,6 +47,7 @@ from tools.bench import (
     start,
     store,
     tables,
+    three_servers,
     tikv,
     web_page,
     workflows,
@@ -61,6 +62,7 @@ if TYPE_CHECKING:
 ROUNDS = 3
 SECTIONS: dict[str, Callable[[Bench], Section]] = {
     "clients": clients.measure,
+    "three_servers": three_servers.measure,
     "operators": operators.measure,
     "operations": operations.measure,
     "store": store.measure,

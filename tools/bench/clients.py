@@ -30,7 +30,7 @@ The control planes take turns for {rounds} rounds, each on new servers, and each
 its median round. Kubernetes is kube-apiserver, kube-controller-manager and kube-scheduler on
 etcd 3.7.1, without their limits on requests in a second. DeCube runs on Python {python}.
 `store.backend: cluster` has one member here, so it shows the cost of etcd but not that of
-replication or of TLS between servers. CPU time and memory include etcd."""
+[replication](#three-servers) or of TLS between servers. CPU time and memory include etcd."""
 FLOOR = """\
 The floor: the clients share the {cores} cores with the server. The best ratio is that of a server
 that needs no CPU time at all. CPU time per pod ends when all pods run, and includes the nodes.

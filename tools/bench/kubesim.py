@@ -130,7 +130,8 @@ def _started(
     plane: Plane, command: str, flags: Mapping[str, float | str]
 ) -> AbstractContextManager[Held]:
     options = [f"-{name}={value}" for name, value in flags.items()]
-    return held([PROGRAM, command, *options], {"KUBECONFIG": str(plane.kubeconfig)})
+    kubeconfigs = ":".join(map(str, (plane.kubeconfig, *plane.other_kubeconfigs)))
+    return held([PROGRAM, command, *options], {"KUBECONFIG": kubeconfigs})
 
 
 @contextmanager

@@ -13,12 +13,12 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from tests.support.etcd_clusters.etcd_pid import etcd_of_manager
-from tests.support.replication.three_machines import free_peer_port
+from tests.support.replication.three_machines import free_peer_port, three_machines
 
 from tools.bench.processes import cpu_s
 from tools.kubernetes_cluster import PROGRAMS, ControlPlane
 from tools.ports import free_port
-from tools.servers import DECUBE, PEERS, NodeProcess
+from tools.servers import DECUBE, PEERS, NodeProcess, etcd_cluster
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
@@ -40,6 +40,8 @@ class Plane:
     kubeconfig: Path
     pids: Sequence[int]
     etcd_pids: Sequence[int] = ()
+    other_kubeconfigs: Sequence[Path] = ()
+    """Those of further API servers, which get an equal share of kubesim's connections."""
 
     @property
     def etcd(self) -> Plane:
@@ -113,6 +115,22 @@ def decube_on_etcd(directory: Path) -> Iterator[Plane]:
 
 
 @contextmanager
+def three_decube_servers(directory: Path) -> Iterator[Plane]:
+    """Run three new servers with the backend `cluster`, each with its member of etcd."""
+
+    def prepare(server: NodeProcess) -> None:
+        server.command.append("--orchestrator")
+        del server.environment["DECUBE_STORE_LEADER_TTL"]  # shortened for tests
+
+    with three_machines(
+        directory, prepare=prepare, DECUBE_ORCHESTRATOR_ADDRESS="127.0.0.1:0"
+    ) as servers:
+        first, *others = (server.data / "kubernetes" / "kubeconfig" for server in servers)
+        etcd = [server.etcd_pid for server in servers]
+        yield Plane(first, [*(server.pid for server in servers), *etcd], etcd, others)
+
+
+@contextmanager
 def decube_standby(directory: Path) -> Iterator[Plane]:
     """Run a new primary and a standby. Clients use the standby, which is the first process."""
     first, second = (f"127.0.0.1:{free_port()}" for _ in range(2))
@@ -138,6 +156,17 @@ def kubernetes(directory: Path) -> Iterator[Plane]:
     directory.mkdir(parents=True)
     with ControlPlane(directory) as plane:
         yield Plane(plane.kubeconfig, plane.pids)
+
+
+@contextmanager
+def three_kubernetes_servers(directory: Path) -> Iterator[Plane]:
+    """Run a new real control plane with three API servers, each with its member of etcd."""
+    directory.mkdir(parents=True)
+    with (
+        etcd_cluster(directory, 3) as members,
+        ControlPlane(directory, *members) as plane,
+    ):
+        yield Plane(plane.kubeconfig, plane.pids, other_kubeconfigs=plane.kubeconfigs[1:])
 
 
 def share_of_a_core(plane: Plane, seconds: float) -> float:

@@ -22,14 +22,15 @@ func deployCommand(ctx context.Context, arguments []string) error {
 	if err != nil {
 		return err
 	}
-	client := s.client()
+	clients := s.clients(len(s.configs))
+	client := clients[0]
 	if err := ensureNamespaceForPods(ctx, client, deployNamespace); err != nil {
 		return err
 	}
 	var starts recorder
 	begun := begin()
 	for i := range *times {
-		if err := deploy(ctx, client, fmt.Sprintf("one-%d", i), &starts); err != nil {
+		if err := deploy(ctx, clients[i%len(clients)], fmt.Sprintf("one-%d", i), &starts); err != nil {
 			return err
 		}
 	}

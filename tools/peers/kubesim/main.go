@@ -8,6 +8,9 @@
 //	kubesim read -verb list          GETs or LISTs of ConfigMaps from many clients
 //	kubesim requests                 the requests of operators and kubectl that its input names
 //
+// If KUBECONFIG lists several files, connections go to their servers in turn, as through a load
+// balancer.
+//
 // A load prints "ready" when its timed part begins, and its result as JSON when that part ends, so
 // that the caller can read the CPU time of all processes at both moments. Then it deletes its
 // objects and their namespace, unless it has -keep.
@@ -20,6 +23,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"strings"
 	"time"
 
 	"k8s.io/client-go/kubernetes"
@@ -66,35 +70,44 @@ func report(result any) {
 }
 
 // A server gets requests in protobuf if it responds in protobuf, otherwise in JSON.
-type server struct{ config *rest.Config }
+type server struct {
+	configs       []*rest.Config
+	content       rest.ContentConfig
+	noCompression bool
+	connections   int
+}
 
 func connect(ctx context.Context) (*server, error) {
-	path := os.Getenv("KUBECONFIG")
-	if path == "" { // client-go would look for another cluster
-		return nil, fmt.Errorf("KUBECONFIG is not set")
+	// Typed clients send protobuf if the content type is empty.
+	s := &server{content: rest.ContentConfig{ContentType: "application/json"}}
+	for _, path := range strings.Split(os.Getenv("KUBECONFIG"), ":") {
+		if path == "" { // client-go would look for another cluster
+			return nil, fmt.Errorf("KUBECONFIG is not set, or has an empty path")
+		}
+		config, err := clientcmd.BuildConfigFromFlags("", path)
+		if err != nil {
+			return nil, err
+		}
+		config.QPS, config.Burst = -1, 0 // no rate limit in the client
+		config.UserAgent = "kubesim"
+		s.configs = append(s.configs, config)
 	}
-	config, err := clientcmd.BuildConfigFromFlags("", path)
-	if err != nil {
-		return nil, err
-	}
-	config.QPS, config.Burst = -1, 0 // no rate limit in the client
-	config.UserAgent = "kubesim"
-	config.ContentType = "application/json" // typed clients send protobuf if this is empty
-	s := &server{config}
 	var contentType string
 	probe := s.client().CoreV1().RESTClient().Get().AbsPath("/api/v1/namespaces/default")
 	if err := probe.SetHeader("Accept", protobuf+",application/json").Do(ctx).ContentType(&contentType).Error(); err != nil {
 		return nil, err
 	}
 	if contentType == protobuf {
-		config.ContentType, config.AcceptContentTypes = protobuf, protobuf+",application/json"
+		s.content.ContentType, s.content.AcceptContentTypes = protobuf, protobuf+",application/json"
 	}
 	return s, nil
 }
 
 // client returns a client with its own connection: client-go shares none that has a custom dialer.
 func (s *server) client() *kubernetes.Clientset {
-	config := rest.CopyConfig(s.config)
+	config := rest.CopyConfig(s.configs[s.connections%len(s.configs)])
+	s.connections++
+	config.ContentConfig, config.DisableCompression = s.content, s.noCompression
 	config.Dial = (&net.Dialer{Timeout: 10 * time.Second}).DialContext
 	return kubernetes.NewForConfigOrDie(config)
 }

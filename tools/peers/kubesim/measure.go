@@ -16,7 +16,7 @@ type Result struct {
 
 func (s *server) result(begun time.Time, operations *recorder) Result {
 	seconds := time.Since(begun).Seconds()
-	return Result{operations.take(), seconds, s.config.ContentType}
+	return Result{operations.take(), seconds, s.content.ContentType}
 }
 
 // Latencies summarises the latencies of several operations, in milliseconds.

@@ -62,7 +62,7 @@ func requestsCommand(ctx context.Context, arguments []string) error {
 	if err != nil {
 		return err
 	}
-	s.config.DisableCompression = true // kube-apiserver would spend most of a list in gzip
+	s.noCompression = true // kube-apiserver would spend most of a list in gzip
 	if err := createFixtures(ctx, s.client(), *objects, *count); err != nil {
 		return err
 	}
