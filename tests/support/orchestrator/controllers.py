@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections import defaultdict
 from contextlib import asynccontextmanager, suppress
 from typing import TYPE_CHECKING, Any, TypeAlias, cast
 
@@ -247,7 +248,12 @@ class _Objects(Entries[IndexedObjectFields]):
 
 def snapshot_of(now: datetime, *items: Object, last_rejection: str = "") -> CacheSnapshot:
     """Return a snapshot with these objects, for planning functions."""
-    found: dict[ResourceKind, _Objects] = {}
+    return CacheSnapshot(indexers_of(*items).__getitem__, now, last_rejection)
+
+
+def indexers_of(*items: Object) -> defaultdict[ResourceKind, _Objects]:
+    """Return caches with these objects, which several snapshots can share."""
+    found: defaultdict[ResourceKind, _Objects] = defaultdict(_Objects)
     for number, item in enumerate(items, 1):
         kind, metadata = built_in_kind(item["apiVersion"], item["kind"]), item["metadata"]
         key = kind.key(metadata.get("namespace", ""), metadata["name"])
@@ -259,5 +265,5 @@ def snapshot_of(now: datetime, *items: Object, last_rejection: str = "") -> Cach
             for name, of in index_functions_of_kind(kind).items()
             for value in of(view)
         )
-        found.setdefault(kind, _Objects()).add(Entry(row, view, indexed))
-    return CacheSnapshot(lambda kind: found.get(kind, _Objects()), now, last_rejection)
+        found[kind].add(Entry(row, view, indexed))
+    return found

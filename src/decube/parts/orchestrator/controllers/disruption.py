@@ -107,6 +107,7 @@ class DisruptionController(Controller[PodDisruptionBudget]):
             for workload in (DEPLOYMENTS, *_SCALABLE_KINDS.values())
         ),
     )
+    pause_s_per_summary = 0.00005  # no rollout waits for a budget
 
     def __init__(self, catalogue: KindCatalogue | None = None) -> None:
         """With a `catalogue`, custom resources with a `scale` subresource count as pod owners."""

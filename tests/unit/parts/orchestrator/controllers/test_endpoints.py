@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+from copy import deepcopy
 from datetime import UTC, datetime
 
 import pytest
-from tests.support.orchestrator.controllers import Json, snapshot_of
+from tests.support.orchestrator.controllers import Json, indexers_of, snapshot_of
 
 from decube.client.destination import ServerAddress
 from decube.parts.orchestrator.controllers.endpoints.controller import EndpointSliceController
@@ -21,7 +22,8 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
     ReconcilePlan,
     UpdateStep,
 )
-from decube.parts.orchestrator.model.kinds import ENDPOINT_SLICES, ENDPOINTS
+from decube.parts.orchestrator.controllers.runtime.snapshot import CacheSnapshot
+from decube.parts.orchestrator.model.kinds import ENDPOINT_SLICES, ENDPOINTS, NODES
 from decube.parts.orchestrator.model.metadata import new_controller_reference
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
@@ -282,3 +284,27 @@ def test_ready_endpoints_get_the_hints_of_the_traffic_distribution(
     found = plan(service(trafficDistribution=distribution), NODE, pod(1), pod(2, ready=False))
     (item,) = created(found, ENDPOINT_SLICES)
     assert [endpoint.get("hints") for endpoint in item["endpoints"]] == [hints, None]
+
+
+def test_a_plan_reuses_the_endpoints_of_pods_until_their_service_changes() -> None:
+    indexers = indexers_of(NODE, pod(1), pod(2))
+    summaries = None
+
+    def plan_again(item: Json) -> tuple[Json, int]:
+        nonlocal summaries
+        snapshot = CacheSnapshot(indexers.__getitem__, NOW, "", summaries)
+        (written,) = created(EndpointSliceController().plan(item, snapshot), ENDPOINT_SLICES)
+        summaries = snapshot.summaries
+        return written, snapshot.decode_count
+
+    written, _ = plan_again(service())
+    expected = deepcopy(written)
+    written["endpoints"][0]["addresses"].clear()  # as admission may
+    assert plan_again(service()) == (expected, 0)
+
+    del indexers[NODES]
+    written, decoded = plan_again(service())
+    assert (written["endpoints"][0].get("zone"), decoded) == (None, 0)
+
+    written, decoded = plan_again(service(ports=[{"targetPort": 9, "protocol": "TCP"}]))
+    assert (written["ports"][0]["port"], decoded) == (9, 2)

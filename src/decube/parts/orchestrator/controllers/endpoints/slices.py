@@ -6,6 +6,8 @@ of a slice is sent to every node. Like upstream's `reconcileByPortMapping`.
 
 from __future__ import annotations
 
+from itertools import groupby
+from operator import attrgetter
 from typing import TYPE_CHECKING, Final, NamedTuple, cast
 
 import msgspec
@@ -33,6 +35,7 @@ from decube.parts.orchestrator.model.metadata import (
     with_annotations,
     with_metadata,
 )
+from decube.parts.orchestrator.model.schema.json_values import deep_copy
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -75,8 +78,8 @@ def plan_endpoint_slice_sync(
 ) -> list[Step]:
     """Return the writes after which the EndpointSlices contain exactly the desired endpoints."""
     desired_by_ports: dict[bytes, list[DesiredEndpoint]] = {}
-    for endpoint in desired:
-        desired_by_ports.setdefault(_port_set_key(endpoint.ports), []).append(endpoint)
+    for ports, group in groupby(desired, attrgetter("ports")):
+        desired_by_ports.setdefault(_port_set_key(ports), []).extend(group)
     slices_by_ports: dict[bytes, list[EndpointSlice]] = {key: [] for key in desired_by_ports}
     unused: list[EndpointSlice] = []
     for stored in slices:
@@ -168,7 +171,7 @@ def _plan_slice_create_or_update(
                 "ownerReferences": [new_controller_reference(template.owner)],
             },
             "addressType": template.address_type,
-            **content,
+            **deep_copy(content),
         }
         return [CreateStep(ENDPOINT_SLICES, new)]
     if (
@@ -180,6 +183,6 @@ def _plan_slice_create_or_update(
 
     def mutate(current: EndpointSlice) -> EndpointSlice:
         current = with_metadata(current, {"labels": template.labels})
-        return {**with_annotations(current, template.annotations), **content}
+        return {**with_annotations(current, template.annotations), **deep_copy(content)}
 
     return [plan_update(planned.stored, mutate)]

@@ -6,6 +6,8 @@ serve 80 and 443, and C serves only 80, the subsets are ([A, B, C], [80]) and ([
 
 from __future__ import annotations
 
+from itertools import groupby
+from operator import attrgetter
 from typing import TYPE_CHECKING, NamedTuple
 
 import msgspec
@@ -30,11 +32,13 @@ def repack_subsets(addresses: Iterable[SubsetAddress]) -> list[EndpointSubset]:
     """Return the subsets in a canonical order, like `endpoints.RepackSubsets`."""
     ports: dict[bytes, EndpointPort] = {}
     addresses_by_port: dict[bytes, list[SubsetAddress]] = {}
-    for address in sorted(addresses, key=_address_ip_and_pod_uid):
-        for port in address.ports or [{}]:
+    in_order = sorted(addresses, key=_address_ip_and_pod_uid)
+    for served_ports, group in groupby(in_order, attrgetter("ports")):
+        members = list(group)
+        for port in served_ports or [{}]:
             port_key = msgspec.json.encode(port, order="sorted")
             ports[port_key] = port
-            addresses_by_port.setdefault(port_key, []).append(address)
+            addresses_by_port.setdefault(port_key, []).extend(members)
     port_groups: dict[tuple[tuple[str, str], ...], list[bytes]] = {}
     for port_key, members in addresses_by_port.items():
         port_groups.setdefault(tuple(map(_address_ip_and_pod_uid, members)), []).append(port_key)

@@ -113,6 +113,8 @@ class ObjectController(BaseController, ABC, Generic[AnyObjectT]):
     """The requeue delay for plans that set none."""
     debounce_s_min: ClassVar[float] = 0.0
     """How long watch events are batched for an object that has been reconciled before."""
+    pause_s_per_summary: ClassVar[float] = 0.00001
+    """The pause after a plan over many summaries, which limits its share of the CPU."""
     field_manager: ClassVar[str] = FIELD_MANAGER
 
     @abstractmethod

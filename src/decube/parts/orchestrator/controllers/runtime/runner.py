@@ -57,7 +57,6 @@ if TYPE_CHECKING:
 
 _PAUSE_OBJECTS_MIN: Final = 50
 _PAUSE_S_PER_DECODED_OBJECT: Final = 0.0002
-_PAUSE_S_PER_SUMMARY: Final = 0.00001
 _DEBOUNCE_S: Final = attrgetter("debounce_s")
 _RESYNC_PAUSE_S: Final = 1.0
 _RESYNC_PAUSE_S_PER_OBJECT: Final = 0.01
@@ -232,7 +231,7 @@ class ControllerRunner(CustomQueueController[ObjectKey]):
             raise
         self._summaries.put(key, snapshot.summaries)
         state.debounce_s = max(plan.debounce_s, controller.debounce_s_min)
-        state.paused_until_s = _end_of_pause_s(snapshot, context.clock)
+        state.paused_until_s = _end_of_pause_s(controller, snapshot, context.clock)
 
         result = await send_api_writes(context.registry, plan.steps, controller.field_manager)
         for event in self._events_to_record(plan, result, state):
@@ -266,14 +265,15 @@ class ControllerRunner(CustomQueueController[ObjectKey]):
         return warning_event("ReconcileFailed", message)
 
 
-def _end_of_pause_s(snapshot: CacheSnapshot, clock: Clock) -> float:
+def _end_of_pause_s(
+    controller: ObjectController[Any], snapshot: CacheSnapshot, clock: Clock
+) -> float:
     """Return the earliest time of the next reconciliation, or 0 if this one was cheap."""
     if max(snapshot.decode_count, snapshot.summary_count) <= _PAUSE_OBJECTS_MIN:
         return 0.0
-    return (
-        clock.monotonic_s()
-        + snapshot.decode_count * _PAUSE_S_PER_DECODED_OBJECT
-        + snapshot.summary_count * _PAUSE_S_PER_SUMMARY
+    return clock.monotonic_s() + max(
+        snapshot.decode_count * _PAUSE_S_PER_DECODED_OBJECT,
+        snapshot.summary_count * controller.pause_s_per_summary,
     )
 
 

@@ -283,7 +283,7 @@ class CacheSnapshot:
     ) -> list[_PartialT]:
         """Return `summary_of` each object, from the previous reconciliation if it is unchanged.
 
-        So a summary must be immutable, and depend only on its object.
+        So a summary must be immutable, and equal functions must return equal summaries.
         """
         previous, current = self._previous_summaries.get(summary_of, {}), {}
         for cached in objects:

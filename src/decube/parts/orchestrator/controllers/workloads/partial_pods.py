@@ -12,11 +12,9 @@ from typing import TYPE_CHECKING, Final, TypedDict, cast
 import msgspec
 
 from decube.parts.orchestrator.controllers.runtime.snapshot import new_partial_object_decoder
-from decube.parts.orchestrator.model.kinds import PODS
 
 if TYPE_CHECKING:
-    from decube.model.selector import Selector
-    from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, CacheSnapshot
+    from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject
     from decube.parts.orchestrator.model.api import Pod
 
 
@@ -27,13 +25,6 @@ def decode_partial_pod(pod: CachedObject[Pod]) -> Pod:
         if partial.get("spec", {}).get("containers"):
             return cast("Pod", {"kind": "Pod", "apiVersion": "v1", **partial})
     return pod.decode()  # a record of the flat pod API, with a free-form status
-
-
-def list_partial_pods(snapshot: CacheSnapshot, namespace: str, selector: Selector) -> list[Pod]:
-    """Return the partially decoded pods that match a label selector, sorted by name."""
-    selected = snapshot.list_undecoded_by_selector(PODS, namespace, selector)
-    snapshot.decode_count += len(selected)
-    return list(map(decode_partial_pod, selected))
 
 
 class _PartialPodMetadata(TypedDict, total=False):
