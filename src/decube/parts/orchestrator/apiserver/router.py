@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from decube.access.authorization.types import GROUP as RBAC_GROUP
 from decube.access.users import ADMINISTRATORS, ANONYMOUS, User
+from decube.kit.cohorts import next_stage
 from decube.kit.durations import parse_duration
 from decube.kit.errors import DecubeError
 from decube.kit.ids import RandomIds
@@ -201,6 +202,7 @@ class Router:
         if server := self._aggregator.extension_server_for_path(request.path):
             await self._flow_control.admit(request, user)
             return await self._aggregated_api_handler.handle(server, user, request)
+        await next_stage()
         target = request.target = resolve_resource_request(
             self._catalogue, request.method, request.path, request.query
         ) or await self._resolve_path_with_latest_crds(request)
@@ -219,6 +221,7 @@ class Router:
             await self._watch_caches.wait_until_synced(target.kind)
         if target.verb in ("get", "list", "watch"):
             return await self._route_read_request(target, request)
+        await next_stage()
         request.content = await request.read_body()
         if len(request.content) < _HUGE_BODY_BYTES:
             return await self._route_write_request(target, request, user)

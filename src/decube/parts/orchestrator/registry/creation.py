@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from decube.kit.cohorts import next_stage
 from decube.kit.documents.limits import EXPANSION_BYTES_MAX
 from decube.kit.errors import DecubeError
 from decube.kit.offload import LARGE, offload
@@ -129,6 +130,7 @@ class ObjectCreator:
                 success=(put, *extra.writes),
                 failure=(RangeRequest(range=KeyRange(key)),),
             )
+            await next_stage()
             result = await self._quotas.commit(store, txn, kind, allocated)
             if self._listers is not None:
                 self._listers.record_write_revision(kind, result.revision)
@@ -237,10 +239,12 @@ class ObjectCreator:
         self, kind: ResourceKind, body: Object, options: WriteOptions
     ) -> Object:
         """Default, admit and validate a new object. Raises `StatusError`."""
+        await next_stage()
         _reject_if_crd_terminating(kind, body)
         weight = await estimate_validation_cpu_cost(kind, body, options.body_weight)
         uid, now = self._ids.uid(), rfc3339(self._clock.now())
         item = await offload(weight, _decode_and_default, kind, body, options, (uid, now), weight)
+        await next_stage()
         attributes = AdmissionAttributes(
             kind=kind, operation="CREATE", new=item, old=None, options=options
         )
@@ -248,6 +252,7 @@ class ObjectCreator:
         errors = await offload(
             weight, _prepare_and_validate_new_object, kind, item, options, self._networks
         )
+        await next_stage()
         attributes.new = item
         await validate_cel_and_raise_errors(attributes, errors)
         await self._admission.validate(attributes)

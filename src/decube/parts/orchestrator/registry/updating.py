@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
+from decube.kit.cohorts import next_stage
 from decube.kit.offload import offload
 from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.model.errors import (
@@ -174,6 +175,7 @@ class ObjectUpdater:
         key, warning_count = kind.parse_key(row.key), len(options.warnings)
         for attempt in range(_ATTEMPTS_MAX):
             del options.warnings[warning_count:]  # They were about an outdated object.
+            await next_stage()
             old, new, weight = await _compute_updated_object(kind, row, change, options)
             expected_version = new["metadata"].pop("resourceVersion", "")
             if expected_version not in ("", "0", str(row.mod_revision)):
@@ -190,6 +192,7 @@ class ObjectUpdater:
             )
             now = rfc3339(self._clock.now())
             new = await self._mutate_and_validate_update(attributes, now, weight)
+            await next_stage()
             await self._admission.validate(attributes)
             if is_noop_update(new, old) and not has_read_outdated_storage_version(store):
                 return old
@@ -241,6 +244,7 @@ class ObjectUpdater:
             attributes, growth_bytes
         )
         txn = compare_and_swap_txn(row, write, extra, frees_space=frees_space)
+        await next_stage()
         result = await self._quotas.commit(store, txn, kind, attributes.new or {}, attributes.old)
         if not result.succeeded:
             return stored_object_after_conflict(result.results)
@@ -252,7 +256,9 @@ class ObjectUpdater:
         self, attributes: AdmissionAttributes, now: str, weight: int
     ) -> Object:
         """Default, mutate and validate an update. Raises `StatusError`."""
+        await next_stage()
         await offload(weight, set_defaults_and_managed_fields, attributes, now)
+        await next_stage()
         unmutated = attributes.new
         new = attributes.new = await self._admission.mutate(attributes)
         errors = await offload(

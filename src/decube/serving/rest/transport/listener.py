@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Final
 import structlog
 
 from decube import _native
+from decube.kit.cohorts import form_cohort
 from decube.kit.errors import system_reason
 from decube.kit.flusher import Flusher
 from decube.kit.net.addresses import Address
@@ -182,6 +183,8 @@ class _Dispatcher:
             exchange = scope["extensions"][EXCHANGE] = Exchange(native, self._flusher, body)
             task = self._loop.create_task(self._run(number, scope, exchange), name="http-request")
             self._running[number] = exchange, task
+        if len(requests) > 1:
+            form_cohort(self._loop)
         for number, is_disconnected in changes:
             if running := self._running.get(number):
                 running[0].notify(is_disconnected=is_disconnected)
