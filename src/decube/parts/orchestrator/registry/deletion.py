@@ -12,13 +12,13 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
 import msgspec
 
 from decube.kit.errors import Exhausted
 from decube.model.timestamps import rfc3339
-from decube.parts.orchestrator.model.errors import StatusError, bad_request, conflict, not_found
+from decube.parts.orchestrator.model.errors import StatusError, bad_request, conflict
 from decube.parts.orchestrator.model.finalizers import FOREGROUND, ORPHAN
 from decube.parts.orchestrator.model.kinds import ResourceKind
 from decube.parts.orchestrator.model.metadata import Object, ObjectKey
@@ -50,10 +50,9 @@ if TYPE_CHECKING:
 
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.model.metadata import AnyObject
+    from decube.parts.orchestrator.registry.storage.conflicts import ConflictRetrier
     from decube.parts.orchestrator.registry.webhooks.conversion import CustomResourceConverter
     from decube.store.protocol import Store
-
-_ATTEMPTS_MAX: Final = 8
 
 
 class DeleteAdmissionCallback(Protocol):
@@ -90,9 +89,14 @@ class ObjectDeleter:
     """Deletes objects for the `Registry`, honoring finalizers and grace periods."""
 
     def __init__(
-        self, store: Store, clock: Clock, converter: CustomResourceConverter | None = None
+        self,
+        store: Store,
+        clock: Clock,
+        retrier: ConflictRetrier,
+        converter: CustomResourceConverter | None,
     ) -> None:
         self._store = store
+        self._retrier = retrier
         self._converter = converter
         self._clock = clock
 
@@ -114,17 +118,13 @@ class ObjectDeleter:
                 elif outcome.is_gone or outcome.stored_json:
                     return outcome
         row = row or await read_possibly_unreadable_object(store, kind, *request.key)
-        for _ in range(_ATTEMPTS_MAX):
+
+        async def attempt(row: KeyValue, **_: bool) -> DeleteOutcome | KeyValue | None:
             if reason := unreadable_reason(row):
-                outcome = await self._remove_unreadable_object(store, request, row, reason)
-            else:
-                outcome = await self._try_delete_object_once(store, request, row)
-            if isinstance(outcome, DeleteOutcome):
-                return outcome
-            if outcome is None:
-                raise not_found(kind, request.key[1])
-            row = outcome
-        raise conflict(kind, request.key[1])
+                return await self._remove_unreadable_object(store, request, row, reason)
+            return await self._try_delete_object_once(store, request, row)
+
+        return await self._retrier.write(store, kind, row, attempt)
 
     async def _try_delete_object_once(
         self, store: Store, request: DeleteRequest, row: KeyValue

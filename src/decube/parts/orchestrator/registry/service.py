@@ -40,6 +40,7 @@ from decube.parts.orchestrator.registry.options import (
     encode_delete_options,
 )
 from decube.parts.orchestrator.registry.quotas.enforcer import QuotaEnforcer
+from decube.parts.orchestrator.registry.storage.conflicts import ConflictRetrier
 from decube.parts.orchestrator.registry.storage.rows import (
     decode_stored_object,
     read_stored_object,
@@ -113,7 +114,8 @@ class Registry:
         event_leases = EventTtlLeaseManager(store, clock)
         self._admission = AdmissionChain(listers, guard or OpenGuard(), disabled_plugins)
         quotas = QuotaEnforcer(None if "ResourceQuota" in disabled_plugins else listers, clock)
-        self._deleter = ObjectDeleter(store, clock, self._converter)
+        retrier = ConflictRetrier(clock)
+        self._deleter = ObjectDeleter(store, clock, retrier, self._converter)
         self._creator = ObjectCreator(
             store,
             clock,
@@ -130,6 +132,7 @@ class Registry:
             listers=listers,
             admission=self._admission,
             quotas=quotas,
+            retrier=retrier,
             event_leases=event_leases,
             node_leases=leases,
             networks=networks,

@@ -6,7 +6,7 @@ update was computed.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any
 
 from decube.kit.cohorts import next_stage
 from decube.kit.offload import offload
@@ -15,7 +15,6 @@ from decube.parts.orchestrator.model.errors import (
     StatusError,
     bad_request,
     conflict,
-    not_found,
 )
 from decube.parts.orchestrator.model.schema.json_values import deep_copy
 from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
@@ -62,7 +61,7 @@ from decube.parts.orchestrator.registry.storage.versioned_store import (
 from decube.store.types import Delete, KeyRange, KeyValue, Operation, Put
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Awaitable, Callable
 
     from decube.kit.clock import Clock
     from decube.model.cluster_networks import ClusterNetworks
@@ -74,10 +73,9 @@ if TYPE_CHECKING:
         WriteOptions,
     )
     from decube.parts.orchestrator.registry.quotas.enforcer import QuotaEnforcer
+    from decube.parts.orchestrator.registry.storage.conflicts import ConflictRetrier
     from decube.parts.orchestrator.registry.storage.node_leases import NodeLeaseStore
     from decube.store.protocol import Store
-
-_ATTEMPTS_MAX: Final = 8
 
 
 class ObjectUpdater:
@@ -91,6 +89,7 @@ class ObjectUpdater:
         listers: ObjectLister | None,
         admission: AdmissionChain,
         quotas: QuotaEnforcer,
+        retrier: ConflictRetrier,
         event_leases: EventTtlLeaseManager,
         node_leases: NodeLeaseStore | None,
         networks: ClusterNetworks,
@@ -102,6 +101,7 @@ class ObjectUpdater:
         self._converter = None if listers is None else listers.converter
         self._admission = admission
         self._quotas = quotas
+        self._retrier = retrier
         self._event_leases = event_leases
         self._node_leases = node_leases
         self._networks = networks
@@ -151,7 +151,9 @@ class ObjectUpdater:
         warning_count = len(options.warnings)
         try:
             updated = await self._update_with_retries(self._store, kind, row, change, options)
-        except StatusError:
+        except StatusError as error:
+            if error.reason == "Timeout":
+                raise
             current = await read_stored_object(self._store, kind, *kind.parse_key(row.key))
             if current.mod_revision == row.mod_revision:
                 raise
@@ -164,22 +166,25 @@ class ObjectUpdater:
         del options.warnings[warning_count:]
         return await self._update_with_retries(self._store, kind, current, change, options)
 
-    async def _update_with_retries(
+    def _update_with_retries(
         self,
         store: Store,
         kind: ResourceKind,
         row: KeyValue,
         change: Callable[[Any], Any],
         options: WriteOptions,
-    ) -> Object:
-        key, warning_count = kind.parse_key(row.key), len(options.warnings)
-        for attempt in range(_ATTEMPTS_MAX):
+    ) -> Awaitable[Object]:
+        warning_count = len(options.warnings)
+
+        async def attempt(row: KeyValue, *, is_retry: bool) -> Object | KeyValue | None:
+            if is_retry:
+                require_readable_object(kind, row)
             del options.warnings[warning_count:]  # They were about an outdated object.
             await next_stage()
             old, new, weight = await _compute_updated_object(kind, row, change, options)
             expected_version = new["metadata"].pop("resourceVersion", "")
             if expected_version not in ("", "0", str(row.mod_revision)):
-                raise conflict(kind, key[1])
+                raise conflict(kind, kind.parse_key(row.key)[1])
             if self._node_leases is not None and self._node_leases.try_renew_in_memory(
                 row, new, old, options
             ):
@@ -196,7 +201,7 @@ class ObjectUpdater:
             await self._admission.validate(attributes)
             if is_noop_update(new, old) and not has_read_outdated_storage_version(store):
                 return old
-            read_all = attempt > 0 or options.is_dry_run
+            read_all = is_retry or options.is_dry_run
             new, extra = await plan_ip_and_port_reservations(
                 self._store,
                 kind,
@@ -219,15 +224,14 @@ class ObjectUpdater:
                 )
             attributes.new = new
             outcome = await self._commit_update(store, row, write, extra, attributes)
-            if isinstance(outcome, int):
-                new["metadata"]["resourceVersion"], options.stored_json = str(outcome), value
-                if isinstance(write, Delete):
-                    return new
-                return await convert_written_object_for_response(store, new)
-            if outcome is None:
-                raise not_found(kind, key[1])
-            row = require_readable_object(kind, outcome)
-        raise conflict(kind, key[1])
+            if not isinstance(outcome, int):
+                return outcome
+            new["metadata"]["resourceVersion"], options.stored_json = str(outcome), value
+            if isinstance(write, Delete):
+                return new
+            return await convert_written_object_for_response(store, new)
+
+        return self._retrier.write(store, kind, row, attempt)
 
     async def _commit_update(
         self,

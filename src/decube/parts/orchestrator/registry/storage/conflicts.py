@@ -1,0 +1,110 @@
+"""Repeats a write that lost its compare-and-swap, like the loop of `GuaranteedUpdate`.
+
+Of N concurrent writes of one object only one wins, so immediate retries take quadratic time. After
+a conflict, the writes of an object therefore take turns. The turns only save work: other servers do
+not know them, and the compare-and-swap still decides.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from contextlib import ExitStack, asynccontextmanager
+from typing import TYPE_CHECKING, Final, Protocol, TypeVar
+
+from decube.parts.orchestrator.model.errors import StatusError, conflict, not_found
+from decube.parts.orchestrator.registry.storage.rows import read_possibly_unreadable_object
+from decube.store.types import KeyValue
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator, Awaitable
+
+    from decube.kit.clock import Clock
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.store.protocol import Store
+
+_ResultT = TypeVar("_ResultT")
+_ResultT_co = TypeVar("_ResultT_co", covariant=True)
+
+RETRY_S_MAX: Final = 30.0
+_TURN_S_MAX: Final = 0.25
+"""Then the next write starts: this one may wait for a webhook, which can write the same object."""
+_UNCHANGED_ATTEMPTS_MAX: Final = 8
+"""If the object has not changed, another condition failed, such as that a pod CIDR is free."""
+
+
+class WriteAttempt(Protocol[_ResultT_co]):
+    """Computes a write from one version of an object, and tries to store it."""
+
+    def __call__(
+        self, row: KeyValue, /, *, is_retry: bool
+    ) -> Awaitable[_ResultT_co | KeyValue | None]:
+        """Return the result, or after a conflict the current version, None if it is gone."""
+        ...
+
+
+class ConflictRetrier:
+    """Retries the updates and deletions of a `Registry`, one at a time for each object."""
+
+    def __init__(self, clock: Clock) -> None:
+        self._clock = clock
+        self._queues: dict[bytes, deque[asyncio.Event]] = {}
+        """By storage key. The first write of a queue has the turn."""
+
+    async def write(
+        self, store: Store, kind: ResourceKind, row: KeyValue, attempt: WriteAttempt[_ResultT]
+    ) -> _ResultT:
+        """Call `attempt` until it has a result, starting from `row`. Raises `StatusError`."""
+        if row.key not in self._queues:
+            outcome = await attempt(row, is_retry=False)
+            if outcome is None:
+                raise not_found(kind, kind.parse_key(row.key)[1])
+            if not isinstance(outcome, KeyValue):
+                return outcome
+            row = outcome
+        is_queued = row.key in self._queues
+        async with self._turn(row.key):
+            if is_queued:
+                row = await read_possibly_unreadable_object(store, kind, *kind.parse_key(row.key))
+            return await self._retry(kind, row, attempt)
+
+    @asynccontextmanager
+    async def _turn(self, key: bytes) -> AsyncIterator[None]:
+        queue, turn = self._queues.setdefault(key, deque()), asyncio.Event()
+
+        def leave_queue() -> None:
+            if turn in queue:
+                queue.remove(turn)
+                if queue:
+                    queue[0].set()
+                else:
+                    del self._queues[key]
+
+        queue.append(turn)
+        queue[0].set()
+        with ExitStack() as cleanup:
+            cleanup.callback(leave_queue)
+            await turn.wait()
+            expiry = asyncio.get_running_loop().call_later(_TURN_S_MAX, leave_queue)
+            cleanup.callback(expiry.cancel)
+            yield
+
+    async def _retry(
+        self, kind: ResourceKind, row: KeyValue, attempt: WriteAttempt[_ResultT]
+    ) -> _ResultT:
+        name, unchanged_count = kind.parse_key(row.key)[1], 0
+        deadline_s = self._clock.monotonic_s() + RETRY_S_MAX
+        while isinstance(outcome := await attempt(row, is_retry=True), KeyValue):
+            unchanged_count += outcome.mod_revision == row.mod_revision
+            if unchanged_count >= _UNCHANGED_ATTEMPTS_MAX:
+                raise conflict(kind, name)
+            if self._clock.monotonic_s() >= deadline_s:
+                raise StatusError(
+                    "Timeout",
+                    f'other requests kept changing {kind.group_resource} "{name}" for '
+                    f"{RETRY_S_MAX:g} s: try again",
+                )
+            row = outcome
+        if outcome is None:
+            raise not_found(kind, name)
+        return outcome
