@@ -10,7 +10,7 @@ from decube.parts.orchestrator.diagnosis.findings import DiagnosedObjectRef, Fin
 from decube.parts.orchestrator.diagnosis.view import STARTUP_S
 from decube.parts.orchestrator.model import kinds, pods
 from decube.parts.orchestrator.model.conditions import find_condition
-from decube.parts.orchestrator.model.metadata import is_terminating, namespace_of
+from decube.parts.orchestrator.model.metadata import controller_of, is_terminating, namespace_of
 from decube.parts.orchestrator.model.nodes import ready_condition_status
 
 if TYPE_CHECKING:
@@ -98,7 +98,8 @@ def _diagnose_unscheduled_pod(view: UserScopedLister, pod: Pod) -> Finding | Non
     detail = condition.get("message", "").partition(" preemption:")[0].rstrip(".")
     steps = (step for phrase, step in _SCHEDULING_STEPS.items() if phrase in detail)
     step = next(steps, "check the nodes with `decube get nodes`")
-    if "Insufficient" in detail and (node := pods.pinned_node_name(pod)):
+    is_daemon = (owner := controller_of(pod)) and owner["kind"] == kinds.DAEMON_SETS.kind
+    if is_daemon and "Insufficient" in detail and (node := pods.pinned_node_name(pod)):
         step = f"lower its requests, or move other pods away; see `decube describe node/{node}`"
     since = condition.get("lastTransitionTime") or ""
     finding = Finding(subject, "Unschedulable", f"cannot be scheduled: {detail}", step, since=since)

@@ -57,7 +57,8 @@ def diagnose_deployment(view: UserScopedLister, deployment: api.Deployment) -> F
         )
 
     finding = _unavailable_replicas_finding(subject, ready, desired).with_cause(failing_replica_set)
-    if deployment["spec"].get("paused") and updated < desired and not finding.cause:
+    has_unknown_cause = finding.stopped and ready < desired
+    if _is_rollout_held_by_pause(deployment) and not finding.cause and not has_unknown_cause:
         message = f"is paused, with {updated} of {desired} pods updated"
         step = f"continue with `decube rollout resume {subject}`"
         return Finding(subject, "Paused", message, step, "warning", stopped=finding.stopped)
@@ -69,7 +70,7 @@ def diagnose_deployment(view: UserScopedLister, deployment: api.Deployment) -> F
         return _failed_create_finding(subject, progress.get("message", ""))
     if not finding.cause and not finding.next_step:
         finding = replace(finding, next_step=f"run `decube describe {subject}`")
-    is_overdue = progress.get("status") == "False" or (finding.stopped and ready < desired)
+    is_overdue = progress.get("status") == "False" or has_unknown_cause
     return finding if finding.cause or is_overdue else None
 
 
@@ -161,6 +162,13 @@ def diagnose_cron_job(view: UserScopedLister, cron_job: api.CronJob) -> Finding 
     elif rejection := view.last_warning_event_message(cron_job, "FailedCreate"):
         message, step = f"{message}: {rejection}", "correct its Job template"
     return Finding(subject, "MissedSchedule", message, step, "warning").with_cause(failing_job)
+
+
+def _is_rollout_held_by_pause(deployment: api.Deployment) -> bool:
+    """Return whether a pause keeps old pods or withholds the first. It does not stop scaling."""
+    spec, status = deployment["spec"], deployment.get("status", {})
+    is_outdated = status.get("updatedReplicas", 0) < max(1, status.get("replicas", 0))
+    return bool(spec.get("paused") and spec.get("replicas", 1)) and is_outdated
 
 
 def _revision_of_replica_set(replica_set: api.ReplicaSet) -> int:

@@ -121,19 +121,26 @@ async def test_a_pause_is_reported_only_if_it_holds_back_a_rollout() -> None:
     await check([paused(replicas=1, readyReplicas=1, updatedReplicas=1)], "")
     await check([paused()], "is paused, with 0 of 1 pods updated", "rollout resume deployment/web")
     await check([paused(replicas=1, readyReplicas=1)], "is paused")
+    await check([paused(desired=5, replicas=2, readyReplicas=2, updatedReplicas=2)], "")
     web = paused(replicas=1)
     old = workload(kinds.REPLICA_SETS, "a", web)
     await check([web, old, pod("a", old, **crashed())], CRASH)
+    async with evaluator_of([web, old]) as evaluator:
+        hidden = await evaluator.diagnose(
+            web[0], *key_of(web[1]), lambda kind, *_: kind is not kinds.REPLICA_SETS
+        )
+    assert [cause.reason for cause in hidden.causes] == ["Unavailable"]
 
 
 async def test_another_node_does_not_help_a_daemon_pod() -> None:
-    pending = pod("a", phase="Pending", **condition("PodScheduled", "False", "1 Insufficient cpu"))
-    spec = pending[1]["spec"]
-    pin = {"key": "metadata.name", "operator": "In", "values": [spec.pop("nodeName")]}
-    await check([pending], "Insufficient cpu", "add a node")
+    status = condition("PodScheduled", "False", "1 Insufficient cpu")
+    pin = {"key": "metadata.name", "operator": "In", "values": ["one"]}
     terms = {"nodeSelectorTerms": [{"matchFields": [pin]}]}
-    spec["affinity"] = {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": terms}}
-    await check([pending], "Insufficient cpu", "describe node/one")
+    affinity = {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": terms}}
+    for owner, step in ((None, "add a node"), (workload(kinds.DAEMON_SETS, "d"), "node/one")):
+        kind, pending = pod("a", owner, phase="Pending", **status)
+        pending["spec"] |= {"nodeName": "", "affinity": affinity}
+        await check([(kind, pending)], "Insufficient cpu", step)
 
 
 async def test_an_overdue_deployment_without_a_failing_pod_has_a_next_step() -> None:
