@@ -120,7 +120,8 @@ def three_decube_servers(directory: Path) -> Iterator[Plane]:
 
     def prepare(server: NodeProcess) -> None:
         server.command.append("--orchestrator")
-        del server.environment["DECUBE_STORE_LEADER_TTL"]  # shortened for tests
+        for setting_of_tests in ("DECUBE_STORE_LEADER_TTL", "DECUBE_SNAPSHOT_ENABLED"):
+            del server.environment[setting_of_tests]
 
     with three_machines(
         directory, prepare=prepare, DECUBE_ORCHESTRATOR_ADDRESS="127.0.0.1:0"

@@ -14,8 +14,8 @@ Three servers with `store.backend: cluster`, beside three kube-apiservers with o
 manager and one scheduler. Each side has three members of etcd, without TLS between them. The
 [client-go load](#orchestrator-with-client-go) has {nodes:,} nodes and {pods:,} pods, and its
 connections go to the servers in turn. All processes share one machine: this shows the CPU time of
-replication, but neither a network's latency nor the capacity of three machines. CPU time and memory
-are sums over all servers and etcd."""
+replication, but neither a network's latency nor the capacity of three machines. CPU time and
+resident memory are sums over all servers and etcd. DeCube's etcd keeps fewer Raft entries."""
 HEAD = ("", planes.KUBERNETES, "DeCube", "ratio")
 NODES, PODS, DEPLOYMENTS = 100, 1000, 21
 DURATION_MS = 10_000

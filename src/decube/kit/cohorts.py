@@ -8,7 +8,7 @@ cached:
     cohort    decode A, decode B, validate A, validate B, encode A, encode B
 
 All stages run within one iteration of the event loop, so no stage waits for unrelated work, as it
-would after `asyncio.sleep(0)`. Outside a cohort, `next_stage` does not suspend.
+would after `asyncio.sleep(0)`. While no cohort is open, `next_stage` does not suspend.
 """
 
 from __future__ import annotations
