@@ -7,6 +7,7 @@ from decube.cli.cluster.change import send_change_request
 from decube.cli.cluster.options import DryRun, Form, ManagerOptions
 from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.confirmation import Yes, confirm
+from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import format_size, print_line, print_object
 from decube.cli.terminal.progress import progress_bar
 from decube.cli.terminal.table import Columns, print_table
@@ -106,3 +107,8 @@ def restore(
         if planned["loses"]:
             confirm(planned["loses"], yes=yes)
     send_change_request(manager, "/restore", body, output, dry_run=dry_run)
+    if not dry_run and output == "table":
+        report(
+            "the restore continues in the background, and also replaces what is written meanwhile",
+            "`decube cluster status` shows its progress",
+        )
