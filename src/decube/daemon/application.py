@@ -27,6 +27,7 @@ from decube.daemon.keyring import open_keyring
 from decube.daemon.metrics import node_metrics
 from decube.daemon.problems.server import server_problem_sources
 from decube.daemon.process import ping_watchdog, watchdog_interval_s
+from decube.daemon.recovery.gate import GatedStore
 from decube.daemon.recovery.server import ServerRecovery, open_recovery
 from decube.election.election import Candidate
 from decube.election.leadership import Leadership
@@ -116,9 +117,11 @@ async def open_application(
     metrics = node_metrics(backend.statistics, node, data_directory, quota_bytes=quota_bytes)
     store = MeteredStore(backend.store, metrics)
     unreadable = UnreadableRows(metrics)
+    gate = GatedStore(store)
+    # In a restore of the embedded store, `AccessPreserver` needs the tokens while the gate is shut.
     access = AccessControl(
-        store,
-        backend.own,
+        gate if backend.etcd else store,
+        gate if backend.etcd else backend.own,
         unreadable,
         settings.access,
         lambda: _open_audit_log(settings.access.audit, data_directory, metrics),
@@ -130,9 +133,7 @@ async def open_application(
     mode = GuardedMode(
         access, store, backend.own, settings, OwnerToken(*ensure_token(data_directory))
     )
-    recovery = await open_recovery(
-        settings, backend, store, keys.keyring.kubernetes, data_directory
-    )
+    recovery = await open_recovery(settings, backend, gate, keys.keyring.kubernetes, data_directory)
     dependencies = _PartDependencies(
         store, unreadable, data_directory, metrics, kept_access, access, keys.keyring, recovery
     )

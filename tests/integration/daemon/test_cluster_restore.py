@@ -3,11 +3,28 @@
 from __future__ import annotations
 
 import json
+from contextlib import closing
+from functools import partial
 from typing import TYPE_CHECKING
 
+import httpx2
+import msgspec
+from tests.support.access.secured import succeed
 from tests.support.cli import InnerCli
+from tests.support.peers import etcd_of
 from tests.support.replication.three_machines import ClusteredServer, free_peer_port
-from tests.support.waiting import wait_until
+from tests.support.waiting import WAIT_S_MAX, wait_until
+from tools.servers import EtcdProcess
+
+from decube.config.sections.snapshot import SnapshotSettings
+from decube.daemon.recovery.etcd_timeline import EtcdTimeline
+from decube.daemon.recovery.gate import GatedStore
+from decube.kit.clock import SystemClock
+from decube.kit.crypto.encryption import Encryption
+from decube.model.recovery import TIMELINE_KEY, Timeline, read_timeline
+from decube.store.remote.options import RemoteOptions
+from decube.store.remote.store import RemoteStore
+from decube.store.types import KeyRange, Put, RangeRequest
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -44,3 +61,54 @@ def test_a_restored_cluster_holds_runs_and_keeps_revocations(tmp_path: Path) -> 
         assert [token["user"] for token in tokens] == ["ada"]
     finally:
         server.close()
+
+
+def test_a_revoked_token_is_never_valid_during_a_restore(tmp_path: Path) -> None:
+    """Tokens were loaded from the restored etcd before its data was corrected."""
+    own = f"127.0.0.1:{free_peer_port()}"
+    settings = {"DECUBE_ACCESS_REQUIRED": "true", "DECUBE_JOBS_ENABLED": "false"}
+    server = ClusteredServer(tmp_path / "m", own, own, **settings)
+    run = partial(succeed, InnerCli({"DECUBE_ADDRESS": f"unix:{server.data}/rest.sock"}))
+    manager = ("--data-dir", str(server.data))
+    rest = httpx2.Client(base_url=f"http://{server.rest_address}", timeout=WAIT_S_MAX)
+
+    def is_valid(token: str) -> bool:
+        return rest.get("/api/v1/pods", headers={"Authorization": f"Bearer {token}"}).is_success
+
+    def is_recovered() -> bool:
+        assert not is_valid(revoked)
+        return '"decube.recovery"' in server.log.read_text() and is_valid(kept)
+
+    with closing(server), rest:
+        server.ensure_started()
+        create = ("access", "tokens", "create", "--group", "system:masters")
+        kept, revoked = (run(*create, user).strip() for user in ("ada", "bob"))
+        wait_until(lambda: is_valid(revoked), "the token is valid")
+        run("cluster", "snapshot", *manager)
+        run("access", "tokens", "revoke", "--user", "bob")
+        wait_until(lambda: not is_valid(revoked), "the token is revoked")
+        run("snapshots", "create")
+        run("cluster", "restore", "--replace-data", "--yes", *manager)
+        wait_until(is_recovered, "the data is corrected")
+        assert not is_valid(revoked)
+
+
+async def test_the_first_read_of_a_restored_etcd_waits_for_its_recovery(tmp_path: Path) -> None:
+    """Only the loads of caches waited, so a deleted service account could be read."""
+    etcd_of("3.7")
+    with EtcdProcess(tmp_path) as etcd:
+        etcd.ensure_started()
+        store = await RemoteStore.connect(RemoteOptions(endpoints=(etcd.etcd_address,)))
+        gate = GatedStore(store)
+        gate.timeline = EtcdTimeline(
+            store, SnapshotSettings(), tmp_path, Encryption([bytes(32)], "test"), SystemClock()
+        )
+        try:
+            await gate.timeline.check(record=True)
+            await store.put(Put(TIMELINE_KEY, msgspec.json.encode(Timeline(cluster_id=1))))
+            etcd.kill()
+            etcd.ensure_started()
+            (row,) = (await gate.range(RangeRequest(range=KeyRange(TIMELINE_KEY)))).kvs
+            assert read_timeline(row.value).cluster_id == (await store.status()).cluster_id
+        finally:
+            await store.close()

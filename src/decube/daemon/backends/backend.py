@@ -30,6 +30,7 @@ if TYPE_CHECKING:
     from decube.serving.part import Task
     from decube.store.embedded import EmbeddedStore
     from decube.store.protocol import Store
+    from decube.store.remote.store import RemoteStore
     from decube.store.types import Txn, TxnResult
 
 
@@ -44,6 +45,8 @@ class Backend(NamedTuple):
 
     store: Store
     own: Store
+    # The store if it is an etcd, which can be restored without this server.
+    etcd: RemoteStore | None
     exposure: Callable[[], Awaitable[str]] | None = None
     statistics: Statistics | None = None
     logs: CoreLogRelay | None = None
@@ -78,14 +81,14 @@ async def open_backend(
 
         cluster = await open_cluster(directory.path, node, resources)
         resources.push_async_callback(listeners.drain)
-        return Backend(cluster, cluster)
+        return Backend(cluster, cluster, etcd=cluster)
     if settings.store.backend == "etcd":
         from decube.access.external_etcd import exposure_warning  # noqa: PLC0415 - only this backend
 
         remote = await open_remote(settings)
         resources.push_async_callback(remote.close)
         resources.push_async_callback(listeners.drain)
-        return Backend(remote, remote, exposure=lambda: exposure_warning(remote))
+        return Backend(remote, remote, etcd=remote, exposure=lambda: exposure_warning(remote))
     from decube.daemon.backends.core_logs import CoreLogRelay  # noqa: PLC0415 - not on the etcd backend
     from decube.daemon.health.checks import StoreHealth  # noqa: PLC0415
 
@@ -97,7 +100,7 @@ async def open_backend(
 
         tikv = await open_tikv(node, listeners, resources)
         resources.push_async_callback(listeners.drain)
-        return Backend(tikv, tikv, logs=logs, secrets=ServerSecrets(tikv, tikv.txn))
+        return Backend(tikv, tikv, etcd=None, logs=logs, secrets=ServerSecrets(tikv, tikv.txn))
     embedded = await open_embedded(settings, directory.path)
     resources.push_async_callback(embedded.close)
     node.health = StoreHealth(embedded)
@@ -113,6 +116,7 @@ async def open_backend(
     return Backend(
         store=replication.store if replication else embedded,
         own=embedded,
+        etcd=None,
         statistics=embedded.statistics,
         logs=logs,
         restore=replication.restore if replication else embedded.restore,

@@ -112,7 +112,7 @@ class GrowingServer:
             member = ClusterStage(self._registry, node, self._directory)
             store = await member.open_store(resources)
             resources.push_async_callback(listeners.drain)
-            backend = Backend(store, store)
+            backend = Backend(store, store, etcd=store)
             node.part_problems.append(lambda: member.waits_for)
             tasks = [Task("growth", partial(self._run_stage, member.run))]
         self._registry.store = backend.store

@@ -16,7 +16,7 @@ import msgspec
 import structlog
 from msgspec.structs import replace
 
-from decube.kit.errors import Conflict, DecubeError
+from decube.kit.errors import Conflict, DecubeError, Unavailable
 from decube.model.recovery import TIMELINE_KEY, Rollback, Rows, Timeline, read_timeline
 from decube.model.timestamps import rfc3339
 from decube.parts.snapshots.locations import SnapshotIndex, open_configured_location
@@ -29,9 +29,12 @@ if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.kit.crypto.encryption import Encryption
     from decube.store.protocol import Store
+    from decube.store.remote.store import RemoteStore
+    from decube.store.types import RangeResult
 
 _INTERVAL_S: Final = 5.0
 _SNAPSHOTS_S_MAX: Final = 60.0
+_READ_ATTEMPTS_MAX: Final = 5
 _log = structlog.get_logger("decube.recovery")
 
 
@@ -40,7 +43,7 @@ class EtcdTimeline:
 
     def __init__(
         self,
-        store: Store,
+        store: RemoteStore,
         snapshots: SnapshotSettings,
         directory: Path,
         encryption: Encryption,
@@ -53,6 +56,23 @@ class EtcdTimeline:
         self._encryption = encryption
         self._clock = clock
         self._recovery_lock = asyncio.Lock()
+        self._checked_connect_count = 0
+
+    @property
+    def has_unchecked_connection(self) -> bool:
+        """Whether the store has connected since the last `check`, as it must after a restore."""
+        return self._store.connect_count != self._checked_connect_count
+
+    async def read_recovered(self, store: Store, request: RangeRequest) -> RangeResult:
+        """Read from a wrapper of the same etcd, but only over connections that were checked."""
+        for _ in range(_READ_ATTEMPTS_MAX):
+            if self.has_unchecked_connection:
+                await self.check()
+            checked = self._checked_connect_count
+            result = await store.range(request)
+            if self._store.connect_count == checked:
+                return result
+        raise Unavailable("the store is unavailable: its connection keeps breaking")
 
     async def run(self, has_credentials: Callable[[], bool]) -> None:
         """Check for a restore periodically, also on a server without jobs and the orchestrator."""
@@ -64,9 +84,11 @@ class EtcdTimeline:
     async def check(self, *, record: bool = False) -> None:
         """Recover if the recorded cluster id differs. With `record`, store a missing one."""
         while True:
+            connect_count = self._store.connect_count
             cluster_id, timeline, _ = await self._read_cluster_id_and_timeline()
             self.is_recorded = timeline.cluster_id == cluster_id
             if self.is_recorded or not (record or timeline.cluster_id):
+                self._checked_connect_count = max(self._checked_connect_count, connect_count)
                 return
             async with self._recovery_lock:
                 with suppress(Conflict):  # another server was faster

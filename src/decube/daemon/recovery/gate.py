@@ -22,8 +22,9 @@ _WAIT_S_MAX: Final = 30.0
 class GatedStore(DelegatingStore):
     """A store wrapper for jobs and the Kubernetes API, whose calls wait while it is paused.
 
-    An etcd is restored without this server. That ends all watches, so `timeline` is checked when a
-    cache loads, which it does with serializable reads.
+    An etcd is restored without this server. That breaks its connections, so `timeline` is checked
+    after each new one. Behind a proxy only the watches end, so it is also checked when a cache
+    loads, which it does with serializable reads.
     """
 
     def __init__(self, store: Store) -> None:
@@ -62,17 +63,20 @@ class GatedStore(DelegatingStore):
 
     async def range(self, request: RangeRequest) -> RangeResult:
         """Read a key range from the store, first waiting while the store is paused."""
-        is_load = request.serializable and request.range.end and not request.revision
-        if self.timeline is not None and is_load:
-            await self.timeline.check()
         if not self._open.is_set():
             await self._wait_until_resumed()
-        return await self._store.range(request)
+        if self.timeline is None:
+            return await self._store.range(request)
+        if request.serializable and request.range.end and not request.revision:
+            await self.timeline.check()
+        return await self.timeline.read_recovered(self._store, request)
 
     async def txn(self, request: Txn) -> TxnResult:
         """Run a transaction on the store, first waiting while the store is paused."""
-        if self.timeline is not None and not self.timeline.is_recorded and has_put(request):
-            await self.timeline.check(record=True)
+        if self.timeline is not None:
+            record = not self.timeline.is_recorded and has_put(request)
+            if record or self.timeline.has_unchecked_connection:
+                await self.timeline.check(record=record)
         if not self._open.is_set():
             await self._wait_until_resumed()
         self._writes += 1

@@ -17,7 +17,6 @@ from typing import TYPE_CHECKING, Final, Literal
 import msgspec
 import structlog
 
-from decube.daemon.recovery.gate import GatedStore
 from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import Closed, DecubeError, Unavailable, system_reason
@@ -33,10 +32,10 @@ if TYPE_CHECKING:
 
     from decube.config.settings import Settings
     from decube.daemon.backends.backend import Backend
+    from decube.daemon.recovery.gate import GatedStore
     from decube.kit.crypto.encryption import Encryption
     from decube.parts.snapshots.dependencies import Restore
     from decube.store.dumps import DumpPiece
-    from decube.store.protocol import Store
 
 PENDING_FILE: Final = "recovery.pending"
 _RESULTS: Final = RangeRequest(range=KeyRange.prefix(b"/decube/finished-runs/"), limit=1)
@@ -45,15 +44,14 @@ _log = structlog.get_logger("decube.recovery")
 
 
 async def open_recovery(
-    settings: Settings, backend: Backend, store: Store, encryption: Encryption, directory: Path
+    settings: Settings, backend: Backend, gate: GatedStore, encryption: Encryption, directory: Path
 ) -> ServerRecovery:
     """Return the recovery of a server, after completing one that was interrupted."""
     clock = SystemClock()
-    gate = GatedStore(store)
-    if settings.store.backend in ("etcd", "cluster"):
+    if backend.etcd is not None:
         from decube.daemon.recovery.etcd_timeline import EtcdTimeline  # noqa: PLC0415 - only etcd
 
-        gate.timeline = EtcdTimeline(store, settings.snapshot, directory, encryption, clock)
+        gate.timeline = EtcdTimeline(backend.etcd, settings.snapshot, directory, encryption, clock)
     recovery = ServerRecovery(backend, gate, encryption, directory, clock)
     await recovery.finish_interrupted()
     if backend.replication is not None:

@@ -7,7 +7,8 @@ not be sent therefore differs from a write whose outcome is unknown.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from operator import attrgetter
+from typing import TYPE_CHECKING, Final
 
 from decube.kit.backoff import Backoff
 from decube.kit.errors import NOT_SENT, Closed, Unavailable
@@ -19,6 +20,8 @@ from decube.store.remote.tls import ConnectionCertificates
 if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.store.remote.options import RemoteOptions
+
+_CONNECT_COUNT: Final = attrgetter("connect_count")
 
 
 class Connection:
@@ -43,6 +46,11 @@ class Connection:
         )
         self._current = 0
         self.closed = False
+
+    @property
+    def connect_count(self) -> int:
+        """The number of connections that were opened so far, to any endpoint."""
+        return sum(map(_CONNECT_COUNT, self._members))
 
     async def wait_for_connected_member(self, deadline_s: float) -> Member:
         """Return a connected member. Raises `Unavailable` at the deadline; see `patient`."""

@@ -49,6 +49,7 @@ class Member:
         self.session = Session(endpoint, options, clock, self._authenticate)
         self.connect_error = ""
         """Why the last attempt to connect failed; empty if it succeeded."""
+        self.connect_count = 0
         self._certificates = certificates
         self._transport = transport
         self._options = options
@@ -134,6 +135,7 @@ class Member:
             self._next_attempt_s = self._clock.monotonic_s() + options.backoff.initial_s
         else:
             self.connect_error = ""
+            self.connect_count += 1
 
     async def _authenticate(self, request: rpc.AuthenticateRequest) -> rpc.AuthenticateResponse:
         return await self.unary(methods.AUTHENTICATE, request, NO_METADATA)

@@ -75,6 +75,11 @@ class RemoteStore:
             raise
         return store
 
+    @property
+    def connect_count(self) -> int:
+        """The number of connections that were opened so far. Each can lead to a restored etcd."""
+        return self._connection.connect_count
+
     def as_anonymous(self) -> Self:
         """Return a client for the same endpoints, without credentials or client certificate."""
         tls = self._options.tls
