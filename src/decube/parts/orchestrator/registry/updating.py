@@ -251,7 +251,11 @@ class ObjectUpdater:
         await next_stage()
         result = await self._quotas.commit(store, txn, kind, attributes.new or {}, attributes.old)
         if not result.succeeded:
-            return stored_object_after_conflict(result.results)
+            current = stored_object_after_conflict(result.results)
+            is_conditional = attributes.options.replaced_version == str(row.mod_revision)
+            if is_conditional and current and current.mod_revision != row.mod_revision:
+                raise conflict(kind, kind.parse_key(row.key)[1])  # no retry can succeed
+            return current
         if self._listers is not None:
             self._listers.record_write_revision(kind, result.revision)
         return result.revision

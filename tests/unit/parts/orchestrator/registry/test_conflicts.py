@@ -82,3 +82,18 @@ async def test_cancelled_writes_leave_the_queue(writers: Writers) -> None:
         task.cancel()
     await asyncio.wait(tasks)
     assert "19" in (await writers.registry.get(CONFIG_MAPS, *KEY))["data"]
+
+
+async def test_a_first_attempt_does_not_wait_for_the_retries_of_others(writers: Writers) -> None:
+    """Each write ahead of it would make the `resourceVersion` of a PUT stale."""
+    patches = [asyncio.create_task(writers.patch(number)) for number in range(200)]
+    await patches[2]
+    seen: list[int] = []
+
+    def count_keys(config_map: Object) -> Object:
+        seen.append(len(config_map["data"]))
+        return config_map
+
+    await writers.registry.update(CONFIG_MAPS, KEY, count_keys, WriteOptions())
+    await asyncio.gather(*patches)
+    assert seen[0] < len(patches)

@@ -1,8 +1,8 @@
 """Repeats a write that lost its compare-and-swap, like the loop of `GuaranteedUpdate`.
 
-Of N concurrent writes of one object only one wins, so immediate retries take quadratic time. After
-a conflict, the writes of an object therefore take turns. The turns only save work: other servers do
-not know them, and the compare-and-swap still decides.
+Of N concurrent writes of one object only one wins, so immediate retries take quadratic time. The
+losers therefore take turns. A first attempt never waits, or a client's `resourceVersion` would
+always be outdated. The turns only save work: the compare-and-swap still decides.
 """
 
 from __future__ import annotations
@@ -55,18 +55,33 @@ class ConflictRetrier:
         self, store: Store, kind: ResourceKind, row: KeyValue, attempt: WriteAttempt[_ResultT]
     ) -> _ResultT:
         """Call `attempt` until it has a result, starting from `row`. Raises `StatusError`."""
-        if row.key not in self._queues:
-            outcome = await attempt(row, is_retry=False)
-            if outcome is None:
-                raise not_found(kind, kind.parse_key(row.key)[1])
-            if not isinstance(outcome, KeyValue):
-                return outcome
-            row = outcome
-        is_queued = row.key in self._queues
+        outcome = await attempt(row, is_retry=False)
+        if isinstance(outcome, KeyValue):
+            outcome = await self._retry(store, kind, outcome, attempt)
+        if outcome is None:
+            raise not_found(kind, kind.parse_key(row.key)[1])
+        return outcome
+
+    async def _retry(
+        self, store: Store, kind: ResourceKind, row: KeyValue, attempt: WriteAttempt[_ResultT]
+    ) -> _ResultT | None:
+        namespace, name = kind.parse_key(row.key)
+        deadline_s = self._clock.monotonic_s() + RETRY_S_MAX
+        must_wait, unchanged_count = row.key in self._queues, 0
+        # The wait is limited, because the writes ahead have earlier deadlines.
         async with self._turn(row.key):
-            if is_queued:
-                row = await read_possibly_unreadable_object(store, kind, *kind.parse_key(row.key))
-            return await self._retry(kind, row, attempt)
+            if must_wait:
+                row = await read_possibly_unreadable_object(store, kind, namespace, name)
+            while self._clock.monotonic_s() < deadline_s:
+                outcome = await attempt(row, is_retry=True)
+                if not isinstance(outcome, KeyValue):
+                    return outcome
+                unchanged_count += outcome.mod_revision == row.mod_revision
+                if unchanged_count >= _UNCHANGED_ATTEMPTS_MAX:
+                    raise conflict(kind, name)
+                row = outcome
+        message = f'other requests kept changing {kind.group_resource} "{name}": try again'
+        raise StatusError("Timeout", message)
 
     @asynccontextmanager
     async def _turn(self, key: bytes) -> AsyncIterator[None]:
@@ -88,23 +103,3 @@ class ConflictRetrier:
             expiry = asyncio.get_running_loop().call_later(_TURN_S_MAX, leave_queue)
             cleanup.callback(expiry.cancel)
             yield
-
-    async def _retry(
-        self, kind: ResourceKind, row: KeyValue, attempt: WriteAttempt[_ResultT]
-    ) -> _ResultT:
-        name, unchanged_count = kind.parse_key(row.key)[1], 0
-        deadline_s = self._clock.monotonic_s() + RETRY_S_MAX
-        while isinstance(outcome := await attempt(row, is_retry=True), KeyValue):
-            unchanged_count += outcome.mod_revision == row.mod_revision
-            if unchanged_count >= _UNCHANGED_ATTEMPTS_MAX:
-                raise conflict(kind, name)
-            if self._clock.monotonic_s() >= deadline_s:
-                raise StatusError(
-                    "Timeout",
-                    f'other requests kept changing {kind.group_resource} "{name}" for '
-                    f"{RETRY_S_MAX:g} s: try again",
-                )
-            row = outcome
-        if outcome is None:
-            raise not_found(kind, name)
-        return outcome
