@@ -115,6 +115,14 @@ class AccessControl:
         """Whether access control is on regardless of the stored state."""
         return self._settings.required
 
+    async def reload_state(self) -> None:
+        """Read the on/off state again. Until that succeeds, access control counts as on."""
+        try:
+            await self._watcher.read()
+        except Unavailable:
+            if not self.is_on:
+                self._watcher.use(AccessState(is_on=True), Revision(0))
+
     async def _store_required_state(self) -> None:
         """Turn access control on in the store, where the etcd port and other servers see it."""
         if self.state is not REQUIRED or self.is_standby():

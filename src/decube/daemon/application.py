@@ -134,6 +134,9 @@ async def open_application(
         access, store, backend.own, settings, OwnerToken(*ensure_token(data_directory))
     )
     recovery = await open_recovery(settings, backend, gate, keys.keyring.kubernetes, data_directory)
+    if gate.timeline is not None:
+        node.part_problems.append(gate.timeline.problem)
+        await access.reload_state()  # the first read came before the recovery
     dependencies = _PartDependencies(
         store, unreadable, data_directory, metrics, kept_access, access, keys.keyring, recovery
     )

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+import shutil
+import subprocess
 from contextlib import closing
 from functools import partial
 from typing import TYPE_CHECKING
@@ -11,10 +13,10 @@ import httpx2
 import msgspec
 from tests.support.access.secured import succeed
 from tests.support.cli import InnerCli
-from tests.support.peers import etcd_of
-from tests.support.replication.three_machines import ClusteredServer, free_peer_port
+from tests.support.peers import etcd_of, peer
+from tests.support.replication.three_machines import ClusteredServer, call_rest, free_peer_port
 from tests.support.waiting import WAIT_S_MAX, wait_until
-from tools.servers import EtcdProcess
+from tools.servers import EtcdProcess, NodeProcess
 
 from decube.config.sections.snapshot import SnapshotSettings
 from decube.daemon.recovery.etcd_timeline import EtcdTimeline
@@ -112,3 +114,49 @@ async def test_the_first_read_of_a_restored_etcd_waits_for_its_recovery(tmp_path
             assert read_timeline(row.value).cluster_id == (await store.status()).cluster_id
         finally:
             await store.close()
+
+
+def test_a_server_stays_closed_until_it_has_corrected_a_restored_etcd(tmp_path: Path) -> None:
+    """It started with the state of the backup, in which access control was off."""
+    etcd, backup = EtcdProcess(tmp_path), str(tmp_path / "backup")
+    server = NodeProcess(
+        tmp_path, DECUBE_STORE_BACKEND="etcd", DECUBE_STORE_ENDPOINTS=etcd.etcd_address
+    )
+    run = partial(succeed, InnerCli({"DECUBE_ADDRESS": f"unix:{tmp_path}/data/rest.sock"}))
+    etcdctl, rest = (
+        (peer("etcdctl"), "--endpoints", etcd.etcd_address),
+        f"http://{server.rest_address}",
+    )
+
+    def set_alarm(action: str) -> None:
+        alarm = {"action": action, "alarm": "NOSPACE", "memberID": "1"}
+        assert call_rest(f"http://{etcd.etcd_address}/v3/maintenance/alarm", alarm)[0] == 200
+
+    with etcd, server:
+        etcd.ensure_started()
+        server.ensure_started()
+        run("jobs", "create", "-f", "-", typed=json.dumps({"name": "a", "command": ["true"]}))
+        subprocess.run([*etcdctl, "snapshot", "save", backup], check=True)
+        run("access", "init", "--yes")
+        run("snapshots", "create")
+        server.kill()
+        etcd.kill()
+        shutil.rmtree(tmp_path / "etcd")
+        flags = [flag for flag in etcd.command if flag.startswith(("--data-dir", "--initial-"))]
+        restore = (peer("etcdutl"), "snapshot", "restore", "--initial-cluster-token=new")
+        subprocess.run([*restore, *flags, backup], check=True)
+        etcd.ensure_started()
+        set_alarm("ACTIVATE")
+
+        server.start()
+        wait_until(lambda: call_rest(f"{rest}/health", None)[0], "the server listens")
+        assert call_rest(f"{rest}/api/v1/pods", None)[0] in (401, 503)
+        owner = httpx2.Client(transport=httpx2.HTTPTransport(uds=f"{tmp_path}/data/rest.sock"))
+        with owner:
+            assert "cannot be corrected" in owner.get("http://localhost/health").text
+            set_alarm("DEACTIVATE")
+            wait_until(
+                lambda: "corrected" not in owner.get("http://localhost/health").text,
+                "it is repaired",
+            )
+        wait_until(lambda: call_rest(f"{rest}/api/v1/pods", None)[0] == 401, "a token is required")

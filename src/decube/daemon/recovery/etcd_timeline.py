@@ -8,6 +8,7 @@ data: its writes are conditional on the timeline, which the last of them replace
 from __future__ import annotations
 
 import asyncio
+import math
 from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
@@ -30,7 +31,7 @@ if TYPE_CHECKING:
     from decube.kit.crypto.encryption import Encryption
     from decube.store.protocol import Store
     from decube.store.remote.store import RemoteStore
-    from decube.store.types import RangeResult
+    from decube.store.types import Compare, RangeResult
 
 _INTERVAL_S: Final = 5.0
 _SNAPSHOTS_S_MAX: Final = 60.0
@@ -57,6 +58,12 @@ class EtcdTimeline:
         self._clock = clock
         self._recovery_lock = asyncio.Lock()
         self._checked_connect_count = 0
+        self._failure = ""
+        self._next_repair_s = -math.inf
+
+    def problem(self) -> str:
+        """Return why the data of a restored etcd is not corrected yet, or ""."""
+        return self._failure
 
     @property
     def has_unchecked_connection(self) -> bool:
@@ -89,6 +96,7 @@ class EtcdTimeline:
             self.is_recorded = timeline.cluster_id == cluster_id
             if self.is_recorded or not (record or timeline.cluster_id):
                 self._checked_connect_count = max(self._checked_connect_count, connect_count)
+                self._failure = ""
                 return
             async with self._recovery_lock:
                 with suppress(Conflict):  # another server was faster
@@ -113,6 +121,19 @@ class EtcdTimeline:
             )
             await self._store.txn(Txn(compares=(unchanged,), success=(initial,)))
             return
+        if self._clock.monotonic_s() < self._next_repair_s:
+            raise Unavailable(self._failure)  # or each waiting call would read the whole store
+        try:
+            await self._correct_data(timeline, cluster_id, unchanged)
+        except Conflict:
+            raise
+        except DecubeError as error:
+            self._failure = f"etcd was restored, but its data cannot be corrected: {error.message}"
+            self._next_repair_s = self._clock.monotonic_s() + _INTERVAL_S
+            _log.error("the data of the restored etcd cannot be corrected", error=error.message)
+            raise Unavailable(self._failure) from error
+
+    async def _correct_data(self, timeline: Timeline, cluster_id: int, unchanged: Compare) -> None:
         from decube.daemon.recovery import planning  # noqa: PLC0415 - rarely needed
 
         collector = planning.RowCollector(encryption=self._encryption)
