@@ -122,7 +122,9 @@ def test_a_server_stays_closed_until_it_has_corrected_a_restored_etcd(tmp_path: 
     server = NodeProcess(
         tmp_path, DECUBE_STORE_BACKEND="etcd", DECUBE_STORE_ENDPOINTS=etcd.etcd_address
     )
-    run = partial(succeed, InnerCli({"DECUBE_ADDRESS": f"unix:{tmp_path}/data/rest.sock"}))
+    socket = f"{tmp_path}/data/rest.sock"
+    cli = InnerCli({"DECUBE_ADDRESS": f"unix:{socket}", "XDG_CONFIG_HOME": str(tmp_path)})
+    run = partial(succeed, cli)
     etcdctl, rest = (
         (peer("etcdctl"), "--endpoints", etcd.etcd_address),
         f"http://{server.rest_address}",
@@ -151,7 +153,7 @@ def test_a_server_stays_closed_until_it_has_corrected_a_restored_etcd(tmp_path: 
         server.start()
         wait_until(lambda: call_rest(f"{rest}/health", None)[0], "the server listens")
         assert call_rest(f"{rest}/api/v1/pods", None)[0] in (401, 503)
-        owner = httpx2.Client(transport=httpx2.HTTPTransport(uds=f"{tmp_path}/data/rest.sock"))
+        owner = httpx2.Client(transport=httpx2.HTTPTransport(uds=socket))
         with owner:
             assert "cannot be corrected" in owner.get("http://localhost/health").text
             set_alarm("DEACTIVATE")
