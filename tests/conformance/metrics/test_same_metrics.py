@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import re
 from fnmatch import fnmatch
 from pathlib import Path
@@ -47,6 +48,7 @@ EACH_RPC_ONCE: list[Command] = [
     Lasting(["watch", "a", "--rev", "4"], shows="PUT"),
 ]
 
+RECEIVED_BYTES = "etcd_network_client_grpc_received_bytes_total"
 # These do not count internal work of either server.
 COUNTED_ALIKE = (
     "etcd_mvcc_put_total",
@@ -63,7 +65,7 @@ COUNTED_ALIKE = (
     "etcd_debugging_server_lease_expired_total",
     "etcd_debugging_mvcc_db_compaction_total_duration_milliseconds",
     "etcd_mvcc_hash_rev_duration_seconds",
-    "etcd_network_client_grpc_received_bytes_total",
+    RECEIVED_BYTES,
     "etcd_server_client_requests_total",
     "etcd_server_leader_changes_seen_total",
     "etcd_server_proposals_failed_total",
@@ -88,8 +90,14 @@ def pages(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pages]:
             for path in ("livez", "readyz"):
                 httpx2.get(f"http://{process.etcd_address}/{path}").raise_for_status()
             families.append(page_when_quiet(process.etcd_address))
+            families[-1][RECEIVED_BYTES].series[frozenset()] -= bytes_of_lease_ids(typist.lease)
         ours, etcds = families
         yield ours, etcds
+
+
+def bytes_of_lease_ids(lease: str) -> int:
+    """Return the size of a random id in the session's requests, where it is a varint."""
+    return str(EACH_RPC_ONCE).count("$LEASE") * math.ceil(int(lease, 16).bit_length() / 7)
 
 
 def page_when_quiet(address: str) -> dict[str, Family]:
