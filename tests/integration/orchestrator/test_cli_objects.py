@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING
 
 import pytest
@@ -85,6 +86,27 @@ def test_a_custom_resource_may_follow_its_definition(cli: InnerCli) -> None:
         applied = cli("apply", "-f", "-", *flags, typed=WIDGETS)
         assert applied.stdout.endswith(f"widget.example.com/a {result}\n"), applied.stderr
     assert cli("delete", "-f", "-", "--ignore-not-found", "--yes", typed=WIDGETS).returncode == 0
+
+
+def test_an_object_is_gone_when_its_kind_is(server: Orchestrator, cli: InnerCli) -> None:
+    """The wait for it failed, because the server no longer knew its resource."""
+    manifests = WIDGETS + "---\n{apiVersion: v1, kind: ConfigMap, metadata: {name: last}}"
+
+    def set_finalizers(*names: str) -> None:
+        patch = json.dumps({"metadata": {"finalizers": names}})
+        server.kubectl("patch", "widget/a", "--type=merge", "--patch", patch)
+
+    def release_after_all_deletions() -> None:
+        wait_until(lambda: "last" not in server.kubectl("get", "configmaps"), "all are deleted")
+        set_finalizers()
+
+    assert cli("apply", "-f", "-", typed=manifests).returncode == 0
+    set_finalizers("example.com/hold")
+    with ThreadPoolExecutor() as threads:
+        released = threads.submit(release_after_all_deletions)
+        deleted = cli("delete", "-f", "-", "--yes", typed=manifests)
+        released.result()
+    assert deleted.returncode == 0, deleted.stderr
 
 
 def test_objects_are_shown_and_deleted(cli: InnerCli) -> None:

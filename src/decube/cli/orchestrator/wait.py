@@ -163,6 +163,9 @@ async def wait_for_conditions(
                     async for obj in versions:
                         if is_met(obj):
                             break
+            except NotFound:
+                if not is_met(None):  # its CRD is gone, and so is the object
+                    raise
             except TimeoutError as error:
                 raise Unavailable(
                     f"{ref.reference} is not {state} after {timeout_s:g} s",
