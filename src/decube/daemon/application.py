@@ -118,10 +118,8 @@ async def open_application(
     store = MeteredStore(backend.store, metrics)
     unreadable = UnreadableRows(metrics)
     gate = GatedStore(store)
-    # In a restore of the embedded store, `AccessPreserver` needs the tokens while the gate is shut.
     access = AccessControl(
-        gate if backend.etcd else store,
-        gate if backend.etcd else backend.own,
+        *_stores_for_access_control(store, gate, backend),
         unreadable,
         settings.access,
         lambda: _open_audit_log(settings.access.audit, data_directory, metrics),
@@ -134,9 +132,7 @@ async def open_application(
         access, store, backend.own, settings, OwnerToken(*ensure_token(data_directory))
     )
     recovery = await open_recovery(settings, backend, gate, keys.keyring.kubernetes, data_directory)
-    if gate.timeline is not None:
-        node.part_problems.append(gate.timeline.problem)
-        await access.reload_state()  # the first read came before the recovery
+    await _recover_restored_etcd(gate, access, node)
     dependencies = _PartDependencies(
         store, unreadable, data_directory, metrics, kept_access, access, keys.keyring, recovery
     )
@@ -204,6 +200,19 @@ async def web_parts(
     )
     sign_ins = await _create_oidc_sign_in(settings.access.authentication_file, web.access, sessions)
     return EtcdClustersPart(clusters), WebPart(live, sessions, web.access, sign_ins)
+
+
+def _stores_for_access_control(
+    store: Store, gate: GatedStore, backend: Backend
+) -> tuple[Store, Store]:
+    # In a restore of the embedded store, `AccessPreserver` needs the tokens while the gate is shut.
+    return (gate, gate) if backend.etcd else (store, backend.own)
+
+
+async def _recover_restored_etcd(gate: GatedStore, access: AccessControl, node: NodeState) -> None:
+    if gate.timeline is not None:
+        node.part_problems.append(gate.timeline.problem)
+        await access.reload_state()  # the first read came before the recovery
 
 
 async def _open_access_control(access: AccessControl, node: NodeState, backend: Backend) -> None:
