@@ -66,3 +66,17 @@ async def test_the_end_of_a_container_is_reported(
         await asyncio.wait((first,), timeout=1)
     assert first.result() == "1"
     await ends.aclose()
+
+
+async def test_a_sandbox_can_be_stopped_while_it_starts(
+    runtime: ContainerRuntime, tmp_path: Path
+) -> None:
+    """The stop broke the setup of its network, and both closed its namespaces."""
+    for uid in "12345":
+        pod = SandboxConfig(namespace="tests", name="one", uid=uid, log_directory=tmp_path)
+        starting = asyncio.ensure_future(runtime.run_sandbox(pod))
+        while not starting.done():
+            for sandbox in await runtime.list_sandboxes({}):
+                await runtime.stop_sandbox(sandbox.id)
+        await runtime.remove_sandbox(await starting)
+    assert not await runtime.list_sandboxes({})

@@ -45,6 +45,8 @@ class SimulatedSandbox:
     namespaces: Namespaces | None = None
     addresses: list[str] = field(default_factory=list)
     is_ready: bool = True
+    network_lock: asyncio.Lock = field(default_factory=asyncio.Lock)
+    """A stop can arrive while the network is being set up."""
     pause_process: Process | None = None
     """The pause process, which holds a shared PID namespace."""
     pause_lock: asyncio.Lock = field(default_factory=asyncio.Lock)

@@ -90,12 +90,14 @@ class SimulatedRuntime:
         if has_network and self._networks is not None:
             netns_path = sandbox.namespaces.paths["net"]
             try:
-                sandbox.addresses = await self._networks.add(
-                    sandbox_id, netns_path, config.port_mappings
-                )
+                async with sandbox.network_lock:
+                    sandbox.addresses = await self._networks.add(
+                        sandbox_id, netns_path, config.port_mappings
+                    )
             except Unavailable:
                 del self.sandboxes[sandbox_id]
                 sandbox.namespaces.close()
+                sandbox.namespaces = None
                 raise
         elif options.network != pb.NODE:
             sandbox.addresses = [_LOOPBACK]
@@ -113,7 +115,9 @@ class SimulatedRuntime:
         if sandbox.pause_process is not None:
             sandbox.pause_process.send(signal.SIGKILL)
             await sandbox.pause_process.exited.wait()
-        if sandbox.namespaces is not None:
+        async with sandbox.network_lock:
+            if sandbox.namespaces is None:
+                return
             netns_path = sandbox.namespaces.paths.get("net")
             if netns_path and self._networks is not None:
                 await self._networks.remove(sandbox.id, netns_path, sandbox.config.port_mappings)
