@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 from typing import TYPE_CHECKING
 
 import pytest
@@ -21,6 +22,10 @@ if TYPE_CHECKING:
     from tests.support.nodes.containerd import Containerd
 
 RUNTIMES = ("simulated",)
+SLOW_PLUGIN = """#!/bin/sh
+[ "$CNI_COMMAND" = ADD ] && sleep 1
+test -e "$CNI_NETNS" && echo "$CNI_COMMAND" >>"$0.log"
+"""
 
 
 @pytest_asyncio.fixture
@@ -69,14 +74,20 @@ async def test_the_end_of_a_container_is_reported(
 
 
 async def test_a_sandbox_can_be_stopped_while_it_starts(
-    runtime: ContainerRuntime, tmp_path: Path
+    runtime: ContainerRuntime, containerd: Containerd, tmp_path: Path
 ) -> None:
     """The stop broke the setup of its network, and both closed its namespaces."""
-    for uid in "12345":
-        pod = SandboxConfig(namespace="tests", name="one", uid=uid, log_directory=tmp_path)
-        starting = asyncio.ensure_future(runtime.run_sandbox(pod))
+    plugin, network = tmp_path / "plugin", containerd.directory / "cni" / "00-slow.conf"
+    plugin.write_text(SLOW_PLUGIN)
+    plugin.chmod(0o755)
+    network.write_text(json.dumps({"type": str(plugin)}))
+    pod = SandboxConfig(namespace="tests", name="one", uid="1", log_directory=tmp_path)
+    starting = asyncio.ensure_future(runtime.run_sandbox(pod))
+    try:
         while not starting.done():
             for sandbox in await runtime.list_sandboxes({}):
                 await runtime.stop_sandbox(sandbox.id)
         await runtime.remove_sandbox(await starting)
-    assert not await runtime.list_sandboxes({})
+    finally:
+        network.unlink()
+    assert plugin.with_suffix(".log").read_text().split() == ["ADD", "DEL"]
