@@ -31,6 +31,7 @@ from decube.parts.orchestrator.registry.cpu_cost import estimate_validation_cpu_
 from decube.parts.orchestrator.registry.decoding import decode_request_object
 from decube.parts.orchestrator.registry.field_manager import record_managed_fields_of_create
 from decube.parts.orchestrator.registry.reservations import plan_ip_and_port_reservations
+from decube.parts.orchestrator.registry.storage.conflicts import RETRY_S_MAX
 from decube.parts.orchestrator.registry.storage.rows import (
     encode_for_storage,
     require_size_within_limit,
@@ -64,8 +65,8 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.registry.storage.transactions import EventTtlLeaseManager
     from decube.store.protocol import Store
 
-_ATTEMPTS_MAX: Final = 32
-"""Concurrent requests compete for the last free cluster IPs, and only one wins each round."""
+_GENERATED_NAMES_MAX: Final = 32
+_COPY_ATTEMPTS_MAX: Final = 32
 _COPIED_BYTES_MAX: Final = 1024 * 1024
 """The total size of the copies that are written together."""
 
@@ -102,13 +103,14 @@ class ObjectCreator:
         metadata = item["metadata"]
         is_generated = bool(metadata.get("generateName")) and not body["metadata"].get("name")
         store = store_with_version_conversion(self._store, kind, self._converter)
-        is_taken = False
-        for attempt in range(_ATTEMPTS_MAX):
+        deadline_s = self._clock.monotonic_s() + RETRY_S_MAX
+        is_retry, generated_count = False, 1
+        while not is_retry or self._clock.monotonic_s() < deadline_s:
             key = kind.key(metadata.get("namespace", ""), metadata["name"])
             namespace_conditions = await self._namespaces.active_namespace_preconditions(
                 kind, metadata
             )
-            read_all = attempt > 0 or options.is_dry_run
+            read_all = is_retry or options.is_dry_run
             allocated, extra = await plan_ip_and_port_reservations(
                 self._store,
                 kind,
@@ -141,18 +143,19 @@ class ObjectCreator:
                 return with_crd_status_defaults(kind, written)
             if not (existing := stored_object_after_conflict(result.results)):
                 self._prepare_retry_or_raise_conflict(kind, allocated)
-                is_taken = False
-            elif is_generated:
-                metadata["name"] = generate_name(metadata["generateName"])
-                is_taken = True
-            else:
+            elif not is_generated:
                 raise _name_in_use_error(kind, existing)
-        if is_taken:
-            raise generated_name_conflict_error(kind, metadata["name"])
-        if kind is SERVICES:
-            message = "other requests keep taking the free cluster IPs or node ports: try again"
-            raise StatusError("ServiceUnavailable", message)
-        raise StatusError("ServiceUnavailable", "the namespace changes all the time: try again")
+            elif generated_count == _GENERATED_NAMES_MAX:
+                raise generated_name_conflict_error(kind, metadata["name"])
+            else:
+                metadata["name"] = generate_name(metadata["generateName"])
+                generated_count += 1
+            is_retry = True
+        contended = (
+            "free cluster IPs or node ports" if kind is SERVICES else "namespace or its quotas"
+        )
+        message = f"other requests kept changing the {contended}: try again"
+        raise StatusError("ServiceUnavailable", message)
 
     def _prepare_retry_or_raise_conflict(self, kind: ResourceKind, item: Object) -> None:
         """Prepare to retry a failed create transaction, by dropping the cached namespace.
@@ -213,7 +216,7 @@ class ObjectCreator:
         """Store a copy in its own transaction (see `batches.py`). Return its name and revision."""
         metadata = {**item["metadata"], "uid": self._ids.uid()}
         namespace = metadata.get("namespace", "")
-        for _ in range(_ATTEMPTS_MAX):
+        for _ in range(_COPY_ATTEMPTS_MAX):
             name = metadata["name"] = generate_name(metadata["generateName"])
             conditions = await self._namespaces.active_namespace_preconditions(kind, metadata)
             put = Put(

@@ -14,13 +14,14 @@ from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import CONFIG_MAPS, NAMESPACES, NODES, REPLICA_SETS
 from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
 from decube.parts.orchestrator.registry.service import Registry
-from decube.store.types import Put, Txn
+from decube.store.types import KeyRange, Put, RangeRequest, Txn
 from decube.store.wrappers import DelegatingStore
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Callable
 
     from decube.parts.orchestrator.model.metadata import Object
+    from decube.store.protocol import Store
     from decube.store.types import TxnResult
 
 
@@ -153,6 +154,37 @@ async def test_a_name_that_cannot_be_generated_is_the_reason() -> None:
         with pytest.raises(StatusError, match="not able to generate a unique name") as raised:
             await registry.create(CONFIG_MAPS, item, WriteOptions())
     assert raised.value.reason == "AlreadyExists"
+
+
+class NamespaceRewriter(DelegatingStore):
+    """Rewrites the namespace before a number of transactions, which takes 0.1 s each time."""
+
+    def __init__(self, store: Store) -> None:
+        super().__init__(store)
+        self.clock = ManualClock()
+        self.rewrites_left = 0
+
+    async def txn(self, request: Txn) -> TxnResult:
+        if self.rewrites_left:
+            self.rewrites_left -= 1
+            read = await self.range(RangeRequest(range=KeyRange(NAMESPACES.key("", "default"))))
+            await super().txn(Txn(success=(Put(read.kvs[0].key, read.kvs[0].value),)))
+            await self.clock.advance(0.1)
+        return await super().txn(request)
+
+
+async def test_a_create_is_retried_until_its_deadline() -> None:
+    """It failed after 32 conflicts, which three servers can have within a second."""
+    async with embedded() as store:
+        rewriter = NamespaceRewriter(store)
+        registry = Registry(rewriter, rewriter.clock, SequentialIds())
+        await registry.create(NAMESPACES, {"metadata": {"name": "default"}}, WriteOptions())
+        rewriter.rewrites_left = 50
+        await registry.create(CONFIG_MAPS, config_map("a"), WriteOptions())
+        rewriter.rewrites_left = 1000
+        with pytest.raises(StatusError, match="kept changing the namespace") as raised:
+            await registry.create(CONFIG_MAPS, config_map("b"), WriteOptions())
+    assert raised.value.code == 503
 
 
 async def test_two_nodes_cannot_have_the_same_pod_cidr(registry: Registry) -> None:
