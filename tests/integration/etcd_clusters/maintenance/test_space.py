@@ -27,7 +27,7 @@ def fill(machine: ManagedMachine, megabytes: int) -> None:
         machine.put("large", "x" * MEGABYTE)
 
 
-@pytest.mark.slow  # it needs more than a minute on a busy machine
+@pytest.mark.slow
 def test_free_space_is_returned_on_all_members(tmp_path: Path) -> None:
     with managed_cluster(tmp_path) as cluster:
         cluster.common["defragmentation"] = {"minSize": 8 * MEGABYTE}
@@ -37,10 +37,12 @@ def test_free_space_is_returned_on_all_members(tmp_path: Path) -> None:
         fill(leader, 12)
         revision = leader.put("greeting", "hello")
         leader.call("kv/compaction", {"revision": str(revision), "physical": True})
-        wait_until(
-            lambda: all(database_bytes(member) < 8 * MEGABYTE for member in cluster.machines),
-            "all members have returned their free space",
-        )
+
+        def are_defragmented() -> bool:
+            cluster.put("small", "x")  # etcd counts freed pages only at the next write
+            return all(0 < database_bytes(member) < 8 * MEGABYTE for member in cluster.machines)
+
+        wait_until(are_defragmented, "all members have returned their free space")
         assert cluster.leader.get("greeting") == "hello"
 
 
