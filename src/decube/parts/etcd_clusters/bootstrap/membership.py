@@ -209,3 +209,4 @@ class Membership:
         if own_id not in serving or not partners:
             raise Conflict("a second learner must catch up first")
         await self._etcd.promote(url, partners[0])
+        _log.info("promoted the other learner", member=f"{partners[0]:x}")
