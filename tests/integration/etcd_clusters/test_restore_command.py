@@ -49,6 +49,26 @@ def test_a_snapshot_is_created_and_listed(tmp_path: Path) -> None:
         assert created["id"] in machine.run("snapshot", "list")
         assert "no backups" not in machine.run("snapshot", "list")
         assert "created" in machine.run("snapshot")
+        machine.kill_manager()
+        cluster.start(machine)
+        machine.wait_until_healthy()
+        wait_until(lambda: machine.ask("status")["last_backup"], "a new manager finds the backup")
+
+
+def test_the_status_shows_a_lost_manager_and_keeps_its_backup(tmp_path: Path) -> None:
+    """Its etcd kept running, so nothing seemed wrong, and the backup was "none yet"."""
+    with managed_cluster(tmp_path) as cluster:
+        cluster.common["snapshot"] = {"interval": "0"}
+        cluster.form()
+        lost, other, _ = cluster.machines
+        lost.run("snapshot")
+        wait_until(lambda: other.ask("status")["last_backup"], "the backup is known")
+        lost.kill_manager()
+        wait_until(lambda: other.ask("members")[0]["reason"], "the manager is missed")
+        status = other.ask("status")
+        assert status["machines"][0]["reason"] == "etcd runs, but its manager does not respond"
+        assert status["machines"][0]["healthy"]
+        assert status["last_backup"]
 
 
 def test_a_running_cluster_goes_back_to_a_backup(tmp_path: Path) -> None:
@@ -166,6 +186,7 @@ def test_without_encryption_each_machine_needs_the_command(tmp_path: Path) -> No
         assert "you run `decube cluster restore --replace-data` on m2, m3 too" in said
         wait_until(lambda: first.logged("must set the old data aside first"), "m1 waits")
         assert all(machine.get("late") == "lost" for machine in others)
+        wait_until(lambda: "is replacing" in first.run("status", code=7), "the status warns")
         for machine in others:
             joins = "it joins the cluster that m1 bootstraps again"
             machine.wait_until_planned(*arguments, text=joins)

@@ -110,5 +110,5 @@ def restore(
     if not dry_run and output == "table":
         report(
             "the restore continues in the background, and also replaces what is written meanwhile",
-            "`decube cluster status` shows its progress",
+            "`decube cluster status` shows its progress, and exits with 0 when writes are safe",
         )

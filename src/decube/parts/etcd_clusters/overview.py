@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 import msgspec
 
 from decube.kit.errors import DecubeError
+from decube.parts.etcd_clusters.bootstrap.restore_orders import replaced_clusters
 from decube.parts.etcd_clusters.etcd_api.client import first_response, quorum
 from decube.parts.etcd_clusters.etcd_api.messages import NO_MEMBER, Member, StatusResponse
 from decube.parts.etcd_clusters.etcd_api.shared_keys import SharedKeys, SharedSettings
@@ -122,17 +123,21 @@ def cluster_status(overview: ClusterOverview, size: int) -> ClusterStatus:
     peers = overview.live_metadata
     machines = _machine_statuses(overview)
     alarms = sorted({alarm for machine in machines for alarm in machine.alarms})
+    cluster_id = next(
+        (probed.status.header.cluster_id for probed in overview.members if probed.status), 0
+    )
     reason = ""
     if settings is None:
         reason = unhealthy_reason(overview)
+    elif cluster_id in replaced_clusters([overview.own]):
+        reason = "a restore is replacing the data, also what is written now"
     elif alarms:
         reason = f"alarm {', '.join(alarms)}: writes are rejected"
     leader_metadata = next(
         (peer for peer in peers if leader and peer.member_id == leader.member.id), None
     )
-    cluster_id = next(
-        (probed.status.header.cluster_id for probed in overview.members if probed.status), 0
-    )
+    # Backups outlive the machine that created them.
+    all_peers = [overview.own, *(other.metadata for other in overview.machines if other.metadata)]
     return ClusterStatus(
         machine=overview.own.name,
         cluster_id=f"{cluster_id:x}" if cluster_id else "",
@@ -145,8 +150,8 @@ def cluster_status(overview: ClusterOverview, size: int) -> ClusterStatus:
         version=settings.version if settings else "",
         machines=machines,
         waits_for=_blocked_change_reason(leader_metadata, peers),
-        last_backup=max(peer.last_backup for peer in peers),
-        last_verified=max(peer.last_verified for peer in peers),
+        last_backup=max(peer.last_backup for peer in all_peers),
+        last_verified=max(peer.last_verified for peer in all_peers),
         backup_problem=next((peer.backup_problem for peer in peers if peer.backup_problem), ""),
         last_removal=settings.healed_at if settings else "",
     )
@@ -209,7 +214,10 @@ def _describe_member_problem(
     probed: ProbedMember, metadata: MemberMetadata | None, machine: Machine | None
 ) -> str:
     if probed.status is not None:
-        return "" if probed.status.leader else "it knows no leader"
+        if not probed.status.leader:
+            return "it knows no leader"
+        is_unmanaged = machine is not None and machine.state in ("dead", "left")
+        return "etcd runs, but its manager does not respond" if is_unmanaged else ""
     if machine is not None and machine.state != "alive":
         return _absence_reason(machine)
     if metadata is not None and metadata.reason:
@@ -236,7 +244,7 @@ def _build_member_status(
     return MachineStatus(
         name=probed.name,
         role=role,
-        healthy=status is not None and not reason,
+        healthy=status is not None and bool(status.leader),
         reason=reason,
         member_id=f"{member.id:x}",
         peer_url=",".join(member.peer_urls),

@@ -41,6 +41,12 @@ def find_cluster_problems(cluster: KnownCluster) -> Iterator[Problem]:
                 message=f"the member {machine.name} is down{risk}: {machine.reason}",
                 next_step=f"run `decube doctor` on {machine.name}",
             )
+        elif machine.healthy and machine.reason:
+            yield warning(
+                reason="ManagerDown",
+                message=f"{machine.name}: {machine.reason}",
+                next_step=f"start DeCube on {machine.name}, or run `decube doctor` there",
+            )
     if status.waits_for:
         message = f"the cluster waits: {status.waits_for}"
         yield warning(reason="Waiting", message=message, next_step=_DETAILS)

@@ -167,6 +167,10 @@ def test_replication(fields: Fields, expected: str) -> None:
             "warning MemberDown",
         ),
         ({"machines": (MachineStatus(name="b", role="spare", healthy=False, reason="off"),)}, ""),
+        (
+            {"machines": (MachineStatus(name="b", role="leader", healthy=True, reason="alone"),)},
+            "warning ManagerDown",
+        ),
         ({"waits_for": "a machine"}, "warning Waiting"),
         ({"paused": "by ann"}, "warning Paused"),
         ({"backup_problem": "no space"}, "warning BackupFailed"),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import suppress
 from datetime import timedelta
 from typing import TYPE_CHECKING, Final, TypeAlias
 
@@ -50,6 +51,9 @@ class BackupSchedule:
 
     async def run(self) -> None:
         """Create, verify and prune backups while the local member is leader, until cancelled."""
+        with suppress(DecubeError):  # The leader reports a broken location below.
+            stored = await self.backups.newest()
+            self.last = self.last or stored
         if not self._interval_s:
             return
         while True:
@@ -72,12 +76,12 @@ class BackupSchedule:
             await self._context.clock.sleep(delay_s)
 
     async def _is_leader(self) -> bool | None:
-        """Return whether the local member is the leader, None while it does not respond."""
+        """Return whether the local member is the leader, None while no leader is known."""
         try:
             status = await self._context.etcd.status(self._context.options.local_url)
         except DecubeError:
             return None
-        return status.leader == status.header.member_id
+        return status.leader == status.header.member_id if status.leader else None
 
     async def create(
         self,
