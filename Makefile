@@ -207,7 +207,7 @@ debian-root:
 	@test -d tools/peers/bin/debian-root || { \
 	  debootstrap --variant=minbase --include=systemd,dbus bookworm tools/peers/bin/debian-root.new \
 	    >/dev/null 2>&1 && mv tools/peers/bin/debian-root{.new,}; } || \
-	  echo "debian-root: debootstrap needs root, so tests of installations will be skipped"
+	  echo "debian-root: it needs debootstrap and root, so tests of installations will be skipped"
 
 # The kernel of the emulated machine, without the drivers of real hardware, and AppArmor's parser.
 debian-kernel:
