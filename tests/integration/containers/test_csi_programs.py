@@ -83,7 +83,7 @@ class Disks:
 
 def _roles(program: str) -> Path:
     """Return the manifest with the roles that the makers of a program publish."""
-    command = ["go", "list", "-m", "-f", "{{.Path}} {{.Dir}}", "all"]
+    command = ["go", "list", "-f", "{{.Module.Path}} {{.Module.Dir}}", "tool"]
     done = subprocess.run(
         command, cwd=PEERS.parent / "csi", capture_output=True, text=True, check=True
     )
