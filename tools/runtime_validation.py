@@ -28,10 +28,6 @@ from tools.runtime_reports import compare, page, summary
 from tools.servers import PEERS
 
 SUITE: Final = PEERS / "critest"
-_MIRROR: Final = """
-  [plugins."io.containerd.grpc.v1.cri".registry]
-    config_path = "{directory}/registries"
-"""
 _HOSTS: Final = """
 server = "http://{address}"
 [host."http://{address}"]
@@ -54,9 +50,7 @@ class Mirrored(Containerd):
 
     def start(self) -> None:
         """Start with a mirror of all registries."""
-        settings = self.directory / "config.toml"
-        settings.write_text(settings.read_text() + _MIRROR.format(directory=self.directory))
-        hosts = self.directory / "registries" / "_default" / "hosts.toml"
+        hosts = self.directory / "certs.d" / "_default" / "hosts.toml"
         hosts.parent.mkdir(parents=True)
         hosts.write_text(_HOSTS.format(address=self.mirror))
         super().start()
