@@ -16,9 +16,10 @@ its containers run without a process until they are stopped.
 
 from __future__ import annotations
 
+import asyncio
 import hashlib
 import time
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 
@@ -33,6 +34,9 @@ if TYPE_CHECKING:
     import grpc
 
     _Context = grpc.aio.ServicerContext[object, object]
+
+_PULL_S: Final = 0.01
+"""A real pull can be cancelled, which `critest` checks with a deadline of 1 ms."""
 
 
 class SimulatedImage(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -123,6 +127,7 @@ class ImageService(ImageServiceServicer):
 
     async def PullImage(self, request: pb.PullImageRequest, _: _Context) -> pb.PullImageResponse:
         """Mark an image of the catalogue as present."""
+        await asyncio.sleep(_PULL_S)
         return pb.PullImageResponse(image_ref=self._catalogue.pull(request.image.image))
 
     async def ListImages(self, request: pb.ListImagesRequest, _: _Context) -> pb.ListImagesResponse:
