@@ -24,6 +24,7 @@ use tokio::time::Instant;
 
 use crate::connection::Client;
 use crate::exchange::{Chunk, Exchange};
+use crate::half_close::HalfClose;
 use crate::rejection::Rejection;
 use crate::socket::{LINGER_TIME, Socket};
 use crate::target::encode_request_line;
@@ -69,12 +70,14 @@ struct Connection {
     phase: Cell<Phase>,
     /// The latest request.
     transfer: RefCell<Option<Transfer<Incoming>>>,
+    half_close: RefCell<HalfClose>,
 }
 
 /// Serves requests until the connection must close. Returns how long it should linger.
 pub(crate) async fn serve(socket: &Socket, client: Client) -> Duration {
     let phase = Cell::new(Phase::Idle { until: Instant::now() + client.server.limits.timeout });
-    let connection = Rc::new(Connection { client, phase, transfer: RefCell::default() });
+    let (transfer, half_close) = Default::default();
+    let connection = Rc::new(Connection { client, phase, transfer, half_close });
     let (served, unparsed) = run_hyper(socket, &connection).await;
     let (limits, transfer) = (&connection.client.server.limits, connection.transfer.take());
     if let (Phase::Switched, Some(transfer)) = (connection.phase.get(), &transfer) {
@@ -115,6 +118,7 @@ async fn run_hyper(socket: &Socket, connection: &Rc<Connection>) -> (Result<(), 
     let io = ObservedSocket { socket: socket.clone(), connection: Rc::clone(connection) };
     let mut hyper = Builder::new()
         .header_read_timeout(None)
+        .half_close(true)
         .max_headers(HEADERS_MAX)
         .max_header_size(header_bytes_max)
         .max_buf_size(header_bytes_max.max(BUFFER_BYTES))
@@ -135,6 +139,9 @@ async fn run_hyper(socket: &Socket, connection: &Rc<Connection>) -> (Result<(), 
         let deadline = match connection.phase.get() {
             Phase::Idle { until } => until,
             Phase::Receiving { since } => since + server.limits.timeout,
+            Phase::Responding if connection.is_client_gone(socket, context) => {
+                return Poll::Ready(Err(Failure::Socket));
+            }
             Phase::Responding | Phase::Flushing { .. } => return Poll::Pending,
             Phase::Switched | Phase::Closed => return Poll::Ready(Ok(())),
         };
@@ -200,12 +207,14 @@ impl Connection {
         };
         let version = request.version();
         self.transfer.replace(Some(Transfer::new(request, &self.client, began, None)));
+        self.half_close.take();
         let connection = Rc::clone(self);
         poll_fn(move |context| {
             let mut transfer = connection.transfer.borrow_mut();
             let transfer = transfer.as_mut().ok_or(io::ErrorKind::ConnectionAborted)?;
             let head = ready!(transfer.poll_head(context));
             let mut head = head.ok_or(io::ErrorKind::ConnectionAborted)?;
+            connection.half_close.borrow_mut().begin_response();
             // hyper chooses the framing.
             head.headers_mut().remove(TRANSFER_ENCODING);
             let then = if head.status() == StatusCode::SWITCHING_PROTOCOLS {
@@ -220,6 +229,14 @@ impl Connection {
             let connection = Rc::clone(&connection);
             Poll::Ready(Ok(head.map(|()| ResponseBody { connection, then, is_complete: false })))
         })
+    }
+
+    /// While a body arrives, it is hyper that reads the socket and notices its end.
+    fn is_client_gone(&self, socket: &Socket, context: &mut Context<'_>) -> bool {
+        if !self.transfer.borrow().as_ref().is_some_and(Transfer::is_request_complete) {
+            return false;
+        }
+        self.half_close.borrow_mut().is_client_gone(&socket.poll_end_of_input(context), context)
     }
 
     fn is_between_requests(&self) -> bool {

@@ -11,6 +11,7 @@
 
 mod connection;
 mod exchange;
+mod half_close;
 mod head;
 mod http1;
 mod http2;

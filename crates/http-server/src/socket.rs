@@ -3,6 +3,7 @@
 use std::cell::RefCell;
 use std::future::poll_fn;
 use std::io::{self, IoSlice};
+use std::mem::MaybeUninit;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, ready};
@@ -17,6 +18,8 @@ use crate::timer::Timer;
 
 /// How long a client may still send after an error.
 pub(crate) const LINGER_TIME: Duration = Duration::from_secs(1);
+
+const READ_AHEAD_BYTES: usize = 8 << 10;
 
 pub(crate) trait Stream: AsyncRead + AsyncWrite + Unpin + 'static {}
 
@@ -50,6 +53,18 @@ impl Socket {
     pub(crate) fn unread(&self, bytes: &[u8]) {
         let unread = &mut self.0.borrow_mut().unread;
         *unread = [bytes, unread].concat().into();
+    }
+
+    /// Ready if the client's input has ended, and all of it was read. Consumes nothing.
+    pub(crate) fn poll_end_of_input(&self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let Buffered { stream, unread, .. } = &mut *self.0.borrow_mut();
+        if unread.is_empty() {
+            let mut room = [MaybeUninit::uninit(); READ_AHEAD_BYTES];
+            let mut buffer = ReadBuf::uninit(&mut room);
+            ready!(Pin::new(stream).poll_read(context, &mut buffer))?;
+            *unread = Bytes::copy_from_slice(buffer.filled());
+        }
+        if unread.is_empty() { Poll::Ready(Ok(())) } else { Poll::Pending }
     }
 
     /// Appends to the buffer, whatever its size.

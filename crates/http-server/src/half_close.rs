@@ -1,0 +1,61 @@
+//! Tells an HTTP/1 client that has left from one that has only closed its sending side.
+//!
+//! Both look the same to a server. But `printf ... | nc` closes together with its request and still
+//! reads, and a client that gives up closes later. Its request must then end at once: it may be a
+//! watch, or wait for a lease.
+
+use std::io;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::timer::Timer;
+
+/// How soon after the request its client can close and still expect the response.
+const HALF_CLOSE_TIME: Duration = Duration::from_millis(100);
+
+/// How long that response may take, because the client may have left after all.
+const RESPONSE_TIME: Duration = Duration::from_secs(5);
+
+/// What the end of the client's input means for one complete request.
+#[derive(Default)]
+pub(crate) enum HalfClose {
+    #[default]
+    Unobserved,
+    Possible {
+        until: Instant,
+    },
+    Impossible,
+    Happened {
+        deadline: Instant,
+        timer: Timer,
+    },
+}
+
+impl HalfClose {
+    /// A client that closes after the response has begun has read all it wants.
+    pub(crate) fn begin_response(&mut self) {
+        if !matches!(self, Self::Happened { .. }) {
+            *self = Self::Impossible;
+        }
+    }
+
+    /// Whether the request must be cancelled, given the state of the client's input.
+    pub(crate) fn is_client_gone(
+        &mut self,
+        end_of_input: &Poll<io::Result<()>>,
+        context: &mut Context<'_>,
+    ) -> bool {
+        if let Self::Unobserved = self {
+            *self = Self::Possible { until: Instant::now() + HALF_CLOSE_TIME };
+        }
+        let Poll::Ready(Ok(())) = end_of_input else { return end_of_input.is_ready() };
+        if matches!(self, Self::Possible { until } if Instant::now() < *until) {
+            let deadline = Instant::now() + RESPONSE_TIME;
+            *self = Self::Happened { deadline, timer: Timer::default() };
+        }
+        let Self::Happened { deadline, timer } = self else { return true };
+        timer.has_passed(*deadline, context)
+    }
+}
