@@ -133,7 +133,7 @@ def test_the_guides_on_operating_three_machines(
     wait_until(lambda: machines[1].name not in ready_nodes(machines[0]), "it is dead", 300)
     remove_server, delete_node = guide.commands("sudo decube cluster remove")
     first.run(f"{remove_server} --yes; {delete_node}")
-    assert machines[1].name not in first.run("decube get nodes")
+    assert machines[1].name not in first.run("decube get nodes").split()
 
 
 def test_the_guides_on_releases_and_the_doctor(lab: Lab, download: Release, tmp_path: Path) -> None:

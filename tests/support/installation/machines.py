@@ -140,6 +140,7 @@ class Machine:
         if self._unshare is None:
             return
         if self._unshare.poll() is None:
+            self._freeze_services()
             os.kill(self._init or self._unshare.pid, signal.SIGKILL)
         self._unshare.wait()
         self._unshare, self._init = None, 0
@@ -157,6 +158,14 @@ class Machine:
         """Make a machine that is off blank again."""
         assert not self.is_on
         shutil.rmtree(self._disk, ignore_errors=True)
+
+    def _freeze_services(self) -> None:
+        """Otherwise they outlive systemd by a moment, and can record its end as a failure."""
+        for cgroup in self._cgroups:
+            for directory, _, _ in os.walk(cgroup / "system.slice"):
+                with suppress(OSError):  # The service has ended.
+                    for pid in Path(directory, "cgroup.procs").read_text().split():
+                        os.kill(int(pid), signal.SIGSTOP)
 
     def _enter_cgroups(self) -> None:
         restore_signals()
