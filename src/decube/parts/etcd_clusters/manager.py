@@ -228,7 +228,7 @@ class StatusPublisher:
         while True:
             self._machines.update(
                 waits_for=self._healer.waits_for or self._maintainer.waits_for,
-                last_backup=_backup_timestamp(self._schedule.last),
+                last_backup=_backup_timestamp(self._schedule.last or self._schedule.found_at_start),
                 last_verified=_backup_timestamp(self._schedule.last_verified),
                 backup_problem=self._schedule.problem,
             )

@@ -16,7 +16,7 @@ from decube.parts.etcd_clusters.bootstrap.restore_orders import replaced_cluster
 from decube.parts.etcd_clusters.etcd_api.client import first_response, quorum
 from decube.parts.etcd_clusters.etcd_api.messages import NO_MEMBER, Member, StatusResponse
 from decube.parts.etcd_clusters.etcd_api.shared_keys import SharedKeys, SharedSettings
-from decube.parts.etcd_clusters.types import ClusterStatus, MachineStatus, Role
+from decube.parts.etcd_clusters.types import RESTORE_REASON, ClusterStatus, MachineStatus, Role
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -130,7 +130,7 @@ def cluster_status(overview: ClusterOverview, size: int) -> ClusterStatus:
     if settings is None:
         reason = unhealthy_reason(overview)
     elif cluster_id in replaced_clusters([overview.own]):
-        reason = "a restore is replacing the data, also what is written now"
+        reason = RESTORE_REASON
     elif alarms:
         reason = f"alarm {', '.join(alarms)}: writes are rejected"
     leader_metadata = next(

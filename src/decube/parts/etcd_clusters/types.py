@@ -7,6 +7,7 @@ from typing import Literal
 import msgspec
 
 Role = Literal["leader", "follower", "learner", "spare", "waiting", "unknown"]
+RESTORE_REASON = "a restore is replacing the data, also what is written now"
 
 
 class _Value(msgspec.Struct, frozen=True, kw_only=True):

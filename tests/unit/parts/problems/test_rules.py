@@ -17,7 +17,12 @@ from decube.daemon.problems.server import find_quota_problems, find_server_probl
 from decube.model.replication import ReplicationState
 from decube.model.timestamps import rfc3339
 from decube.parts.etcd_clusters.problems import find_cluster_problems
-from decube.parts.etcd_clusters.types import ClusterStatus, KnownCluster, MachineStatus
+from decube.parts.etcd_clusters.types import (
+    RESTORE_REASON,
+    ClusterStatus,
+    KnownCluster,
+    MachineStatus,
+)
 from decube.parts.jobs.problems import find_failed_runs, find_missed_schedules, find_waiting_run
 from decube.parts.jobs.runs.types import Run
 from decube.parts.jobs.schedules.types import Schedule
@@ -173,6 +178,7 @@ def test_replication(fields: Fields, expected: str) -> None:
         ),
         ({"waits_for": "a machine"}, "warning Waiting"),
         ({"paused": "by ann"}, "warning Paused"),
+        ({"healthy": False, "reason": RESTORE_REASON}, "error Restoring"),
         ({"backup_problem": "no space"}, "warning BackupFailed"),
         (None, "error Unreachable"),
     ],

@@ -46,14 +46,15 @@ class BackupSchedule:
         self._next_verify_check_s = context.clock.monotonic_s()
         self._create_lock = asyncio.Lock()
         self.last: Backup | None = None
+        self.found_at_start: Backup | None = None
+        """Only for the status: by now it may be outdated or pruned."""
         self.last_verified: Backup | None = None
         self.problem = ""
 
     async def run(self) -> None:
         """Create, verify and prune backups while the local member is leader, until cancelled."""
         with suppress(DecubeError):  # The leader reports a broken location below.
-            stored = await self.backups.newest()
-            self.last = self.last or stored
+            self.found_at_start = await self.backups.newest()
         if not self._interval_s:
             return
         while True:
