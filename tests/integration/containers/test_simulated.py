@@ -91,3 +91,4 @@ async def test_a_sandbox_can_be_stopped_while_it_starts(
     finally:
         network.unlink()
     assert plugin.with_suffix(".log").read_text().split() == ["ADD", "DEL"]
+    assert not await runtime.list_sandboxes({})

@@ -105,7 +105,7 @@ class ObjectCreator:
         store = store_with_version_conversion(self._store, kind, self._converter)
         deadline_s = self._clock.monotonic_s() + RETRY_S_MAX
         is_retry, generated_count = False, 1
-        while not is_retry or self._clock.monotonic_s() < deadline_s:
+        while self._clock.monotonic_s() < deadline_s:
             key = kind.key(metadata.get("namespace", ""), metadata["name"])
             namespace_conditions = await self._namespaces.active_namespace_preconditions(
                 kind, metadata

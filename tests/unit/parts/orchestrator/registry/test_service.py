@@ -14,7 +14,8 @@ from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import CONFIG_MAPS, NAMESPACES, NODES, REPLICA_SETS
 from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
 from decube.parts.orchestrator.registry.service import Registry
-from decube.store.types import KeyRange, Put, RangeRequest, Txn
+from decube.parts.orchestrator.registry.storage.rows import read_stored_object
+from decube.store.types import Put, Txn
 from decube.store.wrappers import DelegatingStore
 
 if TYPE_CHECKING:
@@ -167,14 +168,14 @@ class NamespaceRewriter(DelegatingStore):
     async def txn(self, request: Txn) -> TxnResult:
         if self.rewrites_left:
             self.rewrites_left -= 1
-            read = await self.range(RangeRequest(range=KeyRange(NAMESPACES.key("", "default"))))
-            await super().txn(Txn(success=(Put(read.kvs[0].key, read.kvs[0].value),)))
+            row = await read_stored_object(self, NAMESPACES, "", "default")
+            await super().txn(Txn(success=(Put(row.key, row.value),)))
             await self.clock.advance(0.1)
         return await super().txn(request)
 
 
 async def test_a_create_is_retried_until_its_deadline() -> None:
-    """It failed after 32 conflicts, which three servers can have within a second."""
+    """It failed after 32 conflicts with patches of its namespace."""
     async with embedded() as store:
         rewriter = NamespaceRewriter(store)
         registry = Registry(rewriter, rewriter.clock, SequentialIds())
