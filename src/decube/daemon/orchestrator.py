@@ -129,7 +129,7 @@ class Orchestrator:
             node,
             signs_rest=node.settings.security.issue_certificates,
         )
-        node.part_problems.append(self.part.health.problem_summary)
+        node.part_problems += [self.part.health.problem_summary, self.part.startup_problem]
         if settings.manifests_dir:
             directory, name = Path(settings.manifests_dir), node.settings.node.id
             node.part_problems.append(self.part.add_manifest_applier_task(directory, name))

@@ -77,6 +77,35 @@ def test_a_server_starts_closed_on_damaged_rows(tmp_path: Path) -> None:
         node.kubectl("wait", "--for=create", "namespace/default", "--timeout=60s")
 
 
+async def test_only_the_addresses_of_a_damaged_service_are_released(tmp_path: Path) -> None:
+    """They stayed reserved, so the Service could never be created again."""
+    data, damaged = tmp_path / "data", (b"core/services/default/a", b"reserved/node-ports/30002")
+    with Orchestrator(tmp_path) as node:
+
+        def create(name: str, number: int, *, is_ok: bool = True) -> str:
+            ports = [{"port": 80, "nodePort": 30000 + number}]
+            spec = {"type": "NodePort", "clusterIP": f"10.96.1.{number}", "ports": ports}
+            service = {"apiVersion": "v1", "kind": "Service", "metadata": {"name": name}}
+            given = json.dumps(service | {"spec": spec})
+            return node.kubectl("create", "-f", "-", given=given, is_ok=is_ok)
+
+        node.ensure_started()
+        create("a", 1)
+        create("b", 2)
+        node.stop()
+        store = await open_embedded(Settings(), data)
+        puts = tuple(Put(b"/decube/kubernetes/" + key, GARBAGE) for key in damaged)
+        await store.txn(Txn(success=puts))
+        await store.close()
+
+        done = Cli()("store", "repair", "--data-dir", str(data), "--yes", "-o", "json")
+        names = [row["key"].rpartition("/")[2] for row in json.loads(done.stdout)["rows"]]
+        assert names == ["a", "10.96.1.1", "10.96.1.1", "30001"]
+        node.ensure_started()
+        create("a", 1)
+        assert "already allocated" in create("c", 2, is_ok=False)
+
+
 async def test_the_rows_of_an_etcd_are_repaired(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -6,6 +6,8 @@ import json
 from typing import TYPE_CHECKING
 
 from tests.support.orchestrator.server import Orchestrator
+from tests.support.waiting import wait_until
+from tools.servers import ServerProcess
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -36,3 +38,18 @@ def test_the_first_commands_of_users_work(tmp_path: Path) -> None:
         server.stop()
         server.ensure_started()
         server.kubectl("apply", "-f", "-", "--as=bob", given=json.dumps(_POD))
+
+
+def test_a_server_is_not_healthy_before_its_system_objects_exist(tmp_path: Path) -> None:
+    """Scripts that waited for `decube health` found no namespaces. A quota prolongs that state."""
+    with Orchestrator(tmp_path) as server:
+        server.ensure_started()
+        server.kubectl("create", "quota", "none", "--hard=services=0")
+        server.kubectl("wait", "quota/none", "--for=jsonpath={.status.hard.services}=0")
+        server.kubectl("delete", "service/kubernetes")
+        server.stop()
+        server.start()
+        ServerProcess.wait_until_ready(server)
+        assert "waits for its system objects" in server.get_from_rest_port("/health").text
+        server.kubectl("delete", "quota/none")
+        wait_until(lambda: '"healthy"' in server.get_from_rest_port("/health").text, "healthy")

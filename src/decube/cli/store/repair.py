@@ -32,6 +32,7 @@ from decube.parts.jobs.runs.storage import FINISHED_RUNS, RUNS
 from decube.parts.jobs.schedules.types import SCHEDULES
 from decube.parts.leases.service import LEASES
 from decube.parts.orchestrator.identity.revocations import REVOCATIONS
+from decube.parts.orchestrator.registry.reservations import find_orphaned_reservations
 from decube.store.pages import read_all
 from decube.store.types import Delete, KeyRange, Put, Txn, has_revision
 
@@ -89,12 +90,15 @@ class DamagedRow(NamedTuple):
 
 
 async def find_damaged_rows(store: Store) -> list[DamagedRow]:
-    """Return the rows of DeCube's own objects that cannot be decoded."""
-    return [
+    """Return DeCube's own rows that cannot be decoded, and orphaned reservations."""
+    damaged = [
         DamagedRow(row, problem, _least_privilege_replacement(row.key))
         async for row in read_all(store, KeyRange.prefix(ROOT.encode()))
         if (problem := _decode_error_message(row))
     ]
+    orphans = await find_orphaned_reservations(store, {damage.row.key for damage in damaged})
+    problem = "reserved for a Service or node that is damaged or gone"
+    return [*damaged, *(DamagedRow(row, problem, None) for row in orphans)]
 
 
 def _decode_error_message(row: KeyValue) -> str:

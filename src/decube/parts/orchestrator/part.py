@@ -222,6 +222,10 @@ class KubernetesControlPlanePart(Part):
         """Wait until RBAC is loaded and the system objects exist, or until a timeout."""
         await self._readiness.wait_until_ready()
 
+    def startup_problem(self) -> str:
+        """Return why the API is not ready yet, or ""."""
+        return "" if self._readiness.is_ready else "the Kubernetes API waits for its system objects"
+
     async def run_controllers_and_scheduler(self, store: Store) -> None:
         """Run the controllers and the scheduler until cancelled.
 

@@ -23,6 +23,8 @@ import uuid
 from ipaddress import ip_address
 from typing import TYPE_CHECKING, Final, cast
 
+import msgspec
+
 from decube.kit.net.ip_families import ip_family_of
 from decube.parts.orchestrator.model.errors import StatusError, internal_error, invalid
 from decube.parts.orchestrator.model.field_errors import FieldErrorList
@@ -39,9 +41,12 @@ from decube.parts.orchestrator.registry.storage.transactions import (
     NO_EXTRA_OPERATIONS,
     ExtraTxnOperations,
 )
-from decube.store.types import Delete, KeyRange, Operation, Put, RangeRequest, is_absent
+from decube.store import pages
+from decube.store.types import Delete, KeyRange, KeyValue, Operation, Put, RangeRequest, is_absent
 
 if TYPE_CHECKING:
+    from collections.abc import Container
+
     from decube.model.cluster_networks import ClusterNetworks
     from decube.parts.orchestrator.model.api import Node, Service, ServiceSpec
     from decube.store.protocol import Store
@@ -130,6 +135,42 @@ async def plan_release_for_unreadable_object(
     result = await store.range(RangeRequest(range=KeyRange.prefix(_KEY_PREFIX.encode())))
     names = [_reserved_ip_or_port_from_key(row.key) for row in result.kvs if row.value == holder]
     return ExtraTxnOperations((), _operations_to_delete_reservations(names[:_RESERVATIONS_MAX]))
+
+
+async def find_orphaned_reservations(store: Store, deleted: Container[bytes]) -> list[KeyValue]:
+    """Return the reservations and their IPAddresses that have no holder once keys are `deleted`."""
+    prefix = KeyRange.prefix(_KEY_PREFIX.encode())
+    orphans = {row.key: row async for row in pages.read_all(store, prefix)}
+    holders: set[bytes] = set()
+    for kind in (SERVICES, NODES):
+        async for row in pages.read_all(store, KeyRange.prefix(kind.key_prefix.encode())):
+            if row.key not in deleted:
+                holders.add(row.key.removeprefix(kind.key_prefix.encode()))
+                # A damaged reservation no longer names its holder.
+                for key in _reservation_keys_of_row(kind, row):
+                    orphans.pop(key, None)
+    found: list[KeyValue] = []
+    for key, row in orphans.items():
+        if row.value in holders:
+            continue
+        addresses = _cluster_ips_of_reservations([_reserved_ip_or_port_from_key(key)])
+        rows: list[KeyValue] = []
+        for related in (*map(_ip_address_storage_key, addresses), key):
+            rows += (await store.range(RangeRequest(range=KeyRange(related)))).kvs
+        if row in rows:  # Otherwise a running server has released it during this search.
+            found += rows
+    return [row for row in found if row.key not in deleted]
+
+
+def _reservation_keys_of_row(kind: ResourceKind, row: KeyValue) -> list[bytes]:
+    """Return the keys that a stored Service or node needs; none if it is unreadable."""
+    try:
+        item = msgspec.json.decode(row.value)
+        if kind is NODES:
+            return _pod_cidr_reservation_keys(item)
+        return list(map(_ip_or_port_reservation_key, _ip_and_port_reservations_of(item)))
+    except (ValueError, LookupError, TypeError, AttributeError, msgspec.DecodeError):
+        return []
 
 
 def _reserved_ip_or_port_from_key(key: bytes) -> str:
