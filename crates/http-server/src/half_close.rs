@@ -20,7 +20,10 @@ const RESPONSE_TIME: Duration = Duration::from_secs(5);
 
 /// What the end of the client's input means for one complete request.
 #[derive(Default)]
-pub(crate) enum HalfClose {
+pub struct HalfClose(State);
+
+#[derive(Default)]
+enum State {
     #[default]
     Unobserved,
     Possible {
@@ -35,27 +38,27 @@ pub(crate) enum HalfClose {
 
 impl HalfClose {
     /// A client that closes after the response has begun has read all it wants.
-    pub(crate) fn begin_response(&mut self) {
-        if !matches!(self, Self::Happened { .. }) {
-            *self = Self::Impossible;
+    pub fn begin_response(&mut self) {
+        if !matches!(self.0, State::Happened { .. }) {
+            self.0 = State::Impossible;
         }
     }
 
     /// Whether the request must be cancelled, given the state of the client's input.
-    pub(crate) fn is_client_gone(
+    pub fn is_client_gone(
         &mut self,
         end_of_input: &Poll<io::Result<()>>,
         context: &mut Context<'_>,
     ) -> bool {
-        if let Self::Unobserved = self {
-            *self = Self::Possible { until: Instant::now() + HALF_CLOSE_TIME };
+        if let State::Unobserved = self.0 {
+            self.0 = State::Possible { until: Instant::now() + HALF_CLOSE_TIME };
         }
         let Poll::Ready(Ok(())) = end_of_input else { return end_of_input.is_ready() };
-        if matches!(self, Self::Possible { until } if Instant::now() < *until) {
+        if matches!(self.0, State::Possible { until } if Instant::now() < until) {
             let deadline = Instant::now() + RESPONSE_TIME;
-            *self = Self::Happened { deadline, timer: Timer::default() };
+            self.0 = State::Happened { deadline, timer: Timer::default() };
         }
-        let Self::Happened { deadline, timer } = self else { return true };
+        let State::Happened { deadline, timer } = &mut self.0 else { return true };
         timer.has_passed(*deadline, context)
     }
 }

@@ -25,6 +25,7 @@ mod timer;
 mod transfer;
 
 pub use exchange::Exchange;
+pub use half_close::HalfClose;
 pub use head::{Endpoints, Head, Peer};
 pub use mailbox::{Event, Request};
 pub use options::{GrpcLimits, Limits, Options};

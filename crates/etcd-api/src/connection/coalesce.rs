@@ -9,6 +9,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
+use decube_http_server::HalfClose;
 use decube_http2_frames::{HeaderRoom, Headers, PREFACE, SendBuffer};
 use decube_tls::Socket;
 use parking_lot::Mutex;
@@ -26,18 +27,56 @@ struct Inner {
     unsent: SendBuffer,
     pings: PingWatch,
     headers: Headers,
+    half_close: HalfClose,
+    is_end_withheld: bool,
+}
+
+impl Inner {
+    fn poll_read(
+        &mut self,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let Self { stream, pings, headers, .. } = self;
+        headers.poll_read(context, buffer, |context, buffer| {
+            let before = buffer.filled().len();
+            let read = Pin::new(&mut *stream).poll_read(context, buffer);
+            if read.is_pending() {
+                pings.mark_processed();
+            } else if !pings.receive(buffer.filled().get(before..).unwrap_or_default()) {
+                return Poll::Ready(Err(io::Error::other("the client pings too often")));
+            }
+            read.map_ok(|()| pings.may_be_http2())
+        })
+    }
 }
 
 impl Coalesced {
     pub(super) fn new(stream: Socket, pings: PingWatch, room: Arc<HeaderRoom>) -> Self {
         let headers = Headers::new(PREFACE.len(), room);
-        Self(Arc::new(Mutex::new(Inner { stream, unsent: SendBuffer::default(), pings, headers })))
+        Self(Arc::new(Mutex::new(Inner {
+            stream,
+            unsent: SendBuffer::default(),
+            pings,
+            headers,
+            half_close: HalfClose::default(),
+            is_end_withheld: false,
+        })))
     }
 
     /// Writes the buffer; ready when it is empty.
     pub(super) fn poll_drain(&self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let Inner { stream, unsent, .. } = &mut *self.0.lock();
+        let Inner { stream, unsent, pings, is_end_withheld, .. } = &mut *self.0.lock();
+        if *is_end_withheld && !pings.has_calls() {
+            *is_end_withheld = false;
+            context.waker().wake_by_ref();
+        }
         unsent.poll_send_with_delayed_ack(stream, context)
+    }
+
+    /// Notes a new HTTP/1 request, after which its client may close the sending side.
+    pub(super) fn begin_request(&self) {
+        self.0.lock().half_close = HalfClose::default();
     }
 
     /// Whether the client's protocol is known.
@@ -72,17 +111,20 @@ impl AsyncRead for Coalesced {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let Inner { stream, pings, headers, .. } = &mut *self.0.lock();
-        headers.poll_read(context, buffer, |context, buffer| {
-            let before = buffer.filled().len();
-            let read = Pin::new(&mut *stream).poll_read(context, buffer);
-            if read.is_pending() {
-                pings.mark_processed();
-            } else if !pings.receive(buffer.filled().get(before..).unwrap_or_default()) {
-                return Poll::Ready(Err(io::Error::other("the client pings too often")));
-            }
-            read.map_ok(|()| pings.may_be_http2())
-        })
+        let inner = &mut *self.0.lock();
+        let before = buffer.filled().len();
+        let read = inner.poll_read(context, buffer);
+        if inner.pings.may_be_http2() {
+            return read;
+        }
+        if buffer.filled().len() > before {
+            inner.half_close = HalfClose::default();
+        } else if inner.pings.has_calls() && !inner.half_close.is_client_gone(&read, context) {
+            // hyper would cancel the request at the end of the input.
+            inner.is_end_withheld = read.is_ready();
+            return Poll::Pending;
+        }
+        read
     }
 }
 
@@ -100,7 +142,8 @@ impl AsyncWrite for Coalesced {
         context: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        let Inner { stream, unsent, pings, .. } = &mut *self.0.lock();
+        let Inner { stream, unsent, pings, half_close, .. } = &mut *self.0.lock();
+        half_close.begin_response();
         let taken = ready!(unsent.poll_write(stream, context, slices))?;
         pings.send(taken);
         Poll::Ready(Ok(taken.len()))

@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use decube_http2_frames::HeaderRoom;
 use decube_tls::Socket;
-use http::Request;
+use http::{Request, Version};
 use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
@@ -121,7 +121,11 @@ impl<Router: Handler> Connections<Router> {
         let name = socket.client_name().map(Arc::new);
         let stream = Coalesced::new(socket, pings, Arc::clone(&self.header_room));
         let router = Arc::clone(&self.router);
+        let socket = stream.clone();
         let service = service_fn(move |request: Request<Incoming>| {
+            if request.version() < Version::HTTP_2 {
+                socket.begin_request();
+            }
             let reply: ResponseFuture = match &router.options().owner {
                 Some(owner) if request.uri().path() == LOCAL_ACCESS => {
                     Box::pin(ready(Ok(owner.prove(request.uri(), address))))

@@ -71,6 +71,11 @@ impl PingWatch {
         !matches!(self.preface, Preface::Other)
     }
 
+    /// Whether a call is open.
+    pub(super) fn has_calls(&self) -> bool {
+        self.calls.has_more_clones_than(CONNECTION_CLONES)
+    }
+
     /// Checks data from the client; false: it has pinged too often.
     pub(super) fn receive(&mut self, bytes: &[u8]) -> bool {
         let bytes = self.after_preface(bytes);

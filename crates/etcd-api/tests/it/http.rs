@@ -1,7 +1,7 @@
 //! The HTTP endpoints, over plain HTTP/1.1.
 
 use std::io::{Read, Write};
-use std::net::TcpStream;
+use std::net::{Shutdown, TcpStream};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -111,4 +111,31 @@ async fn unknown_paths_are_404_and_other_methods_405() {
     check(&served, "/readyz/nothing", 404, "404 page not found\n");
     assert!(request(&served, "POST", "/health").0.starts_with("HTTP/1.1 405 "));
     check(&served, "/etcdserverpb.KV/Range", 415, "this is gRPC\n");
+}
+
+/// Sends requests as `printf ... | nc` does, and returns all until the server closes.
+fn post_and_half_close(served: &Served, path: &str, body: &str, count: usize) -> String {
+    let mut stream = TcpStream::connect(served.server.local_address()).expect("a connection");
+    stream.set_read_timeout(Some(Duration::from_secs(20))).expect("a timeout");
+    let head = format!("POST {path} HTTP/1.1\r\nHost: localhost\r\nContent-Length: {}", body.len());
+    stream.write_all(format!("{head}\r\n\r\n{body}").repeat(count).as_bytes()).expect("requests");
+    stream.shutdown(Shutdown::Write).expect("a half-close");
+    let mut responses = String::new();
+    stream.read_to_string(&mut responses).expect("the end of the connection");
+    responses
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_that_half_closes_gets_its_responses() {
+    let served = serve();
+    for count in [1, 3].repeat(5) {
+        let responses = post_and_half_close(&served, "/v3/kv/put", r#"{"key":"YQ=="}"#, count);
+        assert_eq!(responses.matches("200 OK").count(), count, "{responses}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn its_watch_ends_because_it_may_have_left() {
+    let body = r#"{"create_request":{"key":"YQ=="}}"#;
+    assert!(post_and_half_close(&serve(), "/v3/watch", body, 1).contains("200 OK"));
 }
