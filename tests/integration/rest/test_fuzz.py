@@ -6,8 +6,10 @@ import asyncio
 import json
 import threading
 from typing import TYPE_CHECKING
+from urllib.parse import parse_qs, urlsplit
 
 import pytest
+import requests
 import schemathesis
 from hypothesis import HealthCheck, settings
 from schemathesis.generation.hypothesis.builder import (
@@ -106,7 +108,7 @@ def _call_and_validate(case: Case, base_url: str) -> None:
     if isinstance(case.query, dict) and "watch" in case.query:
         del case.query["watch"]  # endless, with its own tests
         excluded.append(negative_data_rejection)  # it can have been the only invalid value
-    if isinstance(case.query, dict) and case.query.get("exclude") in ("", [""], [], {}):
+    if isinstance(case.query, dict) and "exclude" in case.query and _is_sent_empty(case, base_url):
         excluded.append(negative_data_rejection)  # an invalid empty value is sent as the valid ""
     name = case.path_parameters.get("name") if case.path_parameters else None
     if isinstance(name, str) and len(name) % 2:
@@ -116,6 +118,12 @@ def _call_and_validate(case: Case, base_url: str) -> None:
         known = known_snapshot if "snapshots" in case.operation.path else known_lease
         case.path_parameters["id"] = known[0]
     case.call_and_validate(base_url=base_url, timeout=WAIT_S_MAX, excluded_checks=excluded)
+
+
+def _is_sent_empty(case: Case, base_url: str) -> bool:
+    parameters = case.as_transport_kwargs(base_url=base_url)["params"]
+    url = requests.Request("GET", base_url, params=parameters).prepare().url
+    return "exclude" not in parse_qs(urlsplit(url).query)
 
 
 def _may_be_rejected(case: Case) -> bool:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import base64
 import json
+import unicodedata
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, Any
 
@@ -148,7 +149,10 @@ def test_signed_claims_follow_the_rules(requests: Requests, changes: dict[str, A
         assert claims["exp"] > NOW_S - 31
         assert found.name == claims["sub"]
         names = (found.name, *found.groups[:-1])
-        assert all(name.isprintable() and not name.startswith("system:") for name in names)
+        assert not any(name.startswith("system:") for name in names)
+        assert found.name.isprintable()
+        # Groups of directories contain characters such as the no-break space.
+        assert not {"Cc", "Cs"} & set(map(unicodedata.category, "".join(names)))
 
 
 @SEEDED

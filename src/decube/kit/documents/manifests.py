@@ -35,6 +35,7 @@ _WORDS: Final[dict[str, Any]] = {
     for spelling in (word, word.title(), word.upper())
 } | dict.fromkeys((".nan", ".NaN", ".NAN"), math.nan)
 _INTEGER: Final = re.compile(r"[-+]?(?:0b[01]+|0o[0-7]+|0x[0-9a-f]+|[1-9][0-9]*)", re.IGNORECASE)
+_STRAY_UNDERSCORE: Final = re.compile(r"(?<![0-9])_|_(?![0-9])")
 _OCTAL: Final = re.compile(r"[-+]?0[0-7]*")
 _FLOAT: Final = re.compile(r"[-+]?(?:\.[0-9]+|[0-9]++(?:\.[0-9]*)?)(?:[eE][-+]?[0-9]+)?")
 _TYPES: Final[dict[str, tuple[type, ...]]] = {
@@ -83,9 +84,13 @@ def _resolve_scalar(text: str, tag: str) -> Any:  # noqa: ANN401 - any JSON
 def _resolve_plain_scalar(text: str) -> Any:  # noqa: ANN401 - any JSON
     if text in _WORDS:
         return _WORDS[text]
-    if text[0] not in "+-.0123456789" or len(text) > DIGITS_MAX or text.startswith("._"):
+    if text[0] not in "+-.0123456789" or len(text) > DIGITS_MAX:
+        return text
+    if text[0] == "." and _STRAY_UNDERSCORE.search(text):
         return text
     digits = text.replace("_", "")
+    if digits.startswith(("0b+", "0b-")):  # go-yaml parses the rest with its sign.
+        digits = f"{digits[2]}0b{digits[3:]}"
     base = 0 if _INTEGER.fullmatch(digits) else 8 if _OCTAL.fullmatch(digits) else None
     if base is not None and -_INT64 <= (integer := int(digits, base)) < 2 * _INT64:
         return integer
