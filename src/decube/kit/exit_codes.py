@@ -25,6 +25,7 @@ class ExitCode(IntEnum):
     STORE_STOPPED = 28
     SECRET_MISSING = 29
     NETWORKS_CHANGED = 30
+    STORE_MISSING = 31
 
 
 MEANINGS: Mapping[ExitCode, str] = {
@@ -45,6 +46,8 @@ MEANINGS: Mapping[ExitCode, str] = {
     "names it.",
     ExitCode.NETWORKS_CHANGED: "A server or agent started before it could know the cluster's "
     "networks, and they are different. The next start uses them.",
+    ExitCode.STORE_MISSING: "The server had a store, but `etcd.data_dir` and `etcd.wal_dir` lead "
+    "to none: a disk is not mounted, or a setting has changed.",
 }
 
 

@@ -46,6 +46,27 @@ def test_a_second_start_on_the_same_directory_names_the_pid(node: NodeProcess) -
     assert f"is in use by process {node.pid}" in done.stderr
 
 
+def test_a_server_whose_store_is_elsewhere_does_not_start_empty(node: NodeProcess) -> None:
+    data, disk = node.directory / "data", node.directory / "disk"
+    moved = {"DECUBE_ETCD_DATA_DIR": str(disk)}
+    node.ensure_started()
+    node.stop()
+    assert f"in {data}/etcd/wal" in rejected(data, code=31, **moved).stderr
+    assert not disk.exists()
+
+    (data / "etcd").rename(disk)
+    node.environment = {**node.environment, **moved}
+    node.ensure_started()
+    node.stop()
+    assert f"in {disk}/wal" in rejected(data, f"--data-dir={data}", code=31, **moved).stderr
+    rejected(data, code=31, DECUBE_ETCD_WAL_DIR=str(disk / "typo"), **moved)
+    disk.rename(node.directory / "unmounted")
+    assert f"delete {data}/store-location" in rejected(data, code=31, **moved).stderr
+
+    (data / "store-location").unlink()
+    node.ensure_started()
+
+
 def test_two_directories_with_one_log_are_rejected_too(node: NodeProcess, tmp_path: Path) -> None:
     node.ensure_started()
     log = node.directory / "data" / "etcd" / "wal"

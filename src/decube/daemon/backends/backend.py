@@ -9,6 +9,7 @@ from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
 from decube.config.replication import is_replication_enabled
+from decube.daemon.backends.store_location import record_store_location, reject_missing_store
 from decube.daemon.backends.stores import open_embedded, open_remote
 from decube.kit.errors import Invalid
 from decube.kit.imports import import_structlog
@@ -101,8 +102,10 @@ async def open_backend(
         tikv = await open_tikv(node, listeners, resources)
         resources.push_async_callback(listeners.drain)
         return Backend(tikv, tikv, etcd=None, logs=logs, secrets=ServerSecrets(tikv, tikv.txn))
+    reject_missing_store(settings, directory.path)
     embedded = await open_embedded(settings, directory.path)
     resources.push_async_callback(embedded.close)
+    record_store_location(settings, directory.path)
     node.health = StoreHealth(embedded)
     replication = None
     if not is_replication_enabled(settings):
