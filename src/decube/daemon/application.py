@@ -166,6 +166,7 @@ async def open_application(
         await listeners.open_grpc(parts, metrics, access, mode)
     if orchestrator is not None:
         await listeners.open_kubernetes(orchestrator)
+    node.part_problems += [part.health_problem for part in parts]
     tasks = [task for part in parts for task in part.background_tasks()]
     tasks += _process_tasks(node, certificates, orchestrator, metrics)
     tasks += _store_tasks(node, backend, dependencies, orchestrator)

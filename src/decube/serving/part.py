@@ -97,6 +97,10 @@ class Part:
         """Return the background tasks, which start when all listeners are open."""
         return ()
 
+    def health_problem(self) -> str:
+        """Return why this feature makes the server unhealthy, or ""."""
+        return ""
+
     def problem_sources(self) -> Sequence[AnyProblemSource]:
         """Return what this feature contributes to `GET /api/v1/problems`."""
         return ()

@@ -225,6 +225,10 @@ class JobsPart(Part):
             for name, find in (("schedules", problems.of_schedules), ("runs", problems.of_runs))
         )
 
+    def health_problem(self) -> str:
+        """Report logs that cannot be saved."""
+        return self.services.logs.writer.problem()
+
     async def close(self) -> None:
         """Flush the buffered logs of runs."""
         await self.services.logs.writer.close()

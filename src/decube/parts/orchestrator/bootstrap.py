@@ -22,7 +22,7 @@ from decube.parts.orchestrator.model.kinds import (
     SERVICES,
     built_in_kinds,
 )
-from decube.parts.orchestrator.model.namespaces import SYSTEM_NAMESPACES
+from decube.parts.orchestrator.model.namespaces import NODE_LEASE_NAMESPACE, SYSTEM_NAMESPACES
 from decube.parts.orchestrator.model.pod_tunnel import TUNNEL_CONFIG_MAP, TUNNEL_MODE_KEY
 from decube.parts.orchestrator.registry.admission.plugins.priority import SYSTEM_PRIORITY_CLASSES
 from decube.parts.orchestrator.registry.networks import (
@@ -43,6 +43,8 @@ if TYPE_CHECKING:
     from decube.store.protocol import Store
 
 _SERVICE_CIDR_NAME: Final = "kubernetes"
+_RECREATE_INTERVAL_S: Final = 10.0
+"""Well below the time after which a node without a Lease is not ready."""
 _log = structlog.get_logger("decube.kubernetes")
 
 
@@ -61,10 +63,7 @@ async def create_system_objects(
     for name in dict.fromkeys((*SYSTEM_NAMESPACES, *await read_namespaces_with_pods(store))):
         await _create_object_if_missing(registry, NAMESPACES, {"metadata": {"name": name}})
     await _ensure_default_service_cidr(registry)
-    if has_dns:
-        await _create_object_if_missing(
-            registry, SERVICES, _new_kube_dns_service(networks.dns_address)
-        )
+    await _create_vital_objects(registry, has_dns=has_dns)
     if pod_tunnel:
         await _ensure_pod_network_config_map(registry, pod_tunnel)
     await reconcile_kubernetes_policies(store)
@@ -73,7 +72,7 @@ async def create_system_objects(
 async def bootstrap_cluster(
     registry: Registry, store: Store, clock: Clock, pod_tunnel: str, *, has_dns: bool = True
 ) -> None:
-    """Create all missing system objects, retrying while the store is unavailable or full."""
+    """Create all missing system objects, and recreate the vital ones until cancelled."""
     backoff = Backoff(clock=clock)
     while True:
         try:
@@ -82,7 +81,20 @@ async def bootstrap_cluster(
         except (Exhausted, Unavailable):
             await backoff.pause()
         else:
-            return
+            break
+    while True:
+        await clock.sleep(_RECREATE_INTERVAL_S)
+        with suppress(Exhausted, Unavailable):
+            await _create_vital_objects(registry, has_dns=has_dns)
+
+
+async def _create_vital_objects(registry: Registry, *, has_dns: bool) -> None:
+    """Create the deletable objects that nodes need: their Leases' namespace, and `kube-dns`."""
+    namespace = {"metadata": {"name": NODE_LEASE_NAMESPACE}}
+    await _create_object_if_missing(registry, NAMESPACES, namespace)
+    if has_dns:
+        service = _new_kube_dns_service(registry.networks.dns_address)
+        await _create_object_if_missing(registry, SERVICES, service)
 
 
 async def _create_built_in_api_services(registry: Registry) -> None:

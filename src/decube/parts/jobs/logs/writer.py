@@ -39,6 +39,7 @@ LIMIT_LOOKUP_BYTES: Final = 64 << 10
 IDLE_S_MAX: Final = 600.0
 ENDED_S_MAX: Final = 15.0
 """How long an ended log stays in memory, so that a repeated append needs no storage read."""
+_UNHEALTHY_FAILURES_MIN: Final = 3
 _RETRIES: Final = BackoffPolicy(initial_s=0.5, max_s=10.0)
 TRUNCATION_NOTICE: Final = (
     "\n[DeCube: the log is longer than {limit} bytes, the rest was not kept]\n"
@@ -69,6 +70,7 @@ class RunLogWriter:
         self._changes: WeakValueDictionary[LogId, asyncio.Event] = WeakValueDictionary()
         self._unsaved: dict[LogId, ActiveLog] = {}
         self._unsaved_bytes = 0
+        self._failed_flushes = 0
         self._flush_lock = asyncio.Lock()
         self._next_flush = asyncio.Event()
         self._has_unflushed = asyncio.Event()
@@ -176,10 +178,18 @@ class RunLogWriter:
             try:
                 await self.flush()
                 backoff.reset()
+                self._failed_flushes = 0
             except DecubeError as error:
+                self._failed_flushes += 1
                 _log.warning("cannot save logs of runs", error=error.message)
                 await backoff.pause()
             self._evict_idle_logs()
+
+    def problem(self) -> str:
+        """Return a message for health while flushes keep failing, or ""."""
+        if self._failed_flushes < _UNHEALTHY_FAILURES_MIN:
+            return ""
+        return "logs of runs cannot be saved: check jobs.log_location and the server's log"
 
     async def _wait_for_flush_time(self) -> None:
         """Wait for the flush interval, or until the buffer is large."""

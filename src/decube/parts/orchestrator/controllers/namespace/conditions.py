@@ -42,7 +42,7 @@ class RemainingNamespaceContent:
         self.undiscovered: list[str] = []
         """The APIServices whose servers cannot be asked."""
         self.failures: list[str] = []
-        """The errors of extension servers."""
+        """The errors of deletions and of extension servers."""
         self._resources: Counter[str] = Counter()
         self._finalizers: Counter[str] = Counter()
 

@@ -42,6 +42,8 @@ if TYPE_CHECKING:
 _POD_KEY_PREFIX: Final = PODS.key_prefix.encode()
 _DELETIONS_PER_PLAN_MAX: Final = 1000
 _DELETION_POLL_S: Final = 0.2
+_REJECTED_DEBOUNCE_S: Final = 5.0
+"""A rejection whose message varies would otherwise requeue its namespace without a pause."""
 _AGGREGATED_POLL_S: Final = 2.0
 _AGGREGATED_GRACE: Final = timedelta(seconds=5)
 """How long extension servers get to learn that a namespace takes no new objects, as upstream."""
@@ -76,15 +78,19 @@ class NamespaceController(ObjectController[Namespace]):
             plan_delete_as_part_of_cascade(entry, graph)
             for entry in islice(live, _DELETIONS_PER_PLAN_MAX)
         ]
-        if steps:
+        if steps and not snapshot.last_rejection:
             return ReconcilePlan(steps, _DELETION_POLL_S)
-        aggregated = None if pods else await self._delete_aggregated_api_objects(name)
+        aggregated = None if pods or steps else await self._delete_aggregated_api_objects(name)
         remaining = RemainingNamespaceContent() if aggregated is None else aggregated
         for entry in content:
             remaining.add(graph.kind_of_storage_key(entry.row.key), entry.view.finalizers)
+        if steps:
+            remaining.failures.append(snapshot.last_rejection)
         poll_s = _DELETION_POLL_S if aggregated is None else _AGGREGATED_POLL_S
         if remaining:
-            return ReconcilePlan(_plan_conditions_update(namespace, remaining, snapshot), poll_s)
+            debounce_s = _REJECTED_DEBOUNCE_S if steps else 0.0
+            steps += _plan_conditions_update(namespace, remaining, snapshot)
+            return ReconcilePlan(steps, poll_s, debounce_s=debounce_s)
         deleted = datetime.fromisoformat(namespace["metadata"]["deletionTimestamp"])
         if aggregated is not None and abs(snapshot.now - deleted) < _AGGREGATED_GRACE:
             return ReconcilePlan(requeue_after_s=poll_s)

@@ -1,0 +1,79 @@
+"""A running cluster recovers from mistakes of its administrators, or says what blocks it."""
+
+from __future__ import annotations
+
+import json
+from contextlib import closing
+from typing import TYPE_CHECKING
+
+from tests.support.cli import InnerCli
+from tests.support.jobs.executor_process import ExecutorProcess
+from tests.support.orchestrator.server import Orchestrator
+from tests.support.waiting import wait_until
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+_DENY_DELETIONS = """
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata: {name: keep}
+spec:
+  matchConstraints:
+    resourceRules:
+    - {apiGroups: [""], apiVersions: [v1], operations: [DELETE], resources: [secrets]}
+  validations: [{expression: "false", message: secrets stay}]
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata: {name: keep}
+spec: {policyName: keep, validationActions: [Deny]}
+"""
+
+
+def test_deleted_system_objects_come_back(tmp_path: Path) -> None:
+    """Without `kube-node-lease`, all nodes were not ready until the server restarted."""
+    with Orchestrator(tmp_path) as server:
+        server.ensure_started()
+        with server.simulated_nodes(1):
+            server.kubectl("delete", "namespace/kube-node-lease")
+            server.kubectl("delete", "-n=kube-system", "service/kube-dns")
+            wait = ("wait", "--for=create", "--timeout=50s")
+            server.kubectl(*wait, "namespace/kube-node-lease")
+            server.kubectl(*wait, "-n=kube-node-lease", "lease/simulated-0")
+            server.kubectl(*wait, "-n=kube-system", "service/kube-dns")
+
+
+def test_a_namespace_names_the_rejection_that_blocks_its_deletion(tmp_path: Path) -> None:
+    with Orchestrator(tmp_path) as server:
+        server.ensure_started()
+        server.kubectl("create", "-f", "-", given=_DENY_DELETIONS)
+        server.kubectl("create", "namespace", "a")
+        server.kubectl("create", "-n=a", "secret", "generic", "a")
+        server.kubectl("delete", "namespace/a", "--wait=false")
+        server.kubectl("wait", "namespace/a", "--for=condition=NamespaceDeletionContentFailure")
+        status = server.kubectl("get", "namespace/a", "-o=jsonpath={.status}")
+        assert "secrets stay" in status
+        assert "secrets. has 1 resource instances" in status
+        server.kubectl("delete", "-f", "-", given=_DENY_DELETIONS)
+        server.kubectl("wait", "namespace/a", "--for=delete")
+
+
+def test_health_reports_logs_of_runs_that_cannot_be_saved(tmp_path: Path) -> None:
+    logs = tmp_path / "logs"
+    logs.touch()
+    with (
+        Orchestrator(tmp_path, DECUBE_JOBS_LOG_LOCATION=str(logs)) as server,
+        closing(ExecutorProcess(tmp_path / "executor", server.rest_address)) as executor,
+    ):
+        server.ensure_started()
+        executor.start()
+        decube = InnerCli({"DECUBE_ADDRESS": server.rest_address})
+        job = json.dumps({"name": "a", "command": ["echo", "a"]})
+        assert decube("jobs", "create", "-f", "-", typed=job).returncode == 0
+        assert decube("jobs", "run", "a").returncode == 0
+        wait_until(
+            lambda: "jobs.log_location" in server.get_from_rest_port("/health").text, "a report"
+        )
+        logs.unlink()
+        wait_until(lambda: '"healthy"' in server.get_from_rest_port("/health").text, "healthy")
