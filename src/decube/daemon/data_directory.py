@@ -6,6 +6,7 @@ It contains, next to the store's own files:
   process, also after `kill -9`. The file stays.
 * `node.json`: pid and bound addresses of the running server, written when it is ready and removed
   when it stops. After `kill -9` it is stale.
+* `store-location`: the directory of the embedded store's log, if that is not the default one.
 
 A directory that a failed start created, and that contains nothing else, is removed again.
 """
@@ -30,6 +31,7 @@ if TYPE_CHECKING:
 SYSTEM_DIRECTORY: Final = Path("/var/lib/decube")
 LOCK_FILE: Final = "decube.lock"
 NODE_FILE: Final = "node.json"
+STORE_LOCATION_FILE: Final = "store-location"
 
 _PRIVATE: Final = 0o700
 _DISK_FULL: Final = (errno.ENOSPC, errno.EDQUOT)

@@ -13,6 +13,7 @@ import subprocess
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
+from decube.daemon.data_directory import STORE_LOCATION_FILE
 from decube.installation.layout import SERVER_USER
 from decube.installation.steps import Step, directory_step, is_owned_by
 from decube.kit.errors import Denied
@@ -24,7 +25,7 @@ if TYPE_CHECKING:
 
     from decube.installation.layout import Layout
 
-_STORE_DIRECTORIES: Final = ("etcd", "cluster")
+_STORE_ENTRIES: Final = ("etcd", "cluster", STORE_LOCATION_FILE)
 _RESTORED: Final = "restored"
 """A complete restore, while its entries move up into the data directory."""
 _SOURCE_FILE: Final = "restored-from"
@@ -41,7 +42,7 @@ class Restore:
 
 def has_store(layout: Layout) -> bool:
     """Return whether the data directory has the store of a server."""
-    return any((layout.server_data / name).exists() for name in _STORE_DIRECTORIES)
+    return any((layout.server_data / name).exists() for name in _STORE_ENTRIES)
 
 
 def is_restore_unfinished(layout: Layout) -> bool:

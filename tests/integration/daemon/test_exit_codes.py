@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shutil
 import socket
 import subprocess
 from contextlib import contextmanager
@@ -60,6 +61,9 @@ def test_a_server_whose_store_is_elsewhere_does_not_start_empty(node: NodeProces
     node.stop()
     assert f"in {disk}/wal" in rejected(data, f"--data-dir={data}", code=31, **moved).stderr
     rejected(data, code=31, DECUBE_ETCD_WAL_DIR=str(disk / "typo"), **moved)
+    shutil.copytree(disk, data / "etcd")
+    assert "may be outdated" in rejected(data, code=31).stderr
+    shutil.rmtree(data / "etcd")
     disk.rename(node.directory / "unmounted")
     assert f"delete {data}/store-location" in rejected(data, code=31, **moved).stderr
 

@@ -29,9 +29,15 @@ struct Inner {
     headers: Headers,
     half_close: HalfClose,
     is_end_withheld: bool,
+    is_write_blocked: bool,
 }
 
 impl Inner {
+    /// A call ends with its body, of which hyper may still hold a part.
+    fn is_responding(&self) -> bool {
+        self.pings.has_calls() || self.is_write_blocked
+    }
+
     fn poll_read(
         &mut self,
         context: &mut Context<'_>,
@@ -61,17 +67,18 @@ impl Coalesced {
             headers,
             half_close: HalfClose::default(),
             is_end_withheld: false,
+            is_write_blocked: false,
         })))
     }
 
     /// Writes the buffer; ready when it is empty.
     pub(super) fn poll_drain(&self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let Inner { stream, unsent, pings, is_end_withheld, .. } = &mut *self.0.lock();
-        if *is_end_withheld && !pings.has_calls() {
-            *is_end_withheld = false;
+        let inner = &mut *self.0.lock();
+        if inner.is_end_withheld && !inner.is_responding() {
+            inner.is_end_withheld = false;
             context.waker().wake_by_ref();
         }
-        unsent.poll_send_with_delayed_ack(stream, context)
+        inner.unsent.poll_send_with_delayed_ack(&mut inner.stream, context)
     }
 
     /// Notes a new HTTP/1 request, after which its client may close the sending side.
@@ -119,7 +126,7 @@ impl AsyncRead for Coalesced {
         }
         if buffer.filled().len() > before {
             inner.half_close = HalfClose::default();
-        } else if inner.pings.has_calls() && !inner.half_close.is_client_gone(&read, context) {
+        } else if inner.is_responding() && !inner.half_close.is_client_gone(&read, context) {
             // hyper would cancel the request at the end of the input.
             inner.is_end_withheld = read.is_ready();
             return Poll::Pending;
@@ -142,9 +149,11 @@ impl AsyncWrite for Coalesced {
         context: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        let Inner { stream, unsent, pings, half_close, .. } = &mut *self.0.lock();
+        let Inner { stream, unsent, pings, half_close, is_write_blocked, .. } = &mut *self.0.lock();
         half_close.begin_response();
-        let taken = ready!(unsent.poll_write(stream, context, slices))?;
+        let written = unsent.poll_write(stream, context, slices);
+        *is_write_blocked = written.is_pending();
+        let taken = ready!(written)?;
         pings.send(taken);
         Poll::Ready(Ok(taken.len()))
     }

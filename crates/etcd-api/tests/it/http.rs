@@ -120,9 +120,12 @@ fn post_and_half_close(served: &Served, path: &str, body: &str, count: usize) ->
     let head = format!("POST {path} HTTP/1.1\r\nHost: localhost\r\nContent-Length: {}", body.len());
     stream.write_all(format!("{head}\r\n\r\n{body}").repeat(count).as_bytes()).expect("requests");
     stream.shutdown(Shutdown::Write).expect("a half-close");
-    let mut responses = String::new();
-    stream.read_to_string(&mut responses).expect("the end of the connection");
-    responses
+    // Small reads let the server's buffers fill.
+    let (mut responses, mut part) = (Vec::new(), [0; 32]);
+    while let length @ 1.. = stream.read(&mut part).expect("the end of the connection") {
+        responses.extend(part.iter().take(length));
+    }
+    String::from_utf8(responses).expect("text")
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -138,4 +141,15 @@ async fn a_client_that_half_closes_gets_its_responses() {
 async fn its_watch_ends_because_it_may_have_left() {
     let body = r#"{"create_request":{"key":"YQ=="}}"#;
     assert!(post_and_half_close(&serve(), "/v3/watch", body, 1).contains("200 OK"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn its_large_response_is_complete() {
+    let (served, value) = (serve(), "ZZZZ".repeat(250_000));
+    for letter in 'a'..='h' {
+        let body = format!(r#"{{"key":"aaa{letter}","value":"{value}"}}"#);
+        post_and_half_close(&served, "/v3/kv/put", &body, 1);
+    }
+    let body = r#"{"key":"AA==","range_end":"AA=="}"#;
+    assert!(post_and_half_close(&served, "/v3/kv/range", body, 1).len() > 8 * value.len());
 }

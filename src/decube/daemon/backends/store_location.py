@@ -8,43 +8,49 @@ from __future__ import annotations
 
 import os
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final
+from pathlib import Path
 
 from decube.config.settings import Settings
 from decube.daemon.backends.stores import log_directories
-from decube.daemon.data_directory import directory_failure
+from decube.daemon.data_directory import STORE_LOCATION_FILE, directory_failure
 from decube.kit.exit_codes import ExitCode, StartFailure
 from decube.kit.files import replace_file
 
-if TYPE_CHECKING:
-    from pathlib import Path
-
-_FILE_NAME: Final = "store-location"
-
 
 def reject_missing_store(settings: Settings, data_directory: Path) -> None:
-    """Raise `StartFailure` if a start would create a store although the server already had one."""
-    log, _ = log_directories(settings, data_directory)
+    """Raise `StartFailure` if the settings do not lead to the store that the server last used."""
+    if settings.store.engine == "memory":
+        return
+    log, store = log_directories(settings, data_directory)
     default_log, default_store = log_directories(Settings(), data_directory)
-    file = data_directory / _FILE_NAME
+    file = data_directory / STORE_LOCATION_FILE
     try:
-        if settings.store.engine == "memory" or _has_segments(log):
+        if not _has_segments(log) and _has_segments(default_log):  # as after a restore
+            raise _missing_store_failure(
+                f"there is no store in {log}, but one in {default_log}",
+                f"or move that log there, and the other files of {default_store} to {store}",
+            )
+        if not file.exists():
             return
-        if file.exists():
-            previous, way_out = os.fsdecode(file.read_bytes()).strip(), f"delete {file}"
-        elif _has_segments(default_log):
-            previous, way_out = str(default_log), f"move {default_store} away"
-        else:
-            return
+        previous = Path(os.fsdecode(file.read_bytes()).removesuffix("\n"))
+        if not _has_segments(log):
+            place = "there" if previous == log else f"in {previous}"
+            raise _missing_store_failure(
+                f"there is no store in {log}, but this server had its log {place}",
+                f"to start with an empty store, delete {file}",
+            )
+        if _has_segments(previous) and not previous.samefile(log):
+            raise _missing_store_failure(
+                f"the store in {log} may be outdated: this server had its log in {previous}",
+                f"to use it anyway, delete {file}",
+            )
     except OSError as error:
         raise directory_failure(error.filename or log, error) from error
-    place = "there" if previous == str(log) else f"in {previous}"
-    raise StartFailure(
-        f"there is no store in {log}, but this server had its log {place}",
-        ExitCode.STORE_MISSING,
-        hint="mount its disk, or correct etcd.data_dir and etcd.wal_dir, which --data-dir "
-        f"overrides; to start with an empty store, {way_out}",
-    )
+
+
+def _missing_store_failure(message: str, alternative: str) -> StartFailure:
+    hint = "mount its disk, or correct etcd.data_dir and etcd.wal_dir, which --data-dir overrides"
+    return StartFailure(message, ExitCode.STORE_MISSING, hint=f"{hint}; {alternative}")
 
 
 def record_store_location(settings: Settings, data_directory: Path) -> None:
@@ -52,7 +58,7 @@ def record_store_location(settings: Settings, data_directory: Path) -> None:
     if settings.store.engine == "memory":
         return
     log, _ = log_directories(settings, data_directory)
-    file = data_directory / _FILE_NAME
+    file = data_directory / STORE_LOCATION_FILE
     with suppress(OSError):  # A server with a full disk must start.
         if log == log_directories(Settings(), data_directory)[0]:
             file.unlink(missing_ok=True)

@@ -63,7 +63,10 @@ async def create_system_objects(
     for name in dict.fromkeys((*SYSTEM_NAMESPACES, *await read_namespaces_with_pods(store))):
         await _create_object_if_missing(registry, NAMESPACES, {"metadata": {"name": name}})
     await _ensure_default_service_cidr(registry)
-    await _create_vital_objects(registry, has_dns=has_dns)
+    if has_dns:
+        await _create_object_if_missing(
+            registry, SERVICES, _new_kube_dns_service(networks.dns_address)
+        )
     if pod_tunnel:
         await _ensure_pod_network_config_map(registry, pod_tunnel)
     await reconcile_kubernetes_policies(store)
@@ -72,7 +75,7 @@ async def create_system_objects(
 async def bootstrap_cluster(
     registry: Registry, store: Store, clock: Clock, pod_tunnel: str, *, has_dns: bool = True
 ) -> None:
-    """Create all missing system objects, and recreate the vital ones until cancelled."""
+    """Create all missing system objects, then recreate `kube-node-lease` when it is deleted."""
     backoff = Backoff(clock=clock)
     while True:
         try:
@@ -85,16 +88,9 @@ async def bootstrap_cluster(
     while True:
         await clock.sleep(_RECREATE_INTERVAL_S)
         with suppress(Exhausted, Unavailable):
-            await _create_vital_objects(registry, has_dns=has_dns)
-
-
-async def _create_vital_objects(registry: Registry, *, has_dns: bool) -> None:
-    """Create the deletable objects that nodes need: their Leases' namespace, and `kube-dns`."""
-    namespace = {"metadata": {"name": NODE_LEASE_NAMESPACE}}
-    await _create_object_if_missing(registry, NAMESPACES, namespace)
-    if has_dns:
-        service = _new_kube_dns_service(registry.networks.dns_address)
-        await _create_object_if_missing(registry, SERVICES, service)
+            await _create_object_if_missing(
+                registry, NAMESPACES, {"metadata": {"name": NODE_LEASE_NAMESPACE}}
+            )
 
 
 async def _create_built_in_api_services(registry: Registry) -> None:
