@@ -38,7 +38,7 @@ enum State {
 
 impl HalfClose {
     /// A client that closes after the response has begun has read all it wants.
-    pub fn begin_response(&mut self) {
+    pub(crate) fn begin_response(&mut self) {
         if !matches!(self.0, State::Happened { .. }) {
             self.0 = State::Impossible;
         }

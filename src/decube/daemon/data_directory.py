@@ -31,7 +31,6 @@ if TYPE_CHECKING:
 SYSTEM_DIRECTORY: Final = Path("/var/lib/decube")
 LOCK_FILE: Final = "decube.lock"
 NODE_FILE: Final = "node.json"
-STORE_LOCATION_FILE: Final = "store-location"
 
 _PRIVATE: Final = 0o700
 _DISK_FULL: Final = (errno.ENOSPC, errno.EDQUOT)

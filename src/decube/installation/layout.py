@@ -12,6 +12,7 @@ from decube.kit.errors import Invalid, system_reason
 from decube.kit.files import replace_file
 from decube.model.joining import Role as Role  # noqa: PLC0414 - part of this module's interface
 
+STORE_LOCATION_FILE: Final = "store-location"
 SERVER_USER: Final = "decube"
 JOB_USER: Final = "decube-jobs"
 UNITS: Final[dict[Role, str]] = {

@@ -13,8 +13,7 @@ import subprocess
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
-from decube.daemon.data_directory import STORE_LOCATION_FILE
-from decube.installation.layout import SERVER_USER
+from decube.installation.layout import SERVER_USER, STORE_LOCATION_FILE
 from decube.installation.steps import Step, directory_step, is_owned_by
 from decube.kit.errors import Denied
 from decube.kit.files import PARTIAL, replace_file, sync_directory

@@ -149,8 +149,7 @@ impl AsyncWrite for Coalesced {
         context: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        let Inner { stream, unsent, pings, half_close, is_write_blocked, .. } = &mut *self.0.lock();
-        half_close.begin_response();
+        let Inner { stream, unsent, pings, is_write_blocked, .. } = &mut *self.0.lock();
         let written = unsent.poll_write(stream, context, slices);
         *is_write_blocked = written.is_pending();
         let taken = ready!(written)?;

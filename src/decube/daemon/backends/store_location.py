@@ -12,7 +12,8 @@ from pathlib import Path
 
 from decube.config.settings import Settings
 from decube.daemon.backends.stores import log_directories
-from decube.daemon.data_directory import STORE_LOCATION_FILE, directory_failure
+from decube.daemon.data_directory import directory_failure
+from decube.installation.layout import STORE_LOCATION_FILE
 from decube.kit.exit_codes import ExitCode, StartFailure
 from decube.kit.files import replace_file
 
