@@ -15,6 +15,8 @@ from decube.pb.etcd import election_pb2, lock_pb2
 if TYPE_CHECKING:
     from google.protobuf.message import Message
 
+    from decube.pb.etcd import rpc_pb2 as pb
+
 LOCK = b"b"
 ELECTION = b"d"
 ENTRIES = ("Lock.Lock", "Election.Campaign")
@@ -28,6 +30,12 @@ def key_of(name: bytes, lease: int) -> bytes:
 
 class TurnRequests(Requests):
     """Requests for a lock and an election."""
+
+    def _range_stream(self) -> pb.RangeRequest:
+        """Locks can make more than 10 keys, which etcd sorts wrongly: see etcd-differences.md."""
+        request = super()._range_stream()
+        request.ClearField("sort_target")
+        return request
 
     def turn(self) -> Step:
         """Create a request."""
