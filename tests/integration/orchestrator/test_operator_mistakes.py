@@ -35,11 +35,8 @@ def test_the_namespace_of_node_leases_comes_back(tmp_path: Path) -> None:
     """Without `kube-node-lease`, all nodes were not ready until the server restarted."""
     with Orchestrator(tmp_path) as server:
         server.ensure_started()
-        with server.simulated_nodes(1):
-            server.kubectl("delete", "namespace/kube-node-lease")
-            wait = ("wait", "--for=create", "--timeout=50s")
-            server.kubectl(*wait, "namespace/kube-node-lease")
-            server.kubectl(*wait, "-n=kube-node-lease", "lease/simulated-0")
+        server.kubectl("delete", "namespace/kube-node-lease")
+        server.kubectl("wait", "--for=create", "namespace/kube-node-lease", "--timeout=50s")
 
 
 def test_a_namespace_names_the_rejection_that_blocks_its_deletion(tmp_path: Path) -> None:

@@ -20,6 +20,11 @@ RENEW_INTERVAL_S: Final = 10.0
 LEASE_DURATION_S: Final = 40
 
 
+def node_lease_url_path(node: str = "") -> str:
+    """Return the URL path of a node's Lease, or of the collection of node Leases."""
+    return LEASES.path(NODE_LEASE_NAMESPACE, node)
+
+
 def new_lease(node: str, now: datetime, *owners: OwnerReference) -> Lease:
     """Return a Lease that the node holds."""
     metadata: ObjectMeta = {"name": node, "namespace": NODE_LEASE_NAMESPACE}

@@ -22,6 +22,7 @@ from decube.parts.orchestrator.node_state.lease import (
     RENEW_INTERVAL_S,
     ensure_lease,
     new_lease,
+    node_lease_url_path,
     renew_lease,
 )
 from decube.parts.orchestrator.simulation.kubelet import SimulatedKubelet
@@ -148,12 +149,10 @@ class SimulatedNodePool:
                 await pause
 
     async def _renew_node_lease(self, name: str) -> None:
-        """Renew a node's Lease. A deleted Lease is recreated, unless its Node is gone too."""
+        """Renew a node's Lease. A deleted Lease is not recreated, which simulates a failed node."""
         try:
             if name in self._stale_leases:
-                owner = node_owner_reference(await self._api.get(NODES, "", name))
-                lease = new_lease(name, self._clock.now(), owner)
-                self._leases[name] = await ensure_lease(self._api, lease)
+                self._leases[name] = await self._api.call("GET", node_lease_url_path(name))
             self._leases[name] = await renew_lease(self._api, self._leases[name], self._clock.now())
             self._stale_leases.discard(name)
             now_s = self._clock.monotonic_s()
@@ -161,8 +160,10 @@ class SimulatedNodePool:
                 # The node lifecycle controller has marked the node as not ready.
                 await self._post_ready_node_status(name)
             self._renewed_s[name] = now_s
-        except (NotFound, Unavailable):
-            self._stale_leases.add(name)  # The pod informer logs an outage once.
+        except NotFound:
+            return
+        except Unavailable:
+            self._stale_leases.add(name)  # The pod informer logs the outage once.
         except DecubeError as error:
             _log.warning("failed to renew a lease", node=name, error=str(error))
             self._stale_leases.add(name)
