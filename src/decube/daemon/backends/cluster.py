@@ -18,7 +18,7 @@ from decube.daemon.backends.cluster_options import (
     manager_options,
 )
 from decube.daemon.backends.local_member import LocalMember, find_local_member
-from decube.daemon.backends.stores import log_directories
+from decube.daemon.backends.stores import has_log_segments, log_directories
 from decube.kit import logging
 from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import DecubeError
@@ -147,7 +147,7 @@ async def _etcd_client_options(
 
 def _reject_embedded_data(settings: Settings, directory: Path) -> None:
     log, _ = log_directories(settings, directory)
-    if not log.is_dir() or not any(file.suffix == ".log" for file in log.iterdir()):
+    if not has_log_segments(log):
         return
     raise StartFailure(
         f"the data directory {directory} has the data of an embedded store, which the backend "

@@ -11,7 +11,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from decube.config.settings import Settings
-from decube.daemon.backends.stores import log_directories
+from decube.daemon.backends.stores import has_log_segments, log_directories
 from decube.daemon.data_directory import directory_failure
 from decube.installation.layout import STORE_LOCATION_FILE
 from decube.kit.exit_codes import ExitCode, StartFailure
@@ -26,7 +26,7 @@ def reject_missing_store(settings: Settings, data_directory: Path) -> None:
     default_log, default_store = log_directories(Settings(), data_directory)
     file = data_directory / STORE_LOCATION_FILE
     try:
-        if not _has_segments(log) and _has_segments(default_log):  # as after a restore
+        if not has_log_segments(log) and has_log_segments(default_log):  # as after a restore
             raise _missing_store_failure(
                 f"there is no store in {log}, but one in {default_log}",
                 f"or move that log there, and the other files of {default_store} to {store}",
@@ -34,13 +34,13 @@ def reject_missing_store(settings: Settings, data_directory: Path) -> None:
         if not file.exists():
             return
         previous = Path(os.fsdecode(file.read_bytes()).removesuffix("\n"))
-        if not _has_segments(log):
+        if not has_log_segments(log):
             place = "there" if previous == log else f"in {previous}"
             raise _missing_store_failure(
                 f"there is no store in {log}, but this server had its log {place}",
                 f"to start with an empty store, delete {file}",
             )
-        if _has_segments(previous) and not previous.samefile(log):
+        if has_log_segments(previous) and not previous.samefile(log):
             raise _missing_store_failure(
                 f"the store in {log} may be outdated: this server had its log in {previous}",
                 f"to use it anyway, delete {file}",
@@ -65,7 +65,3 @@ def record_store_location(settings: Settings, data_directory: Path) -> None:
             file.unlink(missing_ok=True)
         else:
             replace_file(file, os.fsencode(log) + b"\n")
-
-
-def _has_segments(log: Path) -> bool:
-    return log.is_dir() and any(file.suffix == ".log" for file in log.iterdir())

@@ -30,6 +30,11 @@ def log_directories(settings: Settings, data_directory: Path) -> tuple[Path, Pat
     return log.absolute(), checkpoints.absolute()
 
 
+def has_log_segments(directory: Path) -> bool:
+    """Return whether a directory exists and has a write-ahead log. Raises `OSError`."""
+    return directory.is_dir() and any(file.suffix == ".log" for file in directory.iterdir())
+
+
 def find_log_directory(directory: Path) -> Path:
     """Find the write-ahead log, given a data directory or the log's own directory.
 
@@ -39,10 +44,8 @@ def find_log_directory(directory: Path) -> Path:
     default_directory, _ = log_directories(Settings(), directory)
     for candidate in (default_directory, directory):
         try:
-            if any(file.suffix == ".log" for file in candidate.iterdir()):
+            if has_log_segments(candidate):
                 return candidate
-        except (FileNotFoundError, NotADirectoryError):
-            continue
         except PermissionError as error:
             raise Denied(f"cannot read {candidate}: run this command as its owner") from error
     raise NotFound(

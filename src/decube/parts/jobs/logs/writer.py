@@ -70,7 +70,7 @@ class RunLogWriter:
         self._changes: WeakValueDictionary[LogId, asyncio.Event] = WeakValueDictionary()
         self._unsaved: dict[LogId, ActiveLog] = {}
         self._unsaved_bytes = 0
-        self._failed_flushes = 0
+        self._backoff = Backoff(_RETRIES, clock=clock)
         self._flush_lock = asyncio.Lock()
         self._next_flush = asyncio.Event()
         self._has_unflushed = asyncio.Event()
@@ -171,23 +171,20 @@ class RunLogWriter:
 
     async def run(self) -> None:
         """Flush appended bytes periodically, until cancelled."""
-        backoff = Backoff(_RETRIES, clock=self._clock)
         while True:
             await self._has_unflushed.wait()
             await self._wait_for_flush_time()
             try:
                 await self.flush()
-                backoff.reset()
-                self._failed_flushes = 0
+                self._backoff.reset()
             except DecubeError as error:
-                self._failed_flushes += 1
                 _log.warning("cannot save logs of runs", error=error.message)
-                await backoff.pause()
+                await self._backoff.pause()
             self._evict_idle_logs()
 
     def problem(self) -> str:
         """Return a message for health while flushes keep failing, or ""."""
-        if self._failed_flushes < _UNHEALTHY_FAILURES_MIN:
+        if self._backoff.failures < _UNHEALTHY_FAILURES_MIN:
             return ""
         return "logs of runs cannot be saved: check jobs.log_location and the server's log"
 
