@@ -29,6 +29,26 @@ kind: ValidatingAdmissionPolicyBinding
 metadata: {name: keep}
 spec: {policyName: keep, validationActions: [Deny]}
 """
+_LEFTOVER_WEBHOOK = """
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingWebhookConfiguration
+metadata: {name: leftover}
+webhooks:
+- name: a.example.org
+  admissionReviewVersions: [v1]
+  sideEffects: None
+  clientConfig: {service: {namespace: uninstalled, name: a}}
+  rules: [{apiGroups: [""], apiVersions: [v1], operations: [CREATE], resources: [pods]}]
+"""
+
+
+def test_the_webhook_of_an_uninstalled_addon_is_a_problem(tmp_path: Path) -> None:
+    with Orchestrator(tmp_path) as server:
+        server.ensure_started()
+        server.kubectl("create", "-f", "-", given=_LEFTOVER_WEBHOOK)
+        found = InnerCli({})("doctor", "cluster/workloads", "--data-dir", str(tmp_path / "data"))
+        assert "rejects all requests for the webhook a.example.org" in found.stdout
+        assert "decube delete validatingwebhookconfiguration/leftover" in found.stdout
 
 
 def test_the_namespace_of_node_leases_comes_back(tmp_path: Path) -> None:

@@ -14,7 +14,11 @@ from decube.parts.orchestrator.diagnosis.findings import (
     ReadForbidden,
 )
 from decube.parts.orchestrator.diagnosis.rules import RULES, diagnose
-from decube.parts.orchestrator.diagnosis.services import INGRESSES, SELECTABLE_WORKLOADS
+from decube.parts.orchestrator.diagnosis.services import (
+    INGRESSES,
+    SELECTABLE_WORKLOADS,
+    WEBHOOK_CONFIGURATIONS,
+)
 from decube.parts.orchestrator.diagnosis.view import UserScopedLister, decode_cache_entry
 from decube.parts.orchestrator.model import kinds
 from decube.parts.orchestrator.model.errors import StatusError, not_found
@@ -37,7 +41,12 @@ if TYPE_CHECKING:
 _TIME_SLICE_S: Final = 0.005
 """By time, since one object can take a thousand times as long as another."""
 _REFERENCED_KINDS: Final = (kinds.EVENTS, kinds.SECRETS, kinds.CONFIG_MAPS, kinds.STORAGE_CLASSES)
-_KINDS_WITH_SELECTORS: Final = (kinds.SERVICES, INGRESSES, kinds.API_SERVICES)
+_KINDS_WITH_SELECTORS: Final = (
+    kinds.SERVICES,
+    INGRESSES,
+    kinds.API_SERVICES,
+    *WEBHOOK_CONFIGURATIONS,
+)
 """Their rules follow the selector of a Service."""
 _WORKLOADS: Final[dict[str, ResourceKind]] = {
     kind.kind: kind

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from decube.parts.orchestrator.diagnosis import cluster, pods, services, workloads
@@ -163,4 +164,8 @@ RULES: Final[Mapping[ResourceKind, Callable[[UserScopedLister, Any], Finding | N
     kinds.PERSISTENT_VOLUME_CLAIMS: cluster.diagnose_claim,
     kinds.HORIZONTAL_POD_AUTOSCALERS: _diagnose_autoscaler,
     kinds.POD_DISRUPTION_BUDGETS: _diagnose_disruption_budget,
+    **{
+        kind: partial(services.diagnose_webhook_configuration, kind)
+        for kind in services.WEBHOOK_CONFIGURATIONS
+    },
 }

@@ -1,4 +1,4 @@
-"""Diagnoses Services, and the Ingresses and APIServices that send requests to them."""
+"""Diagnoses Services, and the Ingresses, APIServices and webhooks that send requests to them."""
 
 from __future__ import annotations
 
@@ -21,6 +21,10 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.kinds import ResourceKind
 
 INGRESSES: Final = kinds.built_in_kind("networking.k8s.io/v1", "Ingress")
+WEBHOOK_CONFIGURATIONS: Final[tuple[ResourceKind, ...]] = (
+    kinds.MUTATING_WEBHOOK_CONFIGURATIONS,
+    kinds.VALIDATING_WEBHOOK_CONFIGURATIONS,
+)
 SELECTABLE_WORKLOADS: Final[
     Mapping[ResourceKind, Callable[[UserScopedLister, Any], Finding | None]]
 ] = {
@@ -123,13 +127,37 @@ def diagnose_api_service(view: UserScopedLister, api_service: api.APIService) ->
     )
 
 
+def diagnose_webhook_configuration(
+    kind: ResourceKind,
+    view: UserScopedLister,
+    configuration: api.MutatingWebhookConfiguration | api.ValidatingWebhookConfiguration,
+) -> Finding | None:
+    """Return a finding if the Service of an admission webhook is missing or has no endpoints."""
+    subject, skipped = DiagnosedObjectRef.from_object(kind, configuration), None
+    step = f"repair the webhook's server; if it was uninstalled, run `decube delete {subject}`"
+    for webhook in configuration.get("webhooks", ()):
+        if not (target := webhook["clientConfig"].get("service")) or not webhook.get("rules"):
+            continue
+        cause = _diagnose_backend_service(
+            view, target["namespace"], target["name"], target.get("port", 443), step
+        )
+        if cause is None or cause.severity != "error":
+            continue
+        if webhook.get("failurePolicy") != "Ignore":
+            message = f"rejects all requests for the webhook {webhook['name']}"
+            return Finding(subject, "WebhookUnavailable", message, step, cause=cause)
+        message = f"admits requests without the webhook {webhook['name']}"
+        skipped = Finding(subject, "WebhookUnavailable", message, step, "warning", cause=cause)
+    return skipped
+
+
 def _diagnose_backend_service(
-    view: UserScopedLister, namespace: str, name: str, port: int | str
+    view: UserScopedLister, namespace: str, name: str, port: int | str, hint_if_missing: str = ""
 ) -> Finding | None:
     subject = DiagnosedObjectRef(kinds.SERVICES, namespace, name)
     service = view.get(kinds.SERVICES, namespace, name)
     if service is None:
-        return view.diagnose_missing_object(subject)
+        return view.diagnose_missing_object(subject, hint_if_missing)
     ports = service["spec"].get("ports", ())
     if ports and all(
         port not in (service_port["port"], service_port.get("name")) for service_port in ports

@@ -230,6 +230,27 @@ async def test_api_services() -> None:
     await check([api_service("True")], "")
 
 
+async def test_admission_webhooks() -> None:
+    def configuration(*policies: str) -> Stored:
+        client = {"service": {"namespace": "default", "name": "api"}}
+        rule = {key: ["*"] for key in ("operations", "apiGroups", "apiVersions", "resources")}
+        hook = {
+            "clientConfig": client,
+            "rules": [rule],
+            "sideEffects": "None",
+            "admissionReviewVersions": ["v1"],
+        }
+        webhooks = [hook | {"name": policy, "failurePolicy": policy} for policy in policies]
+        return stored(kinds.MUTATING_WEBHOOK_CONFIGURATIONS, "a", webhooks=webhooks)
+
+    service = stored(kinds.SERVICES, "api", spec={"selector": {"app": "api"}})
+    labelled = {"labels": {"app": "api"}}
+    await check([configuration("Fail")], "Service api does not exist")
+    await check([configuration("Ignore")], "Service api does not exist")
+    await check([configuration("Fail"), service, pod("a", None, labelled, **crashed())], CRASH)
+    await check([configuration("Fail"), service, pod("a", None, labelled)], "")
+
+
 async def test_custom_resources() -> None:
     failing = condition("Ready", "False", "no replica")
     await check([stored(CACHES, "a", status=failing), CRD], "has Ready=False: no replica")
