@@ -75,7 +75,10 @@ def report_failure(run: dict[str, Any]) -> None:
         return
     code = "" if run["exit_code"] is None else f" with exit code {run['exit_code']}"
     reason = f": {escape_controls(run['reason'])}" if run["reason"] else ""
-    hint = f"`decube jobs retry {run['id']} --from-failed` repeats the steps that did not succeed"
+    hint = (
+        f"`decube jobs retry {run['id']} --from-failed` repeats the steps that did not succeed; "
+        "omit that option if a later step has undone one that did"
+    )
     report(
         f"run {run['id']} ended as {run['state']}{code}{reason}",
         hint if run.get("is_workflow") and not run["parent"] else None,

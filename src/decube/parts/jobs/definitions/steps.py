@@ -74,7 +74,7 @@ def task_of_step(step: Step, defaults: Task, jobs: Mapping[str, StepJob]) -> Tas
     base = jobs[step.job].spec if step.job else defaults
     fields = {name: getattr(base, name) for name in Task.__struct_fields__}
     fields |= {name: value for name in OVERRIDES if (value := getattr(step, name)) is not None}
-    fields["requires"] = base.requires | step.requires
+    fields["requires"] = defaults.requires | base.requires | step.requires
     if not step.job:
         fields["image_name"] = step.image_name or base.image_name
         fields |= {"command": step.command, "outputs": step.outputs, "results": step.results}

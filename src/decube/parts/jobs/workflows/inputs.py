@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from typing import TYPE_CHECKING, NamedTuple
 
 import msgspec
@@ -57,7 +58,7 @@ class StepInputs:
         for taken in step.inputs:
             if not self._take(taken) and not taken.optional:
                 raise Invalid(_missing_input_reason(taken))
-        self.files = list(dict.fromkeys(self.files))
+        self.files = _with_distinct_paths(list(dict.fromkeys(self.files)))
         paths = [file.path for file in self.files]
         if len(set(paths)) < len(paths):
             twice = next(path for path in paths if paths.count(path) > 1)
@@ -117,6 +118,17 @@ class StepInputs:
             self.variables[taken.name] = f"sha256:{files[0].file.sha256}"
         self.files += files
         return bool(files)
+
+
+def _with_distinct_paths(files: Sequence[InputFile]) -> list[InputFile]:
+    """Move each file that shares its path into a directory named after its variable, if any."""
+    counts = Counter(file.path for file in files)
+    return [
+        replace(file, path=f"{file.variable}/{file.path}")
+        if counts[file.path] > 1 and file.variable not in ("", file.path)
+        else file
+        for file in files
+    ]
 
 
 def _missing_input_reason(taken: StepInput) -> str:

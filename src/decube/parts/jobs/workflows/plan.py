@@ -187,10 +187,10 @@ class _Planner:
             return replace(status, state="AWAITING_APPROVAL", reason=_shortened(reason))
         if step.fan_out is None:
             return replace(status, state="RUNNING", runs=(StepRun(),))
-        # A retry from the failed step brings the machines on which the step has succeeded.
-        done = {entry.executor: entry for entry in status.runs}
+        # A retry from the failed step brings the machines of the earlier run.
+        kept = {entry.executor: entry for entry in status.runs}
         try:
-            machines = self._select_machines(step, step.fan_out, set(done))
+            machines = self._select_machines(step, step.fan_out, set(kept))
         except Unavailable as error:
             return self._await_machines(step.fan_out, waiting, error.message)
         except Invalid as error:
@@ -198,7 +198,7 @@ class _Planner:
         if not machines:
             bypassed = replace(status, is_bypassed=step.when == "success")
             return self._ended(bypassed, "SKIPPED", "there is no machine to run on")
-        runs = tuple(done.get(machine) or StepRun(executor=machine) for machine in machines)
+        runs = tuple(kept.get(machine) or StepRun(executor=machine) for machine in machines)
         return replace(status, state="RUNNING", runs=runs)
 
     def _await_machines(self, fan_out: FanOut, status: StepStatus, reason: str) -> StepStatus:
@@ -213,7 +213,7 @@ class _Planner:
         waited = self._snapshot.now - datetime.fromisoformat(since)
         return waited.total_seconds() >= fan_out.wait_seconds
 
-    def _select_machines(self, step: Step, fan_out: FanOut, done: set[str]) -> list[str]:
+    def _select_machines(self, step: Step, fan_out: FanOut, kept: set[str]) -> list[str]:
         """Return a fan-out's machines. Raises `Unavailable` for too few, `Invalid` for too many."""
         if fan_out.machines_of:
             earlier = self._statuses[fan_out.machines_of].runs
@@ -223,7 +223,7 @@ class _Planner:
             required = required_labels(
                 task_of_step(step, spec.task, spec.step_jobs).requires, "", ()
             )
-            machines = done | {
+            machines = kept | {
                 name for name, offered in executors.items() if required.items() <= offered.items()
             }
             if len(machines) < fan_out.machines_min:
@@ -231,7 +231,7 @@ class _Planner:
                     no_executor_reason(required, executors.values())
                     or f"machines_min is {fan_out.machines_min}, but {len(machines)} match"
                 )
-        used = sum(len(status.runs) for status in self._statuses.values()) - len(done)
+        used = sum(len(status.runs) for status in self._statuses.values()) - len(kept)
         if len(machines) > min(MACHINES_MAX, STEP_RUNS_MAX - used):
             raise Invalid(
                 f"{len(machines)} machines match: a step can have {MACHINES_MAX} runs, and a "

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from decube.parts.jobs.definitions.steps import ancestors_of, jobs_named_by, task_of_step
 from decube.parts.jobs.file_names import selects
-from decube.parts.jobs.runs.types import StepStatus
+from decube.parts.jobs.runs.types import StepRun, StepStatus
 from decube.parts.jobs.types import InputFile
 from decube.parts.jobs.workflows.conditions import is_satisfied
 from decube.parts.jobs.workflows.inputs import used_products
@@ -28,6 +28,7 @@ _APPROVED_FIELDS: Final = ("steps", "step_jobs", "task", "arguments")
 def resume_from_failure(earlier: Run, run: Run) -> Run:
     """Return the new run of a workflow with the results that it reuses of an earlier one."""
     results = {status.name: status for status in earlier.status.steps}
+    rolled_back = _rolled_back_steps(earlier)
     statuses: dict[str, StepStatus] = {}
     for step in run.spec.steps:
         result = results.get(step.name)
@@ -36,7 +37,7 @@ def resume_from_failure(earlier: Run, run: Run) -> Run:
             continue
         if result.decided_by and _was_vetoed(earlier):
             continue
-        if not all(statuses[need].finished_at for need in step.needs):
+        if step.name in rolled_back or not all(statuses[need].finished_at for need in step.needs):
             continue
         if result.state == "SKIPPED" or (
             is_satisfied(step, result) and result.state != "CANCELLED"
@@ -44,8 +45,12 @@ def resume_from_failure(earlier: Run, run: Run) -> Run:
             origin = result.reused_from or earlier.metadata.name
             statuses[step.name] = replace(result, reused_from=origin)
         elif step.fan_out is not None and not _has_later_step_run(earlier, step.name):
-            done = tuple(entry for entry in result.runs if entry.state == "SUCCEEDED")
-            statuses[step.name] = StepStatus(step.name, runs=done)
+            # The other machines stay listed, so that the retry cannot succeed without them.
+            runs = tuple(
+                entry if entry.state == "SUCCEEDED" else StepRun(executor=entry.executor)
+                for entry in result.runs
+            )
+            statuses[step.name] = StepStatus(step.name, runs=runs)
     return replace(run, status=replace(run.status, steps=tuple(statuses.values())))
 
 
@@ -89,3 +94,17 @@ def _has_later_step_run(run: Run, name: str) -> bool:
     """Return whether a step ran after `name`. It may have undone the work of that one."""
     ancestors = ancestors_of(run.spec.steps)
     return any(status.runs and name in ancestors[status.name] for status in run.status.steps)
+
+
+def _rolled_back_steps(run: Run) -> set[str]:
+    """Return the steps on whose machines a rollback ran, after a failure that is not tolerated."""
+    steps = {step.name: step for step in run.spec.steps}
+    results = {status.name: status for status in run.status.steps}
+    return {
+        step.fan_out.machines_of
+        for step in run.spec.steps
+        if step.when == "failure"
+        and step.fan_out is not None
+        and results.get(step.name, StepStatus(step.name)).runs
+        and not all(is_satisfied(steps[need], results[need]) for need in step.needs)
+    }

@@ -12,8 +12,9 @@ from tests.support.jobs.workflows import ANN, BOB, PlannedRun, release, step, wo
 
 from decube.access.users import OWNER, User
 from decube.kit.errors import Conflict, Denied, Invalid
+from decube.parts.jobs.definitions.steps import task_of_step
 from decube.parts.jobs.runs.states import awaits_decision, mark_in_doubt
-from decube.parts.jobs.types import StoredFile
+from decube.parts.jobs.types import JobSpec, StepJob, StoredFile
 from decube.parts.jobs.workflows.approvals import Decision, decide
 
 
@@ -258,6 +259,60 @@ def test_a_retry_keeps_the_machines_that_succeeded_unless_they_were_rolled_back(
         second = PlannedRun(replace(spec, steps=steps), retry_of=first)
         assert second.active == [f"deploy@{machine}" for machine in active]
         assert second.status("approve").reused_from == first.run.metadata.name
+
+
+def test_a_retry_repeats_a_successful_step_that_was_rolled_back() -> None:
+    """The retry succeeded with the old version on all machines."""
+    spec = workflow(
+        step("build"),
+        step("deploy", "build", requires={"role": "db"}, fan_out={}),
+        step("verify", "deploy"),
+        step("rollback", "verify", when="failure", fan_out={"machines_of": "deploy"}),
+    )
+    first = PlannedRun(spec)
+    first.end("build", "deploy@db")
+    first.end("verify", exit_code=1)
+    first.end("rollback@db")
+    assert PlannedRun(spec, retry_of=first).active == ["deploy@db"]
+
+
+def test_a_retry_keeps_the_rollback_of_a_tolerated_failure() -> None:
+    spec = workflow(
+        step("canary", requires={"role": "db"}, fan_out={}, allow_failure=True),
+        step("rollback", "canary", when="failure", fan_out={"machines_of": "canary"}),
+        step("report", "rollback"),
+    )
+    first = PlannedRun(spec)
+    first.end("canary@db", exit_code=1)
+    first.end("rollback@db")
+    first.end("report", exit_code=1)
+    assert PlannedRun(spec, retry_of=first).active == ["report"]
+
+
+def test_a_retry_waits_for_a_failed_machine_that_is_disconnected() -> None:
+    """The retry succeeded at once, without that machine."""
+    spec = workflow(step("build"), step("deploy", "build", requires={"role": "db"}, fan_out={}))
+    first = PlannedRun(spec)
+    first.executors["spare"] = first.executors["db"]
+    first.end("build", "deploy@db")
+    first.end("deploy@spare", exit_code=1)
+    assert PlannedRun(spec, retry_of=first).active == ["deploy@spare"]
+
+
+def test_a_step_that_names_a_job_has_the_labels_of_its_workflow() -> None:
+    """A workflow for staging ran such a step on all machines."""
+    spec = workflow(
+        step("a", job="a", requires={"c": "step"}), requires=dict.fromkeys("abc", "own")
+    )
+    jobs = {"a": StepJob(JobSpec(requires={"b": "job"}), {})}
+    assert task_of_step(spec.steps[0], spec, jobs).requires == {"a": "own", "b": "job", "c": "step"}
+
+
+def test_named_inputs_can_have_the_same_file_name() -> None:
+    inputs = [{"step": name, "file": "report", "name": name.upper()} for name in "ab"]
+    flow = PlannedRun(workflow(step("a"), step("b"), step("merge", "a", "b", inputs=inputs)))
+    flow.end("a", "b", files=(StoredFile("report", "ab", 1),))
+    assert [file.path for file in flow.children["merge"].spec.inputs] == ["A/report", "B/report"]
 
 
 def test_a_retry_repeats_changed_steps_and_asks_for_approval_of_a_changed_workflow() -> None:
