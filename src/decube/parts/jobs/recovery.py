@@ -156,9 +156,9 @@ def _plan_schedule_repair(rollback: Rollback, key: bytes, value: bytes, plan: Re
     if schedule is None:
         return
     later = _try_decode_json((rollback.later or {}).get(key, b""), Schedule)
-    changed = schedule
+    changed = restored = _with_later_pause(rollback, schedule, later, plan)
     if later is not None and later.status.decided_until > schedule.status.decided_until:
-        changed = replace(schedule, status=later.status)
+        changed = replace(changed, status=later.status)
     is_known = rollback.is_complete and later is not None and later.spec == schedule.spec
     if not is_known and (due := _format_due_launch_time(changed, rollback.now)):
         reason = f"it may have run before the {rollback.cause}"
@@ -168,11 +168,27 @@ def _plan_schedule_repair(rollback: Rollback, key: bytes, value: bytes, plan: Re
         changed = replace(changed, status=status)
         message = f"job {schedule.spec.job}: no run starts for {due} or earlier, {reason}"
         plan.report("schedule", schedule.metadata.name, "skipped", message)
-    elif changed is not schedule:
+    elif changed is not restored:
         message = f"job {schedule.spec.job}: times up to {changed.status.decided_until} are done"
         plan.report("schedule", schedule.metadata.name, "continues", message)
     if changed is not schedule:
         plan.writes[key] = _encode_keeping_unknown_fields(value, schedule, changed)
+
+
+def _with_later_pause(
+    rollback: Rollback, schedule: Schedule, later: Schedule | None, plan: RecoveryPlan
+) -> Schedule:
+    """Keep a later pause, and report a later removal: the job may be what the restore undoes."""
+    name, spec = schedule.metadata.name, schedule.spec
+    if spec.paused:
+        return schedule
+    if later is not None and later.spec.paused:
+        message = f"job {spec.job}: it stays paused until `decube jobs schedule resume {name}`"
+        plan.report("schedule", name, "skipped", message)
+        return replace(schedule, spec=replace(spec, paused=True))
+    if later is None and rollback.is_complete:
+        plan.report("schedule", name, "continues", f"job {spec.job}: it comes back, and is active")
+    return schedule
 
 
 def _format_due_launch_time(schedule: Schedule, now: datetime) -> str:

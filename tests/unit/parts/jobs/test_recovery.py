@@ -16,14 +16,17 @@ from decube.archives.location.directory import DirectoryLocation
 from decube.daemon.recovery.planning import RowCollector, apply_plan, plan_recovery
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Conflict
+from decube.model.metadata import ObjectMeta
+from decube.model.names import Name
 from decube.model.recovery import RecoveryPlan, Rollback
 from decube.objects.codec import UnreadableRows
 from decube.parts.jobs.artifacts.service import ArtifactService
 from decube.parts.jobs.artifacts.storage import FileStorage
 from decube.parts.jobs.executor.transfers.recent import BYTES_MAX, RecentArtifacts
 from decube.parts.jobs.protocol import Artifacts, AttemptId, Report
-from decube.parts.jobs.runs.states import awaits_decision
+from decube.parts.jobs.runs.states import awaits_decision, mark_in_doubt, replay_result
 from decube.parts.jobs.runs.storage import RunStorage
+from decube.parts.jobs.runs.types import Run, RunSpec
 from decube.parts.jobs.types import Notification, Retries, StoredFile, Task
 
 if TYPE_CHECKING:
@@ -36,8 +39,8 @@ HOURLY = b"/decube/schedules/hourly"
 NOTIFICATION = b"/decube/notifications/1851234567890123456.0"
 
 
-def schedule(decided_until: str) -> bytes:
-    spec = {"job": "a", "cron": "0 * * * *", "newer_field": 1}
+def schedule(decided_until: str, **fields: object) -> bytes:
+    spec = {"job": "a", "cron": "0 * * * *", "newer_field": 1, **fields}
     status = {"decided_until": f"2026-01-31T{decided_until}:00Z"}
     return msgspec.json.encode({"metadata": {"name": "hourly"}, "spec": spec, "status": status})
 
@@ -51,7 +54,7 @@ def plan_of(restored: dict[bytes, bytes], **facts: Any) -> RecoveryPlan:  # noqa
     [
         ({}, "12:00", "skipped"),
         ({"later": {HOURLY: schedule("11:00")}}, "12:00", "skipped"),
-        ({"later": {}, "is_complete": True}, "12:00", "skipped"),
+        ({"later": {}, "is_complete": True}, "12:00", "continues skipped"),
         ({"later": {HOURLY: schedule("11:00")}, "is_complete": True}, "11:00", "continues"),
     ],
 )
@@ -63,7 +66,25 @@ def test_a_schedule_runs_only_times_that_are_known_to_have_had_no_run(
     stored = msgspec.json.decode(plan.writes[HOURLY] or b"")
     assert stored["status"]["decided_until"] == f"2026-01-31T{decided_until}:00Z"
     assert stored["spec"]["newer_field"] == 1
-    assert [item.outcome for item in plan.consequences] == [outcome]
+    assert [item.outcome for item in plan.consequences] == outcome.split()
+
+
+def test_a_schedule_stays_paused() -> None:
+    """The restore that was to undo the damage of a job started that job again."""
+    plan = plan_of({HOURLY: schedule("09:00")}, later={HOURLY: schedule("09:00", paused=True)})
+    assert msgspec.json.decode(plan.writes[HOURLY] or b"")["spec"]["paused"]
+    assert "stays paused" in plan.consequences[0].message
+
+
+def test_the_result_of_a_recreated_run_says_that_it_may_be_one_step() -> None:
+    """It looked like the success of a whole workflow."""
+    run = Run(ObjectMeta(name=Name("1")), RunSpec(job="flow", is_recreated=True))
+    report = Report(run="1", attempt=1, state="SUCCEEDED", exit_code=0)
+    run = replay_result(
+        mark_in_doubt(run, "restore"), report=report, executor="a", now=NOW, is_notified=True
+    )
+    assert run.status.state == "SUCCEEDED"
+    assert "only one step" in run.status.reason
 
 
 def test_notifications_are_sent_again_only_after_a_promotion() -> None:

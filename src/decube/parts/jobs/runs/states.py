@@ -30,6 +30,9 @@ _REPORTED_STATES: Final = frozenset({"SUCCEEDED", "FAILED", "TIMED_OUT"})
 """The terminal states that only the executor's own report causes."""
 _FAILED_STATES: Final = frozenset({"FAILED", "TIMED_OUT"})
 _DECISION_HINT: Final = "decide with `decube jobs retry` or `decube jobs cancel`"
+_RECREATED_NOTE: Final = (
+    "recreated after the store went back in time: of a workflow, this is only one step"
+)
 _timestamp_of: Final = lru_cache(maxsize=1)(rfc3339_micro)
 """All runs of a batch change at the same time."""
 
@@ -397,7 +400,9 @@ def _finish_without_result(run: Run, last_attempt: Attempt) -> Run:
 
 def _finish_run(run: Run, last_attempt: Attempt) -> Run:
     """Finish a run with the result of its last attempt, and free its concurrency quota."""
-    status = run.status
+    status, reason = run.status, last_attempt.reason
+    if run.spec.is_recreated:
+        reason = "; ".join(filter(None, (reason, _RECREATED_NOTE)))
     return _with_status(
         run,
         replace(
@@ -406,7 +411,7 @@ def _finish_run(run: Run, last_attempt: Attempt) -> Run:
             started_at=last_attempt.started_at,
             finished_at=last_attempt.finished_at,
             exit_code=last_attempt.exit_code,
-            reason=last_attempt.reason,
+            reason=reason,
             not_before="",
             slots=(),
         ),
