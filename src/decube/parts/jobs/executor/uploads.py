@@ -20,6 +20,7 @@ from decube.kit.errors import (
     Conflict,
     DecubeError,
     Exhausted,
+    NotFound,
     NotLeader,
     TooLarge,
     Unavailable,
@@ -181,7 +182,9 @@ class LogUploader:
         self, attempt: LocalAttempt, append: LogAppend, outcome: LogOutcome
     ) -> None:
         """Handle the server's response to one uploaded log chunk."""
-        if outcome.code in _RETRYABLE_CODES:
+        # After a rollback of the store, the executor's next registration recreates its runs.
+        may_be_recreated = not attempt.is_dropped and not attempt.is_settled
+        if outcome.code in _RETRYABLE_CODES or (outcome.code == NotFound.code and may_be_recreated):
             self._back_off_uploads(outcome.message)
         elif outcome.code not in ("", Conflict.code):
             self._abandon_log(attempt, outcome.message)

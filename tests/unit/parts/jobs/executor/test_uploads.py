@@ -5,6 +5,9 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING
 
+import pytest
+
+from decube.kit.errors import NotFound
 from decube.parts.jobs.executor.attempts import LocalAttempt
 from decube.parts.jobs.executor.uploads import LogUploader
 from decube.parts.jobs.protocol import LogOutcome
@@ -75,3 +78,26 @@ async def test_an_urgent_result_waits_only_until_the_server_has_its_log() -> Non
         while len(await asyncio.wait_for(reported.get(), 20)) <= number:
             assert number, "the result was reported before its log was sent"
     running.cancel()
+
+
+class PromotedServer:
+    """Lacks the run until the executor has registered again."""
+
+    def __init__(self) -> None:
+        self.outcomes = [LogOutcome(0, code=NotFound.code, message="no such run"), LogOutcome(0)]
+
+    async def append_logs(self, _appends: Sequence[LogAppend]) -> list[LogOutcome]:
+        return [self.outcomes.pop(0)]
+
+
+@pytest.mark.parametrize(("is_dropped", "problem"), [(False, ""), (True, "no such run")])
+async def test_a_log_waits_until_its_run_is_recreated(problem: str, *, is_dropped: bool) -> None:
+    """After a promotion, the whole log was lost if its upload came before the registration."""
+    done: asyncio.Queue[LocalAttempt] = asyncio.Queue()
+    uploads = LogUploader(PromotedServer(), lambda _: None, done.put_nowait)  # type: ignore[arg-type]
+    running, attempt = asyncio.create_task(uploads.run()), ended_attempt(1)
+    attempt.is_dropped = is_dropped
+    uploads.changed(attempt)
+    await asyncio.wait_for(done.get(), 20)
+    running.cancel()
+    assert attempt.log_problem == problem

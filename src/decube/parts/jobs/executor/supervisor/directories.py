@@ -37,11 +37,7 @@ class RunDirectory:
 
     def create(self) -> None:
         """Create the directory unless it exists. Raises `OSError`."""
-        try:
-            _create_passable_directory(self.path)
-        except FileNotFoundError:
-            _create_passable_directory(self.path.parent)
-            _create_passable_directory(self.path)
+        _create_passable_directory(self.path)
 
     def create_work(self, owner: tuple[int, int] | None) -> None:
         """Create the empty working directory for a uid and gid. Raises `OSError`."""
@@ -138,8 +134,11 @@ class DirectoryCleaner:
 
 
 def _create_passable_directory(path: Path) -> None:
-    with contextlib.suppress(FileExistsError):
-        path.mkdir(mode=0o711)
+    try:
+        path.mkdir(mode=0o711, exist_ok=True)
+    except FileNotFoundError:
+        _create_passable_directory(path.parent)
+        path.mkdir(mode=0o711, exist_ok=True)
     path.chmod(0o711)  # whatever the umask is, another user must reach `work`
 
 
