@@ -21,10 +21,12 @@ from decube.parts.jobs.runs.dispatch.matching import (
 )
 from decube.parts.jobs.runs.history import RunQuery
 from decube.parts.jobs.runs.states import awaits_decision
+from decube.parts.jobs.schedules.types import next_times
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping, Sequence
+    from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
+    from decube.access.users import User
     from decube.kit.clock import Clock
     from decube.parts.jobs.api.services import JobServices
     from decube.parts.jobs.runs.storage import RunStorage
@@ -49,12 +51,19 @@ class JobProblems:
 
     async def of_schedules(self) -> list[Problem]:
         """Return the problems of all schedules."""
+        schedules, now = await self._all_schedules(), self._clock.now()
+        return [
+            *find_missed_schedules(schedules, now),
+            *find_orphaned_schedules(schedules, self._services.access.has_role_for_runs, now),
+        ]
+
+    async def _all_schedules(self) -> list[Schedule]:
         page = await self._services.schedules.list()
-        problems = [*find_missed_schedules(page.items, self._clock.now())]
+        schedules = [*page.items]
         while page.continue_token:
             page = await self._services.schedules.list(continue_token=page.continue_token)
-            problems += find_missed_schedules(page.items, self._clock.now())
-        return problems
+            schedules += page.items
+        return schedules
 
     async def of_runs(self) -> list[Problem]:
         """Return the problems of unfinished runs, and of those that failed within a day."""
@@ -71,7 +80,8 @@ class JobProblems:
         """Leave out the runs that record the missed times of a schedule which is a problem too."""
         if not any(run.spec.schedule and not run.status.started_at for run in runs):
             return runs
-        reported = {problem.name for problem in await self.of_schedules()}
+        missed = find_missed_schedules(await self._all_schedules(), self._clock.now())
+        reported = {problem.name for problem in missed}
         return [run for run in runs if run.status.started_at or run.spec.schedule not in reported]
 
     async def _recent_runs(self, state: str, now: datetime) -> list[Run]:
@@ -119,6 +129,24 @@ def find_missed_schedules(schedules: Iterable[Schedule], now: datetime) -> Itera
                 message=f"{status.missed_count} missed, most recently: {status.last_missed_reason}",
                 next_step=f"`decube jobs schedule describe {name}` shows its times",
                 since=missed,
+            )
+
+
+def find_orphaned_schedules(
+    schedules: Iterable[Schedule], may_create_runs: Callable[[User], bool], now: datetime
+) -> Iterator[Problem]:
+    """Yield a warning for each active schedule whose owner may not create runs."""
+    for schedule in schedules:
+        name, spec = schedule.metadata.name, schedule.spec
+        if not may_create_runs(spec.owner) and next_times(schedule, now, 1):
+            yield Problem(
+                kind="Schedule",
+                resource="schedules",
+                name=name,
+                severity="warning",
+                reason="OwnerDenied",
+                message=f"still runs {spec.job} as {spec.owner.name}, who may not create runs",
+                next_step=f"take it over with `decube jobs schedule update {name}`, or remove it",
             )
 
 
