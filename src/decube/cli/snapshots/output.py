@@ -37,10 +37,11 @@ _NEXT_STEPS: Final = {
 
 
 def _snapshot_table_row(snapshot: Object) -> tuple[str, ...]:
+    is_damaged = snapshot["status"] == "completed" and snapshot.get("error")
     return (
         snapshot["id"],
         snapshot["name"],
-        snapshot["status"],
+        "damaged" if is_damaged else snapshot["status"],
         snapshot["kind"],
         snapshot["created_at"],
         snapshot["etcd_revision"] or "-",

@@ -217,7 +217,7 @@ class Activities:
         )
 
 
-def view_of(manifest: Manifest) -> SnapshotView:
+def view_of(manifest: Manifest, damage: str = "") -> SnapshotView:
     """Convert the manifest of a completed snapshot for the API."""
     return SnapshotView(
         id=manifest.id,
@@ -237,6 +237,7 @@ def view_of(manifest: Manifest) -> SnapshotView:
         tool_version=manifest.tool_version,
         cluster_id=manifest.cluster_id,
         secret_id=(manifest.keyring.secret_id if manifest.keyring else "") or UNSET,
+        error=damage,
         progress=_COMPLETE,
     )
 

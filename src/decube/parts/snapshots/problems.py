@@ -1,4 +1,4 @@
-"""The problems of backups: a failed snapshot, and none that is recent enough."""
+"""The problems of backups: a failed or damaged snapshot, and none that is recent enough."""
 
 from __future__ import annotations
 
@@ -36,7 +36,14 @@ class BackupState(NamedTuple):
     @property
     def newest(self) -> SnapshotView | None:
         """The newest snapshot that can be restored."""
-        return next((view for view in self.snapshots if view.status == "completed"), None)
+        return next(
+            (view for view in self.snapshots if view.status == "completed" and not view.error), None
+        )
+
+    @property
+    def has_damaged(self) -> bool:
+        """Whether a snapshot is known to be damaged."""
+        return any(view.status == "completed" and view.error for view in self.snapshots)
 
     def age_s(self, snapshot: SnapshotView) -> float:
         """Return the time since the creation of a snapshot."""
@@ -44,15 +51,16 @@ class BackupState(NamedTuple):
 
     def describe_newest(self) -> str:
         """Name the newest snapshot and its age."""
+        noun = "undamaged snapshot" if self.has_damaged else "snapshot"
         if (newest := self.newest) is None:
-            return "there is no snapshot"
+            return f"there is no {noun}"
         age_s = self.age_s(newest)
         age = Duration.of_seconds(age_s // 60 * 60 or int(age_s)).short
-        return f"the newest snapshot, {newest.id}, is {age} old"
+        return f"the newest {noun}, {newest.id}, is {age} old"
 
 
 def find_failed_backup(state: BackupState) -> Iterator[Problem]:
-    """Yield a problem if the last attempt has failed."""
+    """Yield a problem if the last attempt has failed, or its snapshot is damaged."""
     last = next((view for view in state.snapshots if view.status != "creating"), None)
     if last is not None and last.status == "failed":
         yield Problem(
@@ -64,6 +72,16 @@ def find_failed_backup(state: BackupState) -> Iterator[Problem]:
             message=f"the last snapshot failed: {last.error}",
             next_step=_CREATE_STEP,
             since=last.created_at,
+        )
+    elif last is not None and last.error:
+        yield Problem(
+            kind="Snapshot",
+            resource="snapshots",
+            name=last.name,
+            severity="error",
+            reason="BackupDamaged",
+            message=f"the last snapshot cannot be restored: {last.error}",
+            next_step="`decube snapshots create` takes a new one; check the disk or the bucket",
         )
 
 
@@ -82,7 +100,8 @@ def find_old_backup(state: BackupState, settings: SnapshotSettings) -> Iterator[
         next_step=step,
     )
     if (newest := state.newest) is None:
-        if not settings.enabled or state.uptime_s is None or state.uptime_s > age_s_max:
+        is_overdue = state.uptime_s is None or state.uptime_s > age_s_max
+        if not settings.enabled or is_overdue or state.has_damaged:
             yield warning(name="none", reason="NoBackup")
     elif state.age_s(newest) > age_s_max and newest.etcd_revision != str(state.revision):
         yield warning(name=newest.name, reason="BackupOld")

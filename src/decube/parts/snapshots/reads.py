@@ -38,6 +38,7 @@ if TYPE_CHECKING:
     )
 
     from decube.model.recovery import Consequence
+    from decube.parts.snapshots.damage import DamagedSnapshots
     from decube.parts.snapshots.dependencies import Restore, SnapshotDependencies
     from decube.parts.snapshots.manifest import Manifest
 
@@ -52,7 +53,11 @@ class SnapshotReads:
     """Verifies, restores and downloads snapshots. Each operation reloads `identity_file`."""
 
     def __init__(
-        self, dependencies: SnapshotDependencies, activities: Activities, identity_file: str
+        self,
+        dependencies: SnapshotDependencies,
+        activities: Activities,
+        damaged: DamagedSnapshots,
+        identity_file: str,
     ) -> None:
         self._index = dependencies.index
         self._restore = dependencies.restore
@@ -62,6 +67,7 @@ class SnapshotReads:
         self._metrics = dependencies.metrics
         self._clock = dependencies.clock
         self._activities = activities
+        self._damaged = damaged
         self._identity_file = identity_file
         self._readers = 0
         self._downloads: Counter[str] = Counter()
@@ -78,7 +84,9 @@ class SnapshotReads:
                 if outcome.first_error is not None:
                     activity.fail(outcome.first_error)
                 else:
-                    self._activities.clear_failures(manifest.id)
+                    self._record_intact(manifest.id)
+            if isinstance(outcome.first_error, Damaged):
+                self._damaged.record(manifest.id, outcome.first_error)
             if outcome.first_error is not None or self._keys is None:
                 return outcome.result
             try:
@@ -169,7 +177,7 @@ class SnapshotReads:
     ) -> None:
         self._metrics.restored("completed")
         if checked:
-            self._activities.clear_failures(manifest.id)
+            self._record_intact(manifest.id)
         else:
             self._activities.drop_if_known_damaged(activity)
         _log.warning(
@@ -195,7 +203,11 @@ class SnapshotReads:
                 # A response that has begun can only be aborted. The status has the reason.
                 with self._track_verification(manifest):
                     raise error from cause
-            self._activities.clear_failures(manifest.id)
+            self._record_intact(manifest.id)
+
+    def _record_intact(self, snapshot_id: str) -> None:
+        self._activities.clear_failures(snapshot_id)
+        self._damaged.forget(snapshot_id)
 
     @contextmanager
     def _track_verification(self, manifest: Manifest) -> Iterator[Activity]:
@@ -247,6 +259,9 @@ class SnapshotReads:
             if manifest.encryption != "none" and self._identity_file:
                 keys = await asyncio.to_thread(DecryptionKeys.load, Path(self._identity_file))
             yield SnapshotReader(self._index, manifest, keys=keys)
+        except Damaged as error:
+            self._damaged.record(manifest.id, error)
+            raise
         finally:
             self._readers -= 1
 

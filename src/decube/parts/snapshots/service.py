@@ -18,6 +18,7 @@ from decube.kit.tasks import cancel_and_wait
 from decube.model.names import quoted
 from decube.model.timestamps import rfc3339
 from decube.parts.snapshots.activity import Activities, Activity, progress_of, view_of
+from decube.parts.snapshots.damage import DamagedSnapshots
 from decube.parts.snapshots.manifest import SNAPSHOT_FORMAT
 from decube.parts.snapshots.reads import SnapshotReads, damaged_manifest_result
 from decube.parts.snapshots.tar_archive import archive_size, unpack
@@ -68,6 +69,7 @@ class Snapshots:
     def __init__(self, dependencies: SnapshotDependencies, options: SnapshotOptions) -> None:
         self.index = dependencies.index
         self.metrics = dependencies.metrics
+        self.damaged = DamagedSnapshots(self.index)
         self._clock = dependencies.clock
         self._ids = dependencies.ids
         self._check_role = dependencies.check_role
@@ -79,7 +81,9 @@ class Snapshots:
             dependencies.keys,
         )
         self._activities = Activities()
-        self._reads = SnapshotReads(dependencies, self._activities, options.identity_file)
+        self._reads = SnapshotReads(
+            dependencies, self._activities, self.damaged, options.identity_file
+        )
         self._tasks: set[asyncio.Task[SnapshotView]] = set()
         self._uploading: set[str] = set()
         self._closed = False
@@ -155,7 +159,7 @@ class Snapshots:
         if unfinished is not None and unfinished.outcome == "running":
             return unfinished.view()
         try:
-            return view_of(await self.index.get(snapshot_id))
+            return view_of(await self.index.get(snapshot_id), self.damaged.error_of(snapshot_id))
         except (NotFound, Unavailable):
             if unfinished is None:
                 raise
@@ -173,7 +177,10 @@ class Snapshots:
         # In this order, a snapshot that is completed during the listing is in one of both.
         unfinished = self._activities.unfinished_creations()
         page = await self.index.page(limit, continue_token)
-        views = {manifest.id: view_of(manifest) for manifest in page.manifests}
+        views = {
+            manifest.id: view_of(manifest, self.damaged.error_of(manifest.id))
+            for manifest in page.manifests
+        }
         for activity in unfinished:
             is_on_page = not continue_token or activity.id <= continue_token
             is_pending = activity.outcome == "running" or activity.id not in views
@@ -204,6 +211,7 @@ class Snapshots:
             raise Conflict(f"snapshot {snapshot_id} is in use (downloading): try again later")
         forgotten = self._activities.forget(snapshot_id)
         existed = await self.index.delete(snapshot_id) or forgotten
+        self.damaged.forget(snapshot_id)
         if existed:
             self.metrics.deleted()
         return existed
@@ -251,7 +259,9 @@ class Snapshots:
     async def upload(self, snapshot_id: str, archive: AsyncIterator[bytes]) -> SnapshotView:
         """Store the snapshot of an archive; see `archive.unpack` for its errors."""
         SNAPSHOT_FORMAT.check_id(snapshot_id)
-        return view_of(await unpack(snapshot_id, archive, self.index, self._uploading))
+        manifest = await unpack(snapshot_id, archive, self.index, self._uploading)
+        self.damaged.forget(snapshot_id)
+        return view_of(manifest)
 
     async def close(self) -> None:
         """Cancel the snapshot that is being created. Idempotent."""

@@ -21,6 +21,7 @@ class SnapshotView(msgspec.Struct, frozen=True, kw_only=True):
     `size_bytes` and `checksum` (SHA-256 in hex) belong to the plain dump; `stored_bytes` is the
     size in the location. `progress` is in percent, and an estimate during the creation.
     `secret_id` names the cluster secret that a restore on a new machine needs; absent if none.
+    `error` says why the creation failed, or which damage this server found in a completed snapshot.
     """
 
     id: str

@@ -22,6 +22,7 @@ from decube.kit.ids import SequentialIds
 from decube.parts.snapshots.dependencies import SnapshotDependencies, SnapshotOptions
 from decube.parts.snapshots.locations import SnapshotIndex
 from decube.parts.snapshots.metrics import SnapshotMetrics
+from decube.parts.snapshots.problems import BackupState, find_failed_backup
 from decube.parts.snapshots.service import SnapshotDraft, Snapshots
 from decube.parts.snapshots.tasks.schedule import SchedulePlan, SnapshotSchedule
 from decube.store.types import Put, Txn
@@ -169,6 +170,50 @@ async def test_a_revision_with_a_snapshot_gets_no_second_one(scene: Scene) -> No
     await scene.write("b")
     await scene.pass_time(1.2 * HOUR_S)
     assert await scene.kinds() == ["automatic"] * 2
+
+
+@pytest.mark.parametrize("damage", ["deleted", "truncated"])
+async def test_an_incomplete_snapshot_is_replaced(scene: Scene, damage: str) -> None:
+    """An idle store never got another snapshot after its only one had lost a chunk."""
+    first = await scene.service.create(SnapshotDraft(kind="automatic"))
+    chunk = f"{scene.service.index.folder(first.id)}/chunk-0"
+    await scene.location.delete([chunk])
+    if damage == "truncated":
+        await scene.location.write(chunk, stream(b"x"))
+    scene.start()
+    await scene.pass_time(3.5 * HOUR_S)
+    new, old = (await scene.service.list()).snapshots
+    assert (await scene.service.verify(new.id)).valid
+    assert "chunk-0" in old.error
+
+
+async def test_a_snapshot_that_failed_verification_is_no_backup(scene: Scene) -> None:
+    """It counted as having all writes, and retention deleted an intact one in its favour."""
+
+    async def backups() -> tuple[str | None, list[str]]:
+        state = BackupState((await scene.service.list()).snapshots, None, 0, scene.clock.now())
+        reasons = [problem.reason for problem in find_failed_backup(state)]
+        return state.newest.id if state.newest else None, reasons
+
+    intact = await scene.service.create(SnapshotDraft(kind="automatic"))
+    await scene.write("a")
+    await scene.clock.advance(60)
+    damaged = await scene.service.create(SnapshotDraft(kind="automatic"))
+    chunk = f"{scene.service.index.folder(damaged.id)}/chunk-0"
+    content = await scene.location.read(chunk, 0, damaged.stored_bytes)
+    await scene.location.write(chunk, stream(content[::-1]))
+    assert not (await scene.service.verify(damaged.id)).valid
+    assert await backups() == (intact.id, ["BackupDamaged"])
+
+    scene.start()
+    await scene.pass_time(1.2 * HOUR_S)
+    new, *older = await scene.service.index.ids()
+    assert older == [damaged.id, intact.id]
+    assert await backups() == (new, [])
+
+    await scene.location.write(chunk, stream(content))
+    assert (await scene.service.verify(damaged.id)).valid
+    assert not (await scene.service.get(damaged.id)).error
 
 
 async def test_a_manual_snapshot_replaces_an_automatic_one_of_the_same_revision(

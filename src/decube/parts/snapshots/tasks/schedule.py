@@ -2,8 +2,9 @@
 
 The location is the only state: the next snapshot is due one interval after the newest automatic one
 there, even after restarts and if another server created it. A revision that already has a snapshot
-gets no second one. Only the leader runs the schedule. Waits have jitter, so that servers
-that started together do not act together. Failures are logged and repeated with backoff.
+gets no second one, unless that is damaged. Only the leader runs the schedule. Waits have jitter, so
+that servers that started together do not act together. Failures are logged and repeated with
+backoff.
 """
 
 from __future__ import annotations
@@ -143,7 +144,7 @@ class SnapshotSchedule:
         if remaining_s > self._interval_s * JITTER:
             return remaining_s - self._interval_s * JITTER + self._polls.next_delay_s()
         newest = self._newest_snapshot(manifests)
-        if newest is not None and newest.etcd_revision == str(status.revision):
+        if newest is not None and await self._is_backup_of(newest, status.revision):
             self._service.metrics.skipped()
             self._skipped_at = self._clock.now()
             return self._intervals.next_delay_s()
@@ -156,8 +157,21 @@ class SnapshotSchedule:
         except DecubeError:
             return self._retries.next_delay_s()  # the service has logged it
         self._retries.reset()
-        await self._delete_old_snapshots(_expired_ids(automatic, self._plan.retention_count - 1))
+        await self._delete_old_snapshots(self._ids_beyond_retention(automatic))
         return self._intervals.next_delay_s()
+
+    async def _is_backup_of(self, manifest: Manifest, revision: int) -> bool:
+        """Return whether a snapshot has this revision, all its chunks, and no known damage."""
+        if manifest.etcd_revision != str(revision):
+            return False
+        await self._service.damaged.check_chunk_sizes(manifest)
+        return not self._service.damaged.error_of(manifest.id)
+
+    def _ids_beyond_retention(self, earlier: Sequence[Manifest]) -> list[str]:
+        """Return the snapshots that a new one replaces. A damaged one displaces no intact one."""
+        kept, damage_of = self._plan.retention_count - 1, self._service.damaged.error_of
+        intact = [manifest for manifest in earlier if not damage_of(manifest.id)]
+        return [*_expired_ids(intact, kept), *filter(damage_of, _expired_ids(earlier, kept))]
 
     async def _delete_old_snapshots(self, ids: Sequence[str]) -> None:
         """Delete old snapshots. The next run deletes those that are being read.
