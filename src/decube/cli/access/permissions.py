@@ -3,6 +3,7 @@
 from typing import Annotated, Any, Final
 from urllib.parse import quote
 
+from decube.cli.access.actions import access_review_query
 from decube.cli.options import Output, Server
 from decube.cli.parsing.declarations import Parameter
 from decube.cli.terminal.errors import exit_code_for_error, report
@@ -22,20 +23,6 @@ ToUser = Annotated[str, Parameter(help="The user.")]
 ToGroup = Annotated[str, Parameter(help="The group, instead of a user.")]
 _DENIED: Final = exit_code_for_error(Denied(""))
 CAN_I: Final = f"{ACCESS}/can-i"
-_RBAC: Final = "rbac.authorization.k8s.io"
-GROUPS: Final = {
-    **dict.fromkeys(
-        (
-            *("access", "clusters", "executors", "jobs", "keys", "leases", "metrics", "nodeinfo"),
-            *("replication", "runs", "schedules", "signedtokens", "snapshots", "tokens"),
-            *("problems", "triggers"),
-        ),
-        "decube",
-    ),
-    **dict.fromkeys(("roles", "rolebindings", "clusterroles", "clusterrolebindings"), _RBAC),
-}
-"""The default API group of each resource that is not in the core group."""
-_CLUSTER_SCOPED: Final = frozenset({"clusterroles", "clusterrolebindings", "namespaces", "nodes"})
 
 
 def can_i(
@@ -76,7 +63,7 @@ def can_i(
         return 0
     if not verb or not resource:
         raise Invalid("name a verb and a resource, as in `can-i create pods`", field="verb")
-    action = access_review_query(verb, resource, name, namespace)
+    action = access_review_query(verb, resource, name, namespace, server)
     decision = client.call("GET", CAN_I, query={**action, **subject})
     if output in ("json", "yaml"):
         print_object(decision, output)
@@ -104,7 +91,7 @@ def who_can(
         decube access who-can delete pods -n web
         decube access who-can create snapshots/restore
     """
-    action = access_review_query(verb, resource, name, namespace)
+    action = access_review_query(verb, resource, name, namespace, server)
     subjects = server.client().call("GET", f"{ACCESS}/who-can", query=action)["subjects"]
     if output in ("json", "yaml"):
         print_object({"subjects": subjects, "count": len(subjects)}, output)
@@ -213,24 +200,3 @@ def _print_rules(rules: list[dict[str, Any]], output: OutputFormat) -> None:
                 (verbs, f"{resource}{suffix}", names) for resource in rule.get("resources", [])
             ]
     print_table(("VERBS", "RESOURCE", "ONLY"), rows)
-
-
-def access_review_query(
-    verb: str, resource: str, name: str, namespace: str | None
-) -> dict[str, str]:
-    """Return the query for an action like `create pods`. None means the default namespace."""
-    if resource.startswith("/"):
-        return {"verb": verb, "path": resource}
-    kind, _, group = resource.partition(".")
-    group, slash, subresource = group.partition("/")  # deployments.apps/scale, as in kubectl
-    base = kind.partition("/")[0]
-    group = group or GROUPS.get(base, "")
-    if namespace is None:
-        namespace = "" if group == "decube" or base in _CLUSTER_SCOPED else "default"
-    return {
-        "verb": verb,
-        "resource": f"{kind}{slash}{subresource}",
-        "api_group": group,
-        "name": name,
-        "namespace": namespace,
-    }

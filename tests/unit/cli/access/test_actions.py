@@ -6,7 +6,7 @@ import pytest
 from tools.permission_tables import routes
 
 from decube.access.permissions import PUBLIC
-from decube.cli.access.permissions import GROUPS, access_review_query
+from decube.cli.access.actions import GROUPS, access_review_query
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,107 @@
+"""Converts the action of `can-i` and `who-can` to the query of an access review.
+
+The resources of DeCube's own API come first, so `jobs` is not `jobs.batch`. Other names are
+resolved by discovery, like `resourceFor` of `kubectl auth can-i`. An unknown name gets a warning
+and is sent as it is, because a role can name any resource.
+"""
+
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from decube.cli.options import Server
+from decube.cli.terminal.errors import report
+from decube.kit.errors import DecubeError, NotFound
+
+if TYPE_CHECKING:
+    from decube.client.kubernetes.discovery import ResourceMapper
+
+_RBAC: Final = "rbac.authorization.k8s.io"
+GROUPS: Final = {
+    **dict.fromkeys(
+        (
+            *("access", "clusters", "executors", "jobs", "keys", "leases", "metrics", "nodeinfo"),
+            *("replication", "runs", "schedules", "signedtokens", "snapshots", "tokens"),
+            *("problems", "triggers"),
+        ),
+        "decube",
+    ),
+    **dict.fromkeys(("roles", "rolebindings", "clusterroles", "clusterrolebindings"), _RBAC),
+    "pods": "",
+}
+"""The API group of each resource that a server has without the orchestrator."""
+_CLUSTER_SCOPED: Final = frozenset({"clusterroles", "clusterrolebindings", "namespaces", "nodes"})
+_NOT_DISCOVERABLE: Final = frozenset({"*", "users", "groups", "uids", "userextras", "signers"})
+
+
+class _Resource(NamedTuple):
+    plural: str
+    group: str
+    is_namespaced: bool
+
+
+def access_review_query(
+    verb: str, resource: str, name: str, namespace: str | None, server: Server | None = None
+) -> dict[str, str]:
+    """Return the query for an action like `create pods`. None means the default namespace."""
+    if resource.startswith("/"):
+        return {"verb": verb, "path": resource}
+    # The subresource follows the group or the name: deployments.apps/scale, deployments/scale.apps
+    kind, _, group = resource.partition(".")
+    kind, _, before_group = kind.partition("/")
+    group, _, after_group = group.partition("/")
+    resolved = _resolve(kind, group, server)
+    if namespace is None:
+        namespace = "default" if resolved.is_namespaced else ""
+    return {
+        "verb": verb,
+        "resource": "/".join(filter(None, (resolved.plural, before_group, after_group))),
+        "api_group": resolved.group,
+        "name": name,
+        "namespace": namespace,
+    }
+
+
+def _resolve(kind: str, group: str, server: Server | None) -> _Resource:
+    for plural in (kind.lower(), f"{kind.lower()}s"):
+        if plural in GROUPS and group in ("", GROUPS[plural]):
+            return _with_usual_scope(plural, GROUPS[plural])
+    if server is not None and kind not in _NOT_DISCOVERABLE and group != "*":
+        try:
+            return _find_resource(_discover_resources(server), kind, group)
+        except DecubeError as error:
+            report(f'warning: "{kind}" is checked as it is written: {error.message}')
+    return _with_usual_scope(kind, group)
+
+
+def _with_usual_scope(plural: str, group: str) -> _Resource:
+    return _Resource(plural, group, group != "decube" and plural not in _CLUSTER_SCOPED)
+
+
+def _find_resource(resources: "ResourceMapper", kind: str, group: str) -> _Resource:
+    """Look up a name. Raises `NotFound`, also for a category such as `all`."""
+    found, *_ = resources.named(f"{kind}.{group}" if group else kind)
+    if kind.lower() not in found.names:
+        raise NotFound(f'the server has no resource type "{kind}"')
+    return _Resource(found.plural, found.group, found.is_namespaced)
+
+
+def _discover_resources(server: Server) -> "ResourceMapper":
+    """Read the resources of the server that decides; `$KUBECONFIG` can name another cluster."""
+    import asyncio
+
+    from decube.cli.orchestrator.connection import config_through_rest_port, connect
+    from decube.client.kubernetes.client import KubernetesClient
+    from decube.client.kubernetes.discovery import discover_resources
+    from decube.client.kubernetes.kubeconfig import load_client_config
+
+    connection = connect(server)
+    file = connection.owner_file
+    config = load_client_config(file) if file else config_through_rest_port(connection.client)
+
+    async def discover() -> "ResourceMapper":
+        api = KubernetesClient(config, timeout_s=server.timeout.seconds)
+        try:
+            return await discover_resources(api)
+        finally:
+            api.close()
+
+    return asyncio.run(discover())
