@@ -134,7 +134,8 @@ class AccessControl:
 
     def problem(self) -> str:
         """Describe a problem of access control that an administrator must repair, or ""."""
-        return DAMAGE if self.state is DAMAGED else ""
+        damage = DAMAGE if self.state is DAMAGED else ""
+        return "; ".join(filter(None, (damage, self.audit.problem if self.audit else "")))
 
     def keep(self) -> None:
         """Load tokens and roles even while access control is off. Raises `Invalid`."""

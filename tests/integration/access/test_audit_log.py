@@ -11,6 +11,7 @@ import pytest
 from google.protobuf.field_mask_pb2 import FieldMask
 from tests.integration.access.test_control import ACCESS, PODS, call
 from tests.support.node import NodeProcess
+from tests.support.waiting import wait_until
 
 from decube.pb.decube import decube_pb2 as pb
 from decube.pb.decube.decube_pb2_grpc import DeCubeServiceStub
@@ -191,3 +192,17 @@ def test_a_deletion_that_found_nothing_has_that_reason(tmp_path: Path) -> None:
     assert reasons[:2] == ["", "it did not exist"]
     assert reasons[2]
     assert reasons[3:] == ["", "it did not exist"]
+
+
+def test_health_reports_an_audit_log_that_cannot_be_written(tmp_path: Path) -> None:
+    """Only the server's log had it."""
+    folder = tmp_path / "audit"
+    folder.mkdir()
+    with NodeProcess(tmp_path, DECUBE_ACCESS_AUDIT_OUTPUT=str(folder / "a.log")) as node:
+        node.ensure_started()
+        moved = folder.rename(tmp_path / "moved")
+        assert call(node, PODS)[0] == 200
+        wait_until(lambda: "audit log" in str(call(node, "/health")), "health reports it", 15)
+        assert call(node, "/health")[0] == 200
+        moved.rename(folder)
+        wait_until(lambda: call(node, "/health")[1]["status"] == "healthy", "it is written again")

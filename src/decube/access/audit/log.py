@@ -7,7 +7,7 @@ for each entry would cost the requests more than the entry itself:
 
 If the queue is full, entries are lost; if the disk rejects a write, the thread repeats it until it
 succeeds, and the queue fills. The audit log itself, the normal log and a metric have the number of
-lost entries.
+lost entries. The server's health reports a failing write.
 """
 
 from __future__ import annotations
@@ -120,6 +120,8 @@ class AuditLog:
         self.has_bodies = policy.has_bodies
         """Whether the bodies of some requests are logged."""
         self.entries_written = 0
+        self.problem = ""
+        """Why the log cannot be written at present, or ""."""
         self._thread = threading.Thread(target=self._write_loop, name="decube-audit", daemon=True)
         self._thread.start()
 
@@ -219,18 +221,19 @@ class AuditLog:
     def _write_with_retries(self, lines: list[bytes]) -> bool:
         """Write lines, retrying until it succeeds or the log is closing."""
         text = b"".join(line + b"\n" for line in lines)
-        is_failing = False
         while text:
             is_last = self._closing.is_set()
             try:
                 self._output.write(text)
+                self.problem = ""
                 break
             except OSError as error:
-                if not is_failing:
-                    _log.warning("cannot write the audit log", error=system_reason(error))
+                reason = system_reason(error)
+                if not self.problem:
+                    _log.warning("cannot write the audit log", error=reason)
+                self.problem = f"cannot write the audit log (access.audit.output): {reason}"
                 if is_last:
                     return False
-            is_failing = True
             self._closing.wait(RETRY_S)
         return True
 
