@@ -206,3 +206,14 @@ def test_health_reports_an_audit_log_that_cannot_be_written(tmp_path: Path) -> N
         assert call(node, "/health")[0] == 200
         moved.rename(folder)
         wait_until(lambda: call(node, "/health")[1]["status"] == "healthy", "it is written again")
+
+
+def test_a_dry_run_of_a_restore_is_marked(tmp_path: Path) -> None:
+    """Without bodies, its entry was the same as that of a restore."""
+    with NodeProcess(tmp_path) as node:
+        ada = protect(node)
+        assert call(node, "/api/v1/snapshots", ada, {"name": "a"})[0] == 201
+        for dry_run in (True, False):
+            assert call(node, "/api/v1/snapshots/a/restore", ada, {"dry_run": dry_run})[0] == 200
+        restores = [entry for entry in entries(node) if entry.get("subresource") == "restore"]
+    assert [entry.get("reason") for entry in restores] == ["dry run", None]

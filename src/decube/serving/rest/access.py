@@ -39,6 +39,7 @@ if TYPE_CHECKING:
 _USER_KEY: Final = "decube.user"
 _ATTRIBUTES_KEY: Final = "decube.attributes"
 _OBJECT_KEY: Final = "decube.object"
+_REASON_KEY: Final = "decube.reason"
 _BODY_KEY: Final = "decube.body"
 _NAME_LENGTH_MAX: Final = 256
 _NOT_DELETED: Final = json_response(200, Deleted(deleted=False)).body
@@ -150,6 +151,7 @@ class RestAccess:
         if attributes is not None and (name := state.get(_OBJECT_KEY)):
             attributes = Attributes(attributes.permission, attributes.namespace, name)
         is_allowed = DENIAL_KEY not in state
+        reason = state.get(_REASON_KEY, "") if is_allowed else state[DENIAL_KEY]
         has_body = (
             is_allowed and attributes is not None and audit.has_response_body(user, attributes)
         )
@@ -161,7 +163,7 @@ class RestAccess:
                 action=attributes or _attributes_without_route(scope),
                 is_allowed=is_allowed,
                 status=status,
-                reason=ABSENT if body == _NOT_DELETED else state.get(DENIAL_KEY, ""),
+                reason=ABSENT if body == _NOT_DELETED else reason,
                 duration_s=duration_s,
                 stage=stage,
                 user_agent=state.get(HEADERS_KEY, {}).get(b"user-agent", b"").decode("latin-1"),
@@ -218,6 +220,11 @@ def set_action(scope: Scope, action: Attributes) -> None:
 def set_object(scope: Scope, name: str) -> None:
     """Set the audited object name if the path lacks it, as when creating an object."""
     scope["state"][_OBJECT_KEY] = name[:_NAME_LENGTH_MAX]
+
+
+def set_dry_run(scope: Scope) -> None:
+    """Record in the audit entry that a request changes nothing, because it is a dry run."""
+    scope["state"][_REASON_KEY] = "dry run"
 
 
 def user_of(scope: Scope) -> User:

@@ -18,7 +18,7 @@ from decube.parts.snapshots.api.bodies import (
 )
 from decube.parts.snapshots.service import PAGE_LIMIT_DEFAULT, PAGE_LIMIT_MAX, SnapshotDraft
 from decube.parts.snapshots.types import NAME_LENGTH_MAX, SnapshotProgress, SnapshotVerification
-from decube.serving.rest.access import set_object
+from decube.serving.rest.access import set_dry_run, set_object
 from decube.serving.rest.asgi import ASGIApp, Scope
 from decube.serving.rest.errors import HttpError
 from decube.serving.rest.headers import headers_of
@@ -146,7 +146,7 @@ class SnapshotRoutes:
         errors=(409, *_LOCATION_ERRORS),
     )
     async def restore_snapshot(
-        self, snapshot_id: SnapshotId, body: SnapshotRestore | None
+        self, scope: Scope, snapshot_id: SnapshotId, body: SnapshotRestore | None
     ) -> SnapshotRestored:
         """Restore a snapshot in place.
 
@@ -157,6 +157,7 @@ class SnapshotRoutes:
         """
         options = body or SnapshotRestore()
         if options.dry_run:
+            set_dry_run(scope)
             planned = await self._snapshots.preview(
                 snapshot_id, skip_hash_check=options.skip_hash_check
             )
