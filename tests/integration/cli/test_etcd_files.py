@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import re
 import subprocess
 from typing import TYPE_CHECKING
 
 import pytest
 from tests.support.cli import Cli
 from tests.support.node import EtcdProcess, NodeProcess
+from tests.support.orchestrator.server import Orchestrator
 from tests.support.peers import peer
 
 if TYPE_CHECKING:
@@ -41,6 +43,33 @@ def test_a_server_starts_on_a_snapshot_of_etcd(snapshot: Path, node: NodeProcess
     ]
     node.ensure_started()
     assert etcdctl(node.etcd_address, "get", "key", "--rev=2") == "key\nvalue\n"
+
+
+def test_the_cluster_secret_is_checked_and_saved(tmp_path: Path) -> None:
+    """`--secret-file` was ignored, even if the file did not exist."""
+    data, file, wrong = tmp_path / "data", tmp_path / "etcd.db", tmp_path / "wrong.key"
+    wrong.write_text("w" * 43)
+    restore = ("snapshots", "restore", "--from-etcd", str(file), "--data-dir", str(data))
+    etcd = EtcdProcess(tmp_path)
+    settings = {"DECUBE_STORE_BACKEND": "etcd", "DECUBE_STORE_ENDPOINTS": etcd.etcd_address}
+    with etcd, Orchestrator(tmp_path, **settings) as server:
+        etcd.ensure_started()
+        server.ensure_started()
+        server.kubectl("wait", "--for=create", "namespace/default", "--timeout=60s")
+        server.kubectl("create", "secret", "generic", "db", "--from-literal=a=abc")
+        etcdctl(etcd.etcd_address, "snapshot", "save", str(file))
+    old = data.rename(tmp_path / "old")
+    for secret, reason in ((tmp_path / "absent.key", "absent.key"), (wrong, "--lost-secret")):
+        done = Cli()(*restore, "--secret-file", str(secret))
+        assert reason in done.stderr
+        assert not data.exists()
+    lost = re.findall(r"--lost-secret[ =](\w+)", done.stderr)
+    assert "default/db" in Cli()(*restore, "--lost-secret", *lost, "--dry-run").stdout
+    done = Cli()(*restore, "--secret-file", str(old / "cluster-secret.key"))
+    assert done.returncode == 0, done.stderr
+    with Orchestrator(tmp_path) as server:
+        server.ensure_started()
+        assert server.kubectl("get", "secret", "db", "-o=jsonpath={.data.a}") == "YWJj"
 
 
 def test_files_that_are_not_etcds_leave_no_directory(snapshot: Path, tmp_path: Path) -> None:

@@ -324,10 +324,14 @@ async def restore_from_etcd_file(
         raise Invalid("--from-etcd and --data-dir are needed", field="data_dir")
     file = options.from_etcd.expanduser().absolute()
     directory = options.data_dir.expanduser().absolute()
+    # Without these options, the server checks its secret when it starts.
+    secret = RestoreSecret(options) if options.secret_file or options.lost_secret else None
     is_new = _ensure_empty_directory(directory)
     try:
         restored = await asyncio.to_thread(_import_etcd_file, file, directory)
-        tokens = await OfflineRecovery(options).recover_directory(directory, restored.revision)
+        lost = await secret.finish_directory_restore(None, directory) if secret else {}
+        recovery = OfflineRecovery(options, encryption=secret.encryption if secret else None)
+        tokens = await recovery.recover_directory(directory, restored.revision)
         if options.dry_run:
             _clean_up_directory(directory, is_new=is_new)
     except BaseException:
@@ -339,6 +343,7 @@ async def restore_from_etcd_file(
         "revision": str(restored.revision),
         "keys": restored.keys,
         "leases": restored.leases,
+        **lost,
         **tokens,
     }
 

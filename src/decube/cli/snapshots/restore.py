@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 from contextlib import nullcontext
-from dataclasses import replace
+from dataclasses import fields, replace
 from typing import Annotated, Any, Final
 
 from decube.cli.options import Output, Server
@@ -22,6 +22,12 @@ from decube.kit.ownership import creating_files_for_owner
 from decube.kit.text import count_of
 
 _REVISION_MAX: Final = 2**63 - 1
+_IN_PLACE_HINTS: Final = {
+    "identity_file": "the server decrypts with its setting snapshot.encryption.identity_file",
+    "secret_file": "the server uses its own secret file: add the secret there as a further line",
+    "end_tokens": "it brings back no tokens; `decube access tokens revoke` revokes current ones",
+    "ignore_later": "it always keeps revocations and the results of runs",
+}
 
 
 def restore(
@@ -172,7 +178,6 @@ def _validate_from_etcd_options(options: OfflineOptions, snapshot: str) -> None:
         "SNAPSHOT": snapshot,
         "--from": options.source,
         "--identity-file": options.identity_file,
-        "--lost-secret": options.lost_secret,
         "--log-dir": options.log_dir,
         "--to-revision": options.to_revision,
         "--to-time": options.to_time,
@@ -189,8 +194,22 @@ def _validate_from_etcd_options(options: OfflineOptions, snapshot: str) -> None:
         )
 
 
+def _reject_offline_options_in_place(options: OfflineOptions) -> None:
+    """Raise `Invalid` for the first option that only a restore without a server takes."""
+    for field in fields(options):
+        if field.name != "dry_run" and getattr(options, field.name) != field.default:
+            raise Invalid(
+                f"a restore in place does not take --{field.name.replace('_', '-')}: "
+                "leave it out, or restore without a server with --from LOCATION",
+                field=field.name,
+                hint=_IN_PLACE_HINTS.get(field.name, ""),
+            )
+
+
 def _validate_offline_options(options: OfflineOptions) -> None:
     """Raise `Invalid` for conflicting or incomplete options."""
+    if not (options.source or options.data_dir or options.to_endpoint):
+        _reject_offline_options_in_place(options)
     if not options.source:
         raise Invalid("--from LOCATION is required: the location of the snapshots", field="from")
     if bool(options.data_dir) == bool(options.to_endpoint):

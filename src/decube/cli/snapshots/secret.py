@@ -84,7 +84,9 @@ class RestoreSecret:
             else {}
         )
 
-    async def finish_directory_restore(self, manifest: Manifest, directory: Path) -> dict[str, Any]:
+    async def finish_directory_restore(
+        self, manifest: Manifest | None, directory: Path
+    ) -> dict[str, Any]:
         """Check that a restored data directory can be decrypted, and write its secret files."""
         from decube.daemon.backends.stores import open_embedded
 
@@ -184,7 +186,7 @@ def _read_secrets_from_environment() -> tuple[str, ...]:
 def _find_old_key_files(options: OfflineOptions) -> Iterator[Path]:
     """Return the key files of the old data directory, if the snapshots or the log are in it."""
     directories = [options.log_dir.expanduser()] if options.log_dir else []
-    if "://" not in options.source:
+    if options.source and "://" not in options.source:
         # DATA, DATA/snapshots, or one snapshot below either.
         location = Path(options.source).expanduser().absolute()
         directories += [
