@@ -106,18 +106,29 @@ class HttpClient:
                     self._switch_away_from(server)
                 yield response, self._read_chunks(connection, idle_timeout_s)
 
-    async def select_server(self, probe: Request, *, timeout_s: float) -> None:
-        """Prefer the first server that responds to a probe with success, if there is a choice."""
+    async def select_server(self, probe: Request, *, timeout_s: float) -> bool:
+        """Of several servers, prefer the first that passes a probe. Return whether one did."""
         failover = self._destination.failover
         for _ in failover.all() if failover is not None and self.can_fail_over else ():
             try:
                 status = (await self.send(probe, token="", timeout_s=timeout_s)).status
             except Unavailable:
-                return  # the next request reports it
+                return False  # the next request reports it
             if is_success(status):
-                return
+                return True
             if status != HTTPStatus.SERVICE_UNAVAILABLE:  # `send` has done it then
                 self._switch_away_from(self._current_server())
+        return False
+
+    @contextmanager
+    def failing_over_on(self, error: type[Exception]) -> Iterator[None]:
+        """Make the next request try another server if the block raises this error."""
+        server = self._current_server()
+        try:
+            yield
+        except error:
+            self._switch_away_from(server)
+            raise
 
     @property
     def can_fail_over(self) -> bool:

@@ -280,11 +280,14 @@ async def _watch_and_print_objects(
     namespace, api = reader.namespace(target), reader.session.api
     while not reader.failures:
         try:
-            async for events in api.watch(target.kind.resource, query, version, namespace, accept):
-                for event_type, obj in events:
-                    version = obj["metadata"]["resourceVersion"]
-                    if event_type != "BOOKMARK":
-                        show(event_type, obj)
+            async with api.until_failover():
+                async for events in api.watch(
+                    target.kind.resource, query, version, namespace, accept
+                ):
+                    for event_type, obj in events:
+                        version = obj["metadata"]["resourceVersion"]
+                        if event_type != "BOOKMARK":
+                            show(event_type, obj)
         except Compacted as error:
             raise Unavailable(
                 "the history since the last change is gone", hint="run the command again"

@@ -151,13 +151,15 @@ async def wait_for_conditions(
     session: Session, waits: Sequence[WaitCondition], state: str, timeout_s: float
 ) -> AsyncIterator[ObjectRef]:
     """Yield each object, in order, once it meets its condition. Raises `Unavailable` on timeout."""
-    from decube.client.kubernetes.informer import watch_object
+    from decube.client.kubernetes.informer import watch_object_with_failover
 
     deadline_s = asyncio.get_running_loop().time() + timeout_s
     with progress_bar(f"waiting until {state}", in_bytes=False) as show:
         for index, (ref, is_met) in enumerate(waits):
             show(index, len(waits))
-            versions = watch_object(session.api, ref.kind.resource, ref.namespace, ref.name)
+            versions = watch_object_with_failover(
+                session.api, ref.kind.resource, ref.namespace, ref.name
+            )
             try:
                 async with asyncio.timeout_at(deadline_s), aclosing(versions):
                     async for obj in versions:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import copy
 from contextlib import asynccontextmanager
 from functools import partial
@@ -13,6 +14,7 @@ import msgspec
 
 from decube.client.http_client import HttpClient, Request, Response, split_lines
 from decube.client.kubernetes.errors import error_from_response, error_from_status
+from decube.kit.errors import Unavailable
 
 if TYPE_CHECKING:
     import builtins
@@ -31,6 +33,10 @@ READINESS_PROBE: Final = Request("GET", "/readyz?exclude=NOSPACE")
 _PAGE_SIZE: Final = 500
 _WATCH_IDLE_TIMEOUT_S: Final = 150.0
 """API servers send a bookmark every minute."""
+_PROBE_INTERVAL_S: Final = 2.0
+_PROBE_TIMEOUT_S: Final = 5.0
+_FAILOVER_PROBES_MAX: Final = 10
+"""Enough for the election of a leader."""
 
 
 class KubernetesClient:
@@ -52,6 +58,37 @@ class KubernetesClient:
     async def select_ready_server(self) -> None:
         """Of several servers, prefer one that is ready: one without a majority also connects."""
         await self._http.select_server(READINESS_PROBE, timeout_s=self._timeout_s)
+
+    @asynccontextmanager
+    async def until_failover(self) -> AsyncGenerator[None]:
+        """End a block that watches, without an error, once another server has to take over.
+
+        A watch cannot tell that its server hangs, so this probes the server meanwhile.
+        """
+        if not self._http.can_fail_over:
+            yield
+            return
+        probing = asyncio.create_task(self._probe_forever(), name="probe-server")
+        try:
+            yield
+        except Unavailable as error:
+            if not isinstance(error.__cause__, OSError | EOFError):
+                raise  # All servers may respond so, as for an extension server that is down.
+            probing.cancel()
+            for _ in range(_FAILOVER_PROBES_MAX):
+                if await self._probe_after_pause():
+                    return
+            raise
+        finally:
+            probing.cancel()
+
+    async def _probe_forever(self) -> None:
+        while True:
+            await self._probe_after_pause()
+
+    async def _probe_after_pause(self) -> bool:
+        await asyncio.sleep(_PROBE_INTERVAL_S)
+        return await self._http.select_server(READINESS_PROBE, timeout_s=_PROBE_TIMEOUT_S)
 
     async def get(self, resource: TypedResource[ObjectT], namespace: str, name: str) -> ObjectT:
         """Return an object. `namespace` is "" for a cluster-scoped kind."""

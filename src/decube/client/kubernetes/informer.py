@@ -6,6 +6,7 @@ Instead of calling event handlers, an informer yields batches of changes.
 from __future__ import annotations
 
 import asyncio
+from contextlib import aclosing
 from typing import TYPE_CHECKING, Any, Final, Generic, NamedTuple
 
 import structlog
@@ -180,6 +181,17 @@ async def watch_object(
             continue
         # The server closed the watch: it may be shutting down.
         await asyncio.sleep(_RELIST_DELAY_S)
+
+
+async def watch_object_with_failover(
+    api: KubernetesClient, resource: TypedResource[ObjectT], namespace: str, name: str
+) -> AsyncGenerator[ObjectT | None]:
+    """Like `watch_object`, but continue on another server if one fails or hangs."""
+    while True:
+        versions = watch_object(api, resource, namespace, name)
+        async with api.until_failover(), aclosing(versions):
+            async for version in versions:
+                yield version
 
 
 def _key_of(item: Mapping[str, Any]) -> ObjectKey:

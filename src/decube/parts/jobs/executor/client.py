@@ -142,11 +142,13 @@ class ExecutorClient:
             raise unexpected_response(f"with something else: {error}") from error
 
     async def _send_request(self, method: str, path: str, body: bytes, timeout_s: float) -> bytes:
-        request, token = Request(method, path, body), await self._token.current()
-        response = await self._http.send(request, token=token, timeout_s=timeout_s)
-        if response.status == _UNAUTHENTICATED:
-            token = await self._token.replace_rejected(token)
+        # A server that has lost its data rejects the token that the others accept.
+        with self._http.failing_over_on(Unauthenticated):
+            request, token = Request(method, path, body), await self._token.current()
             response = await self._http.send(request, token=token, timeout_s=timeout_s)
-        if response.status >= _FIRST_ERROR_STATUS:
-            raise error_from_response(response.status, response.body)
+            if response.status == _UNAUTHENTICATED:
+                token = await self._token.replace_rejected(token)
+                response = await self._http.send(request, token=token, timeout_s=timeout_s)
+            if response.status >= _FIRST_ERROR_STATUS:
+                raise error_from_response(response.status, response.body)
         return response.body
