@@ -146,7 +146,7 @@ def find_orphaned_schedules(
                 severity="warning",
                 reason="OwnerDenied",
                 message=f"still runs {spec.job} as {spec.owner.name}, who may not create runs",
-                next_step=f"take it over with `decube jobs schedule update {name}`, or remove it",
+                next_step=f"run `decube jobs schedule remove {name}`, and create it anew if needed",
             )
 
 

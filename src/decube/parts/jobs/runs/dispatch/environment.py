@@ -58,7 +58,8 @@ class EnvironmentBuilder:
         name = next((name for name in run.spec.secret_names if name not in variables), "")
         if not name:
             return
-        retry_hint = f"`decube jobs retry {run.metadata.name}` starts the run again"
+        run_id = run.spec.parent or run.metadata.name
+        retry_hint = f"`decube jobs retry {run_id}` starts the run again"
         try:
             definition = await self._catalog.get(job)
         except NotFound as error:
