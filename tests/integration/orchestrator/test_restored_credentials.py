@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import json
+import re
 from typing import TYPE_CHECKING
 
 import pytest
@@ -13,6 +14,7 @@ from tests.support.waiting import wait_until
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
+    from pathlib import Path
 
 OBJECTS = """
 {apiVersion: v1, kind: ServiceAccount, metadata: {name: gone}}
@@ -139,3 +141,23 @@ def test_a_new_machine_takes_revocations_from_the_newest_snapshot(cluster: Clust
     cluster.run(*restore)
     server.ensure_started()
     cluster.check()
+
+
+def test_restores_name_the_way_back_for_the_roles_of_a_removed_namespace(tmp_path: Path) -> None:
+    """The help advised a snapshot before a restore, and nothing said that it lacks this effect."""
+    with Orchestrator(tmp_path, DECUBE_SNAPSHOT_ENABLED="false") as server:
+        server.ensure_started()
+        decube = InnerCli({"DECUBE_ADDRESS": server.rest_address, "XDG_CONFIG_HOME": str(tmp_path)})
+        server.kubectl("wait", "--for=create", "namespace/default", "--timeout=60s")
+        decube("snapshots", "create", "older")
+        server.kubectl("create", "namespace", "team")
+        server.kubectl("create", "-n=team", "role", "reader", "--verb=get", "--resource=pods")
+        decube("snapshots", "create", "safety")
+        for snapshot in ("older", "safety"):
+            assert "--revert" in decube("snapshots", "restore", snapshot, "--yes").stderr
+        server.kubectl("get", "-n=team", "role/reader", is_ok=False)
+        history = ("history", "role/reader", "-n", "team", f"--kubeconfig={server.kubeconfig}")
+        (revision,) = re.findall(r"before this: revision (\d+)", decube(*history).stdout)
+        done = decube(*history, "--revert", revision, "--yes")
+        assert done.returncode == 0, done.stderr
+        server.kubectl("get", "-n=team", "role/reader")

@@ -26,6 +26,12 @@ _SILENCE_S_MAX: Final = 30.0
 _CLOCK: Final = SystemClock()
 _SHOWN_MAX: Final = 20
 """The number of lines for each kind and outcome."""
+_RBAC_KINDS: Final = ("role", "rolebinding", "clusterrole", "clusterrolebinding")
+_RBAC_STEP: Final = (
+    "no restore in place brings back roles, bindings or their subjects, even from a snapshot that "
+    "has them. If you need them after restoring one, apply them again (`helm upgrade`), or use "
+    "`decube history KIND/NAME -n NAMESPACE` and its `--revert REVISION`"
+)
 _NEXT_STEPS: Final = {
     ("run", "in_doubt"): (
         "afterwards `decube jobs runs --state in_doubt` lists the runs that wait for a decision; "
@@ -114,7 +120,9 @@ def wait_until_completed(client: RestClient, snapshot_id: str) -> None:
             sleep_between_polls()
 
 
-def print_restore_consequences(consequences: Sequence[Mapping[str, str]]) -> None:
+def print_restore_consequences(
+    consequences: Sequence[Mapping[str, str]], *, is_in_place: bool = False
+) -> None:
     """Print what a restore affects to stderr, where the confirmation prompt follows."""
     if not consequences:
         return
@@ -131,4 +139,6 @@ def print_restore_consequences(consequences: Sequence[Mapping[str, str]]) -> Non
         if count > _SHOWN_MAX
     ]
     steps = [f"Next: {step}." for group, step in _NEXT_STEPS.items() if group in counts]
+    if is_in_place and any(kind in _RBAC_KINDS for kind, _ in counts):
+        steps.append(f"Next: {_RBAC_STEP}.")
     print("\n  ".join(lines), *steps, sep="\n", file=sys.stderr)

@@ -53,6 +53,10 @@ def restore(
     changes nothing (exit code 12). Tokens, roles and the state of access control
     stay as they are. It asks first on a terminal, and needs --yes elsewhere.
 
+    But a namespace that the snapshot lacks loses its roles and bindings, and
+    restoring a newer snapshot does not bring them back. Then apply them again
+    (`helm upgrade`), or revert their deletion with `decube history`.
+
     Without a server: into a new data directory, on which you then start a server.
     The log of the old server can be replayed up to a point in time. Or into an
     empty etcd: after an interruption, the same command continues. The tokens that
@@ -151,7 +155,7 @@ def _restore_in_place(
             raise
         planned = {"consequences": []}  # a server of an earlier version
     consequences = planned["consequences"]
-    print_restore_consequences(consequences)
+    print_restore_consequences(consequences, is_in_place=True)
     if dry_run:
         return {"snapshot": snapshot_id, "dry_run": True, "consequences": consequences}
     confirm(f"replace all data of {client.address} with {snapshot_id}", yes=yes)
