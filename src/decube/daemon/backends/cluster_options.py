@@ -108,6 +108,7 @@ def manager_options(
         dead_after_s=settings.cluster.replace_after.seconds,
         has_peers=len(settings.node.peer_addresses) > 1,
         ca=derived.authority if derived else None,
+        quota_setting="etcd.quota_backend_bytes",
     )
 
 

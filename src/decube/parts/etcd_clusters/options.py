@@ -57,3 +57,5 @@ class ManagerOptions(msgspec.Struct, frozen=True, kw_only=True):
     api_listen: str = ""
     defragmentation: DefragmentationOptions = DefragmentationOptions()
     ca: CaOptions | None = None
+    # The name of the quota in the user's configuration, for messages.
+    quota_setting: str = "etcd.quotaBackendBytes"

@@ -254,9 +254,7 @@ def _build_member_status(
         lag=max(0, leader_index - values.raft_applied_index) if status else 0,
         db_size_bytes=values.db_size,
         db_size_in_use_bytes=values.db_size_in_use,
-        alarms=tuple(
-            match[1] for error in values.errors if (match := _ALARM.search(error)) is not None
-        ),
+        alarms=tuple(sorted({alarm for error in values.errors for alarm in _ALARM.findall(error)})),
     )
 
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import time
+from base64 import b64encode
 from typing import TYPE_CHECKING
 from urllib.error import HTTPError
 
@@ -65,7 +67,8 @@ def test_a_full_database_accepts_writes_again(tmp_path: Path) -> None:
         wait_until(lambda: not leader.call("maintenance/alarm").get("alarms"), "no alarm is left")
 
 
-def test_a_database_that_needs_its_space_is_reported(tmp_path: Path) -> None:
+def test_a_database_that_needs_its_space_is_reported_until_keys_are_deleted(tmp_path: Path) -> None:
+    """After the documented recovery, writes failed until the next try, for up to an hour."""
     with managed_cluster(tmp_path, 1) as cluster:
         (machine,) = cluster.machines
         cluster.common["etcd"] = {**cluster.etcd, "quotaBackendBytes": 16 * MEGABYTE}
@@ -79,9 +82,25 @@ def test_a_database_that_needs_its_space_is_reported(tmp_path: Path) -> None:
                 machine.put(f"large{written}", "x" * MEGABYTE)
                 written += 1
             except HTTPError:
-                return machine.logged("delete keys or raise")
+                return machine.logged("or raise etcd.quotaBackendBytes")
             return False
 
         wait_until(is_reported, "the machine says that the space is needed")
         # A write that got no response in time can have been done.
         assert machine.count("large") in (written, written + 1)
+
+        keys = {"key": b64encode(b"large1").decode(), "range_end": b64encode(b"large2").decode()}
+        revision = machine.call("kv/deleterange", keys)["header"]["revision"]
+        machine.call("kv/compaction", {"revision": revision, "physical": True})
+        for alarm in machine.call("maintenance/alarm")["alarms"]:
+            machine.call("maintenance/alarm", {**alarm, "action": "DEACTIVATE"})
+        started_s = time.monotonic()
+
+        def accepts_writes() -> bool:
+            assert time.monotonic() - started_s < 30, "the manager waits for its next try"
+            try:
+                return bool(machine.put("new", "x" * MEGABYTE))
+            except HTTPError:
+                return False
+
+        wait_until(accepts_writes, "the cluster accepts writes again")

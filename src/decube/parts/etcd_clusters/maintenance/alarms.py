@@ -2,7 +2,8 @@
 
 NOSPACE: a database has reached its quota, and the cluster rejects writes, including that of the
 lock. So the leader's machine acts alone: it compacts the history, defragments all members in turn,
-and disarms the alarm. If the alarm keeps returning, it backs off.
+and disarms the alarm. If the alarm keeps returning, it backs off. Space that an operator frees
+meanwhile is reclaimed at once, because the quota limits the size of the file, not of the data.
 
 CORRUPT: a member's data differs from the others'. That member's machine sets its data aside and
 rejoins, if the others have quorum. The cluster rejects writes until then.
@@ -20,6 +21,8 @@ from decube.kit.errors import Invalid
 from decube.parts.etcd_clusters.cluster_state import paused_reason, reason_to_keep_data
 from decube.parts.etcd_clusters.etcd_api.client import first_response
 from decube.parts.etcd_clusters.etcd_api.messages import NO_MEMBER
+from decube.parts.etcd_clusters.maintenance.defragmentation import needs_defragmentation
+from decube.parts.etcd_clusters.options import DefragmentationOptions
 
 if TYPE_CHECKING:
     from decube.parts.etcd_clusters.cluster_state import ClusterState
@@ -30,6 +33,8 @@ if TYPE_CHECKING:
 REVISIONS_KEPT: Final = 1000
 _NOSPACE_BACKOFF: Final = BackoffPolicy(initial_s=60.0, max_s=3600.0, jitter=0.0)
 _BACKOFF_RESET_S: Final = 3600.0
+# While writes are rejected, a little space is worth it. Every file has a few free pages.
+_RECLAIMABLE: Final = DefragmentationOptions(free_share=0.02, size_bytes_min=4 << 20)
 _log = structlog.get_logger("decube.cluster")
 
 
@@ -61,20 +66,24 @@ class AlarmHandler:
         clock = self._context.clock
         now_s = clock.monotonic_s()
         if now_s < self._retry_s:
+            if any(needs_defragmentation(member.status, _RECLAIMABLE) for member in state.members):
+                await self._defragment_and_disarm(state)
+                return ""
             return (
-                "the database is full again: delete keys or raise etcd.quotaBackendBytes "
-                f"(next try at {self._retry_time})"
+                "the database is full again: delete keys and compact, or raise "
+                f"{self._context.options.quota_setting} (next try at {self._retry_time})"
             )
         if self._freed_s is not None and now_s - self._freed_s > _BACKOFF_RESET_S:
             self._backoff.reset()
-        await self._compact_and_defragment(state)
+        await self._compact()
+        await self._defragment_and_disarm(state)
         self._freed_s = clock.monotonic_s()
         delay_s = self._backoff.next_delay_s()
         self._retry_s = self._freed_s + delay_s
         self._retry_time = f"{clock.now() + timedelta(seconds=delay_s):%T} UTC"
         return ""
 
-    async def _compact_and_defragment(self, state: ClusterState) -> None:
+    async def _compact(self) -> None:
         context, url = self._context, self._context.options.local_url
         kept = 0 if self._backoff.failures else REVISIONS_KEPT
         status = await context.etcd.status(url)
@@ -83,6 +92,9 @@ class AlarmHandler:
         except Invalid as error:
             # The history was already compacted beyond this revision.
             _log.debug("nothing to compact", error=error.message)
+
+    async def _defragment_and_disarm(self, state: ClusterState) -> None:
+        context, url = self._context, self._context.options.local_url
         followers = [member.client_urls for member in state.others if member.status is not None]
         for urls in (*followers, (url,)):
             await first_response(urls, context.etcd.defragment)
