@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shutil
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from tests.support.etcd_clusters.managed_cluster import managed_cluster
@@ -10,8 +11,6 @@ from tests.support.peers import etcd_of
 from tests.support.waiting import wait_until
 
 if TYPE_CHECKING:
-    from pathlib import Path
-
     from tests.support.etcd_clusters.managed_cluster import ManagedMachine
 
 
@@ -53,3 +52,27 @@ def test_old_backups_are_deleted_without_a_program_to_restore_them(tmp_path: Pat
             return first not in backups(machine)
 
         wait_until(is_deleted, "the first backup is deleted")
+
+
+def test_a_failed_verification_is_reported_until_one_passes(tmp_path: Path) -> None:
+    """The next round skipped the verification, and cleared the problem."""
+    with managed_cluster(tmp_path, 1) as cluster:
+        (machine,) = cluster.machines
+        machine.settings["etcd"] = {"binary": str(shutil.copy(etcd_of("3.7"), tmp_path / "etcd"))}
+        cluster.common["snapshot"] = {"interval": "100ms"}
+        cluster.start()
+        machine.wait_until_healthy()
+        wait_until(lambda: machine.logged("needs etcdutl"), "the verification has failed")
+        published = set()
+
+        def has_later_backups() -> bool:
+            machine.put("key", "value")
+            published.add(machine.ask("status")["last_backup"])
+            return len(published) > 2
+
+        wait_until(has_later_backups, "the status has later backups")
+        assert "needs etcdutl" in machine.ask("status")["backup_problem"]
+
+        (tmp_path / "etcdutl").symlink_to(Path(etcd_of("3.7")).with_name("etcdutl"))
+        wait_until(lambda: not machine.ask("status")["backup_problem"], "the problem has ended")
+        assert backups(machine, "verified.json")

@@ -49,7 +49,13 @@ class BackupSchedule:
         self.found_at_start: Backup | None = None
         """Only for the status: by now it may be outdated or pruned."""
         self.last_verified: Backup | None = None
-        self.problem = ""
+        self._backup_problem = ""
+        self._verify_problem = ""
+
+    @property
+    def problem(self) -> str:
+        """Why the last backup or the last verification failed, or ""."""
+        return self._backup_problem or self._verify_problem
 
     async def run(self) -> None:
         """Create, verify and prune backups while the local member is leader, until cancelled."""
@@ -63,16 +69,20 @@ class BackupSchedule:
                 is_leader = await self._is_leader()
                 if is_leader is None:
                     delay_s = min(delay_s, _STARTING_S)
-                if is_leader:
+                elif is_leader:
                     await self.create(only_if_changed=True)
                     # Prune first: verification can fail every time, and the disk must not fill up.
                     await self.backups.prune()
                     await self._verify_backup_if_due()
-                self.problem = ""
+                else:
+                    # The new leader verifies the backups, and reports its own result.
+                    self._verify_problem = ""
+                    self._next_verify_check_s = self._context.clock.monotonic_s()
+                self._backup_problem = ""
             except DecubeError as error:
-                if error.message != self.problem:
+                if error.message != self._backup_problem:
                     _log.error("the backups failed", error=error.message, **error.details)
-                self.problem = error.message
+                self._backup_problem = error.message
                 delay_s = min(delay_s, _RETRY_S_MAX)
             await self._context.clock.sleep(delay_s)
 
@@ -116,24 +126,39 @@ class BackupSchedule:
         return self.last
 
     async def _verify_backup_if_due(self) -> None:
+        """Verify a backup if that is due. A failure is a `problem` until a verification passes."""
+        clock = self._context.clock
+        if not self._verify_interval_s or clock.monotonic_s() < self._next_verify_check_s:
+            return
+        try:
+            await self._verify_newest_backup()
+        except DecubeError as error:
+            if error.message != self._verify_problem:
+                _log.error("the backups failed", error=error.message, **error.details)
+            self._verify_problem = error.message
+        else:
+            self._verify_problem = ""
+            self._postpone_verification()
+
+    def _postpone_verification(self) -> None:
+        delay_s = min(self._verify_interval_s, _VERIFY_RETRY_S)
+        self._next_verify_check_s = self._context.clock.monotonic_s() + delay_s
+
+    async def _verify_newest_backup(self) -> None:
         """Test-restore the newest backup, unless one was verified within the interval.
 
         A new cluster does so at once, which shows whether this machine can restore backups.
         """
-        clock = self._context.clock
-        if not self._verify_interval_s or clock.monotonic_s() < self._next_verify_check_s:
-            return
-        self._next_verify_check_s = clock.monotonic_s() + min(
-            self._verify_interval_s, _VERIFY_RETRY_S
-        )
         backups = await self.backups.list()
         self.last_verified = next((backup for backup in backups if backup.verified), None)
-        due_at = clock.now() - timedelta(seconds=self._verify_interval_s)
+        due_at = self._context.clock.now() - timedelta(seconds=self._verify_interval_s)
         if self.last_verified is not None and self.last_verified.created_at > due_at:
             return
         newest = await self.backups.newest()
         if newest is not None:
             tool = await asyncio.to_thread(RestoreTool.find, self._context.binary.path)
+            # Also if it fails. Only the search for the tool is cheap enough for every round.
+            self._postpone_verification()
             await self.backups.verify(newest, tool)
             self.last_verified = newest
 
