@@ -17,7 +17,6 @@ from __future__ import annotations
 
 import asyncio
 from bisect import bisect_left, insort
-from contextlib import suppress
 from functools import lru_cache
 from typing import TYPE_CHECKING, ClassVar, Final, Generic
 
@@ -27,6 +26,7 @@ from decube.kit.backoff import Backoff
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Closed, Compacted, Corrupt, DecubeError, Internal, Unavailable
 from decube.kit.text import escape_bytes
+from decube.objects.cache_comparison import CacheComparer
 from decube.objects.cache_compression import EntryCompressor
 from decube.objects.cache_history import CacheHistory
 from decube.objects.cache_storage import CacheEvent, Entries, Entry, IndexFunction, IndexScope, V
@@ -107,6 +107,7 @@ class Cache(Generic[V]):
         self._compressor: EntryCompressor[V] = EntryCompressor()
         self._loaded = asyncio.Event()
         self._watch: Watch | None = None
+        self._comparer = CacheComparer(store)
 
     def __len__(self) -> int:
         return len(self._entries)
@@ -159,15 +160,18 @@ class Cache(Generic[V]):
     async def wait_until(self, revision: Revision) -> None:
         """Return when the cache has all changes up to a revision.
 
-        If none of them concerns this cache, the store is asked for its progress. An etcd before
-        3.4.25 and 3.5.8 reports it only every 10 minutes: set a timeout, and then read the store.
+        If none of them concerns this cache, the store is asked for its progress. An old etcd does
+        not respond, so the cache is compared with it. Then `self.revision` can remain lower.
         """
-        while self._history.revision < revision:
+        while self._history.revision < revision and not self._comparer.confirms(self, revision):
             if self._watch is not None:
                 self._watch.request_progress()
-            with suppress(TimeoutError):
+            try:
                 async with asyncio.timeout(_PROGRESS_RETRY_S):
                     await self._history.wait_until(revision)
+            except TimeoutError:
+                if self._watch is not None:
+                    await self._comparer.compare(self, revision)
 
     def watch(self, seen: Revision) -> AsyncIterator[tuple[CacheEvent[V], ...]]:
         """Return a stream of the cache's changes after a revision, in batches of whole revisions.
@@ -251,7 +255,7 @@ class Cache(Generic[V]):
         start = Revision(self.revision + 1)
         request = WatchRequest(range=self.keys, start_revision=start, progress=True)
         async with self._store.watch(request) as batches:
-            self._watch = batches
+            self._watch, self._comparer = batches, CacheComparer(self._store)
             try:
                 async for batch in batches:
                     backoff.reset()

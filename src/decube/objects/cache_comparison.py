@@ -1,0 +1,67 @@
+"""Confirms that a cache is current, on a store that does not report watch progress on request.
+
+An etcd before 3.4.25 and 3.5.8 reports it only every 10 minutes. But if no key of the range was
+written after the cache's revision, and the number of keys is the same, then the cache equals the
+store. One read-only transaction checks both.
+
+The cache's own revision does not advance: the events of a key that was created and deleted in
+between can still arrive, and its watches must get them. They end the confirmation.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any
+
+from decube.kit.errors import DecubeError
+from decube.store.types import (
+    Compare,
+    CompareOperator,
+    CompareTarget,
+    RangeRequest,
+    RangeResult,
+    Txn,
+)
+
+if TYPE_CHECKING:
+    from decube.objects.cache import Cache
+    from decube.store.protocol import Store
+    from decube.store.types import Revision
+
+
+class CacheComparer:
+    """Compares a cache with its store during one watch. Concurrent callers share the result."""
+
+    def __init__(self, store: Store) -> None:
+        self._store = store
+        self._lock = asyncio.Lock()
+        self._reports_progress: bool | None = None
+        # At these revisions the cache and the store were equal.
+        self._cache_revision = self._store_revision = 0
+
+    def confirms(self, cache: Cache[Any], revision: Revision) -> bool:
+        """Return whether the cache is known to equal the store at a revision or a later one."""
+        return self._cache_revision == cache.revision and self._store_revision >= revision
+
+    async def compare(self, cache: Cache[Any], revision: Revision) -> None:
+        """Try to confirm a revision, unless the store reports progress or is being compared."""
+        if self._reports_progress or self._lock.locked():
+            return
+        with suppress(DecubeError):  # The caller tries again, and the watch reports the store.
+            async with self._lock:
+                if self._reports_progress is None:
+                    self._reports_progress = (await self._store.status()).reports_progress
+                if not self._reports_progress and not self.confirms(cache, revision):
+                    await self._compare_with_store(cache)
+
+    async def _compare_with_store(self, cache: Cache[Any]) -> None:
+        cached, row_count = cache.revision, cache.row_count
+        unchanged = Compare(
+            cache.keys, CompareTarget.MOD_REVISION, CompareOperator.LESS, cached + 1
+        )
+        count = RangeRequest(range=cache.keys, count_only=True)
+        result = await self._store.txn(Txn(compares=(unchanged,), success=(count,)))
+        counts = [part.count for part in result.results if isinstance(part, RangeResult)]
+        if result.succeeded and counts == [row_count]:
+            self._cache_revision, self._store_revision = cached, result.revision
