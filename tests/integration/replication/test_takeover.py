@@ -58,6 +58,10 @@ async def test_a_standby_that_never_reached_its_primary_takes_over_only_by_force
         await wait_until(lambda server=server: server.state()["conflict"], server.last_output)
         assert "two primaries" in server.health()["reason"]
         assert server.health()["status"] == "unhealthy"
+        # `decube health` printed "healthy". A restart does not end a conflict.
+        health = ("health", "--data-dir", str(server.directory / "data"))
+        assert "unhealthy: two primaries" in cli(*health).stdout
+        assert cli(*health, "--exclude", "NOSPACE").returncode == 0
         # The lines of the core reach the log through a queue.
         await asyncio.to_thread(
             server.wait_until_written, server.log, "conflict with another server"

@@ -9,7 +9,7 @@ from msgspec import UNSET, UnsetType
 from prometheus_client import CONTENT_TYPE_LATEST, generate_latest
 
 from decube.daemon.api.page import index_page
-from decube.daemon.health.checks import unhealthy_reason
+from decube.daemon.health.checks import degraded_reason, unhealthy_reason
 from decube.kit.clock import Clock, SystemClock
 from decube.model.timestamps import rfc3339
 from decube.serving.node_info import ALARMS, NodeInfo, NodeInfoSource
@@ -104,7 +104,7 @@ class NodeRoutes:
         """
         stopped = unhealthy_reason(self._node, excluded)
         node = self._node.node_info()
-        reason = stopped or ("" if excluded else node.conflict or self._node.degraded())
+        reason = stopped or degraded_reason(self._node, excluded)
         health = Health(
             "unhealthy" if reason else "healthy",
             rfc3339(self._clock.now()),

@@ -39,6 +39,14 @@ def unhealthy_reason(server: NodeInfoSource, excluded: str) -> str:
     return f"ALARM {alarm}" if alarm and alarm != excluded else ""
 
 
+def degraded_reason(server: NodeInfoSource, excluded: str) -> str:
+    """Return what needs an operator although the store accepts writes, or "".
+
+    A check with an excluded alarm gets "": it restarts the server, which repairs nothing.
+    """
+    return "" if excluded else server.node_info().conflict or server.degraded()
+
+
 class StoreHealth:
     """The health of an embedded store. Its methods are cheap and never block."""
 

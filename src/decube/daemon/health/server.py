@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 
 import structlog
 
-from decube.daemon.health.checks import unhealthy_reason
+from decube.daemon.health.checks import degraded_reason, unhealthy_reason
 from decube.daemon.health.client import SOCKET_FILE, TIMEOUT_S
 from decube.kit.errors import DecubeError, system_reason
 from decube.kit.net.unix_sockets import KEEP_FILE, bind_private_socket
@@ -59,8 +59,7 @@ class HealthSocket:
                 excluded = (await reader.readline()).decode().strip()
                 try:
                     problem = unhealthy_reason(self._server, excluded)
-                    # A check with an excluded alarm restarts the server, which repairs nothing.
-                    problem = problem or ("" if excluded else self._server.degraded())
+                    problem = problem or degraded_reason(self._server, excluded)
                 except DecubeError as error:
                     problem = error.message
                 writer.write(f"{' '.join(problem.split())}\n".encode())
