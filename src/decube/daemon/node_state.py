@@ -108,6 +108,9 @@ class NodeState:
         self.servers: ServerAdmission | None = None
         optional_apis = {"jobs": settings.jobs.enabled, "kubernetes": settings.orchestrator.enabled}
         self._apis = tuple(name for name, is_on in optional_apis.items() if is_on)
+        parts = {"jobs": settings.jobs.enabled, "orchestrator": settings.orchestrator.enabled}
+        # The enabled parts whose background work only the leader runs, named as in the settings.
+        self.optional_parts = tuple(name for name, is_on in parts.items() if is_on)
         local_files = describe_local_files(settings) if has_other_servers(settings) else []
         self._warnings = tuple(f"{problem}; {remedy}" for problem, remedy in local_files)
         is_shared = settings.store.backend != "embedded"

@@ -54,6 +54,8 @@ class Candidate(msgspec.Struct, frozen=True):
 
     node_id: str
     address: str
+    parts: tuple[str, ...] | None = None
+    """The optional parts whose background work it runs. Older servers do not publish them."""
 
 
 class Leader(msgspec.Struct, frozen=True):

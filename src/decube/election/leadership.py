@@ -92,13 +92,20 @@ class Leadership:
         return self._leads and self._is_fresh()
 
     @property
+    def leader(self) -> Candidate | None:
+        """The leader; None while there is none or it is unknown."""
+        if self._leader is None or not self._is_fresh():
+            return None
+        leader, own = self._leader.candidate, self._candidate
+        # A key with our address and another lease is of an earlier process: there is no leader.
+        is_own = (leader.node_id, leader.address) == (own.node_id, own.address)
+        return leader if self._leads or not is_own else None
+
+    @property
     def leader_address(self) -> str:
         """The leader's address; "" while there is no leader or it is unknown."""
-        if self._leader is None or not self._is_fresh():
-            return ""
-        leader = self._leader.candidate
-        # A key with our address and another lease is of an earlier process: there is no leader.
-        return leader.address if self._leads or leader != self._candidate else ""
+        leader = self.leader
+        return "" if leader is None else leader.address
 
     async def run(self) -> None:
         """Follow the leader, and lead when there is none. Ends when the store is closed."""

@@ -7,6 +7,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from decube.access.permissions import Permission
+from decube.election.leadership import Leadership
 from decube.kit.clock import SystemClock
 from decube.model.problems import FULL_STORE_STEP, Problem
 from decube.serving.problem_source import ProblemSource
@@ -22,6 +23,7 @@ if TYPE_CHECKING:
 _QUOTA_WARNING_FRACTION: Final = 0.8
 _CERTIFICATES_INTERVAL_S: Final = 30.0
 _LOG_STEP: Final = "fix what it names; the server's log has the details"
+_LEADER_WORK: Final = {"jobs": "jobs", "orchestrator": "controllers"}
 _PERMISSION: Final = Permission("get", "nodeinfo")
 
 
@@ -32,6 +34,7 @@ def server_problem_sources(
 
     async def find_own() -> list[Problem]:
         problems = [*find_server_problems(node), *find_storage_problems(node.storage_problem)]
+        problems += find_leader_problems(node)
         if statistics is not None and not node.stopped() and not node.alarm():
             quota_bytes = node.settings.etcd.quota_backend_bytes
             problems += find_quota_problems(statistics()["db_size_bytes"], quota_bytes)
@@ -65,6 +68,28 @@ def find_server_problems(server: NodeInfoSource) -> Iterator[Problem]:
             reason="NoLeader",
             message="this server knows no leader, which runs controllers, schedules and snapshots",
             next_step="an election takes seconds; if this stays, check the store's quorum",
+        )
+
+
+def find_leader_problems(node: NodeState) -> Iterator[Problem]:
+    """Yield an error if the elected leader has disabled a part that this server has enabled.
+
+    The server stays healthy: otherwise a rolling restart that enables a part would not continue.
+    """
+    leader = node.leadership.leader if isinstance(node.leadership, Leadership) else None
+    if leader is None or leader.parts is None:
+        return
+    if missing := [part for part in node.optional_parts if part not in leader.parts]:
+        settings = " and ".join(f"{part}.enabled=false" for part in missing)
+        work = " or ".join(_LEADER_WORK[part] for part in missing)
+        yield Problem(
+            kind="Server",
+            resource="nodeinfo",
+            name=leader.node_id,
+            severity="error",
+            reason="LeaderLacksPart",
+            message=f"the leader {leader.node_id} has {settings}, so no server runs {work}",
+            next_step=f"enable the same parts on all servers, and restart {leader.node_id}",
         )
 
 
