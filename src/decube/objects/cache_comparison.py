@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Protocol
 
 from decube.kit.errors import DecubeError
 from decube.store.types import (
@@ -25,9 +25,24 @@ from decube.store.types import (
 )
 
 if TYPE_CHECKING:
-    from decube.objects.cache import Cache
     from decube.store.protocol import Store
-    from decube.store.types import Revision
+    from decube.store.types import KeyRange, Revision
+
+
+class ComparedCache(Protocol):
+    """What a comparison reads of a `Cache`."""
+
+    @property
+    def keys(self) -> KeyRange:
+        """The range that is cached."""
+
+    @property
+    def revision(self) -> Revision:
+        """The revision up to which the cache has all changes."""
+
+    @property
+    def row_count(self) -> int:
+        """The number of keys in the range at that revision."""
 
 
 class CacheComparer:
@@ -40,11 +55,11 @@ class CacheComparer:
         # At these revisions the cache and the store were equal.
         self._cache_revision = self._store_revision = 0
 
-    def confirms(self, cache: Cache[Any], revision: Revision) -> bool:
+    def confirms(self, cache: ComparedCache, revision: Revision) -> bool:
         """Return whether the cache is known to equal the store at a revision or a later one."""
         return self._cache_revision == cache.revision and self._store_revision >= revision
 
-    async def compare(self, cache: Cache[Any], revision: Revision) -> None:
+    async def compare(self, cache: ComparedCache, revision: Revision) -> None:
         """Try to confirm a revision, unless the store reports progress or is being compared."""
         if self._reports_progress or self._lock.locked():
             return
@@ -55,7 +70,7 @@ class CacheComparer:
                 if not self._reports_progress and not self.confirms(cache, revision):
                     await self._compare_with_store(cache)
 
-    async def _compare_with_store(self, cache: Cache[Any]) -> None:
+    async def _compare_with_store(self, cache: ComparedCache) -> None:
         cached, row_count = cache.revision, cache.row_count
         unchanged = Compare(
             cache.keys, CompareTarget.MOD_REVISION, CompareOperator.LESS, cached + 1
