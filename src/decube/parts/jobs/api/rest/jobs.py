@@ -31,7 +31,7 @@ from decube.parts.jobs.types import (
     StepCondition,
     StepInput,
 )
-from decube.serving.rest.access import set_object
+from decube.serving.rest.access import set_dry_run, set_object
 from decube.serving.rest.asgi import ASGIApp, Scope
 from decube.serving.rest.openapi.schemas import label_map
 from decube.serving.rest.parameters import (
@@ -262,6 +262,8 @@ class JobRoutes:
             raise Invalid(
                 "resource_version must be empty: a new job has none", field="resource_version"
             )
+        if dry_run:
+            set_dry_run(scope)
         create = self._jobs.preview_create if dry_run else self._jobs.create
         return await self._stored_response(201, await create(body.name, body.spec(), body.labels))
 
@@ -309,6 +311,8 @@ class JobRoutes:
             )
         condition = read_condition(scope, version, body.resource_version)
         spec = body.spec()
+        if dry_run:
+            set_dry_run(scope)
         update = self._jobs.preview_update if dry_run else self._jobs.update
 
         async def write(expected: str) -> Job:
