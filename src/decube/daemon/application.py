@@ -383,7 +383,7 @@ def _leader_election_task(
 ) -> Task:
     leadership = Leadership(
         store,
-        Candidate(settings.node.id, node.rest_address),
+        Candidate(settings.node.id, node.rest_address, node.optional_parts),
         ttl_s=settings.store.leader_ttl.seconds,
         work=work,
     )

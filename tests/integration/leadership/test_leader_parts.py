@@ -3,8 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import ExitStack
+from typing import TYPE_CHECKING
 
 import pytest
+from tests.support.cli import InnerCli
+from tests.support.node import EtcdProcess, NodeProcess
 from tests.support.store.backends import embedded
 from tests.support.waiting import wait_until
 
@@ -15,6 +19,9 @@ from decube.election.election import ELECTION_KEY, Candidate
 from decube.election.leadership import Leadership
 from decube.kit.tasks import cancel_and_wait
 from decube.store.types import Put, Txn
+
+if TYPE_CHECKING:
+    from pathlib import Path
 
 
 @pytest.mark.parametrize(
@@ -35,3 +42,16 @@ async def test_a_leader_without_jobs_is_reported(published: str, *, is_reported:
         await cancel_and_wait(following)
     assert len(messages) == is_reported
     assert all("the leader a has jobs.enabled=false" in message for message in messages)
+
+
+def test_doctor_names_a_leader_without_jobs(tmp_path: Path) -> None:
+    with ExitStack() as stack:
+        etcd = stack.enter_context(EtcdProcess(tmp_path))
+        etcd.ensure_started()
+        store = {"DECUBE_STORE_BACKEND": "etcd", "DECUBE_STORE_ENDPOINTS": etcd.etcd_address}
+        for name, has_jobs in (("leader", "false"), ("follower", "true")):
+            (tmp_path / name).mkdir()
+            server = NodeProcess(tmp_path / name, DECUBE_JOBS_ENABLED=has_jobs, **store)
+            stack.enter_context(server).ensure_started()
+        doctor = ("doctor", "cluster/workloads", "--data-dir", str(tmp_path / "follower" / "data"))
+        wait_until(lambda: "jobs.enabled=false" in InnerCli({})(*doctor).stdout, "it is reported")

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 from decube.access.permissions import Permission
 from decube.election.leadership import Leadership
 from decube.kit.clock import SystemClock
-from decube.model.problems import FULL_STORE_STEP, Problem
+from decube.model.problems import FULL_STORE_STEP, LEADER_LACKS_PART, Problem
 from decube.serving.problem_source import ProblemSource
 
 if TYPE_CHECKING:
@@ -87,7 +87,7 @@ def find_leader_problems(node: NodeState) -> Iterator[Problem]:
             resource="nodeinfo",
             name=leader.node_id,
             severity="error",
-            reason="LeaderLacksPart",
+            reason=LEADER_LACKS_PART,
             message=f"the leader {leader.node_id} has {settings}, so no server runs {work}",
             next_step=f"enable the same parts on all servers, and restart {leader.node_id}",
         )

@@ -9,7 +9,7 @@ import msgspec
 from decube.client.routes import PROBLEMS
 from decube.doctor.findings import Check, Result, ok_unless
 from decube.kit.errors import Unimplemented
-from decube.model.problems import ProblemList
+from decube.model.problems import LEADER_LACKS_PART, ProblemList
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -35,7 +35,8 @@ def check_workloads(target: Target) -> Iterator[Result]:
     results = [
         Result("warning", f"{problem.subject}: {problem.message}", problem.next_step)
         for problem in msgspec.convert(listed, ProblemList).problems
-        if problem.source in _SOURCES and (problem.kind, problem.group) != ("Node", "")
+        if (problem.source in _SOURCES or problem.reason == LEADER_LACKS_PART)
+        and (problem.kind, problem.group) != ("Node", "")
     ]
     if len(results) > _SHOWN_MAX:
         results[_SHOWN_MAX:] = [Result("warning", "there are more", "the web page lists them")]
