@@ -10,8 +10,9 @@ contains foreign files is rejected.
 
 from __future__ import annotations
 
+import asyncio
 import os
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, Final
 
 from decube.kit.errors import Invalid
@@ -27,6 +28,7 @@ if TYPE_CHECKING:
     from decube.parts.jobs.executor.supervisor.spawn import JobUser
 
 _INSTANCE: Final = "instance"
+_CHECK_INTERVAL_S: Final = 1.0
 _EXPECTED_ENTRIES: Final = frozenset({"lock", "container", "kubernetes", "lost+found"})
 """The entries allowed before `instance` exists, including the directories of other runtimes."""
 
@@ -35,7 +37,8 @@ _EXPECTED_ENTRIES: Final = frozenset({"lock", "container", "kubernetes", "lost+f
 def lock_data_directory(path: Path, user: JobUser | None) -> Iterator[str]:
     """Lock the data directory, make it accessible to the jobs' user, and yield the instance id.
 
-    Raises `StartFailure`, and `Invalid` if the directory contains foreign files.
+    Raises `StartFailure`, and `Invalid` if the directory contains foreign files. Also raises
+    `StartFailure` at the end, if the directory was deleted meanwhile.
     """
     try:
         path.mkdir(parents=True, exist_ok=True)
@@ -55,6 +58,20 @@ def lock_data_directory(path: Path, user: JobUser | None) -> Iterator[str]:
         )
     with lock_directory(path, "another executor", options="--name or --data-dir"):
         yield instance
+        if not os.path.lexists(file):
+            with suppress(OSError):  # Otherwise, files written since would look foreign.
+                replace_file(file, instance.encode())
+            raise StartFailure(
+                f"the data directory {path} was deleted while the executor ran",
+                ExitCode.DATA_DIRECTORY_NOT_WRITABLE,
+                hint="start the executor again",
+            )
+
+
+async def wait_until_deleted(path: Path) -> None:
+    """Return when a data directory has been deleted or emptied."""
+    while os.path.lexists(path / _INSTANCE):  # noqa: ASYNC110, ASYNC240 - one quick system call
+        await asyncio.sleep(_CHECK_INTERVAL_S)
 
 
 def _reject_foreign_files(path: Path) -> None:

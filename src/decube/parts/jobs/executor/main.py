@@ -17,7 +17,7 @@ from decube.kit.errors import Conflict, Unavailable
 from decube.kit.log_file import Rotation, reopen_logs
 from decube.kit.tasks import cancel_and_wait
 from decube.parts.jobs.executor.client import ExecutorClient, TokenSource
-from decube.parts.jobs.executor.data_directory import lock_data_directory
+from decube.parts.jobs.executor.data_directory import lock_data_directory, wait_until_deleted
 from decube.parts.jobs.executor.executor import ExecutorWorker
 from decube.parts.jobs.executor.runtimes.simulated import SimulatedJobRuntime
 from decube.parts.jobs.executor.runtimes.supervised import (
@@ -85,16 +85,24 @@ async def _run_executors(options: ExecutorOptions, instance: str, user: JobUser 
         for executor in executors:
             executor.drain(options.grace_s if signals == 1 else 0.0)
 
+    async def drain_without_directory() -> None:
+        await wait_until_deleted(options.directory())
+        _log.error("draining, because no job can start without the data directory")
+        for executor in executors:
+            executor.drain(options.grace_s)
+
     loop = asyncio.get_running_loop()
     for number in _SIGNALS:
         loop.add_signal_handler(number, stop)
     # On a terminal, SIGHUP means that it was closed.
     loop.add_signal_handler(signal.SIGHUP, stop if sys.stderr.isatty() else reopen_logs)
     tracking = asyncio.create_task(servers.run(), name="servers")
+    checking = asyncio.create_task(drain_without_directory(), name="data-directory")
     try:
         await asyncio.gather(*(executor.run() for executor in executors))
     finally:
         await cancel_and_wait(tracking)
+        await cancel_and_wait(checking)
         http.close()
 
 

@@ -1,10 +1,9 @@
-"""The supervisor starts jobs regardless of the executor's process and directory."""
+"""The supervisor passes nothing of the executor's process on to jobs."""
 
 from __future__ import annotations
 
 import asyncio
 import os
-import shutil
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -48,16 +47,3 @@ async def test_a_job_inherits_no_descriptor_of_the_executor(tmp_path: Path) -> N
         os.close(private)
         await runtime.close()
     assert log.split() == [b"0", b"1", b"2", b"3"]  # `ls` opens the last one
-
-
-async def test_a_job_starts_after_the_data_directory_was_deleted(tmp_path: Path) -> None:
-    """The executor stayed connected, and failed each run that it took."""
-    runtime, events = process_runtime(tmp_path, None), Events()
-    try:
-        await runtime.open(events)
-        shutil.rmtree(tmp_path)
-        runtime.renew(seconds_since_boot() + WAIT_S_MAX, seconds_since_boot() + WAIT_S_MAX)
-        runtime.start(Assignment(run="1", attempt=1, job="a", task=Task(command=("echo", "a"))))
-        assert await asyncio.wait_for(events.log, WAIT_S_MAX) == b"a\n"
-    finally:
-        await runtime.close()

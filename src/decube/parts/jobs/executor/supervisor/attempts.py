@@ -123,9 +123,6 @@ class AttemptTable(Generic[JobT]):
         """Write a job's result file, create its directory and open its log. Raises `OSError`."""
         slot, directory = self._slots.take(), RunDirectory(self._directory, request["id"])
         try:
-            if not slot.log.parent.exists():  # somebody has deleted the data directory
-                directory.create()
-                self._slots.create_directory()
             slot.write(result)
             directory.create_work(self._owner)
             spool = LogSpool(slot.log, request["log_bytes_max"], self._budget)

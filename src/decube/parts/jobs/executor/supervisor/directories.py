@@ -37,7 +37,11 @@ class RunDirectory:
 
     def create(self) -> None:
         """Create the directory unless it exists. Raises `OSError`."""
-        _create_passable_directory(self.path)
+        try:
+            _create_passable_directory(self.path)
+        except FileNotFoundError:
+            _create_passable_directory(self.path.parent)
+            _create_passable_directory(self.path)
 
     def create_work(self, owner: tuple[int, int] | None) -> None:
         """Create the empty working directory for a uid and gid. Raises `OSError`."""
@@ -134,11 +138,8 @@ class DirectoryCleaner:
 
 
 def _create_passable_directory(path: Path) -> None:
-    try:
-        path.mkdir(mode=0o711, exist_ok=True)
-    except FileNotFoundError:
-        _create_passable_directory(path.parent)
-        path.mkdir(mode=0o711, exist_ok=True)
+    with contextlib.suppress(FileExistsError):
+        path.mkdir(mode=0o711)
     path.chmod(0o711)  # whatever the umask is, another user must reach `work`
 
 

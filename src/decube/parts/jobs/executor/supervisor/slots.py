@@ -99,15 +99,11 @@ class AttemptSlots:
     def __init__(self, data_directory: Path) -> None:
         """Create the directory, and find existing slots. Raises `OSError`."""
         self._directory = data_directory / "attempts"
-        self.create_directory()
+        self._directory.mkdir(mode=0o700, exist_ok=True)
         numbers = {int(path.stem) for path in self._directory.iterdir() if path.stem.isdigit()}
         self.all = [
             AttemptSlot(self._directory, number) for number in range(max(numbers, default=-1) + 1)
         ]
-
-    def create_directory(self) -> None:
-        """Create the directory of the slots unless it exists. Raises `OSError`."""
-        self._directory.mkdir(mode=0o700, exist_ok=True)
 
     def take(self) -> AttemptSlot:
         """Return an unused slot, adding one if necessary."""
