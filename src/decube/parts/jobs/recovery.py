@@ -178,15 +178,13 @@ def _plan_schedule_repair(rollback: Rollback, key: bytes, value: bytes, plan: Re
 def _with_later_pause(
     rollback: Rollback, schedule: Schedule, later: Schedule | None, plan: RecoveryPlan
 ) -> Schedule:
-    """Keep a later pause, and report a later removal: the job may be what the restore undoes."""
+    """Keep a later pause: the job may be what the restore undoes. Report what starts or stops."""
     name, spec = schedule.metadata.name, schedule.spec
-    if spec.paused:
-        return schedule
-    if later is not None and later.spec.paused:
-        message = f"job {spec.job}: it stays paused until `decube jobs schedule resume {name}`"
+    if later is not None and later.spec.paused != spec.paused:
+        message = f"job {spec.job}: it is paused until `decube jobs schedule resume {name}`"
         plan.report("schedule", name, "skipped", message)
         return replace(schedule, spec=replace(spec, paused=True))
-    if later is None and rollback.is_complete:
+    if later is None and rollback.is_complete and not spec.paused:
         plan.report("schedule", name, "continues", f"job {spec.job}: it comes back, and is active")
     return schedule
 

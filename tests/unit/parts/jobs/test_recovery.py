@@ -73,7 +73,12 @@ def test_a_schedule_stays_paused() -> None:
     """The restore that was to undo the damage of a job started that job again."""
     plan = plan_of({HOURLY: schedule("09:00")}, later={HOURLY: schedule("09:00", paused=True)})
     assert msgspec.json.decode(plan.writes[HOURLY] or b"")["spec"]["paused"]
-    assert "stays paused" in plan.consequences[0].message
+    assert "is paused until" in plan.consequences[0].message
+
+
+def test_a_restore_reports_that_it_pauses_a_resumed_schedule() -> None:
+    plan = plan_of({HOURLY: schedule("09:00", paused=True)}, later={HOURLY: schedule("09:00")})
+    assert "is paused until" in plan.consequences[0].message
 
 
 def test_the_result_of_a_recreated_run_says_that_it_may_be_one_step() -> None:

@@ -31,7 +31,7 @@ _REPORTED_STATES: Final = frozenset({"SUCCEEDED", "FAILED", "TIMED_OUT"})
 _FAILED_STATES: Final = frozenset({"FAILED", "TIMED_OUT"})
 _DECISION_HINT: Final = "decide with `decube jobs retry` or `decube jobs cancel`"
 _RECREATED_NOTE: Final = (
-    "recreated after the store went back in time: of a workflow, this is only one step"
+    "recreated after the store went back in time; if it was in a workflow, it is only one step"
 )
 _timestamp_of: Final = lru_cache(maxsize=1)(rfc3339_micro)
 """All runs of a batch change at the same time."""

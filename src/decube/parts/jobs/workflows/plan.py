@@ -190,7 +190,7 @@ class _Planner:
         # A retry from the failed step brings the machines of the earlier run.
         kept = {entry.executor: entry for entry in status.runs}
         try:
-            machines = self._select_machines(step, step.fan_out, set(kept))
+            machines = self._select_machines(step, step.fan_out, kept)
         except Unavailable as error:
             return self._await_machines(step.fan_out, waiting, error.message)
         except Invalid as error:
@@ -213,7 +213,9 @@ class _Planner:
         waited = self._snapshot.now - datetime.fromisoformat(since)
         return waited.total_seconds() >= fan_out.wait_seconds
 
-    def _select_machines(self, step: Step, fan_out: FanOut, kept: set[str]) -> list[str]:
+    def _select_machines(
+        self, step: Step, fan_out: FanOut, kept: Mapping[str, StepRun]
+    ) -> list[str]:
         """Return a fan-out's machines. Raises `Unavailable` for too few, `Invalid` for too many."""
         if fan_out.machines_of:
             earlier = self._statuses[fan_out.machines_of].runs
@@ -223,7 +225,8 @@ class _Planner:
             required = required_labels(
                 task_of_step(step, spec.task, spec.step_jobs).requires, "", ()
             )
-            machines = kept | {
+            machines = {name for name, entry in kept.items() if entry.state == "SUCCEEDED"}
+            machines |= {
                 name for name, offered in executors.items() if required.items() <= offered.items()
             }
             if len(machines) < fan_out.machines_min:
@@ -231,6 +234,7 @@ class _Planner:
                     no_executor_reason(required, executors.values())
                     or f"machines_min is {fan_out.machines_min}, but {len(machines)} match"
                 )
+            machines |= kept.keys()
         used = sum(len(status.runs) for status in self._statuses.values()) - len(kept)
         if len(machines) > min(MACHINES_MAX, STEP_RUNS_MAX - used):
             raise Invalid(
@@ -343,7 +347,13 @@ class _Planner:
         return self._ended(status, "CANCELLED", f"cancelled by {self._run.status.cancelled_by}")
 
     def _ended(self, status: StepStatus, state: StepState, reason: str) -> StepStatus:
-        return replace(status, state=state, finished_at=self._timestamp, reason=_shortened(reason))
+        runs = tuple(  # A retry can end a step before it starts on the machines that it brought.
+            replace(entry, state="SKIPPED") if entry.state == "WAITING" else entry
+            for entry in status.runs
+        )
+        return replace(
+            status, state=state, runs=runs, finished_at=self._timestamp, reason=_shortened(reason)
+        )
 
 
 def _record_of(child: Run, steps: Sequence[Step]) -> StepRun:

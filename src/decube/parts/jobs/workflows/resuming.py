@@ -37,17 +37,21 @@ def resume_from_failure(earlier: Run, run: Run) -> Run:
             continue
         if result.decided_by and _was_vetoed(earlier):
             continue
-        if step.name in rolled_back or not all(statuses[need].finished_at for need in step.needs):
+        if not all(statuses[need].finished_at for need in step.needs):
             continue
-        if result.state == "SKIPPED" or (
+        is_done = result.state == "SKIPPED" or (
             is_satisfied(step, result) and result.state != "CANCELLED"
-        ):
+        )
+        if is_done and step.name not in rolled_back:
             origin = result.reused_from or earlier.metadata.name
             statuses[step.name] = replace(result, reused_from=origin)
-        elif step.fan_out is not None and not _has_later_step_run(earlier, step.name):
-            # The other machines stay listed, so that the retry cannot succeed without them.
+        elif step.fan_out is not None:
+            # All machines stay listed, so that the retry cannot succeed without one of them.
+            is_intact = not _has_later_step_run(earlier, step.name)
             runs = tuple(
-                entry if entry.state == "SUCCEEDED" else StepRun(executor=entry.executor)
+                entry
+                if is_intact and entry.state == "SUCCEEDED"
+                else StepRun(executor=entry.executor)
                 for entry in result.runs
             )
             statuses[step.name] = StepStatus(step.name, runs=runs)

@@ -289,14 +289,40 @@ def test_a_retry_keeps_the_rollback_of_a_tolerated_failure() -> None:
     assert PlannedRun(spec, retry_of=first).active == ["report"]
 
 
-def test_a_retry_waits_for_a_failed_machine_that_is_disconnected() -> None:
-    """The retry succeeded at once, without that machine."""
-    spec = workflow(step("build"), step("deploy", "build", requires={"role": "db"}, fan_out={}))
+@pytest.mark.parametrize(
+    ("later", "machines"),
+    [
+        ({}, ["spare"]),
+        ({"when": "always"}, ["db", "spare"]),
+        ({"when": "failure", "fan_out": {"machines_of": "deploy"}}, ["db", "spare"]),
+    ],
+)
+def test_a_retry_waits_for_a_failed_machine_that_is_disconnected(
+    later: dict[str, Any], machines: list[str]
+) -> None:
+    """The retry succeeded without that machine."""
+    deploy = step("deploy", "build", requires={"role": "db"}, fan_out={})
+    spec = workflow(step("build"), deploy, step("later", "deploy", **later))
     first = PlannedRun(spec)
     first.executors["spare"] = first.executors["db"]
     first.end("build", "deploy@db")
     first.end("deploy@spare", exit_code=1)
-    assert PlannedRun(spec, retry_of=first).active == ["deploy@spare"]
+    first.end(*first.active)
+    assert PlannedRun(spec, retry_of=first).active == [f"deploy@{name}" for name in machines]
+
+
+def test_a_disconnected_machine_of_the_earlier_run_does_not_count_for_the_minimum() -> None:
+    spec = release(machines_min=6)
+    first = PlannedRun(spec)
+    first.executors["web6"] = first.executors["web1"]
+    first.end("build")
+    first.decide()
+    while first.active:
+        first.end(*first.active, exit_code=1)
+    second = PlannedRun(spec, retry_of=first)
+    assert not second.active
+    second.settle(60)
+    assert (second.states["deploy"], second.status("deploy").runs[0].state) == ("FAILED", "SKIPPED")
 
 
 def test_a_step_that_names_a_job_has_the_labels_of_its_workflow() -> None:
