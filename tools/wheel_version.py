@@ -59,7 +59,7 @@ def stamp(wheel: Path, time: str, compression: int = zipfile.ZIP_DEFLATED) -> Pa
                     rb"(?m)^Version: .*$", f"Version: {stamped}".encode(), content, count=1
                 )
             entry.filename = entry.filename.replace(old, new)
-            result.writestr(entry, content, compression)
+            result.writestr(entry, content, compression, compresslevel=9)
             digest = base64.urlsafe_b64encode(hashlib.sha256(content).digest()).rstrip(b"=")
             records.append(f"{entry.filename},sha256={digest.decode()},{len(content)}\n")
         records.append(f"{new}RECORD,,\n")
