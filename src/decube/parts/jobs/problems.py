@@ -58,12 +58,7 @@ class JobProblems:
         ]
 
     async def _all_schedules(self) -> list[Schedule]:
-        page = await self._services.schedules.list()
-        schedules = [*page.items]
-        while page.continue_token:
-            page = await self._services.schedules.list(continue_token=page.continue_token)
-            schedules += page.items
-        return schedules
+        return [schedule async for schedule in self._services.schedules.scan()]
 
     async def of_runs(self) -> list[Problem]:
         """Return the problems of unfinished runs, and of those that failed within a day."""

@@ -101,8 +101,7 @@ async def _run_executors(options: ExecutorOptions, instance: str, user: JobUser 
     try:
         await asyncio.gather(*(executor.run() for executor in executors))
     finally:
-        await cancel_and_wait(tracking)
-        await cancel_and_wait(checking)
+        await cancel_and_wait(tracking, checking)
         http.close()
 
 

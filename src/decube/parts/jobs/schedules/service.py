@@ -25,7 +25,7 @@ from decube.parts.jobs.schedules.types import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
+    from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 
     from decube.access.users import User
     from decube.kit.clock import Clock
@@ -105,6 +105,16 @@ class ScheduleService:
         query = ListQuery(namespace=None, limit=limit, continue_token=continue_token)
         return await self._objects.list(query)
 
+    async def scan(self) -> AsyncIterator[Schedule]:
+        """Yield all schedules, reading one page at a time."""
+        token = ""
+        while True:
+            page = await self.list(continue_token=token)
+            for schedule in page.items:
+                yield schedule
+            if not (token := page.continue_token):
+                return
+
     async def update(
         self,
         name: str,
@@ -144,23 +154,20 @@ class ScheduleService:
     async def warnings_for(self, job: Job) -> Sequence[str]:
         """Return a warning for each schedule that cannot start with this definition of a job."""
         warnings: list[str] = []
-        now, token = self._clock.now(), ""
+        now = self._clock.now()
         try:
-            while len(warnings) < _WARNINGS_MAX:
-                page = await self.list(continue_token=token)
-                for schedule in page.items:
-                    spec = schedule.spec
-                    if spec.at and spec.at <= rfc3339(now):
-                        continue
-                    if reason := await self._runs.obstacle(spec, job):
-                        name = schedule.metadata.name
-                        warnings.append(f"schedule {name} cannot start job {spec.job}: {reason}")
-                if not (token := page.continue_token):
+            async for schedule in self.scan():
+                name, spec = schedule.metadata.name, schedule.spec
+                if spec.at and spec.at <= rfc3339(now):
+                    continue
+                if reason := await self._runs.obstacle(spec, job):
+                    warnings.append(f"schedule {name} cannot start job {spec.job}: {reason}")
+                if len(warnings) == _WARNINGS_MAX:
                     break
         except DecubeError as error:
             # The job is stored already, so its request must not fail.
             warnings.append(f"the schedules of the job were not checked: {error.message}")
-        return warnings[:_WARNINGS_MAX]
+        return warnings
 
     def next_times(self, schedule: Schedule, count: int) -> Sequence[datetime]:
         """Return a schedule's next launch times, in its time zone."""

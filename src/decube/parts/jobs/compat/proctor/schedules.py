@@ -101,18 +101,12 @@ class ProctorScheduleRoutes:
     async def list_schedules(self, scope: Scope) -> ASGIApp:
         """Read the schedules that are not paused."""
         self._user_of(scope)
-        views: list[object] = []
-        token = ""
-        while True:
-            page = await self._schedules.list(continue_token=token)
-            views += [
-                self._to_response_body(schedule)
-                for schedule in page.items
-                if schedule.metadata.name.isdigit() and not schedule.spec.paused
-            ]
-            token = page.continue_token
-            if not token:
-                return json_response(OK, views) if views else self._text_response(NO_CONTENT)
+        views = [
+            self._to_response_body(schedule)
+            async for schedule in self._schedules.scan()
+            if schedule.metadata.name.isdigit() and not schedule.spec.paused
+        ]
+        return json_response(OK, views) if views else self._text_response(NO_CONTENT)
 
     async def get_schedule(self, scope: Scope, name: str) -> ASGIApp:
         """Read a schedule."""
