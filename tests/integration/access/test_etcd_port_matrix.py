@@ -63,6 +63,7 @@ PREFIXES: Final = {
     "locks": "open",
     "migration": "open",
     "migration-revision": "open",
+    "notification-failures": "guarded",
     "notifications": "guarded",
     "octavius-executors": "guarded",
     "pods": "pods",

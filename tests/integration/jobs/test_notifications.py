@@ -44,3 +44,23 @@ def test_a_cancelled_run_is_reported_to_its_job_and_its_callback_url(tmp_path: P
         ("/job", run_id, "CANCELLED", True),
         ("/run", run_id, "CANCELLED", True),
     ]
+
+
+def test_an_undelivered_notification_is_a_problem(tmp_path: Path) -> None:
+    with NodeProcess(tmp_path) as node:
+        node.ensure_started()
+        client = with_local_token(RestClient(node.rest_address, 30))
+        notify = [{"type": "mail", "to": "ops@example.test"}]
+        job = {"name": "backup", "command": ["true"], "notify": notify}
+        client.call("POST", "/api/v1/jobs", body=job)
+        run_id = client.call("POST", "/api/v1/runs", body={"job": "backup"})["run"]["id"]
+        client.call("POST", f"/api/v1/runs/{run_id}/cancel")
+
+        def messages() -> list[str]:
+            problems = client.call("GET", "/api/v1/problems")["problems"]
+            return [problem["message"] for problem in problems if problem["name"] == run_id]
+
+        wait_until(messages, "the problem is listed")
+        assert messages() == [
+            "its mail notification was dropped: no mail is sent: set jobs.notifications.mail_server"
+        ]

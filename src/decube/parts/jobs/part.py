@@ -35,6 +35,7 @@ from decube.parts.jobs.logs.service import open_logs
 from decube.parts.jobs.metrics.automation import AutomationMetrics
 from decube.parts.jobs.metrics.queues import QueueMetrics
 from decube.parts.jobs.metrics.transitions import TransitionMetrics
+from decube.parts.jobs.notifications.failures import delete_expired_failures
 from decube.parts.jobs.notifications.sender import LazyDelivery, NotificationSender
 from decube.parts.jobs.problems import JobProblems
 from decube.parts.jobs.runs.dispatch.dispatcher import Dispatcher
@@ -252,7 +253,7 @@ class JobsPart(Part):
                 await self.services.dispatcher.handle_lost_executors()
 
     async def _collect_garbage(self) -> None:
-        """Periodically free the slots of deleted runs, delete expired runs, and index the rest."""
+        """Periodically free the slots of deleted runs, delete what has expired, and index runs."""
         retention = timedelta(seconds=self._needs.settings.jobs.history.seconds)
         is_leader, history = self._needs.is_leader, self.services.history
         indexer = RunIndexer(self._storage, is_leader)
@@ -261,6 +262,7 @@ class JobsPart(Part):
             self.services.dispatcher.forget()
             if is_leader():
                 await self._storage.free_slots()
+                await delete_expired_failures(self._needs.store, self._clock.now())
             while is_leader() and await history.remove(self._clock.now() - retention):
                 pass
             if is_leader():

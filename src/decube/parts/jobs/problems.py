@@ -1,4 +1,4 @@
-"""The problems of jobs: missed schedules, failed runs, and runs that cannot continue.
+"""The problems of jobs: missed schedules, failed runs and notifications, and stuck runs.
 
 Everything is read from the store or from caches that each server has, so all servers agree. Runs
 of one job with the same trouble are one problem.
@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Final
 from decube.model.problems import Problem
 from decube.model.run_states import FAILED_RUN_STATES
 from decube.model.timestamps import rfc3339
+from decube.parts.jobs.notifications.failures import DeliveryFailure, list_failures
 from decube.parts.jobs.runs.dispatch.matching import (
     no_executor_reason,
     offered_labels,
@@ -61,7 +62,7 @@ class JobProblems:
         return [schedule async for schedule in self._services.schedules.scan()]
 
     async def of_runs(self) -> list[Problem]:
-        """Return the problems of unfinished runs, and of those that failed within a day."""
+        """Return the problems of unfinished runs, and the failures within a day."""
         dispatcher, now = self._services.dispatcher, self._clock.now()
         failed = [run for state in FAILED_RUN_STATES for run in await self._recent_runs(state, now)]
         failed = await self._without_missed_times(failed)
@@ -69,7 +70,8 @@ class JobProblems:
         await dispatcher.sessions.cache.wait_until_loaded()
         executors = [offered_labels(entry.view) for entry in dispatcher.sessions.cache.entries()]
         waiting = (find_waiting_run(run, executors, now) for run in self._unfinished_candidates())
-        return [*filter(None, waiting), *find_failed_runs(failed, now)]
+        undelivered = map(_delivery_problem, await list_failures(self._storage.store, now))
+        return [*filter(None, waiting), *find_failed_runs(failed, now), *undelivered]
 
     async def _without_missed_times(self, runs: list[Run]) -> list[Run]:
         """Leave out the runs that record the missed times of a schedule which is a problem too."""
@@ -156,12 +158,13 @@ def find_failed_runs(runs: Iterable[Run], now: datetime) -> Iterator[Problem]:
     for failed in by_job.values():
         run = max(failed, key=lambda candidate: candidate.status.finished_at)
         status = run.status
-        code = "unknown" if status.exit_code is None else status.exit_code
+        code = f"exit code {'unknown' if status.exit_code is None else status.exit_code}"
+        cause = f"{code}; {status.reason}" if run.spec.is_recreated else status.reason or code
         others = f"; {len(failed) - 1} more failed within a day" if len(failed) > 1 else ""
         yield _problem_of(run)(
             severity="error",
             reason=_FAILURE_REASONS[status.state],
-            message=(status.reason or f"exit code {code}") + others,
+            message=cause + others,
             next_step=f"`decube jobs logs {run.metadata.name}` shows its output",
             since=_in_seconds(status.finished_at),
         )
@@ -196,6 +199,21 @@ def find_waiting_run(
     # What remains as the reason of a running workflow is an error of the engine.
     is_stalled = spec.is_workflow and status.reason
     return warning(reason="Stalled", message=status.reason) if is_stalled else None
+
+
+def _delivery_problem(failure: DeliveryFailure) -> Problem:
+    outcome = "is being retried" if failure.is_retried else "was dropped"
+    return Problem(
+        kind="Run",
+        resource="runs",
+        name=failure.run,
+        title=failure.job,
+        severity="warning",
+        reason="NotificationFailed",
+        message=f"its {failure.type} notification {outcome}: {failure.reason}",
+        next_step="check the receiver, the job's `notify` and the settings `jobs.notifications`",
+        since=rfc3339(failure.failed_at),
+    )
 
 
 def _problem_of(run: Run) -> partial[Problem]:

@@ -223,6 +223,12 @@ def test_the_latest_failure_stands_for_those_of_its_job_within_a_day() -> None:
     assert (problem.name, problem.message) == ("run-1", "exit code 3; 1 more failed within a day")
 
 
+def test_the_note_of_a_recreated_run_does_not_hide_its_exit_code() -> None:
+    status = {"state": "FAILED", "finished_at": ago(1), "exit_code": 3, "reason": "recreated"}
+    (problem,) = find_failed_runs([a_run("a", status, is_recreated=True)], NOW)
+    assert problem.message == "exit code 3; recreated"
+
+
 def a_workflow(**status: object) -> Run:
     return a_run("a", {"state": "RUNNING", **status}, is_workflow=True)
 

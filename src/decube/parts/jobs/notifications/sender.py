@@ -2,16 +2,18 @@
 
 After a failure, a destination gets nothing until its backoff has passed, and then a single probe,
 so it cannot occupy all workers. A notification is dropped after a day, or after its first failure
-if the outbox is very large, which bounds the outbox.
+if the outbox is very large, which bounds the outbox. Failures are stored for the list of problems.
 """
 
 from __future__ import annotations
 
 import asyncio
+from contextlib import suppress
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Final, Protocol
 from urllib.parse import urlsplit
 
+import msgspec
 import structlog
 
 from decube.kit.backoff import Backoff, BackoffPolicy
@@ -20,9 +22,10 @@ from decube.kit.errors import Corrupt, DecubeError, Denied, Invalid, NotFound
 from decube.objects.cache import Cache
 from decube.parts.jobs.notifications.errors import ReceiverUnavailable
 from decube.parts.jobs.notifications.events import awaited_approval, event_time
+from decube.parts.jobs.notifications.failures import DeliveryFailure, failure_key
 from decube.parts.jobs.runs.outbox import OUTBOX_KEYS, parse_outbox_key, receivers_of
 from decube.reconcile.leader import LeaderController
-from decube.store.types import Delete, KeyRange, KeyValue, Txn
+from decube.store.types import Delete, KeyRange, KeyValue, Put, Txn
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -41,6 +44,7 @@ OUTBOX_SIZE_MAX: Final = 10_000
 DESTINATION_BACKOFF: Final = BackoffPolicy(initial_s=5.0, max_s=600.0)
 _WORKERS: Final = 16
 _BACKOFFS_MAX: Final = 1_000
+_REASON_LENGTH_MAX: Final = 500
 _PROBE_S: Final = 60.0
 """Longer than any delivery attempt takes, including mail."""
 
@@ -93,13 +97,15 @@ class LazyDelivery:
 class _DestinationBackoff:
     """The backoff of a failing destination: nothing is sent to it before `until_s`."""
 
-    def __init__(self, clock: Clock) -> None:
+    def __init__(self, clock: Clock, error: DecubeError) -> None:
         self._backoff = Backoff(DESTINATION_BACKOFF, clock=clock)
         self._clock = clock
         self.until_s = 0.0
+        self.error = error
 
-    def extend(self) -> float:
+    def extend(self, error: DecubeError) -> float:
         """Record a failure, and return the seconds until the next attempt."""
+        self.error = error
         delay_s = self._backoff.next_delay_s()
         self.until_s = self._clock.monotonic_s() + delay_s
         return delay_s
@@ -122,6 +128,8 @@ class NotificationSender:
         self._delivery = delivery
         self._clock = clock
         self._backoffs: dict[str, _DestinationBackoff] = {}
+        self._reported: set[bytes] = set()
+        """The outbox keys whose failure is stored, so that their retries write nothing."""
         self._is_leader = is_leader
         self.dropped = 0
         """The number of notifications that this server has given up."""
@@ -145,6 +153,7 @@ class NotificationSender:
         await self._controller.run()
 
     def _create_outbox_cache(self) -> Cache[OutboxItem]:
+        self._reported.clear()
         self._outbox = Cache(self._store, OUTBOX_KEYS, view=_decode_outbox_key, clock=self._clock)
         return self._outbox
 
@@ -171,32 +180,50 @@ class NotificationSender:
         awaited: AwaitedApproval | None,
     ) -> float | None:
         """Try to deliver a notification, and delete it unless it is to be retried."""
-        log_fields = {"job": run.spec.job, "run": run.metadata.name, "type": receiver.type}
-        destination = _destination_of(run, receiver)
-        wait_s, reason = self._remaining_backoff_s(destination), "its receiver fails"
-        if not wait_s:
-            try:
-                await self._delivery.send(run, receiver, entry.view.id, self._clock.now(), awaited)
-            except (Invalid, Denied) as error:
-                reason = error.message
-            except ReceiverUnavailable as error:
-                self._backoffs.pop(destination, None)  # the host itself works
-                wait_s, reason = error.retry_after_s, error.message
-            except DecubeError as error:
-                reason = error.message
-                if destination not in self._backoffs:
-                    _log.info("notifications wait for a receiver", reason=reason, **log_fields)
-                wait_s = self._backoff_for_destination(destination).extend()
-            else:
-                self._backoffs.pop(destination, None)
-                reason = ""
-        if wait_s and not self._should_give_up(event_time(run, awaited)):
-            return wait_s
-        if reason:
+        key = failure_key(run.spec.job, entry.view.receiver)
+        error, wait_s = await self._deliver_with_backoff(entry.view.id, run, receiver, awaited)
+        if error is None:
+            await self._delete_notification(entry.row, Delete(KeyRange(key)))
+            return None
+        failure = DeliveryFailure(
+            job=run.spec.job,
+            run=run.metadata.name,
+            type=receiver.type,
+            reason=_redacted_reason(error, receiver),
+            is_retried=wait_s > 0 and not self._should_give_up(event_time(run, awaited)),
+            failed_at=self._clock.now(),
+        )
+        log = _log.bind(job=failure.job, run=failure.run, type=failure.type, reason=error.message)
+        if not failure.is_retried:
             self.dropped += 1
-            _log.warning("a notification is given up", reason=reason, **log_fields)
-        await self._delete_notification(entry.row)
-        return None
+            log.warning("a notification is given up")
+            await self._store_failure(key, failure)
+            await self._delete_notification(entry.row)
+            return None
+        if entry.row.key not in self._reported:
+            self._reported.add(entry.row.key)
+            log.info("a notification waits for its receiver")
+            await self._store_failure(key, failure)
+        return wait_s
+
+    async def _deliver_with_backoff(
+        self, message_id: str, run: Run, receiver: Notification, awaited: AwaitedApproval | None
+    ) -> tuple[DecubeError | None, float]:
+        """Return why a delivery fails, if it does, and the seconds until its retry: 0 for never."""
+        destination = _destination_of(run, receiver)
+        if wait_s := self._remaining_backoff_s(destination):
+            return self._backoffs[destination].error, wait_s
+        try:
+            await self._delivery.send(run, receiver, message_id, self._clock.now(), awaited)
+        except (Invalid, Denied) as error:
+            return error, 0.0
+        except ReceiverUnavailable as error:
+            self._backoffs.pop(destination, None)  # the host itself works
+            return error, error.retry_after_s
+        except DecubeError as error:
+            return error, self._extend_backoff(destination, error)
+        self._backoffs.pop(destination, None)
+        return None, 0.0
 
     def _remaining_backoff_s(self, destination: str) -> float:
         """Return the remaining backoff of a destination, or 0 if the caller may send now."""
@@ -209,19 +236,34 @@ class NotificationSender:
         backoff.until_s = now_s + _PROBE_S  # the others wait for this probe
         return 0.0
 
-    def _backoff_for_destination(self, destination: str) -> _DestinationBackoff:
+    def _extend_backoff(self, destination: str, error: DecubeError) -> float:
         if len(self._backoffs) >= _BACKOFFS_MAX:
             now_s = self._clock.monotonic_s()
             self._backoffs = {
                 name: backoff for name, backoff in self._backoffs.items() if backoff.until_s > now_s
             }
-        return self._backoffs.setdefault(destination, _DestinationBackoff(self._clock))
+        backoff = self._backoffs.setdefault(destination, _DestinationBackoff(self._clock, error))
+        return backoff.extend(error)
 
     def _should_give_up(self, queued_at: datetime) -> bool:
         return self._clock.now() - queued_at > GIVE_UP_AFTER or len(self._outbox) > OUTBOX_SIZE_MAX
 
-    async def _delete_notification(self, row: KeyValue) -> None:
-        await self._store.txn(Txn(success=(Delete(KeyRange(row.key)),)))
+    async def _store_failure(self, key: bytes, failure: DeliveryFailure) -> None:
+        with suppress(DecubeError):  # a full store rejects this, but its outbox must still drain
+            await self._store.txn(Txn(success=(Put(key, msgspec.json.encode(failure)),)))
+
+    async def _delete_notification(self, row: KeyValue, *also: Delete) -> None:
+        await self._store.txn(Txn(success=(Delete(KeyRange(row.key)), *also)))
+        self._reported.discard(row.key)
+
+
+def _redacted_reason(error: DecubeError, receiver: Notification) -> str:
+    """Return a failure's reason for all who may list runs. Errors can name a secret URL's host."""
+    if not receiver.secret:
+        return error.message[:_REASON_LENGTH_MAX]
+    status = error.details.get("status")
+    outcome = f"responded with status {status}" if status else "fails; the leader's log says why"
+    return f"the URL in the secret {receiver.secret} {outcome}"
 
 
 def _destination_of(run: Run, receiver: Notification) -> str:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import asynccontextmanager
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING
 
 import pytest
@@ -18,6 +18,7 @@ from decube.kit.clock import ManualClock
 from decube.kit.errors import Denied, Unavailable
 from decube.parts.jobs.notifications.delivery import NotificationDelivery
 from decube.parts.jobs.notifications.errors import ReceiverUnavailable
+from decube.parts.jobs.notifications.failures import delete_expired_failures, list_failures
 from decube.parts.jobs.notifications.sender import DESTINATION_BACKOFF, NotificationSender
 from decube.parts.jobs.notifications.webhooks import WebhookClient
 from decube.parts.jobs.runs.outbox import OUTBOX_KEYS, approval_writes, outbox_writes
@@ -197,3 +198,29 @@ async def test_an_approval_is_announced_while_it_waits(scene: Scene, *, is_decid
     async with scene.sender():
         await scene.wait_for_outbox(0)
     assert scene.receivers.tries == ([] if is_decided else ["a.test"])
+
+
+async def test_a_failure_is_listed_without_secrets_until_its_receiver_works(scene: Scene) -> None:
+    """Undelivered notifications reached only the log."""
+    host, by_secret = "backup-url.test", Notification("webhook", secret="url")  # noqa: S106 - a name
+    scene.receivers.failing[host] = Unavailable(f"{host} responded with status 500", status=500)
+    await scene.end(ended_run(1, notify=(by_secret,)))
+    async with scene.sender():
+        await wait_until_asleep(scene.clock)
+        (failure,) = await list_failures(scene.store, scene.clock.now())
+        assert failure.reason == "the URL in the secret url responded with status 500"
+        assert failure.is_retried
+        scene.receivers.failing.clear()
+        await scene.wait_for_outbox(0, step_s=5)
+    assert await list_failures(scene.store, failure.failed_at) == []
+
+
+@pytest.mark.parametrize(("hours", "reasons"), [(23, ["it is blocked"]), (25, [])])
+async def test_a_failure_expires_after_a_day(scene: Scene, hours: int, reasons: list[str]) -> None:
+    scene.receivers.failing["a.test"] = Denied("it is blocked")
+    await scene.end(ended_run(1, notify=(to("a.test"),)))
+    async with scene.sender():
+        await scene.wait_for_outbox(0)
+    now = scene.clock.now()
+    await delete_expired_failures(scene.store, now + timedelta(hours=hours))
+    assert [failure.reason for failure in await list_failures(scene.store, now)] == reasons
