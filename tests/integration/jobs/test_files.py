@@ -135,6 +135,13 @@ def test_a_broken_promise_fails_the_run(site: Site, script: str, reason: str) ->
     assert run["reason"].startswith(f"the command succeeded, but {reason}")
 
 
+def test_invalid_results_do_not_discard_the_valid_ones(site: Site) -> None:
+    """A link such as `latest` cost a failed run its report."""
+    script = "cd $DECUBE_RESULTS; touch report; ln -s report latest; mkdir 'a\tb'"
+    run = site.run(script, results=["report"])
+    assert (run["state"], [file["name"] for file in run["files"]]) == ("FAILED", ["report"])
+
+
 def test_a_failed_run_keeps_its_report_and_its_exit_code(site: Site) -> None:
     run = site.run("echo red >$DECUBE_RESULTS/report; exit 3", results=["app"])
     assert (run["exit_code"], run["reason"]) == (3, "")

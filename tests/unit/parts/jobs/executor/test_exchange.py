@@ -89,7 +89,7 @@ def test_names_and_the_number_of_results_are_limited(exchange: ExchangeDirectory
     results = exchange.path / "results"
     (results / "a\nb").touch()
     with pytest.raises(Invalid, match="not printable"):
-        exchange.list_results()
+        exchange.open_result(*exchange.list_results())
     (results / "a\nb").unlink()
     for number in range(101):
         (results / str(number)).touch()

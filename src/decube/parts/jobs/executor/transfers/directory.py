@@ -103,7 +103,7 @@ class ExchangeDirectory:
             return file.read(OUTPUTS_BYTES_MAX + 1)
 
     def list_results(self) -> list[str]:
-        """Return the sorted names of all result files. Raises `Invalid`."""
+        """Return the sorted names of all results, also of invalid ones. Raises `Invalid`."""
         names = []
         for name in self._walk_results(""):
             names.append(name)
@@ -115,6 +115,8 @@ class ExchangeDirectory:
 
     def open_result(self, name: str) -> BinaryIO:
         """Open a result file. Raises `Invalid`."""
+        if reason := file_name_error(name):
+            raise Invalid(f"the name of the result {name[:80]!a} {reason}")
         return self._open_file(f"{RESULTS}/{name}", f"the result {quoted(name)}")
 
     def _walk_results(self, prefix: str) -> Iterator[str]:
@@ -122,9 +124,7 @@ class ExchangeDirectory:
             directory = self._open_directory(f"{RESULTS}/{prefix}", opened)
             for entry in opened.enter_context(os.scandir(directory)):
                 name = prefix + entry.name
-                if reason := file_name_error(name):
-                    raise Invalid(f"the name of the result {name[:80]!a} {reason}")
-                if entry.is_dir(follow_symlinks=False):
+                if entry.is_dir(follow_symlinks=False) and not file_name_error(name):
                     yield from self._walk_results(f"{name}/")
                 else:
                     yield name

@@ -103,7 +103,8 @@ class FileTransfer:
         except (DecubeError, OSError) as error:
             problems.append(_describe_error(error, "cannot read $DECUBE_OUTPUTS: "))
         try:
-            for file in self._upload_results(state.result_bytes_max):
+            sizes = self._measure_valid_results(problems)
+            for file in self._upload_results(sizes, state.result_bytes_max):
                 files.append(file)  # noqa: PERF402 - the files before an error are kept
         except (DecubeError, OSError) as error:
             problems.append(_describe_error(error, "cannot read $DECUBE_RESULTS: "))
@@ -119,16 +120,24 @@ class FileTransfer:
             problems += _missing_artifacts(state, outputs, files)
         return problems[0] if problems else ""
 
-    def _upload_results(self, bytes_max: int) -> Iterator[StoredFile]:
-        names, total = self._directory.list_results(), 0
-        for name in names:
-            with self._directory.open_result(name) as file:
-                total += os.fstat(file.fileno()).st_size
+    def _measure_valid_results(self, problems: list[str]) -> dict[str, int]:
+        """Return the size of each valid result file, and add a problem for each other one."""
+        sizes = {}
+        for name in self._directory.list_results():
+            try:
+                with self._directory.open_result(name) as file:
+                    sizes[name] = os.fstat(file.fileno()).st_size
+            except (Invalid, OSError) as error:
+                problems.append(_describe_error(error, f"cannot read the result {quoted(name)}: "))
+        return sizes
+
+    def _upload_results(self, sizes: dict[str, int], bytes_max: int) -> Iterator[StoredFile]:
+        total = sum(sizes.values())
         if bytes_max and total > bytes_max:
             raise Invalid(
                 f"$DECUBE_RESULTS has {total} bytes, and jobs.file_max_bytes allows {bytes_max}"
             )
-        for name in names:
+        for name in sizes:
             with self._directory.open_result(name) as file:
                 status, digest = os.fstat(file.fileno()), hashlib.sha256()
                 for chunk in self._read_chunks(file, status.st_size):
