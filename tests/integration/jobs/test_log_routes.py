@@ -118,6 +118,15 @@ async def test_a_log_is_not_complete_before_the_last_upload_of_a_finished_run(ap
         assert (await api.client.get(PATH)).headers["decube-log-complete"] == is_complete
 
 
+async def test_a_missing_log_differs_from_an_empty_one(api: Api) -> None:
+    """After a restore on a new machine, all jobs seemed to have printed nothing."""
+    exited_at = SystemClock().now() - timedelta(hours=1)
+    api.runs[str(RUN)] = RunState(1, is_over=True, exited_at=exited_at)
+    assert (await api.client.get(PATH)).headers["decube-log-missing"] == "true"
+    await api.append(0, b"", end="true")
+    assert (await api.client.get(PATH)).headers["decube-log-missing"] == "false"
+
+
 async def test_an_executor_appends_to_many_logs_at_once(api: Api) -> None:
     appends = [
         {"run": str(RUN), "attempt": 1, "offset": 0, "content": "b25lCg==", "end": True},

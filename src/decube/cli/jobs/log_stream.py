@@ -15,6 +15,7 @@ from decube.kit.errors import Exhausted, NotLeader, Unavailable
 
 _SILENCE_S_MAX: Final = 60.0
 """A quiet job and a dead connection look the same, so the request is repeated after this time."""
+_MISSING_CAUSES: Final = "logs expire, and are not part of snapshots"
 
 
 class ChunkPrinter(Protocol):
@@ -41,6 +42,7 @@ class LogStream:
         self.printer = printer
         self._notify = notify
         self._client = client
+        self._run = run
         self._path = f"{RUNS}/{run}/log"
         self.query = query
         self._is_one_attempt = "attempt" in query
@@ -56,6 +58,8 @@ class LogStream:
                 self.printer.write(chunk)
                 offset += len(chunk)
                 self.query["offset"] = str(offset)
+        if headers.get("decube-log-missing") == "true":
+            self._notify(f"the server has no log of run {self._run}: {_MISSING_CAUSES}")
         self._is_over = headers["decube-run-over"] == "true"
         # A response that follows the log has waited for the last upload of a finished run.
         is_complete = headers["decube-log-complete"] == "true" or self._is_over

@@ -49,6 +49,8 @@ class SelectedLog(NamedTuple):
     is_run_over: bool
     may_grow: bool
     """Whether more bytes can arrive, unless the log has its end."""
+    has_exit_code: bool
+    """Whether the job is known to have run, and so has had a log."""
 
 
 class RunLogReader:
@@ -79,14 +81,12 @@ class RunLogReader:
             if not is_growing_here:
                 await self._require_log_readable_here(log, run)
         is_attempt_over = run.is_over or run.attempt > log.attempt
-        has_just_exited = (
-            run.attempt == log.attempt
-            and run.exited_at is not None
-            and (self._clock.now() - run.exited_at).total_seconds() < _LAST_UPLOAD_S_MAX
+        exited_at = run.exited_at if run.attempt == log.attempt else None
+        may_grow = not is_attempt_over or (
+            exited_at is not None
+            and (self._clock.now() - exited_at).total_seconds() < _LAST_UPLOAD_S_MAX
         )
-        return SelectedLog(
-            log, is_attempt_over, run.is_over, has_just_exited or not is_attempt_over
-        )
+        return SelectedLog(log, is_attempt_over, run.is_over, may_grow, exited_at is not None)
 
     async def _require_log_readable_here(self, log: LogId, run: RunState) -> None:
         location = self._storage.location

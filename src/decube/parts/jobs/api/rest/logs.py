@@ -123,7 +123,8 @@ class LogRoutes:
         """Read or follow the log of a run.
 
         The bytes as the job wrote them. The headers `decube-log-attempt`, `decube-log-offset`,
-        `decube-log-size`, `decube-log-complete` and `decube-run-over` describe the log. With
+        `decube-log-size`, `decube-log-complete` and `decube-run-over` describe the log;
+        `decube-log-missing` tells one that is not stored any more from an empty one. With
         `Accept: text/event-stream` the log is followed as events, whose ids let a browser continue;
         the event `end` is the last one. A WebSocket gets text messages.
         """
@@ -204,13 +205,15 @@ class LogRoutes:
         return LogOutcome(next_offset)
 
     async def _read_log_info(self, log: SelectedLog, offset: int) -> _LogInfo:
-        size, is_complete = await self._reader.state(log.id)
-        is_complete = is_complete or not log.may_grow
+        size, has_end = await self._reader.state(log.id)
+        is_complete = has_end or not log.may_grow
+        is_missing = log.has_exit_code and not (size or has_end or log.may_grow)
         headers = (
             (b"decube-log-attempt", b"%d" % log.id.attempt),
             (b"decube-log-offset", b"%d" % offset),
             (b"decube-log-size", b"%d" % size),
             (b"decube-log-complete", b"true" if is_complete else b"false"),
+            (b"decube-log-missing", b"true" if is_missing else b"false"),
             (b"decube-run-over", b"true" if log.is_run_over else b"false"),
         )
         return _LogInfo(size, is_complete, headers)
