@@ -56,16 +56,19 @@ def test_a_schedule_can_be_created_paused_started_and_removed(cli: Cli, job: str
     schedule(cli, "describe", "nightly", code=3)
 
 
-def test_a_deleted_job_names_its_schedules(cli: Cli, tmp_path: Path) -> None:
+def test_a_deleted_job_names_its_schedules_and_triggers(cli: Cli, tmp_path: Path) -> None:
     """Nothing said that they start no more runs."""
     file = tmp_path / "report.json"
     file.write_text(json.dumps({"name": "report", "command": ["true"]}))
     assert cli("jobs", "create", "--job-path", str(file)).returncode == 0
     schedule(cli, "create", "weekly", "report", "--cron", "@weekly")
     assert "problem" not in schedule(cli, "describe", "weekly")
+    assert cli("jobs", "triggers", "create", "on-push", "report").returncode == 0
     deleted = cli("jobs", "delete", "report")
     assert (deleted.returncode, deleted.stdout) == (0, "job/report deleted\n")
     assert "`decube jobs schedule remove weekly`" in deleted.stderr
+    assert "`decube jobs triggers remove on-push`" in deleted.stderr
+    assert cli("jobs", "triggers", "remove", "on-push").returncode == 0
     assert "job report does not exist: publish it" in schedule(cli, "describe", "weekly")
     schedule(cli, "remove", "weekly")
 

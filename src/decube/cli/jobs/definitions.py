@@ -19,7 +19,7 @@ from decube.cli.terminal.errors import exit_code_for_error, report, report_error
 from decube.cli.terminal.output import OutputFormat, print_line
 from decube.cli.terminal.table import Columns, escape_controls, print_table
 from decube.client.rest import RestClient
-from decube.client.routes import JOBS, SCHEDULES
+from decube.client.routes import JOBS, SCHEDULES, TRIGGERS
 from decube.kit.errors import AlreadyExists, Conflict, Denied, Invalid, NotFound, system_reason
 
 _STEP_COLUMNS: Final = Columns(("Step", "Needs", "When", "Does"), required=3, free_text="Does")
@@ -101,13 +101,13 @@ def stored_job_of(response: Object) -> Object:
     return stored
 
 
-def _schedule_names_of_job(client: RestClient, job: str) -> list[str]:
-    """Return the names of the schedules that run a job, none if the user may not list them."""
+def _names_referring_to(client: RestClient, path: str, job: str) -> list[str]:
+    """Return the names of a job's schedules or triggers, none if the user may not list them."""
     try:
-        schedules = read_all_pages(client, SCHEDULES, {}).items
-    except Denied:
+        items = read_all_pages(client, path, {}).items
+    except (Denied, NotFound):  # older servers have no triggers
         return []
-    return [schedule["name"] for schedule in schedules if schedule["job"] == job]
+    return [item["name"] for item in items if item["job"] == job]
 
 
 def delete(
@@ -121,7 +121,7 @@ def delete(
     """Delete jobs with their secrets. Exit code 3 if one does not exist.
 
     Runs that exist continue; one that still needs a secret of the job fails.
-    Schedules of a deleted job stay, and are named.
+    Schedules and triggers of a deleted job stay, and are named.
 
     For example:
 
@@ -133,14 +133,19 @@ def delete(
 
 
 def delete_job(client: RestClient, name: str) -> bool:
-    """Delete a job, and warn about its schedules. Return whether it existed."""
-    is_deleted = bool(client.call("DELETE", JOB.path(name))["deleted"])
-    if is_deleted and (schedules := _schedule_names_of_job(client, name)):
-        report(
-            f"job {name} is deleted, but still has schedules: {', '.join(schedules)}",
-            f"`decube jobs schedule remove {' '.join(schedules)}` deletes them",
-        )
-    return is_deleted
+    """Delete a job, and warn about its schedules and triggers. Return whether it existed."""
+    if not client.call("DELETE", JOB.path(name))["deleted"]:
+        return False
+    for plural, command, path in (
+        ("schedules", "schedule", SCHEDULES),
+        ("triggers", "triggers", TRIGGERS),
+    ):
+        if names := _names_referring_to(client, path, name):
+            report(
+                f"job {name} is deleted, but still has {plural}: {', '.join(names)}",
+                f"`decube jobs {command} remove {' '.join(names)}` deletes them",
+            )
+    return True
 
 
 def list_jobs(
