@@ -27,6 +27,7 @@ LOADS = {
     "list": "list 500 pods",
     "list-table": "the same as a table",
     "list-metadata": "the same as metadata",
+    "decode-metadata": "the same as metadata, which the clients decode",
     "list-custom": "list 500 custom resources",
     "select-label": "select 10 pods by a label",
     "select-custom": "select 10 custom resources by a label",

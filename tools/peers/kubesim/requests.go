@@ -10,10 +10,15 @@ import (
 	"sync/atomic"
 	"time"
 
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/client-go/kubernetes"
 )
 
-type request struct{ method, path, contentType, body, accept string }
+type request struct {
+	method, path, contentType, body, accept string
+	into                                    runtime.Object // nil discards the response
+}
 
 // requestLoads has a function for each load. It gets the number of the client, whose own objects it
 // may change, and a number that no object or other request has.
@@ -27,6 +32,11 @@ var requestLoads = map[string]func(client, n int) request{
 	"select-label":  func(c, _ int) request { return get(fmt.Sprint(listed, "/pods?labelSelector=app%3Da", c)) },
 	"select-custom": func(c, _ int) request { return get(fmt.Sprint(databases, "?labelSelector=app%3Da", c)) },
 	"select-phase":  func(_, _ int) request { return get(listed + "/pods?fieldSelector=status.phase%3DFailed") },
+	"decode-metadata": func(_, _ int) request {
+		r := getAs("PartialObjectMetadataList", listed+"/pods?limit=500")
+		r.into = &metav1.PartialObjectMetadataList{}
+		return r
+	},
 	"select-events": func(c, _ int) request {
 		return get(fmt.Sprint(listed, "/events?fieldSelector=involvedObject.name%3Do", c))
 	},
@@ -51,7 +61,7 @@ var requestLoads = map[string]func(client, n int) request{
 }
 
 // requestsCommand creates its fixtures, and then runs the load that each line of its input names.
-// The clients discard the responses, so the figures are the server's.
+// Most loads discard the responses, so their figures are the server's.
 func requestsCommand(ctx context.Context, arguments []string) error {
 	flags := flag.NewFlagSet("kubesim requests", flag.ExitOnError)
 	objects := flags.Int("objects", 2000, "number of pods, of Events and of custom resources")
@@ -126,6 +136,9 @@ func (r request) send(ctx context.Context, client *kubernetes.Clientset) error {
 	}
 	if r.accept != "" {
 		call.SetHeader("Accept", r.accept)
+	}
+	if r.into != nil {
+		return call.Do(ctx).Into(r.into)
 	}
 	body, err := call.Stream(ctx)
 	if err != nil {

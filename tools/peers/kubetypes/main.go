@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	apiextensions "k8s.io/apiextensions-apiserver/pkg/apis/apiextensions/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/client-go/kubernetes/scheme"
 	apiregistration "k8s.io/kube-aggregator/pkg/apis/apiregistration/v1"
@@ -124,6 +125,7 @@ func main() {
 	must(scheme.AddToScheme(known))
 	must(apiextensions.AddToScheme(known))
 	must(apiregistration.AddToScheme(known))
+	known.AddKnownTypes(metav1.SchemeGroupVersion, &metav1.PartialObjectMetadata{}, &metav1.PartialObjectMetadataList{})
 	kinds := map[string]string{}
 	for kind, t := range known.AllKnownTypes() {
 		if kind.Version != runtime.APIVersionInternal {

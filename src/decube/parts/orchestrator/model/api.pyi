@@ -3188,6 +3188,17 @@ class OwnerReference(TypedDict, total=False):
     controller: bool
     blockOwnerDeletion: bool
 
+class PartialObjectMetadata(TypedDict, total=False):
+    kind: str
+    apiVersion: str
+    metadata: ObjectMeta
+
+class PartialObjectMetadataList(TypedDict, total=False):
+    kind: str
+    apiVersion: str
+    metadata: ListMeta
+    items: list[PartialObjectMetadata]
+
 class PatchOptions(TypedDict, total=False):
     kind: str
     apiVersion: str

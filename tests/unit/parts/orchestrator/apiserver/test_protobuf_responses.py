@@ -99,3 +99,34 @@ async def test_an_expired_watch_ends_with_a_frame(api: OwnApi) -> None:
     response = await api.exchange(Request("GET", path, accept=ACCEPT))
     assert response.header_values("content-type") == [f"{MEDIA_TYPE};stream=watch"]
     assert read_frame(response.content) == ("ERROR", "Status")
+
+
+def metadata_accept(kind: str) -> str:
+    """Return the header of client-go's metadata client."""
+    form = f"as={kind};g=meta.k8s.io;v=v1"
+    return f"{MEDIA_TYPE};{form},application/json;{form},application/json"
+
+
+@pytest.mark.parametrize(("limit", "expected"), [(1 << 23, MEDIA_TYPE), (1, "application/json")])
+async def test_a_list_of_metadata_is_the_same_in_both_encodings(
+    api: OwnApi, monkeypatch: pytest.MonkeyPatch, limit: int, expected: str
+) -> None:
+    monkeypatch.setattr(reads, "_PROTOBUF_LIST_BYTES_MAX", limit)
+    for name in "abc":
+        await create(api, name, "x" * 200_000)
+    _, whole = await get(api, MAPS, "application/json")
+    media_type, listed = await get(api, MAPS, metadata_accept("PartialObjectMetadataList"))
+    assert (media_type, listed["kind"]) == (expected, "PartialObjectMetadataList")
+    assert listed["items"] == [{"metadata": item["metadata"]} for item in whole["items"]]
+
+
+async def test_a_metadata_client_watches_in_protobuf_and_writes_in_json(api: OwnApi) -> None:
+    kind = "PartialObjectMetadata"
+    accept = metadata_accept(kind)
+    created = await api.exchange(Request("POST", MAPS, {"metadata": {"name": "a"}}, accept=accept))
+    assert created.header_values("content-type") == ["application/json"]
+    query = "watch=1&sendInitialEvents=true&resourceVersionMatch=NotOlderThan"
+    async with aclosing(await api.watch(MAPS, query, accept)) as frames:
+        await api.send(Request("DELETE", f"{MAPS}/a"))
+        events = [read_frame(await anext(frames)) for _ in range(3)]
+    assert events == [(name, kind) for name in ("ADDED", "BOOKMARK", "DELETED")]

@@ -14,8 +14,6 @@ from decube.parts.orchestrator.model.errors import StatusError
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
-PROTOBUF = "application/vnd.kubernetes.protobuf"
-
 
 @pytest.fixture
 async def api() -> AsyncIterator[OwnApi]:
@@ -30,13 +28,6 @@ async def test_an_invalid_timeout_is_rejected_except_for_long_running_requests(a
     responses = [await api.send(Request("GET", f"{path}?timeout=soon")) for path in paths]
     assert [response.status for response in responses] == [400, 404]
     assert (await api.send(Request("GET", "/version?timeout=3m"))).status == 200
-
-
-async def test_metadata_in_json_equals_what_protobuf_would_give(api: OwnApi) -> None:
-    form = "as=PartialObjectMetadataList;g=meta.k8s.io;v=v1"
-    accept = f"{PROTOBUF};{form},application/json;{form}"
-    listed = await api.send(Request("GET", "/api/v1/namespaces", accept=accept))
-    assert [list(item) for item in listed.item["items"]] == [["metadata"]]
 
 
 async def test_a_body_that_is_cut_off_is_not_an_empty_one() -> None:

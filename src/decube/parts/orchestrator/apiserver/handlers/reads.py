@@ -214,14 +214,14 @@ class ReadHandler:
 
 
 class _WatchEncoder:
-    """Encodes watch events: full objects as JSON or protobuf, and `Table`s or metadata as JSON."""
+    """Encodes watch events: full objects or metadata as JSON or protobuf, and `Table`s as JSON."""
 
     def __init__(self, reads: ReadHandler, target: ResourceRequest, request: ApiRequest) -> None:
         self._reads = reads
         self._target = target
         self._query = request.query
         self._representation = representation_from_accept_header(request.header(b"accept"))
-        self._is_protobuf = request.responds_in_protobuf and self._representation == "object"
+        self._is_protobuf = request.responds_in_protobuf and self._representation != "Table"
         self._sends_columns = True
         self.selection = _parse_selection_predicate(target, request.query)
         self._is_converted = target.kind.has_conversion_webhook

@@ -133,6 +133,17 @@ def prefers_protobuf(accept: str) -> bool:
     return accept.startswith(_PROTOBUF)
 
 
+def prefers_protobuf_metadata(accept: str) -> bool:
+    """Return whether `Accept` is like that of client-go's metadata client: protobuf, then JSON."""
+    preferred, _, fallbacks = accept.partition(",")
+    return (
+        prefers_protobuf(preferred)
+        and ";as=PartialObjectMetadata" in preferred
+        and "v=v1" in preferred.split(";")
+        and ";as=PartialObjectMetadata" in fallbacks.partition(",")[0]
+    )
+
+
 @lru_cache(_ACCEPT_HEADERS_MAX)
 def representation_from_accept_header(accept: str) -> Representation:
     """Return what `Accept` asks for: objects, a `Table`, or `PartialObjectMetadata`.

@@ -5,6 +5,7 @@ from __future__ import annotations
 from contextlib import ExitStack
 from typing import TYPE_CHECKING, Any, Final, cast
 
+from decube.parts.orchestrator.apiserver.http.content import prefers_protobuf_metadata
 from decube.parts.orchestrator.apiserver.http.request_info import ResourceRequest, parse_query
 from decube.parts.orchestrator.model.errors import StatusError, bad_request
 from decube.parts.orchestrator.model.schema.protobuf import MEDIA_TYPE
@@ -97,13 +98,14 @@ class ApiRequest:
     @property
     def responds_in_protobuf(self) -> bool:
         """Whether `Accept` prefers protobuf, and the requested resource supports it."""
-        if self.target is None or self.target.kind.custom is not None or self.upgrade:
+        if (target := self.target) is None or self.upgrade:
             return False
         preferred = self._headers_by_name.get(b"accept", b"").partition(b",")[0].strip()
-        return (
-            preferred in _PROTOBUF_MEDIA_TYPES
-            and self.target.subresource not in _OPAQUE_SUBRESOURCES
-        )
+        if preferred in _PROTOBUF_MEDIA_TYPES:
+            return target.kind.custom is None and target.subresource not in _OPAQUE_SUBRESOURCES
+        # Writes respond with the whole object, which a metadata client can decode only as JSON.
+        is_collection_read = target.verb in ("list", "watch") and not target.subresource
+        return is_collection_read and prefers_protobuf_metadata(self.header(b"accept"))
 
     def replace_headers(self, headers: Mapping[bytes, bytes]) -> None:
         """Set headers, replacing all their previous values."""
