@@ -11,6 +11,7 @@ from tests.support.etcd_clusters.managed_cluster import (
     ManagedMachine,
     managed_cluster,
 )
+from tests.support.peers import etcd_of, peer
 from tests.support.waiting import pause, wait_until
 
 if TYPE_CHECKING:
@@ -84,6 +85,7 @@ def test_a_running_cluster_goes_back_to_a_backup(tmp_path: Path) -> None:
         arguments = ("restore", "--snapshot", backup, "--replace-data")
         planned = machine.ask(*arguments, "--dry-run")
         assert planned["loses"].startswith("replace the data on m1, m2, m3 by the state of")
+        assert planned["loses"] in machine.run(*arguments, "--dry-run")
         assert "--yes is required to replace the data on m1" in machine.run(*arguments, code=2)
         assert machine.get("late") == "lost"
         machine.run(*arguments, "--yes")
@@ -114,6 +116,10 @@ def test_one_surviving_disk_is_enough(tmp_path: Path) -> None:
         for machine in lost:
             machine.lose_disk()
         wait_until(lambda: not survivor.ask("status", code=7)["healthy"], "the majority is lost")
+        wait_until(
+            lambda: "m2, m3 lost their data" in survivor.ask("status", code=7)["reason"],
+            "the status names the cause, and not only timeouts",
+        )
         backup = survivor.ask("snapshot")["id"]
         survivor.run("restore", "--snapshot", backup, "--replace-data", "--yes")
         for member in cluster.machines:
@@ -245,3 +251,45 @@ def test_a_new_cluster_gets_the_directory_of_its_backups(tmp_path: Path) -> None
         machine.run("restore", "--empty")
         cluster.wait_until_complete()
         assert machine.ask("snapshot")["location"].startswith(str(backups))
+
+
+def test_the_revision_rises_with_a_backup_from_before_other_restores(tmp_path: Path) -> None:
+    """It fell by a billion, and watches then received nothing."""
+
+    def restore(backup: str) -> int:
+        machine.put("late", "lost")
+        machine.run("restore", "--snapshot", backup, "--replace-data", "--yes")
+        wait_until(lambda: restored(machine), "the backup is restored")
+        machine.wait_until_healthy()
+        return machine.put("new", "yes")
+
+    with managed_cluster(tmp_path, 1) as cluster:
+        cluster.common["snapshot"] = {"interval": "0"}
+        cluster.form()
+        (machine,) = cluster.machines
+        machine.put("kept", "yes")
+        first = machine.ask("snapshot")["id"]
+        restore(first)
+        second = machine.ask("snapshot")
+        highest = restore(second["id"])
+        shutil.rmtree(second["location"])
+        assert restore(first) > highest
+
+
+def test_a_dry_run_fails_where_the_restore_would(tmp_path: Path) -> None:
+    """It passed without a working etcdutl, and the restore then stopped the cluster."""
+    etcd, tool = tmp_path / "etcd", tmp_path / "etcdutl"
+    etcd.write_text(f'#!/bin/sh\nexec {etcd_of("3.7")} "$@"\n')
+    tool.write_text(f'#!/bin/sh\n[ "$1" != snapshot ] && exec {peer("etcdutl")} "$@"\n')
+    for program in (etcd, tool):
+        program.chmod(0o755)
+    with managed_cluster(tmp_path, 1) as cluster:
+        cluster.common["etcd"] = {"binary": str(etcd)}
+        cluster.common["snapshot"] = {"interval": "0"}
+        cluster.form()
+        (machine,) = cluster.machines
+        machine.put("kept", "yes")
+        machine.run("snapshot")
+        for option in ("--dry-run", "--yes"):
+            assert "cannot restore" in machine.run("restore", "--replace-data", option, code=12)
+        assert machine.get("kept") == "yes"

@@ -106,7 +106,9 @@ def restore(
         planned = manager.connect().call("POST", "/restore", {**body, "dry_run": True})
         if planned["loses"]:
             confirm(planned["loses"], yes=yes)
-    send_change_request(manager, "/restore", body, output, dry_run=dry_run)
+    plan = send_change_request(manager, "/restore", body, output, dry_run=dry_run)
+    if dry_run and output == "table" and plan["loses"]:
+        print_line(f"would: {plan['loses']}")
     if not dry_run and output == "table":
         report(
             "the restore continues in the background, and also replaces what is written meanwhile",

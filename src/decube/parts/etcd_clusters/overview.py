@@ -171,9 +171,29 @@ def unhealthy_reason(overview: ClusterOverview) -> str:
     responding = sum(probed.status is not None for probed in overview.voters)
     if overview.failure_tolerance < 0:
         needed = quorum(len(overview.voters))
-        return f"{responding} of {len(overview.voters)} members respond, and {needed} must"
+        reason = f"{responding} of {len(overview.voters)} members respond, and {needed} must"
+        emptied = _voters_without_data(overview)
+        if len(overview.voters) - len(emptied) >= needed:
+            return reason
+        return (
+            f"{reason}; {', '.join(emptied)} lost their data: on a machine that has it, run "
+            "`decube cluster snapshot`, then `decube cluster restore --replace-data`"
+        )
     return (
         "the members have no leader" if overview.leader is None else "the cluster does not respond"
+    )
+
+
+def _voters_without_data(overview: ClusterOverview) -> list[str]:
+    """Return the voters whose machines run without data, other than for a bootstrap or restore."""
+    peers = overview.live_metadata
+    if any(peer.restores for peer in peers):
+        return []
+    urls = {url for voter in overview.voters if not voter.status for url in voter.member.peer_urls}
+    return sorted(
+        peer.name
+        for peer in peers
+        if peer.peer_url in urls and not (peer.has_data or peer.accepted)
     )
 
 

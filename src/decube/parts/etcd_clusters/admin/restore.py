@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 from decube.kit.errors import Conflict, Invalid, NotFound
 from decube.parts.etcd_clusters.bootstrap.absent_data import with_absent_data
 from decube.parts.etcd_clusters.bootstrap.restore_orders import RestoreOrders, replaced_clusters
+from decube.parts.etcd_clusters.overview import fetch_overview
 from decube.parts.etcd_clusters.peers.metadata import MemberMetadata, RestoreOrder
 from decube.parts.etcd_clusters.types import ChangePlan, RestoreRequest
 
@@ -53,9 +54,11 @@ class RestoreCommand:
         )
         if loses and not request.replace_data:
             raise Conflict(f"this would {loses}", hint="--replace-data does it, after a question")
-        order = self._build_restore_order(backup, peers, absent)
+        order = await self._build_restore_order(backup, peers, absent)
+        # Everything that can fail comes before the first etcd stops.
+        if backup is not None:
+            await self._restorer.check(backup, repeat=request.dry_run)
         if not request.dry_run:
-            # Everything that can fail comes before the first etcd stops.
             if backup is None:
                 await self._backups.create_directory()
             else:
@@ -90,7 +93,7 @@ class RestoreCommand:
             )
         return newest
 
-    def _build_restore_order(
+    async def _build_restore_order(
         self,
         backup: Backup | None,
         peers: Sequence[MemberMetadata],
@@ -103,11 +106,14 @@ class RestoreCommand:
         replaces = replaced_clusters(peers) | {peer.cluster_id for peer in (*peers, *absent)}
         if backup is not None and backup.cluster_id:
             replaces.add(int(backup.cluster_id, 16))
+        given_at = self._context.clock.now()
+        statuses = (member.status for member in (await fetch_overview(self._context)).members)
         return RestoreOrder(
-            given_at=self._context.clock.now(),
+            given_at=given_at,
             machine=self._context.options.member.name,
             backup=backup.id if backup is not None else "",
             replaces=tuple(sorted(replaces - {0})),
+            revision=max((status.header.revision for status in statuses if status), default=0),
         )
 
     def _describe_steps(self, owners: Sequence[str], backup: Backup | None) -> tuple[str, ...]:

@@ -15,16 +15,24 @@ REVISIONS_MIN: Final = 1_000_000_000
 REVISIONS_PER_S: Final = 10_000
 
 
-def revision_bump(backup: Backup, now: datetime) -> int:
+def revision_bump(backup: Backup, now: datetime, others: Iterable[Backup] = ()) -> int:
     """Return by how much a restore must raise etcd's revision (`--bump-revision`).
 
     Clients have seen revisions after the backup, which the restored cluster must not reuse. The
     bump is a billion, plus ten thousand for each second since the backup, which is more than etcd
-    can write. So a second restore of the same backup also starts above the first. All members must
-    use the same value: compute it once.
+    can write. So a second restore of the same backup also starts above the first. Any of the
+    `others` may have been restored before, so the highest result counts. All members must use the
+    same value: compute it once.
     """
-    age_s = max(0.0, (now - backup.created_at).total_seconds())
-    return REVISIONS_MIN + int(age_s) * REVISIONS_PER_S
+    reached = max(
+        reachable_revision(known.revision, known.created_at, now) for known in (backup, *others)
+    )
+    return reached + REVISIONS_MIN - backup.revision
+
+
+def reachable_revision(revision: int, seen_at: datetime, now: datetime) -> int:
+    """Return the highest revision that a cluster can have reached since it had `revision`."""
+    return revision + int(max(0.0, (now - seen_at).total_seconds()) * REVISIONS_PER_S)
 
 
 def expired(

@@ -152,6 +152,15 @@ class BackupService:
         Success is recorded next to the backup, except for e2d's snapshot file. Raises the errors of
         `fetch` and `RestoreTool.restore`.
         """
+        await self.try_restore(backup, tool)
+        if backup.id != E2D_ID:
+            record = {"verified_at": rfc3339(self._options.clock.now()), "tool": str(tool.version)}
+            content = msgspec.json.encode(record) + b"\n"
+            await self._index.location.write(self._marker_path(backup.id), _single_chunk(content))
+        _log.info("a backup was verified", id=backup.id, tool=str(tool.version))
+
+    async def try_restore(self, backup: Backup, tool: RestoreTool) -> None:
+        """Do the test restore of `verify`, without writing to the location."""
         scratch = self._options.scratch / TRIAL
         async with self._verify_lock:
             try:
@@ -168,11 +177,6 @@ class BackupService:
                 )
             finally:
                 await asyncio.to_thread(shutil.rmtree, scratch, ignore_errors=True)
-        if backup.id != E2D_ID:
-            record = {"verified_at": rfc3339(self._options.clock.now()), "tool": str(tool.version)}
-            content = msgspec.json.encode(record) + b"\n"
-            await self._index.location.write(self._marker_path(backup.id), _single_chunk(content))
-        _log.info("a backup was verified", id=backup.id, tool=str(tool.version))
 
     async def prune(self) -> int:
         """Delete expired backups, and the remains of unfinished ones; return their number.

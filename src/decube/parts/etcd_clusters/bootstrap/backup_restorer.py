@@ -17,7 +17,7 @@ import structlog
 
 from decube.kit.errors import Conflict, NotFound
 from decube.parts.etcd_clusters.backups.restore_tool import RestoreTool
-from decube.parts.etcd_clusters.backups.retention import revision_bump
+from decube.parts.etcd_clusters.backups.retention import reachable_revision, revision_bump
 from decube.parts.etcd_clusters.peers.metadata import (
     BootstrapProposal,
     InitialMember,
@@ -44,6 +44,7 @@ class BackupRestorer:
         self._context = context
         self._backups = backups
         self._directory = context.options.directory / "restore"
+        self._last_checked: tuple[str, RestoreTool] | None = None
 
     async def choose_source(self) -> RestoreSource | None:
         """Return the backup to bootstrap from, or None to bootstrap an empty cluster.
@@ -63,11 +64,31 @@ class BackupRestorer:
             )
         return await self.source(newest)
 
-    async def source(self, backup: Backup) -> RestoreSource:
+    async def check(self, backup: Backup, *, repeat: bool) -> None:
+        """Test-restore a backup without changing the member. Raises what its restore would.
+
+        That is slow, so without `repeat` the success of the previous check counts.
+        """
+        binary = self._context.binary
+        if backup.etcd_version:
+            binary = self._context.binaries.find_for_data(Version.parse(backup.etcd_version))
+        tool = await asyncio.to_thread(RestoreTool.find, binary.path)
+        if repeat or self._last_checked != (backup.id, tool):
+            self._last_checked = None
+            await self._backups.try_restore(backup, tool)
+            self._last_checked = (backup.id, tool)
+
+    async def source(self, backup: Backup, order: RestoreOrder | None = None) -> RestoreSource:
         """Fetch and verify a backup, and return its checksum and revision bump."""
         checksum = await self._download_backup(backup)
         tool = await self._find_restore_tool()
-        raise_by = revision_bump(backup, self._context.clock.now()) if tool.raises_revision else 0
+        if not tool.raises_revision:
+            return RestoreSource(backup=backup.id, checksum=checksum)
+        now = self._context.clock.now()
+        raise_by = revision_bump(backup, now, await self._backups.list())
+        if order is not None:  # The backups of the replaced cluster can be on another machine.
+            reached = reachable_revision(order.revision, order.given_at, now)
+            raise_by = max(raise_by, reached + 1 - backup.revision)
         return RestoreSource(backup=backup.id, checksum=checksum, raise_revision_by=raise_by)
 
     async def restore_alone(self, order: RestoreOrder) -> InitialCluster:
@@ -76,7 +97,7 @@ class BackupRestorer:
         only_member = InitialMember(member.name, member.peer_url)
         token = new_token()
         if order.backup:
-            source = await self.source(await self.find(order.backup))
+            source = await self.source(await self.find(order.backup), order)
             proposal = BootstrapProposal(
                 round=0, proposer=only_member.name, members=(only_member,), token=token
             )

@@ -92,8 +92,13 @@ class EtcdBinaries:
 
         Raises `Conflict` if none is installed.
         """
+        if (binary := self.find_for_data(data_version)) != self.current:
+            self.select(binary)
+
+    def find_for_data(self, data_version: Version) -> EtcdBinary:
+        """Return the binary that `select_for_data` would select. Raises `Conflict`."""
         if self.current.version.minor_line >= data_version.minor_line:
-            return
+            return self.current
         compatible = [
             binary
             for binary in self.installed
@@ -105,7 +110,7 @@ class EtcdBinaries:
                 f"the data is of etcd {data_version.line}, and this machine has {installed}: "
                 f"install etcd {data_version.line}"
             )
-        self.select(compatible[0])
+        return compatible[0]
 
     async def _find_default_binary(self) -> EtcdBinary:
         """Return the configured etcd binary, or else the first in PATH."""

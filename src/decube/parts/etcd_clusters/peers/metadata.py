@@ -61,6 +61,8 @@ class RestoreOrder(msgspec.Struct, frozen=True, kw_only=True):
     backup: str = ""
     # The ids of the clusters that it replaces.
     replaces: tuple[int, ...] = ()
+    # The highest revision of the members that responded when it was given.
+    revision: int = 0
 
 
 class MemberMetadata(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):

@@ -66,3 +66,10 @@ def test_a_later_restore_of_the_same_backup_starts_above_the_first() -> None:
     # More than etcd can write in that time.
     assert revision_bump(one, NOW + timedelta(seconds=10)) - first == 100_000
     assert revision_bump(backup(-1), NOW) == 1_000_000_000
+
+
+def test_a_restore_starts_above_that_of_any_other_backup() -> None:
+    """The revision fell if the backup of a restored cluster had been restored before."""
+    old, new = backup(2), backup(1, revision=1_500_000_000, cluster="b")
+    reached = new.revision + revision_bump(new, NOW - timedelta(seconds=1))
+    assert old.revision + revision_bump(old, NOW, [new, old]) > reached
