@@ -24,7 +24,7 @@ from decube.migration.options import (
     MigrationObserver,
     MigrationOptions,
 )
-from decube.migration.preflight import current_revision, preflight
+from decube.migration.preflight import check_source_not_rolled_back, current_revision, preflight
 from decube.migration.record import Stage
 from decube.migration.replica import Replica, Replicator
 from decube.migration.target import Target
@@ -119,6 +119,7 @@ class Migration:
                             return None
                         return await cut_over(context, replica, replicator)
                 except (Compacted, NotFound, DivergenceError) as error:
+                    await check_source_not_rolled_back(context, replica.record)
                     reason = str(error)
                     context.observer.report_stage("repeated", reason=reason)
                     await context.leases.regrant_all()

@@ -95,6 +95,7 @@ async def _find_resume_checkpoint(
     Raises `Conflict` if clients use the target, or if it is unknown which side they use.
     """
     if record.stage is not Stage.SWITCHED or await is_cutover_incomplete(context.source):
+        await check_source_not_rolled_back(context, record)
         await check_no_client_writes(context)
         return msgspec.structs.replace(record, stage=Stage.COPYING)
     if context.options.makes_read_only and ALARM not in await context.source.alarms():
@@ -118,6 +119,18 @@ async def count_keys(store: RemoteStore, keys: KeyRange) -> int:
 async def current_revision(store: RemoteStore, keys: KeyRange) -> int:
     """Return the current revision. Reads a key of the range, because a user may see no others."""
     return (await store.range(RangeRequest(range=KeyRange(keys.key)))).revision
+
+
+async def check_source_not_rolled_back(context: MigrationContext, record: MigrationRecord) -> None:
+    """Raise `Conflict` if the source has lost writes: the target may have their only copy."""
+    revision = await current_revision(context.source, context.prefixes.source)
+    if revision < record.revision:
+        raise Conflict(
+            f"the source went back from revision {record.revision} to {revision}: it was emptied"
+            " or restored",
+            hint="the target keeps what was copied; to migrate the source as it is now, empty the"
+            " target and start again",
+        )
 
 
 async def check_no_client_writes(context: MigrationContext) -> None:

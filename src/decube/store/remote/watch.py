@@ -4,6 +4,9 @@ A task reads the stream and puts whole revisions into a bounded queue. When the 
 opens the next one at the first revision that is not in the queue yet. A consumer that does not read
 fills the queue; the task then stops reading, and HTTP/2's flow control slows the server down.
 Cancelling a consumer's `anext` loses nothing, because only the task uses the stream.
+
+A store that was emptied, or restored without a higher revision, accepts the resumed watch and sends
+nothing. The watch then ends with `Compacted`, so that its consumer relists.
 """
 
 from __future__ import annotations
@@ -13,7 +16,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 from decube.kit.backoff import Backoff
-from decube.kit.errors import Closed, DecubeError, Denied, Internal, Unavailable
+from decube.kit.errors import Closed, Compacted, DecubeError, Denied, Internal, Unavailable
 from decube.kit.grpc.status import RpcError
 from decube.pb.etcd import rpc_pb2 as rpc
 from decube.store.remote import methods
@@ -21,7 +24,7 @@ from decube.store.remote.calls import REQUIRE_LEADER
 from decube.store.remote.errors import cancelled_watch_error, translate
 from decube.store.remote.member import sends_progress_in_order
 from decube.store.remote.session import STREAM_TOKEN_AGE_S_MAX
-from decube.store.types import Revision, WatchBatch
+from decube.store.types import KeyRange, RangeRequest, Revision, WatchBatch
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -33,7 +36,7 @@ if TYPE_CHECKING:
     from decube.kit.grpc.transport import Stream
     from decube.store.remote.connection import Connection
     from decube.store.remote.member import Member
-    from decube.store.remote.options import RemoteOptions
+    from decube.store.remote.options import Metadata, RemoteOptions
     from decube.store.types import Event, WatchRequest
 
 _PROGRESS_REQUEST: Final = methods.WATCH.encode(
@@ -53,6 +56,8 @@ class RemoteWatch:
         self._request = request
         # The first revision that is not complete yet; 0 until the server returned the current one.
         self._next_revision: int = request.start_revision
+        # The highest revision that the store is known to have had.
+        self._seen_revision = 0
         # Events of whole revisions that are about to be queued.
         self._complete: list[Event] = []
         # Events of a revision whose last fragment has not arrived yet.
@@ -159,6 +164,7 @@ class RemoteWatch:
                 async with asyncio.timeout(left_s):
                     created, *responses = await stream.read()
                     self._handle_created(created, member)
+                    await self._reject_rollback(created[0], member, metadata)
                     if self._request.progress and await sends_progress_in_order(member, user):
                         progress = asyncio.create_task(self._request_progress(stream))
                 while True:
@@ -208,9 +214,24 @@ class RemoteWatch:
         if not self._accepted.done():
             self._accepted.set_result(None)
 
+    async def _reject_rollback(self, revision: int, member: Member, metadata: Metadata) -> None:
+        """Raise `Compacted` if the store, and not only a lagging member, has lost revisions."""
+        if revision < self._seen_revision:
+            request = RangeRequest(
+                range=KeyRange(self._request.range.key or b"\0"), count_only=True
+            )
+            revision = (await member.unary(methods.RANGE, request, metadata)).revision
+        if revision < self._seen_revision:
+            raise Compacted(
+                f"the store went back from revision {self._seen_revision} to {revision}",
+                compact_revision=0,
+            )
+        self._seen_revision = revision
+
     async def _handle_responses(self, responses: list[_WatchResponse]) -> None:
         """Queue the events of responses that arrived together as one batch."""
         for revision, events, is_fragment, _, cancellation in responses:
+            self._seen_revision = max(self._seen_revision, revision)
             if events:
                 self._add_events(events, is_fragment=is_fragment)
                 continue

@@ -1,0 +1,64 @@
+"""An etcd is replaced by one with a lower revision while its clients run."""
+
+from __future__ import annotations
+
+import asyncio
+import shutil
+from contextlib import AsyncExitStack
+from typing import TYPE_CHECKING
+
+import pytest
+from tests.support.etcd.migration import Stages, contents, fill, migrate
+from tests.support.peers import etcd_of
+from tests.support.store.backends import embedded, serving
+from tests.support.waiting import WAIT_S_MAX
+from tools.servers import EtcdProcess
+
+from decube.kit.errors import Compacted, Conflict
+from decube.store.remote import RemoteOptions, RemoteStore
+from decube.store.types import KeyRange, Put, WatchRequest
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+
+def restart_empty(etcd: EtcdProcess, directory: Path) -> None:
+    etcd.kill()
+    shutil.rmtree(directory / "etcd")
+    etcd.ensure_started()
+
+
+async def test_a_watch_of_an_emptied_etcd_says_compacted(tmp_path: Path) -> None:
+    """It waited for its old revision, so controllers stalled and the keyring was not stored."""
+    etcd_of("3.7")
+    async with AsyncExitStack() as stack:
+        etcd = stack.enter_context(EtcdProcess(tmp_path))
+        etcd.ensure_started()
+        store = await RemoteStore.connect(RemoteOptions(endpoints=(etcd.etcd_address,)))
+        stack.push_async_callback(store.close)
+        watch = await stack.enter_async_context(store.watch(WatchRequest(range=KeyRange(b"a"))))
+        await store.put(Put(b"a", b""))
+        await anext(watch)
+        restart_empty(etcd, tmp_path)
+        with pytest.raises(Compacted, match="went back from revision 2 to 1"):
+            await asyncio.wait_for(anext(watch), WAIT_S_MAX)
+
+
+async def test_a_migration_keeps_its_copy_of_an_emptied_etcd(tmp_path: Path) -> None:
+    """Copying all keys again would delete their last copy."""
+
+    class Emptying(Stages):
+        async def wait_for_confirmation(self) -> None:
+            assert "repeated" not in self.stages
+            restart_empty(etcd, tmp_path)
+            await asyncio.wait_for(asyncio.Event().wait(), WAIT_S_MAX)
+
+    etcd_of("3.7")
+    with EtcdProcess(tmp_path) as etcd:
+        etcd.ensure_started()
+        await fill(etcd.etcd_address, 200)
+        async with embedded() as store, serving(store) as target:
+            for observer in (Emptying(), Stages()):
+                with pytest.raises(Conflict, match="the source went back"):
+                    await migrate(etcd.etcd_address, target, observer=observer)
+            assert len(await contents(target)) == 200
