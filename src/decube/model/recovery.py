@@ -26,11 +26,13 @@ class Timeline(msgspec.Struct, frozen=True, omit_defaults=True):
     """The stored record of when and why the store was last rolled back.
 
     `cluster_id` is that of the etcd that has the data. Another id means that etcd was restored.
+    `ancestors` has, for each such restore, the earlier id and the last revision that was kept.
     """
 
     cluster_id: int = 0
     rolled_back_at: str = ""
     cause: Literal["restore", "promotion"] = "restore"
+    ancestors: tuple[tuple[int, int], ...] = ()
 
 
 def read_timeline(value: bytes) -> Timeline:

@@ -162,3 +162,34 @@ def test_a_server_stays_closed_until_it_has_corrected_a_restored_etcd(tmp_path: 
                 "it is repaired",
             )
         wait_until(lambda: call_rest(f"{rest}/api/v1/pods", None)[0] == 401, "a token is required")
+
+
+def test_a_second_restore_keeps_the_revocations_since_the_first(tmp_path: Path) -> None:
+    """Snapshots of the restored cluster were ignored, because it has another id."""
+    own = f"127.0.0.1:{free_peer_port()}"
+    server = ClusteredServer(tmp_path / "m", own, own, DECUBE_ACCESS_REQUIRED="true")
+    cli = InnerCli({"DECUBE_ADDRESS": f"unix:{server.data}/rest.sock"})
+    run, manager = partial(succeed, cli), ("--data-dir", str(server.data))
+
+    def back_up_with(*users: str) -> str:
+        for user in users:
+            run("access", "tokens", "create", user)
+        return str(json.loads(run("cluster", "snapshot", "-o", "json", *manager))["id"])
+
+    def users_after_restore(backup: str) -> set[str]:
+        run("snapshots", "create")
+        run("cluster", "restore", "--snapshot", backup, "--replace-data", "--yes", *manager)
+        wait_until(lambda: cli("cluster", "status", *manager).returncode == 0, "it is restored")
+        wait_until(lambda: cli("jobs", "list").returncode == 0, "the data is corrected")
+        tokens = json.loads(run("access", "tokens", "list", "-o", "json"))["tokens"]
+        return {token["user"] for token in tokens}
+
+    with closing(server):
+        server.ensure_started()
+        run("jobs", "create", "-f", "-", typed=json.dumps({"name": "a", "command": ["true"]}))
+        older, newer = back_up_with("ada", "bob"), back_up_with("eve")
+        assert users_after_restore(older) == {"ada", "bob"}
+        run("access", "tokens", "revoke", "--user", "bob")
+        assert users_after_restore(older) == {"ada"}
+        # The first restore removed Eve's token, which is no revocation.
+        assert "eve" in users_after_restore(newer)

@@ -36,6 +36,7 @@ if TYPE_CHECKING:
 _INTERVAL_S: Final = 5.0
 _SNAPSHOTS_S_MAX: Final = 60.0
 _READ_ATTEMPTS_MAX: Final = 5
+_ANCESTORS_MAX: Final = 32
 _log = structlog.get_logger("decube.recovery")
 
 
@@ -141,7 +142,10 @@ class EtcdTimeline:
         later = await self._read_newer_snapshot(rows, timeline.cluster_id, collector.revision)
         rollback = Rollback(restored=rows, later=later, now=self._clock.now())
         plan = await asyncio.to_thread(planning.plan_recovery, rollback)
-        plan.writes[TIMELINE_KEY] = msgspec.json.encode(Timeline(cluster_id, rfc3339(rollback.now)))
+        ancestors = (*timeline.ancestors, (timeline.cluster_id, collector.revision))
+        plan.writes[TIMELINE_KEY] = msgspec.json.encode(
+            Timeline(cluster_id, rfc3339(rollback.now), ancestors=ancestors[-_ANCESTORS_MAX:])
+        )
         await planning.apply_plan(plan, self._store.txn, unchanged)
         planning.log_plan(plan)
 

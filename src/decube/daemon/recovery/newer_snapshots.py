@@ -7,7 +7,9 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from decube.daemon.recovery.planning import RowCollector
 from decube.kit.errors import DecubeError
+from decube.model.recovery import TIMELINE_KEY, read_timeline
 from decube.parts.snapshots.offline import open_snapshot
+from decube.store.embedded.dump import scan_dump
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -16,6 +18,7 @@ if TYPE_CHECKING:
     from decube.kit.crypto.encryption import Encryption
     from decube.model.recovery import Rows
     from decube.parts.snapshots.locations import SnapshotIndex
+    from decube.parts.snapshots.manifest import Manifest
 
 
 class NewerSnapshots(NamedTuple):
@@ -32,8 +35,11 @@ class NewerSnapshots(NamedTuple):
 
         Raises what the location raises for a listing.
         """
+        is_related = {self.cluster_id: True}
         for manifest in (await self.snapshots.page(limit=sys.maxsize)).manifests:
-            if manifest.cluster_id != self.cluster_id:
+            if manifest.cluster_id not in is_related:
+                is_related[manifest.cluster_id] = await self._is_descendant(manifest, revision)
+            if not is_related[manifest.cluster_id]:
                 continue
             if int(manifest.etcd_revision) <= revision:
                 break
@@ -47,6 +53,30 @@ class NewerSnapshots(NamedTuple):
             else:
                 return collector, int(manifest.etcd_revision)
         return None
+
+    async def _is_descendant(self, manifest: Manifest, revision: int) -> bool:
+        """Return whether a snapshot is of an etcd that was restored from this one after a revision.
+
+        One that was restored from an earlier backup lacks credentials that nobody revoked.
+        """
+        if int(manifest.etcd_revision) <= revision:
+            return False
+        ancestors: list[tuple[int, int]] = []
+
+        def visit(key: bytes, value: bytes) -> None:
+            if key == TIMELINE_KEY:
+                ancestors.extend(read_timeline(value).ancestors)
+
+        try:
+            opened = open_snapshot(self.snapshots, manifest, self.identity_file, _no_progress)
+            async with opened as snapshot:
+                await scan_dump(snapshot.dump, visit, TIMELINE_KEY + b"\0")
+        except DecubeError as error:
+            self.warn(f"cannot tell whether {manifest.id} is of this store: {error.message}")
+        return any(
+            f"{cluster_id:016x}" == self.cluster_id and kept >= revision
+            for cluster_id, kept in ancestors
+        )
 
 
 def _no_progress(_bytes_done: int, _chunks: int) -> None:
