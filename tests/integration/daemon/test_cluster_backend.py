@@ -9,8 +9,9 @@ from contextlib import closing
 from typing import TYPE_CHECKING, Any
 
 import httpx2
-from tests.support.peers import etcdctl_of
+from tests.support.peers import etcdctl_of, peer
 from tests.support.replication.three_machines import (
+    SECRET,
     ClusteredServer,
     call_rest,
     free_peer_port,
@@ -159,4 +160,21 @@ def test_the_data_of_an_embedded_store_is_not_ignored(tmp_path: Path) -> None:
             timeout=60,
         )
     assert done.returncode == 20
-    assert "decube snapshots restore --from LOCATION --to-endpoint HOST:" in done.stderr
+    assert "etcdutl snapshot restore" in done.stderr
+
+
+def test_a_cluster_starts_with_the_data_of_an_embedded_store(tmp_path: Path) -> None:
+    """The manual said `--to-endpoint`, but the etcd of a running server is never empty."""
+    file, own = tmp_path / "decube.db", f"127.0.0.1:{free_peer_port()}"
+    with NodeProcess(tmp_path, DECUBE_CLUSTER_SECRET=SECRET) as node:
+        node.ensure_started()
+        assert call_rest(f"http://{node.rest_address}{PODS}", {"name": "moved"})[0] == 201
+        save = ("--endpoints", node.etcd_address, "snapshot", "save", file)
+        subprocess.run([peer("etcdctl"), *save], check=True)
+    with closing(ClusteredServer(tmp_path / "m", own, own)) as server:
+        restore = ("snapshot", "restore", file, f"--data-dir={server.data}/cluster")
+        url = f"http://{own}"
+        member = (f"--initial-cluster=default={url}", f"--initial-advertise-peer-urls={url}")
+        subprocess.run([peer("etcdutl"), *restore, *member], check=True)
+        server.ensure_started()
+        assert server.call(f"{PODS}/moved")[0] == 200

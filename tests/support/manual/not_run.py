@@ -60,7 +60,7 @@ NOT_RUN: Final[dict[str, dict[str, str]]] = {
         "sudo": _INSTALLED,
         "cd /var/lib/decube": "it is for three machines with TLS",
         "decube cluster upgrade": "it needs members of an older etcd",
-        "decube snapshots create": "its commands are for two different clusters",
+        "etcdctl --endpoints OLD": "its commands are for two different clusters",
         "": "run by tests/integration/tour/test_three_machines_guide.py",
     },
     "upgrade.md": {

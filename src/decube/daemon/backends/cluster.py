@@ -153,9 +153,8 @@ def _reject_embedded_data(settings: Settings, directory: Path) -> None:
         f"the data directory {directory} has the data of an embedded store, which the backend "
         "cluster does not read",
         ExitCode.DATA_DIRECTORY_IN_USE,
-        hint="start with store.backend embedded and run `decube snapshots create`; start the "
-        "cluster with new data directories, then run `decube snapshots restore --from LOCATION "
-        f"--to-endpoint HOST:{settings.node.listen_address.port}`",
+        hint="start with store.backend embedded, and copy the data with `etcdctl snapshot save` "
+        "and `etcdutl snapshot restore`, as docs/howto/three-machines.md describes",
     )
 
 
