@@ -218,9 +218,41 @@ def test_a_restore_into_etcd_requires_an_empty_store(
     assert json.loads(done.stdout)["keys"] == int(found) >= 1
     pod = ("kv", "get", "/decube/pods/default/moved", "--endpoints", endpoint)
     assert cli(*pod).stdout.startswith("/decube/pods/default/moved\n")
-    again = cli(*fill)
-    assert again.returncode == 5
-    assert "the store is not empty" in again.stderr
+    for again in (cli(*fill), cli(*fill, "--dry-run")):
+        assert again.returncode == 5
+        assert "the store is not empty" in again.stderr
+
+
+def test_a_server_rejects_a_partly_restored_etcd(
+    cli: InnerCli, fresh_etcd: Callable[[], str], tmp_path: Path
+) -> None:
+    """It served a part of the objects, without access control, which is restored last."""
+    endpoint = fresh_etcd()
+    cli("kv", "put", "/decube/restore-in-progress", "{}", "--endpoints", endpoint)
+    ports = ("--rest-address", "127.0.0.1:0", "--grpc-address", "127.0.0.1:0")
+    done = Cli()("up", "--data-dir", str(tmp_path), "--endpoints", endpoint, *ports)
+    assert done.returncode == 5
+    assert "only a part of a snapshot" in done.stderr
+
+
+def test_a_restore_fills_the_directories_of_a_configuration_file(
+    cli: InnerCli, running: NodeProcess, tmp_path: Path
+) -> None:
+    """It could not write to `etcd.data_dir`, so such a server did not start after it."""
+    cli("pods", "create", "relocated")
+    location = f"{running.directory / 'data'}/{create_snapshot(cli)}"
+    file, data, store, log = (tmp_path / name for name in ("config.yaml", "data", "store", "wal"))
+    file.write_text(f"node: {{data_dir: {data}}}\netcd: {{data_dir: {store}, wal_dir: {log}}}")
+    restore = ("snapshots", "restore", "--from", location, "--config", str(file))
+    assert cli(*restore, "--dry-run").returncode == 0
+    assert list(tmp_path.iterdir()) == [file]
+    assert cli(*restore).returncode == 0
+    shutil.move(data, tmp_path / "kept")
+    assert f"{store} is not empty" in cli(*restore).stderr
+    (tmp_path / "kept").rename(data)
+    with NodeProcess(tmp_path, DECUBE_CONFIG=str(file)) as server:
+        server.ensure_started()
+        assert cli("pods", "get", "relocated", "--address", server.rest_address).returncode == 0
 
 
 @pytest.mark.parametrize(

@@ -4,12 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import errno
-import shutil
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Any, Final
 
 from decube.cli.kv.target import EtcdTarget, run_with_store
+from decube.cli.snapshots.directories import RestoreTarget, creating_target
 from decube.cli.snapshots.recovery import (
     OfflineRecovery,
     list_or_revoke_restored_tokens,
@@ -18,11 +17,8 @@ from decube.cli.snapshots.recovery import (
 from decube.cli.snapshots.secret import RestoreSecret
 from decube.cli.terminal.errors import report as write_message
 from decube.kit.errors import (
-    Conflict,
     Corrupt,
     DecubeError,
-    Denied,
-    Exhausted,
     Invalid,
     NotFound,
     Unavailable,
@@ -42,7 +38,7 @@ if TYPE_CHECKING:
     from decube.parts.snapshots.locations import SnapshotIndex
     from decube.parts.snapshots.manifest import Manifest
     from decube.parts.snapshots.offline import OpenSnapshot
-    from decube.store.embedded import EmbeddedOptions, ReplayLog, RestoredStore
+    from decube.store.embedded import ReplayLog, RestoredStore
     from decube.store.remote import RemoteStore
 
 # etcd finds out in the same way whether a file has a checksum: the database has only whole sectors.
@@ -71,6 +67,7 @@ async def restore_to_etcd(
 
     async def fill(store: RemoteStore) -> dict[str, Any]:
         await store.status()
+        await RemoteRestore(store, manifest.checksum).check_target()
         await secret.check_snapshot(manifest, opened)
         # Reads the snapshot twice: a key that etcd rejects must not end the fill halfway.
         async with opened() as snapshot:
@@ -115,23 +112,18 @@ async def restore_to_data_directory(
     options: OfflineOptions, report: ProgressCallback, _server: Server
 ) -> dict[str, Any]:
     """Create a data directory from a snapshot, and replay the log on it if one is given."""
-    directory = options.data_dir
-    if directory is None:
-        raise Invalid("--data-dir is needed", field="data_dir")
-    directory = directory.expanduser().absolute()
     replay = _replay_log_from_options(options)
     index, candidates = await _find_snapshots(options.source, _replayable_snapshot_filter(replay))
     secret = RestoreSecret(options)
     if replay is None:  # a log can change the keyring
         secret.check_manifest(candidates[0])
-    is_new = _ensure_empty_directory(directory)
-    try:
+    with creating_target(options) as target:
         for manifest in candidates:
             async with open_snapshot(
                 index, manifest, options.identity_file, _progress_callback(report, manifest)
             ) as snapshot:
                 try:
-                    restored = await _restore_store(directory, snapshot.dump, replay)
+                    restored = await _restore_store(target, snapshot.dump, replay)
                 except Invalid as error:
                     # The snapshot was started before the target time, but its data is newer.
                     if manifest is candidates[-1] or not _is_newer_than_target_time(
@@ -141,38 +133,21 @@ async def restore_to_data_directory(
                             _explain_replay_error, error, replay
                         ) from error
                     continue
-                lost = await secret.finish_directory_restore(manifest, directory)
+                lost = await secret.finish_directory_restore(manifest, target)
                 recovery = OfflineRecovery(options, (index, manifest), secret.encryption)
-                tokens = await recovery.recover_directory(directory, restored.restored_revision)
-                if options.dry_run:
-                    _clean_up_directory(directory, is_new=is_new)
-                return {**_restore_result_fields(manifest, directory, restored), **lost, **tokens}
-    except BaseException:
-        _clean_up_directory(directory, is_new=is_new)
-        raise
+                tokens = await recovery.recover_directory(target, restored.restored_revision)
+                return _restore_result_fields(manifest, target.directory, restored) | lost | tokens
     raise NotFound("there is no snapshot to restore")
 
 
 async def _restore_store(
-    directory: Path, dump: AsyncGenerator[bytes, None], replay: ReplayLog | None
+    target: RestoreTarget, dump: AsyncGenerator[bytes, None], replay: ReplayLog | None
 ) -> RestoredStore:
     from decube.store.embedded import restore_offline
 
-    options = _new_store_options(directory)
+    options = target.store_options()
     with blocking_iterator(dump) as pieces:
         return await asyncio.to_thread(restore_offline, pieces, options, replay=replay)
-
-
-def _new_store_options(directory: Path) -> EmbeddedOptions:
-    """Create the directories of a new store, and return its options."""
-    from decube.config.settings import Settings
-    from decube.daemon.backends.stores import embedded_options
-
-    options = embedded_options(Settings(), directory)
-    for folder in (options.checkpoint_dir, options.log_dir):
-        if folder is not None:
-            folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-    return options
 
 
 def _replay_log_from_options(options: OfflineOptions) -> ReplayLog | None:
@@ -265,41 +240,6 @@ def _restore_result_fields(
     }
 
 
-def _ensure_empty_directory(directory: Path) -> bool:
-    """Create the directory if needed, and return whether it is new. It must be empty."""
-    from decube.daemon.data_directory import list_entries
-
-    try:
-        is_new = not directory.exists()
-        directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-        entry = next(list_entries(directory), None)
-    except OSError as error:
-        reason = system_reason(error)
-        kind = {errno.ENOSPC: Exhausted, errno.EACCES: Denied}.get(error.errno or 0, Unavailable)
-        raise kind(f"cannot use the data directory {directory}: {reason}") from error
-    if entry is not None:
-        raise Conflict(
-            f"the data directory {directory} is not empty: it has {entry.name}",
-            hint="choose a new directory: existing files are never replaced",
-        )
-    return is_new
-
-
-def _clean_up_directory(directory: Path, *, is_new: bool) -> None:
-    """Return the directory to its original state: empty or absent."""
-    from decube.daemon.data_directory import list_entries
-
-    for entry in list_entries(directory):
-        if entry.is_dir():
-            shutil.rmtree(entry, ignore_errors=True)
-        else:
-            entry.unlink(missing_ok=True)
-    if is_new:
-        # The cause of the failed restore is more important than this one.
-        with contextlib.suppress(OSError):
-            directory.rmdir()
-
-
 def _parse_timestamp(text: str) -> datetime:
     """Parse an ISO 8601 timestamp that has a time zone. Raises `Invalid`."""
     with contextlib.suppress(ValueError):
@@ -320,26 +260,19 @@ async def restore_from_etcd_file(
     options: OfflineOptions, _report: ProgressCallback, _server: Server
 ) -> dict[str, Any]:
     """Create a data directory from an etcd snapshot or the database of a stopped member."""
-    if options.from_etcd is None or options.data_dir is None:
-        raise Invalid("--from-etcd and --data-dir are needed", field="data_dir")
+    if options.from_etcd is None:
+        raise Invalid("--from-etcd is needed", field="from_etcd")
     file = options.from_etcd.expanduser().absolute()
-    directory = options.data_dir.expanduser().absolute()
     # Without these options, the server checks its secret when it starts.
     secret = RestoreSecret(options) if options.secret_file or options.lost_secret else None
-    is_new = _ensure_empty_directory(directory)
-    try:
-        restored = await asyncio.to_thread(_import_etcd_file, file, directory)
-        lost = await secret.finish_directory_restore(None, directory) if secret else {}
+    with creating_target(options) as target:
+        restored = await asyncio.to_thread(_import_etcd_file, file, target)
+        lost = await secret.finish_directory_restore(None, target) if secret else {}
         recovery = OfflineRecovery(options, encryption=secret.encryption if secret else None)
-        tokens = await recovery.recover_directory(directory, restored.revision)
-        if options.dry_run:
-            _clean_up_directory(directory, is_new=is_new)
-    except BaseException:
-        _clean_up_directory(directory, is_new=is_new)
-        raise
+        tokens = await recovery.recover_directory(target, restored.revision)
     return {
         "file": str(file),
-        "data_dir": str(directory),
+        "data_dir": str(target.directory),
         "revision": str(restored.revision),
         "keys": restored.keys,
         "leases": restored.leases,
@@ -348,12 +281,12 @@ async def restore_from_etcd_file(
     }
 
 
-def _import_etcd_file(file: Path, directory: Path) -> RestoredStore:
+def _import_etcd_file(file: Path, target: RestoreTarget) -> RestoredStore:
     """Import the file into a new store. Every error names the file."""
     from decube.store.embedded import import_etcd_file
 
     try:
-        return import_etcd_file(file, _new_store_options(directory))
+        return import_etcd_file(file, target.store_options())
     except FileNotFoundError as error:
         raise NotFound(f"{file} does not exist") from error
     except OSError as error:

@@ -27,13 +27,21 @@ class OfflineOptions:
         Path | None,
         Parameter(
             help="A snapshot of `etcdctl snapshot save`, or the file member/snap/db of a stopped "
-            "member, of etcd 3.4 to 3.7. Needs --data-dir.",
+            "member, of etcd 3.4 to 3.7. Needs --data-dir or --config.",
             group=_GROUP,
         ),
     ] = None
     data_dir: Annotated[
         Path | None,
         Parameter(help="The new data directory; it must be empty or absent.", group=_GROUP),
+    ] = None
+    config: Annotated[
+        Path | None,
+        Parameter(
+            help="Instead of --data-dir: the server's configuration file. Its node.data_dir, "
+            "etcd.data_dir and etcd.wal_dir are used.",
+            group=_GROUP,
+        ),
     ] = None
     to_endpoint: Annotated[
         str,

@@ -29,6 +29,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterable, Iterable
     from pathlib import Path
 
+    from decube.cli.snapshots.directories import RestoreTarget
     from decube.cli.snapshots.options import OfflineOptions
     from decube.kit.crypto.encryption import Encryption
     from decube.model.recovery import RecoveryPlan, Rows
@@ -59,14 +60,12 @@ class OfflineRecovery:
             await RowCollector(encryption=self._encryption).read_dump(dump), revision
         )
 
-    async def recover_directory(self, directory: Path, revision: int) -> dict[str, Any]:
+    async def recover_directory(self, target: RestoreTarget, revision: int) -> dict[str, Any]:
         """Repair the data of a restored data directory; return fields for the command's output."""
-        from decube.config.settings import Settings
-        from decube.daemon.backends.stores import open_embedded
         from decube.store.embedded.dump import scan_dump
         from decube.store.types import KeyRange, RangeRequest
 
-        store = await open_embedded(Settings(), directory)
+        store = await target.open_store()
         try:
             rows = await RowCollector(encryption=self._encryption).read_store(store)
             async with store.dump() as dump:

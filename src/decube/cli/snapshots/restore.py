@@ -1,7 +1,6 @@
 """`decube snapshots restore`: in place, into a new data directory, or into an empty etcd."""
 
 from collections.abc import Callable
-from contextlib import nullcontext
 from dataclasses import fields, replace
 from typing import Annotated, Any, Final
 
@@ -18,7 +17,6 @@ from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import OutputFormat, print_line, print_object
 from decube.cli.terminal.progress import ProgressCallback, progress_bar
 from decube.kit.errors import Damaged, Invalid, Unavailable
-from decube.kit.ownership import creating_files_for_owner
 from decube.kit.text import count_of
 
 _REVISION_MAX: Final = 2**63 - 1
@@ -86,6 +84,8 @@ def restore(
         _validate_from_etcd_options(options, snapshot)
     else:
         _validate_offline_options(options)
+    if options.data_dir and options.config:
+        raise Invalid("give either --data-dir or --config", field="config")
     if skip_hash_check:
         raise Invalid("without a server, hashes are always compared", field="skip_hash_check")
     if snapshot:
@@ -98,9 +98,7 @@ def restore(
 def restore_without_server(options: OfflineOptions, server: Server = Server()) -> dict[str, Any]:
     """Restore into a new data directory or an empty etcd, with a progress bar."""
     work = _select_restore_function(options)
-    target = options.data_dir
-    ownership = nullcontext() if target is None else creating_files_for_owner(target.expanduser())
-    with ownership, progress_bar("restoring", in_bytes=True) as draw:
+    with progress_bar("restoring", in_bytes=True) as draw:
         return _run_offline_restore(work, options, draw, server)
 
 
@@ -189,7 +187,7 @@ def _validate_from_etcd_options(options: OfflineOptions, snapshot: str) -> None:
     for name, value in others.items():
         if value not in {None, ""}:
             raise Invalid(f"{name} does not go with --from-etcd", field="from_etcd")
-    if options.data_dir is None:
+    if not (options.data_dir or options.config):
         raise Invalid(
             "--from-etcd needs --data-dir: the new data directory",
             field="data_dir",
@@ -216,7 +214,7 @@ def _validate_offline_options(options: OfflineOptions) -> None:
         _reject_offline_options_in_place(options)
     if not options.source:
         raise Invalid("--from LOCATION is required: the location of the snapshots", field="from")
-    if bool(options.data_dir) == bool(options.to_endpoint):
+    if bool(options.data_dir or options.config) == bool(options.to_endpoint):
         raise Invalid("give either --data-dir or --to-endpoint", field="data_dir")
     by_revision = options.to_revision is not None
     if by_revision and options.to_time:

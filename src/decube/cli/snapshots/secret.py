@@ -13,7 +13,6 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from decube.config.load import load
-from decube.config.settings import Settings
 from decube.keyring import row as rows
 from decube.keyring import sources
 from decube.keyring.keys import JOBS, KUBERNETES, Keys, SecretMissing, key_id
@@ -36,6 +35,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
     from contextlib import AbstractAsyncContextManager
 
+    from decube.cli.snapshots.directories import RestoreTarget
     from decube.cli.snapshots.options import OfflineOptions
     from decube.keyring.values import EncryptedValue
     from decube.parts.snapshots.manifest import Manifest
@@ -85,12 +85,10 @@ class RestoreSecret:
         )
 
     async def finish_directory_restore(
-        self, manifest: Manifest | None, directory: Path
+        self, manifest: Manifest | None, target: RestoreTarget
     ) -> dict[str, Any]:
         """Check that a restored data directory can be decrypted, and write its secret files."""
-        from decube.daemon.backends.stores import open_embedded
-
-        store = await open_embedded(Settings(), directory)
+        directory, store = target.directory, await target.open_store()
         try:
             unlocked, result = await self._unlock_restored_store(store, _error_hints(manifest))
         finally:

@@ -85,9 +85,11 @@ async def open_backend(
         return Backend(cluster, cluster, etcd=cluster)
     if settings.store.backend == "etcd":
         from decube.access.external_etcd import exposure_warning  # noqa: PLC0415 - only this backend
+        from decube.store.remote.restore import reject_partial_restore  # noqa: PLC0415
 
         remote = await open_remote(settings)
         resources.push_async_callback(remote.close)
+        await reject_partial_restore(remote)
         resources.push_async_callback(listeners.drain)
         return Backend(remote, remote, etcd=remote, exposure=lambda: exposure_warning(remote))
     from decube.daemon.backends.core_logs import CoreLogRelay  # noqa: PLC0415 - not on the etcd backend

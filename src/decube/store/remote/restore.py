@@ -80,6 +80,16 @@ class RestoreProgress(msgspec.Struct, frozen=True):
     keys: int = 0
 
 
+async def reject_partial_restore(store: RemoteStore) -> None:
+    """Raise `Conflict` if a restore into the store has not finished."""
+    if (await store.range(RangeRequest(range=_POSITION, serializable=True))).kvs:
+        raise Conflict(
+            "the store has only a part of a snapshot",
+            hint="complete `decube snapshots restore --to-endpoint` by running it again; to use "
+            f"the store as it is, delete its key {PROGRESS_KEY.decode()}",
+        )
+
+
 async def check_largest_key_fits(store: RemoteStore, pieces: AsyncIterable[bytes]) -> None:
     """Check that etcd accepts the largest key of a dump. Writes nothing.
 
@@ -154,7 +164,9 @@ class RemoteRestore:
         Raises `Conflict` for a store with other data or another fill, and `Corrupt` for a damaged
         dump: the store then has a part of it, and can be emptied.
         """
-        await self._begin_or_resume()
+        await self.check_target()
+        if self._progress_revision == _ABSENT:
+            await self._write_batch_once((), self._position)
         keep_alive_task = asyncio.create_task(self._keep_leases_alive(), name="fill-leases")
         try:
             async with aclosing(decode_dump_items(pieces)) as items:
@@ -172,17 +184,16 @@ class RemoteRestore:
             await asyncio.gather(keep_alive_task, return_exceptions=True)
         return self._position.keys
 
-    async def _begin_or_resume(self) -> None:
-        """Resume an interrupted restore, or write the initial position to an empty store."""
+    async def check_target(self) -> None:
+        """Load the position of an interrupted restore. Raises `Conflict` for any other data."""
         kv = await self._read_restore_progress()
         if kv is None:
             request = RangeRequest(range=_EVERYTHING, count_only=True)
             if count := (await self._store.range(request)).count:
                 raise Conflict(
                     f"the store is not empty: it has {count} keys",
-                    hint="fill a new one; existing data is never replaced",
+                    hint="fill a new one before a server uses it; existing data is never replaced",
                 )
-            await self._write_batch_once((), self._position)
             return
         position = _decode_restore_progress(kv)
         if position is None or position.image_sha256 != self._position.image_sha256:

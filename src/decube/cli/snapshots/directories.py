@@ -1,0 +1,106 @@
+"""The new directories of a restore without a server: of the server, its store and its log."""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import os
+import shutil
+from typing import TYPE_CHECKING, NamedTuple
+
+from msgspec.structs import replace
+
+from decube.cli.server.start import load_settings
+from decube.config.settings import Settings
+from decube.daemon.backends.stores import embedded_options, log_directories, open_embedded
+from decube.daemon.data_directory import choose_path, list_entries
+from decube.kit.errors import Conflict, Denied, Exhausted, Invalid, Unavailable, system_reason
+from decube.kit.ownership import creating_files_for_owner
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+    from pathlib import Path
+
+    from decube.cli.snapshots.options import OfflineOptions
+    from decube.store.embedded import EmbeddedOptions, EmbeddedStore
+
+
+class RestoreTarget(NamedTuple):
+    """A new data directory. `settings` are the defaults, except for the store's directories."""
+
+    directory: Path
+    settings: Settings
+
+    def store_options(self) -> EmbeddedOptions:
+        """Return the options for creating the store."""
+        return embedded_options(self.settings, self.directory)
+
+    async def open_store(self) -> EmbeddedStore:
+        """Open the restored store."""
+        return await open_embedded(self.settings, self.directory)
+
+
+@contextlib.contextmanager
+def creating_target(options: OfflineOptions) -> Iterator[RestoreTarget]:
+    """Create the empty directories of a restore, and clean them up after an error or a dry run.
+
+    Raises `Conflict` if one has files.
+    """
+    target = _select_target(options)
+    with contextlib.ExitStack() as ownership, contextlib.ExitStack() as cleanup:
+        # Sorted, so that a parent is checked before its child is created.
+        for path in sorted({target.directory, *log_directories(target.settings, target.directory)}):
+            cleanup.callback(_clean_up_directory, path, is_new=_ensure_empty_directory(path))
+            ownership.enter_context(creating_files_for_owner(path))
+        yield target
+        if not options.dry_run:
+            cleanup.pop_all()
+
+
+def _select_target(options: OfflineOptions) -> RestoreTarget:
+    """Return the directories that `decube up` uses with the same `--data-dir` or `--config`."""
+    defaults = Settings()
+    if options.data_dir is not None:
+        return RestoreTarget(options.data_dir.expanduser().absolute(), defaults)
+    settings = load_settings(options.config, None)
+    if settings.store.backend not in ("embedded", "auto"):
+        raise Invalid(
+            f"the backend {settings.store.backend} does not read a restored data directory",
+            field="config",
+            hint="--to-endpoint fills an empty etcd; `decube cluster restore` restores a cluster",
+        )
+    etcd = replace(defaults.etcd, data_dir=settings.etcd.data_dir, wal_dir=settings.etcd.wal_dir)
+    return RestoreTarget(
+        choose_path(settings.node.data_dir, os.environ), replace(defaults, etcd=etcd)
+    )
+
+
+def _ensure_empty_directory(directory: Path) -> bool:
+    """Create the directory if needed, and return whether it is new. It must be empty."""
+    try:
+        is_new = not directory.exists()
+        directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+        entry = next(list_entries(directory), None)
+    except OSError as error:
+        reason = system_reason(error)
+        kind = {errno.ENOSPC: Exhausted, errno.EACCES: Denied}.get(error.errno or 0, Unavailable)
+        raise kind(f"cannot use the data directory {directory}: {reason}") from error
+    if entry is not None:
+        raise Conflict(
+            f"the data directory {directory} is not empty: it has {entry.name}",
+            hint="choose a new directory: existing files are never replaced",
+        )
+    return is_new
+
+
+def _clean_up_directory(directory: Path, *, is_new: bool) -> None:
+    """Return the directory to its original state: empty or absent."""
+    for entry in list_entries(directory):
+        if entry.is_dir():
+            shutil.rmtree(entry, ignore_errors=True)
+        else:
+            entry.unlink(missing_ok=True)
+    if is_new:
+        # The cause of the failed restore is more important than this one.
+        with contextlib.suppress(OSError):
+            directory.rmdir()
