@@ -3,7 +3,9 @@
 1. `--address` or `DECUBE_ADDRESS`. A login with that server supplies the CA and the token.
 2. The current login of `decube login --ca-fingerprint`, with failover between its servers.
 3. The secured server of this machine, as its owner, through the socket in its data directory.
-4. 127.0.0.1:8080. `--cacert` without an address also means that.
+4. 127.0.0.1:8080.
+
+`--cacert` skips the login. With it or with credentials, the local server is called at its address.
 """
 
 import json
@@ -45,7 +47,10 @@ def open_client(
     if login is not None and (is_default or address is not DEFAULT_ADDRESS):
         client = _client_of_login(login, None if is_default else address, timeout_s, tls)
         return with_token(client, token_file, login.address)
-    if is_default and (local := find_secured_server()) is not None:
+    if address is DEFAULT_ADDRESS and tls.cacert is not None:
+        local = read_secured_server(local_data_directory())
+        address = address if local is None else local.rest_address
+    elif is_default and (local := find_secured_server()) is not None:
         if not tls.is_given and not is_token_given(token_file):
             return RestClient(f"unix:{local.directory / OWNER_SOCKET}", timeout_s)
         # On the socket everybody is the owner, whatever their credentials.
@@ -70,10 +75,9 @@ def find_secured_server() -> SecuredServer | None:
 
     Raises `Unavailable` and `Denied` on an installed machine whose server this user cannot use.
     """
-    configured = os.environ.get("DECUBE_NODE_DATA_DIR")
-    directory = Path(configured).expanduser() if configured else _SYSTEM_DATA
+    directory = local_data_directory()
     server = read_secured_server(directory)
-    if server is not None or configured or not _is_installed():
+    if server is not None or os.environ.get("DECUBE_NODE_DATA_DIR") or not _is_installed():
         return server
     if installed_settings() is None:
         raise Unavailable(
@@ -92,6 +96,11 @@ def find_secured_server() -> SecuredServer | None:
         "the server of this machine is not ready",
         hint="`systemctl status decube` and `decube doctor` say why; --address selects another",
     )
+
+
+def local_data_directory() -> Path:
+    """Return the data directory in which commands look for the server of this machine."""
+    return Path(os.environ.get("DECUBE_NODE_DATA_DIR") or _SYSTEM_DATA).expanduser()
 
 
 def read_secured_server(directory: Path) -> SecuredServer | None:

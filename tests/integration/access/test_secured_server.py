@@ -13,6 +13,7 @@ from tests.support.access.secured import laptop, owner_of, printed_login, secure
 from tests.support.cli import Cli
 from tools.servers import NodeProcess
 
+from decube.cli.options import Server
 from decube.client.rest import RestClient
 from decube.client.tls import ClientTls
 from decube.config.load import ConfigError, load
@@ -142,3 +143,16 @@ def test_settings_that_cannot_work_together_are_rejected(settings: str, error: s
     pairs = (setting.partition("=") for setting in settings.split())
     with pytest.raises(ConfigError, match=error):
         load(flags=[(key, value, "--set") for key, _, value in pairs])
+
+
+def test_a_given_ca_keeps_the_address_of_the_local_server(
+    server: NodeProcess, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """With `--cacert`, commands called the default address instead."""
+    monkeypatch.setenv("DECUBE_NODE_DATA_DIR", str(server.directory / "data"))
+    assert server.rest_address in Server(cacert=ca_of(server)).client().address
+    owner, ca = owner_of(server), ("--cacert", str(ca_of(server)))
+    succeed(owner, "kv", "put", "key", "value", *ca)
+    token = server.directory / "token"
+    token.write_text(succeed(owner, "access", "tokens", "create", "carol"))
+    assert "carol" in succeed(owner, "whoami", "--token-file", str(token), *ca)

@@ -12,14 +12,17 @@ from typing import TYPE_CHECKING, Annotated, Final, TypeVar
 
 from decube.cli.options import TIMEOUT_DEFAULT, Address, Credentials, Timeout
 from decube.cli.parsing.declarations import Parameter
-from decube.cli.server_selection import open_client, read_secured_server
+from decube.cli.server_selection import local_data_directory, open_client, read_secured_server
 from decube.client.hints import HINTS_BY_REASON
 from decube.client.rest import DEFAULT_ADDRESS, RestClient
 from decube.client.tls import handshake_error
 from decube.kit.errors import NOT_SENT, Invalid, Unavailable, system_reason
+from decube.kit.net.unix_sockets import OWNER_SOCKET
 from decube.store.types import LeaseId
 
 if TYPE_CHECKING:
+    from pathlib import Path
+
     from decube.store.remote import RemoteStore
 
 Result = TypeVar("Result")
@@ -46,14 +49,26 @@ class EtcdTarget(Credentials):
     timeout: Annotated[Timeout, Parameter(group="Connection")] = TIMEOUT_DEFAULT
 
     def with_owner_certificate(self) -> EtcdTarget:
-        """Add the client certificate of a secured server, if its socket selects the endpoints."""
-        if self.endpoints.strip(", ") or self.is_given:
+        """Select the socket of a local secured server, and add its TLS files unless given.
+
+        The given files are for the etcd port: the REST port can have another CA.
+        """
+        if self.endpoints.strip(", "):
             return self
-        path = self._client().destination.socket
+        path: Path | None = local_data_directory() / OWNER_SOCKET
+        if self.address is not DEFAULT_ADDRESS or self.cacert is None:
+            path = self._client().destination.socket
         server = None if path is None else read_secured_server(path.parent)
         if server is None:
             return self
-        return replace(self, address=f"unix:{path}", **vars(server.etcd_tls))
+        identity = self if self.cert or self.key_file else server.etcd_tls
+        return replace(
+            self,
+            address=f"unix:{path}",
+            cacert=self.cacert or server.etcd_tls.cacert,
+            cert=identity.cert,
+            key_file=identity.key_file,
+        )
 
     def _client(self) -> RestClient:
         return open_client(self.address, self.timeout.seconds, self, self.token_file)
