@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 
+from decube.config.clusters import runs_etcd_member
 from decube.config.local_files import describe_local_files, has_other_servers
 from decube.kit.net.addresses import Address
 from decube.kit.net.local_addresses import default_route_host
@@ -151,11 +152,14 @@ class NodeState:
     def node_info(self) -> NodeInfo:
         """Return the server's identity, addresses and role."""
         state = self.replication.current_state() if self.replication is not None else NOT_REPLICATED
+        # The leader's lease outlasts the quorum by some seconds, in which it cannot write.
+        lacks_quorum = runs_etcd_member(self.settings) and self.health and self.health.stopped()
+        leadership = NoLeaderYet() if lacks_quorum else self.leadership
         return NodeInfo(
             node_id=self.settings.node.id,
             version=product_version(),
-            is_leader=self.leadership.is_leader,
-            leader_addr=self.leadership.leader_address,
+            is_leader=leadership.is_leader,
+            leader_addr=leadership.leader_address,
             address=self.rest_address,
             etcd_address=self.etcd_address,
             grpc_address=self.grpc_address,

@@ -104,7 +104,7 @@ class NodeRoutes:
         """
         stopped = unhealthy_reason(self._node, excluded)
         node = self._node.node_info()
-        reason = stopped or degraded_reason(self._node, excluded)
+        reason = stopped or degraded_reason(self._node, node, excluded)
         health = Health(
             "unhealthy" if reason else "healthy",
             rfc3339(self._clock.now()),

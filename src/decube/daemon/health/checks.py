@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING
 
 from decube.kit.errors import DecubeError, Invalid
 from decube.model.names import quoted
-from decube.serving.node_info import ALARMS, NodeInfoSource
+from decube.serving.node_info import ALARMS, NodeInfo, NodeInfoSource
 
 if TYPE_CHECKING:
     from decube.store.embedded import EmbeddedStore
@@ -39,12 +39,12 @@ def unhealthy_reason(server: NodeInfoSource, excluded: str) -> str:
     return f"ALARM {alarm}" if alarm and alarm != excluded else ""
 
 
-def degraded_reason(server: NodeInfoSource, excluded: str) -> str:
+def degraded_reason(server: NodeInfoSource, node: NodeInfo, excluded: str) -> str:
     """Return what needs an operator although the store accepts writes, or "".
 
     A check with an excluded alarm gets "": it restarts the server, which repairs nothing.
     """
-    return "" if excluded else server.node_info().conflict or server.degraded()
+    return "" if excluded else node.conflict or server.degraded()
 
 
 class StoreHealth:

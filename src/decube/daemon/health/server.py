@@ -59,7 +59,8 @@ class HealthSocket:
                 excluded = (await reader.readline()).decode().strip()
                 try:
                     problem = unhealthy_reason(self._server, excluded)
-                    problem = problem or degraded_reason(self._server, excluded)
+                    node = self._server.node_info()
+                    problem = problem or degraded_reason(self._server, node, excluded)
                 except DecubeError as error:
                     problem = error.message
                 writer.write(f"{' '.join(problem.split())}\n".encode())
