@@ -51,6 +51,8 @@ async def test_a_standby_is_promoted_and_the_old_primary_comes_back_as_a_standby
     assert await asyncio.to_thread(os.path.getsize, tail) > 0
     status = Cli({"DECUBE_ADDRESS": f"http://{a.rest_address}"})("replication", "status")
     assert tail in status.stdout
+    assert tail in Cli()("status", "--address", a.rest_address).stdout
+    assert tail in Cli()("doctor", "cluster/store", "--data-dir", str(a.directory / "data")).stdout
     told = Cli()("store", "dump-log", "--file", tail, "-o", "json").stdout.splitlines()
     changes = [json.loads(line)["changes"][0] for line in told]
     assert [(change["key"], change["value"]) for change in changes] == [

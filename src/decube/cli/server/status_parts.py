@@ -67,6 +67,13 @@ def _read_standbys(client: RestClient, node: NodeInfo) -> PartState | None:
     return PartState(f"{connected} of {len(peers)} connected", fields)
 
 
+def _read_unreplicated_writes(client: RestClient, node: NodeInfo) -> PartState | None:
+    if node.get("role", "none") == "none":
+        return None
+    files = client.call("GET", "/api/v1/replication")["tails"]
+    return PartState(f"saved in {', '.join(files)}", {"files": files}) if files else None
+
+
 def _read_nodes(client: RestClient, node: NodeInfo) -> PartState | None:
     if "kubernetes" not in node.get("apis", ()):
         return None
@@ -144,6 +151,7 @@ _PARTS: Final[Mapping[str, _ReadPart]] = {
     "store": _read_store,
     "etcd members": _read_etcd_cluster,
     "standbys": _read_standbys,
+    "unreplicated writes": _read_unreplicated_writes,
     "nodes": _read_nodes,
     "executors": _read_executors,
     "access control": _read_access_control,

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from typing import TYPE_CHECKING
 
 from decube.access.permissions import PUBLIC, Permission, Verb
@@ -71,7 +72,7 @@ class ReplicationPart(Part):
 
         async def find() -> Iterator[Problem]:
             server = self._node.node_info().node_id
-            return find_replication_problems(membership.current_state(), server)
+            return find_replication_problems(await asyncio.to_thread(membership.state), server)
 
         permission = Permission("get", "replication")
         return (ProblemSource(name="replication", find=find, permission=permission),)

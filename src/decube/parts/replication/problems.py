@@ -32,6 +32,14 @@ def find_replication_problems(state: ReplicationState, server: str) -> Iterator[
     if state.role == "standby" and not (state.primary and state.primary.connected):
         message = "this standby is not connected to a primary"
         yield own(severity="error", reason="NoPrimary", message=message)
+    for file in state.tails:
+        yield own(
+            severity="warning",
+            reason="UnreplicatedWrites",
+            message=f"writes that the new primary did not have are saved in {file}",
+            next_step=f"`decube store dump-log --file {file}` shows them: reapply those that you "
+            "need, then delete the file",
+        )
     for peer in state.peers if state.role == "primary" else ():
         name = peer.node_id or peer.address
         warning = partial(_problem, name=name, severity="warning")
