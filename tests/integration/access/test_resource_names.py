@@ -1,4 +1,4 @@
-"""`can-i` and `who-can` take the names of resources that kubectl takes."""
+"""Commands of `decube access` look up resources and namespaces in the Kubernetes API."""
 
 from __future__ import annotations
 
@@ -33,3 +33,16 @@ def test_names_are_resolved_by_discovery(tmp_path: Path) -> None:
             listed = owner("access", "who-can", "get", name)
             assert listed.returncode == 0
             assert f'no resource type "{name}"' in listed.stderr
+
+
+def test_a_grant_or_revocation_in_the_wrong_namespace_warns(tmp_path: Path) -> None:
+    """A misspelled or forgotten namespace went unnoticed."""
+    with Orchestrator(tmp_path) as server:
+        server.ensure_started()
+        owner = InnerCli({"DECUBE_ADDRESS": server.rest_address, "XDG_CONFIG_HOME": str(tmp_path)})
+        server.kubectl("create", "namespace", "web")
+        assert owner("access", "grant", "edit", "--user", "bob", "-n", "web").stderr == ""
+        granted = owner("access", "grant", "edit", "--user", "bob", "-n", "wbe")
+        assert granted.returncode == 0
+        assert "namespace wbe does not exist" in granted.stderr
+        assert "--namespace" in owner("access", "revoke", "edit", "--user", "bob").stderr

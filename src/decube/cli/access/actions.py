@@ -7,6 +7,7 @@ and is sent as it is, because a role can name any resource.
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from decube.cli.access.lookups import read_resources
 from decube.cli.options import Server
 from decube.cli.terminal.errors import report
 from decube.kit.errors import DecubeError, NotFound
@@ -66,7 +67,7 @@ def _resolve(kind: str, group: str, server: Server | None) -> _Resource:
             return _with_usual_scope(plural, GROUPS[plural])
     if server is not None and kind not in _NOT_DISCOVERABLE and group != "*":
         try:
-            return _find_resource(_discover_resources(server), kind, group)
+            return _find_resource(read_resources(server), kind, group)
         except DecubeError as error:
             report(f'warning: "{kind}" is checked as it is written: {error.message}')
     return _with_usual_scope(kind, group)
@@ -82,26 +83,3 @@ def _find_resource(resources: "ResourceMapper", kind: str, group: str) -> _Resou
     if kind.lower() not in found.names:
         raise NotFound(f'the server has no resource type "{kind}"')
     return _Resource(found.plural, found.group, found.is_namespaced)
-
-
-def _discover_resources(server: Server) -> "ResourceMapper":
-    """Read the resources of the server that decides; `$KUBECONFIG` can name another cluster."""
-    import asyncio
-
-    from decube.cli.orchestrator.connection import config_through_rest_port, connect
-    from decube.client.kubernetes.client import KubernetesClient
-    from decube.client.kubernetes.discovery import discover_resources
-    from decube.client.kubernetes.kubeconfig import load_client_config
-
-    connection = connect(server)
-    file = connection.owner_file
-    config = load_client_config(file) if file else config_through_rest_port(connection.client)
-
-    async def discover() -> "ResourceMapper":
-        api = KubernetesClient(config, timeout_s=server.timeout.seconds)
-        try:
-            return await discover_resources(api)
-        finally:
-            api.close()
-
-    return asyncio.run(discover())

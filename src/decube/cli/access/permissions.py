@@ -4,6 +4,7 @@ from typing import Annotated, Any, Final
 from urllib.parse import quote
 
 from decube.cli.access.actions import access_review_query
+from decube.cli.access.lookups import is_namespace_missing
 from decube.cli.options import Output, Server
 from decube.cli.parsing.declarations import Parameter
 from decube.cli.terminal.errors import exit_code_for_error, report
@@ -128,6 +129,11 @@ def grant(
     client = server.client()
     client.call("PUT", _grants_route(namespace), query=_grant_query(role, user, group))
     _print_grant_change(role, user, group, namespace, "granted", output)
+    if namespace and is_namespace_missing(server, namespace):
+        report(
+            f"warning: namespace {namespace} does not exist; the grant applies once it is created",
+            "if the name is wrong, run `decube access revoke` with the same arguments",
+        )
 
 
 def revoke(
@@ -155,6 +161,8 @@ def revoke(
     )
     verb = "revoked" if response["revoked"] else "was not granted"
     _print_grant_change(role, user, group, namespace, verb, output)
+    if not response["revoked"] and not namespace and output == "table":
+        report("grants in single namespaces stay: revoke them with --namespace")
 
 
 def _grants_route(namespace: str) -> str:
