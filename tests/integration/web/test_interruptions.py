@@ -7,7 +7,9 @@ import json
 from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
+import httpx
 import pytest
+from playwright.sync_api import expect
 from tests.support.browser import browser
 from tests.support.cli import Cli
 from tests.support.orchestrator.server import Orchestrator
@@ -15,7 +17,7 @@ from tests.support.orchestrator.server import Orchestrator
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from playwright.sync_api import Browser, Error, Page
+    from playwright.sync_api import Browser, Error, Page, Route
 
 NUMBERS = itertools.count(100)
 CONFIG_MAPS = "#/kubernetes/core/configmaps"
@@ -28,6 +30,7 @@ window.WebSocket = class extends WebSocket {
   }
 };"""
 IS_WATCHING = "part => sockets.some((one) => one.url.includes(part) && one.readyState === 1)"
+ASKS_BEFORE_CLOSING = "!dispatchEvent(new Event('beforeunload', { cancelable: true }))"
 CUT = "sockets.splice(0).forEach((one) => one.close())"
 
 
@@ -120,7 +123,7 @@ def run(server: Orchestrator, *command: str) -> str:
 
 
 def token_of(server: Orchestrator, user: str) -> str:
-    return str(json.loads(run(server, "access", "tokens", "create", user, "-o", "json"))["token"])
+    return run(server, "access", "tokens", "create", user, "--group", "ops").strip()
 
 
 def sign_in(page: Page, token: str) -> None:
@@ -196,7 +199,7 @@ def test_the_next_user_sees_nothing_of_the_last_and_can_choose_a_namespace(
     page.get_by_role("button", name="Sign out").click()
     page.get_by_role("main").get_by_role("link", name="Sign in").click()
     sign_in(page, token_of(server, "eve"))
-    page.get_by_role("alert").wait_for()
+    page.get_by_text("enter a namespace").wait_for()
     assert page.get_by_role("link", name="first").count() == 0
     page.get_by_label("Namespace").fill(name)
     page.keyboard.press("Enter")
@@ -298,3 +301,125 @@ def test_a_silent_connection_is_opened_again(
     server.kubectl("create", "configmap", name)
     tab.clock.fast_forward(60_000)
     tab.get_by_role("link", name=name).wait_for()
+
+
+def test_a_limited_user_sees_changes_and_new_grants(
+    server: Orchestrator, own_tab: Page, name: str
+) -> None:
+    """Lists froze without the permission for the server's state, and a denial needed a reload."""
+    tab = own_tab
+    rule = {"apiGroups": ["decube"], "resources": ["leases"], "verbs": ["list"]}
+    kind = {"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "ClusterRole"}
+    role = {**kind, "metadata": {"name": name}, "rules": [rule]}
+    server.kubectl("create", "-f", "-", given=json.dumps(role))
+    run(server, "access", "grant", name, "--user", name)
+    tab.clock.install()
+    tab.goto(f"http://{server.rest_address}/#/sign-in?back=%23/leases")
+    with tab.expect_response(lambda response: "/leases?" in response.url and response.ok):
+        sign_in(tab, token_of(server, name))
+    run(server, "leases", "create", f"holder-{name}", "--name", name)
+    tab.clock.fast_forward(5_000)
+    tab.get_by_text(f"holder-{name}").wait_for()
+
+    go(tab, "#/")
+    tab.get_by_text("Your roles do not include").wait_for()
+    run(server, "access", "grant", "view", "--user", name)
+    tab.clock.fast_forward(30_000)
+    tab.get_by_role("heading", name="Activity").wait_for()
+
+
+@pytest.mark.parametrize("is_same_user", [True, False])
+def test_an_edit_of_an_ended_session_returns_only_to_its_user(
+    server: Orchestrator, tab: Page, name: str, *, is_same_user: bool
+) -> None:
+    """It was lost, and in another view the page closed without a question."""
+    tab.goto(f"http://{server.rest_address}/#/sign-in?back=%23/create")
+    sign_in(tab, token_of(server, name))
+    tab.locator(".cm-content").fill("half-written")
+    run(server, "access", "tokens", "revoke", "--user", name)
+    tab.get_by_role("main").get_by_role("link", name="Sign in").click()
+    assert tab.evaluate(ASKS_BEFORE_CLOSING)
+    sign_in(tab, token_of(server, name if is_same_user else "eve"))
+    tab.get_by_text("Signed in as").wait_for()
+    expect(tab.locator(".cm-content")).to_have_text("half-written" if is_same_user else "")
+    assert tab.evaluate(ASKS_BEFORE_CLOSING) == is_same_user
+    tab.get_by_role("button", name="Sign out").click()
+    tab.get_by_text("Sign in to see this").wait_for()
+    assert not tab.evaluate(ASKS_BEFORE_CLOSING)
+
+
+def test_a_review_shows_only_the_edit(server: Orchestrator, page: Page, name: str) -> None:
+    """A dry run orders the metadata differently, which looked like a change."""
+    server.kubectl("create", "configmap", name, "--from-literal=a=old")
+    go(page, f"{CONFIG_MAPS}/default/{name}?tab=yaml")
+    page.get_by_role("button", name="Review changes").wait_for()
+    page.get_by_text("a: old").click()
+    page.keyboard.type("er")
+    page.get_by_role("button", name="Review changes").click()
+    lines = page.get_by_role("dialog").inner_text().splitlines()
+    assert [line.split() for line in lines if line.startswith("+")] == [["+", "a:", "older"]]
+
+
+def publish_approval(server: Orchestrator, name: str) -> None:
+    approval = {"groups": ["ops"]}
+    job = {
+        "name": name,
+        "env_vars": {"args": [{"name": "day", "choices": ["May  1"], "default": "May  1"}]},
+        "steps": [{"name": "ask", "approval": approval}],
+    }
+    file = server.directory / "job.json"
+    file.write_text(json.dumps(job))
+    run(server, "jobs", "create", "-f", str(file))
+
+
+def test_a_choice_keeps_its_spaces(server: Orchestrator, page: Page, name: str) -> None:
+    """The browser collapsed them, and the server rejected the value."""
+    publish_approval(server, name)
+    go(page, f"#/jobs/{name}")
+    assert page.get_by_label("day").input_value() == "May  1"
+
+
+def test_a_rejection_that_comes_too_late_says_so(
+    server: Orchestrator, page: Page, token: str, name: str
+) -> None:
+    """The error disappeared with the buttons, as if the step had been rejected."""
+    publish_approval(server, name)
+    run_id = run(server, "jobs", "run", name).strip()
+    go(page, f"#/runs/{run_id}")
+    held: list[Route] = []
+    page.route("**/reject", lambda route: held.append(route))  # noqa: PLW0108 - no builtin
+    page.get_by_role("button", name="Reject").click()
+    url = f"http://{server.rest_address}/api/v1/runs/{run_id}/steps/ask/approve"
+    httpx.post(url, json={}, headers={"Authorization": f"Bearer {token}"}).raise_for_status()
+    page.get_by_role("button", name="Run again").wait_for()
+    held[0].continue_()
+    page.get_by_role("alert").wait_for()
+
+
+def test_a_double_click_starts_one_run(server: Orchestrator, page: Page, name: str) -> None:
+    """It started two."""
+    publish_approval(server, name)
+    run_id = run(server, "jobs", "run", name).strip()
+    run(server, "jobs", "cancel", run_id)
+    go(page, f"#/runs/{run_id}")
+    methods: list[str] = []
+    page.on("request", lambda request: methods.append(request.method))
+    page.get_by_role("button", name="Run again").dblclick()
+    page.get_by_role("button", name="Approve").wait_for()
+    assert methods.count("POST") == 1
+
+
+def test_a_revoked_token_ends_the_session_also_above_the_rate_limit(
+    server: Orchestrator, tab: Page, name: str
+) -> None:
+    """The page's retries kept the responses at 429, so it stayed signed in with old data."""
+    run(server, "access", "grant", "view", "--user", name)
+    tab.goto(f"http://{server.rest_address}/#/sign-in")
+    sign_in(tab, token_of(server, name))
+    tab.get_by_role("heading", name="Activity").wait_for()
+    with httpx.Client(headers={"Authorization": "Bearer wrong"}) as client:
+        for _ in range(12):
+            client.get(f"http://{server.rest_address}/api/v1/leases")
+    run(server, "access", "tokens", "revoke", "--user", name)
+    tab.get_by_role("button", name="Sign out").wait_for(state="detached")
+    tab.get_by_text("The token is rejected").wait_for()

@@ -78,8 +78,8 @@ export async function request(path, { method = "GET", body, type, accept, signal
   }
   if (response.ok) return response;
   const failure = await failureOf(response);
-  if (response.status === 401 && used && token() === used) {
-    if (path === USER || path === DISCOVERY) setToken("");
+  if (failure.status === 401 && used && token() === used) {
+    if (path === USER || path === DISCOVERY) setToken("", failure.message);
     // Other APIs also reject valid tokens: without access control, jobs are only for the owner.
     else await checkToken().catch(() => {});
   }
@@ -113,7 +113,9 @@ async function failureOf(response) {
     const body = JSON.parse(text);
     // Kubernetes' API responds with a Status.
     const error = body.error ?? body;
-    if (error.message) return new Failure(response.status, error.message, error.details);
+    // Above the rate limit, a rejected token gets 429, and each retry would keep it there.
+    const status = error.details?.reason === "credentials" ? 401 : response.status;
+    if (error.message) return new Failure(status, error.message, error.details);
   } catch {
     // A proxy responded with HTML.
   }

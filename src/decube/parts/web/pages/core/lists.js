@@ -4,6 +4,7 @@ import { server } from "./server.js";
 import { Source, shared } from "./source.js";
 
 const PAGES_MAX = 10;
+const POLL_MS = 5_000;
 /** Lists that must also reload when another list changes. A missed time adds a finished run. */
 const ALSO = { executors: ["runs"], runs: ["schedules"] };
 
@@ -36,6 +37,8 @@ export class List extends Source {
       server.onChange(name, changed),
     );
     signal.addEventListener("abort", changed);
+    // The notices need a permission of their own, which a custom role can lack.
+    const poll = setInterval(() => server.failure && changed(), POLL_MS);
     try {
       while (!signal.aborted) {
         isOld = false;
@@ -45,6 +48,7 @@ export class List extends Source {
         if (!isOld) await new Promise((done) => (wake = () => done(undefined)));
       }
     } finally {
+      clearInterval(poll);
       signal.removeEventListener("abort", changed);
       for (const stop of stops) stop();
     }

@@ -1,5 +1,6 @@
 // The OIDC authorization code flow: the tab is redirected to the provider, and returns with a code.
 import { call } from "./api.js";
+import { storeDrafts } from "./drafts.js";
 import { setToken } from "./session.js";
 
 /** The storage key of state, nonce and PKCE verifier, which bind the sign-in to this tab. */
@@ -20,6 +21,7 @@ export async function leaveFor({ issuer, name }, back) {
   const started = await call("api/v1/web/sign-ins", { method: "POST", body: { issuer, page } });
   const { address, ...secrets } = started;
   sessionStorage.setItem(KEPT, JSON.stringify({ ...secrets, issuer, name, back }));
+  storeDrafts();
   location.assign(address);
 }
 

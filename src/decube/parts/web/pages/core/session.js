@@ -10,14 +10,15 @@ const NAME = "decube.token";
 /** @type {Set<() => void>} */
 const listeners = new Set();
 let changes = 0;
+let lastRejection = "";
 
 /** Servers below different prefixes of one proxy have different sessions. */
 const otherTabs = new BroadcastChannel(`${NAME} ${new URL(".", document.baseURI).pathname}`);
-otherTabs.onmessage = ({ data: { isAsking, offered, ended } }) => {
+otherTabs.onmessage = ({ data: { isAsking, offered, ended, reason } }) => {
   const own = token();
   if (isAsking && own) otherTabs.postMessage({ offered: own });
   if (offered && !own) store(offered);
-  if (ended && ended === own) store("");
+  if (ended && ended === own) store("", reason);
 };
 if (!token()) otherTabs.postMessage({ isAsking: true });
 
@@ -26,14 +27,24 @@ export function token() {
   return sessionStorage.getItem(NAME) ?? "";
 }
 
-/** Sign in, also in the tabs without a session. @param {string} text "" ends the session in all tabs */
-export function setToken(text) {
-  otherTabs.postMessage(text ? { offered: text } : { ended: token() });
-  store(text);
+/** Why the server rejected the last token; "" during a session and after a sign-out. */
+export function rejection() {
+  return lastRejection;
+}
+
+/**
+ * Sign in, also in the tabs without a session.
+ * @param {string} text "" ends the session in all tabs
+ * @param {string} [reason] why it ends, unless the user signs out
+ */
+export function setToken(text, reason = "") {
+  otherTabs.postMessage(text ? { offered: text } : { ended: token(), reason });
+  store(text, reason);
 }
 
 /** @param {string} text */
-function store(text) {
+function store(text, reason = "") {
+  lastRejection = reason;
   if (text) sessionStorage.setItem(NAME, text);
   else sessionStorage.removeItem(NAME);
   changes += 1;

@@ -1,6 +1,6 @@
 // Live data sources. A source runs while at least one component subscribes to it.
 import { useLayoutEffect, useState } from "./html.js";
-import { onSession } from "./session.js";
+import { onSession, token } from "./session.js";
 
 /** How long a source without subscribers keeps running, for the next view. */
 const KEPT_MS = 3_000;
@@ -10,6 +10,8 @@ const HIDDEN_MS = 1_000;
 const DRAWN_MS = 100;
 const AGAIN_MS_MIN = 500;
 const AGAIN_MS_MAX = 10_000;
+/** A role can be granted at any time, but each denial is an entry of the audit log. */
+const DENIED_MS = 30_000;
 const SHARED_MAX = 20;
 
 /** @type {Set<() => void>} restart the running sources */
@@ -115,6 +117,10 @@ export class Source {
         if (signal.aborted) return;
         this.failure = /** @type {any} */ (error);
         this.changed();
+        if (this.failure?.status === 403 && token()) {
+          await new Promise((done) => setTimeout(done, DENIED_MS));
+          continue;
+        }
         // A retry would get the same response.
         if (this.failure && [401, 403, 404, 405].includes(this.failure.status)) return;
       }

@@ -7,7 +7,9 @@ const RAW = /** @type {any} */ (JSON);
 /** Return an object as YAML without its managed fields, the most useful fields first. */
 export function objectText({ apiVersion, kind, metadata, spec, status, ...rest }) {
   const { name, namespace, labels, annotations, managedFields, ...others } = metadata;
-  const ordered = { name, namespace, labels, annotations, ...others };
+  // A dry run has the version elsewhere, which a diff would show.
+  const { resourceVersion } = metadata;
+  const ordered = { name, namespace, labels, annotations, resourceVersion, ...others };
   return toYaml({ apiVersion, kind, metadata: ordered, spec, ...rest, status }).trimStart();
 }
 

@@ -1,36 +1,13 @@
 // A field for YAML, with its errors below it. The editor and the parser load when they are needed.
 import { html, useLayoutEffect, useRef, useState } from "../core/html.js";
-import { onSession } from "../core/session.js";
 import { NotLoaded, sentence } from "../show/basics.js";
-import { useLeaveWarning } from "../show/dialog.js";
 
 /** @typedef {import("./documents.js").LineError} LineError */
 
 const ERRORS_MAX = 20;
-const DRAFTS_MAX = 10;
 const CHECK_DELAY_MS = 500;
 /** Only tabs at the start of a line: after spaces, they can be the content of a block scalar. */
 const INDENTING_TABS = /^\t+/gm;
-
-/** @type {Map<string, any>} unsaved edits, which outlast their views but not the session */
-const drafts = new Map();
-onSession(() => drafts.clear());
-
-/**
- * The state of an unsaved edit; null without one.
- * @param {string} key @returns {[any, (draft: any) => void]}
- */
-export function useDraft(key) {
-  const [, draw] = useState({});
-  useLeaveWarning(drafts.has(key));
-  const setDraft = (draft) => {
-    drafts.delete(key);
-    if (draft) drafts.set(key, draft);
-    if (drafts.size > DRAFTS_MAX) drafts.delete([...drafts.keys()][0]);
-    draw({});
-  };
-  return [drafts.get(key) ?? null, setDraft];
-}
 
 /**
  * @param {object} props

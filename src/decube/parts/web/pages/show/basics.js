@@ -1,6 +1,7 @@
 // Small components and formatters that all views use.
 import { html, useLayoutEffect, useState } from "../core/html.js";
 import { to } from "../core/router.js";
+import { rejection } from "../core/session.js";
 
 const PAIRS_MAX = 12;
 const UNITS = ["B", "KiB", "MiB", "GiB", "TiB"];
@@ -96,7 +97,7 @@ export function signInAddress() {
 export function SignInNote() {
   return html`<div class="note">
     <h2>Sign in to see this</h2>
-    <p>Run <code>decube login --web</code> on the machine of the server, and type its code here.</p>
+    ${rejection() && html`<p>${sentence(rejection())}.</p>`}
     <p><a class="button" href=${signInAddress()}>Sign in</a></p>
   </div>`;
 }

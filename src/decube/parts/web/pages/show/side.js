@@ -1,6 +1,7 @@
 // The navigation, which is in the server's page so that it appears at once. This adds what changes:
 // the current view, the state of the server, and who is signed in.
 import { call, signOut } from "../core/api.js";
+import { setDraftOwner } from "../core/drafts.js";
 import { html, render, useEffect, useState } from "../core/html.js";
 import { showHelp } from "../core/keys.js";
 import { problems } from "../core/problems.js";
@@ -88,13 +89,19 @@ function Session() {
   // The sign-in returns to the current view.
   useRoute();
   const used = token();
-  const isReached = !useSource(server).failure;
+  const status = useSource(server).failure?.status;
+  const isReached = status === undefined || status === 403;
   const [user, setUser] = useState(/** @type {any} */ (null));
   useEffect(() => setUser(null), [used]);
   useEffect(() => {
     if (!used || !isReached) return;
     call("api/v1/access/user").then(
-      (found) => token() === used && setUser(found),
+      (found) => {
+        if (token() !== used) return;
+        setUser(found);
+        // Without access control, this API does not tell service accounts apart.
+        setDraftOwner(found.method === "anonymous" ? "" : found.user);
+      },
       () => {},
     );
   }, [used, isReached]);

@@ -1,8 +1,9 @@
 // Creates objects of any kind from YAML.
+import { useDraft } from "../core/drafts.js";
 import { html, useState } from "../core/html.js";
 import { kinds } from "../core/kinds.js";
 import { useSource } from "../core/source.js";
-import { useDraft, YamlField } from "../editor/field.js";
+import { YamlField } from "../editor/field.js";
 import { Heading, State, Waiting } from "../show/basics.js";
 import { Confirm, useTask } from "../show/dialog.js";
 import { Diff } from "../show/diff.js";

@@ -1,8 +1,9 @@
 // The YAML of an object. It follows the object, except while it has the focus or an edit.
+import { useDraft } from "../core/drafts.js";
 import { html, useMemo, useState } from "../core/html.js";
 import { accessTo, useAllowed } from "../core/permissions.js";
 import { objectText } from "../core/yaml.js";
-import { useDraft, YamlField } from "../editor/field.js";
+import { YamlField } from "../editor/field.js";
 import { Confirm, useTask } from "../show/dialog.js";
 import { Diff } from "../show/diff.js";
 

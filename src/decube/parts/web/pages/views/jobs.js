@@ -129,7 +129,7 @@ function Field({ parameter }) {
     const chosen = type === "boolean" ? usual.toLowerCase() : usual;
     return html`<select name=${name} required=${required && !usual}>
       ${!usual && html`<option></option>`}
-      ${values.map((value) => html`<option key=${value} selected=${value === chosen}>${value}</option>`)}
+      ${values.map((value) => html`<option key=${value} value=${value} selected=${value === chosen}>${value}</option>`)}
     </select>`;
   }
   // An input would drop the line breaks.

@@ -64,8 +64,10 @@ function OfKind({ kind, query }) {
       onChange=${() => setQuery({ only: isOnlyBad ? "" : "unhealthy" })} /> only unhealthy</label>`;
   const gap = gapOf(health);
   const calm = gap || !health.isLoaded ? "No problem is known yet." : "All are healthy.";
+  const needsNamespace = source.failure?.status === 403 && kind.isNamespaced && !namespace;
   return html`
     <${Heading} title=${plural(kind)} />
+    ${needsNamespace && html`<p>If your role is not for the whole cluster, enter a namespace below.</p>`}
     <${Waiting} source=${source} tools=${tools}>
       ${gap && html`<p class="soft">${gap}</p>`}
       <${ObjectTable} kind=${kind} definitions=${source.columns} rows=${rows} tools=${tools}

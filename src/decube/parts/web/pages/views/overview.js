@@ -28,6 +28,10 @@ const FINISHED = "status.phase!=Pending,status.phase!=Running,status.phase!=Unkn
 
 export function Overview() {
   const { state, failure } = useSource(server);
+  if (failure?.status === 403 && token()) {
+    return html`<${Heading} title="Overview" /><${Attention} />
+      <p class="soft">Your roles do not include the state of the server (get nodeinfo.decube).</p>`;
+  }
   return html`
     <${Heading} title="Overview">${state && html`<${Server} state=${state} />`}<//>
     ${(token() || (state && !failure?.needsSignIn)) && html`<${Attention} />`}

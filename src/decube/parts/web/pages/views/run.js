@@ -1,10 +1,11 @@
 // One run of a job: its state, its live log or its steps, and what can be done with it.
 import { call } from "../core/api.js";
-import { html, useState } from "../core/html.js";
+import { html } from "../core/html.js";
 import { runWithSteps } from "../core/lists.js";
 import { go, to } from "../core/router.js";
 import { useSource } from "../core/source.js";
 import { DescriptionList, Heading, Pairs, Problem, State, Waiting } from "../show/basics.js";
+import { useTask } from "../show/dialog.js";
 import { Age } from "../show/time.js";
 import { Duration } from "./duration.js";
 import { Results, RunLog } from "./results.js";
@@ -13,21 +14,18 @@ import { Steps } from "./steps.js";
 /** @param {{path: string[], query: URLSearchParams}} props */
 export function Run({ path: [id], query }) {
   const source = useSource(runWithSteps(id));
-  const [failure, setFailure] = useState(/** @type {any} */ (null));
+  const task = useTask();
   const [{ run, steps } = {}] = source.items;
   if (!run) return html`<${Heading} title="Run ${id}" /><${Waiting} source=${source} />`;
   /** @param {string} action */
   const act = async (action) => {
-    try {
-      const response = await call(`api/v1/runs/${run.id}/${action}`, { method: "POST" });
-      setFailure(null);
-      if (response.run.id !== run.id) go(to(["runs", response.run.id]));
-    } catch (error) {
-      setFailure(error);
-    }
+    const response = await call(`api/v1/runs/${run.id}/${action}`, { method: "POST" });
+    if (response.run.id !== run.id) go(to(["runs", response.run.id]));
   };
+  // The second click of a double click can hit the next button in the same place.
   const button = (name, action, style = "") =>
-    html` <button class=${style} onClick=${() => void act(action)}>${name}</button>`;
+    html` <button class=${style} aria-busy=${task.isRunning}
+      onClick=${(event) => event.detail < 2 && task.run(() => act(action))}>${name}</button>`;
   const canContinue = run.is_workflow && run.finished_at && run.state !== "SUCCEEDED";
   const cancelButton =
     run.is_workflow && run.cancelled_by
@@ -41,7 +39,8 @@ export function Run({ path: [id], query }) {
       ${canContinue && button("Retry from the failed step", "retry?from_failed=true", "primary")}
       ${run.finished_at ? button("Run again", "retry") : cancelButton}
     <//>
-    ${failure && html`<${Problem} failure=${failure} />`}
+    <${Waiting} source=${source} />
+    ${task.failure && html`<${Problem} failure=${task.failure} />`}
     <${DescriptionList} entries=${[
       ["State", html`<${State}>${run.state}<//>`],
       ["Exit code", run.exit_code],

@@ -20,7 +20,7 @@ async function useToken(text) {
   try {
     await checkToken();
   } catch (error) {
-    setToken("");
+    setToken("", /** @type {Error} */ (error).message);
     throw error;
   }
 }

@@ -23,32 +23,38 @@ function mostInteresting(items) {
 
 /** @param {{run: any, steps: any[], query: URLSearchParams}} props */
 export function Steps({ run, steps, query }) {
+  // It outlasts the approval, which disappears when another user decides first.
+  const [failure, setFailure] = useState(/** @type {any} */ (null));
   const step = steps.find(({ name }) => name === query.get("step")) ?? mostInteresting(steps);
   const linkOf = (name, machine = "") => to(["runs", run.id], { step: name, machine });
   return html`
     ${steps
       .filter(({ state }) => state === "AWAITING_APPROVAL")
-      .map((waiting) => html`<${Approval} key=${waiting.name} run=${run} step=${waiting} />`)}
+      .map(
+        (waiting) => html`<${Approval} key=${waiting.name} run=${run} step=${waiting}
+        onFailure=${setFailure} />`,
+      )}
+    ${failure && html`<${Problem} failure=${failure} />`}
     <h2>Steps</h2>
     <${StepGraph} steps=${steps} current=${step.name} linkOf=${linkOf} />
     <${Step} step=${step} machine=${query.get("machine")} linkOf=${linkOf} />`;
 }
 
-/** @param {{run: any, step: any}} props */
-function Approval({ run, step }) {
+/** @param {{run: any, step: any, onFailure: (failure: unknown) => void}} props */
+function Approval({ run, step, onFailure }) {
   const [comment, setComment] = useState("");
-  const [failure, setFailure] = useState(/** @type {any} */ (null));
   const [isBusy, setIsBusy] = useState(false);
   const { groups, message, expires_at: expiry, allow_requester: isForRequester } = step.approval;
   /** @param {"approve" | "reject"} decision */
   const decide = async (decision) => {
     setIsBusy(true);
+    onFailure(null);
     try {
       const path = `api/v1/runs/${run.id}/steps/${encodeURIComponent(step.name)}/${decision}`;
       await call(path, { method: "POST", body: { comment } });
       runWithSteps(run.id).refresh();
     } catch (error) {
-      setFailure(error);
+      onFailure(error);
       setIsBusy(false);
     }
   };
@@ -63,7 +69,6 @@ function Approval({ run, step }) {
       <button class="primary" disabled=${isBusy} onClick=${() => void decide("approve")}>Approve</button>
       <button class="danger" disabled=${isBusy} onClick=${() => void decide("reject")}>Reject</button>
     </div>
-    ${failure && html`<${Problem} failure=${failure} />`}
   </section>`;
 }
 
