@@ -115,6 +115,11 @@ class AccessControl:
         """Whether access control is on regardless of the stored state."""
         return self._settings.required
 
+    @property
+    def has_issuers(self) -> bool:
+        """Whether identity providers are configured."""
+        return bool(self._settings.authentication_file)
+
     async def reload_state(self) -> None:
         """Read the on/off state again. Until that succeeds, access control counts as on."""
         try:

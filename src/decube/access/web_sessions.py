@@ -34,10 +34,15 @@ _FAILURES_MAX: Final = 20
 
 
 class Credential(NamedTuple):
-    """The `Authorization` header of a request, and the identity data of its connection."""
+    """The `Authorization` header of a request, and the identity data of its connection.
+
+    A renewable credential has the user name and groups of its token.
+    """
 
     authorization: bytes
     facts: Mapping[str, Any]
+    user: str = ""
+    groups: frozenset[str] = frozenset()
 
 
 class WebSession(NamedTuple):

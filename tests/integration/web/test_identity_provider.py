@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import asyncio
 import re
 from contextlib import asynccontextmanager, contextmanager
 from datetime import timedelta
 from typing import TYPE_CHECKING
 
+import httpx
 import pytest
 import yaml
 from playwright.async_api import async_playwright
@@ -14,8 +16,9 @@ from tests.support.access.oidc_provider import CLIENT, SECRET, oidc_provider
 from tests.support.browser import CHROMIUM_OPTIONS
 from tests.support.cli import Cli
 from tests.support.network.prefix_proxy import prefix_proxy
-from tests.support.node import NodeProcess
+from tests.support.orchestrator.server import Orchestrator
 from tests.support.tools import require
+from tests.support.waiting import wait_until
 
 from decube.kit.net.addresses import parse_address
 
@@ -23,7 +26,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterator
     from pathlib import Path
 
-    from playwright.async_api import Page
+    from playwright.async_api import Page, WebSocket
     from tests.support.access.oidc_provider import OidcProvider
 
 pytestmark = pytest.mark.requires("chromium")
@@ -35,6 +38,7 @@ def configured(provider: OidcProvider, directory: Path) -> Path:
     issuer = {
         "url": provider.url,
         "audiences": ["decube"],
+        "clockLeeway": "0s",
         "certificateAuthority": provider.ca_pem,
         "webClient": {"clientID": CLIENT, "clientSecretFile": "secret"},
     }
@@ -53,10 +57,10 @@ def configured(provider: OidcProvider, directory: Path) -> Path:
 
 
 @contextmanager
-def protected(provider: OidcProvider, directory: Path) -> Iterator[NodeProcess]:
+def protected(provider: OidcProvider, directory: Path) -> Iterator[Orchestrator]:
     """Run a server whose users come from the provider, and let its developers read."""
     file = configured(provider, directory)
-    with NodeProcess(directory, DECUBE_ACCESS_AUTHENTICATION_FILE=str(file)) as node:
+    with Orchestrator(directory, DECUBE_ACCESS_AUTHENTICATION_FILE=str(file)) as node:
         node.ensure_started()
         cli = Cli({"DECUBE_ADDRESS": node.rest_address, "HOME": str(directory)})
         assert cli("access", "init", "--user", "root", "--yes").returncode == 0
@@ -119,3 +123,60 @@ async def test_failed_sign_ins_say_why(tmp_path: Path) -> None:
             await begin.click()
             await page.get_by_role("link", name="Continue as ada").click()
             assert re.search("clock of this server is 720[0-9] s ahead", await alert.inner_text())
+
+
+async def sign_in(page: Page) -> None:
+    await page.get_by_role("main").get_by_role("link", name="Sign in").click()
+    await page.get_by_role("button", name="Continue with 127.0.0.1").click()
+    await page.get_by_role("link", name="Continue as ada").click()
+    await page.get_by_text("Signed in as ada").wait_for()
+
+
+async def test_streams_outlast_tokens_but_not_groups(tmp_path: Path) -> None:
+    """Logs and terminals ended with the ID token of their start, although it had been renewed."""
+    with oidc_provider(tmp_path) as provider, protected(provider, tmp_path) as node:
+        url = provider.redirect = f"http://{node.rest_address}/"
+        provider.lifetime = timedelta(seconds=3)
+        async with visiting(f"{url}#/kubernetes/core/services", []) as page:
+            sockets: list[WebSocket] = []
+            page.on("websocket", lambda socket: sockets.append(socket))  # noqa: PLW0108 - no builtin
+            await sign_in(page)
+            await page.get_by_role("link", name="kubernetes").wait_for()
+            streams = [
+                next(socket for socket in reversed(sockets) if path in socket.url)
+                for path in ("/api/v1/live", "/kubernetes/api/v1/services")
+            ]
+            expired = provider.now() + provider.lifetime + timedelta(seconds=1)
+            await asyncio.to_thread(wait_until, lambda: provider.now() > expired, "tokens expire")
+            assert [stream.is_closed() for stream in streams] == [False, False]
+            provider.groups = []
+            await page.get_by_text("cannot watch resource").wait_for()
+
+
+async def test_an_edit_outlasts_a_restart_and_the_visit_to_the_provider(tmp_path: Path) -> None:
+    """The end of a session dropped all unsaved edits."""
+    with oidc_provider(tmp_path) as provider, protected(provider, tmp_path) as node:
+        url = provider.redirect = f"http://{node.rest_address}/"
+        async with visiting(f"{url}#/create", []) as page:
+            await sign_in(page)
+            await page.locator(".cm-content").fill("half-written")
+            node.kill()
+            node.ensure_started()
+            await sign_in(page)
+            await page.get_by_text("half-written").wait_for()
+            assert "half-written" not in await page.evaluate("JSON.stringify(sessionStorage)")
+
+
+def test_an_unreachable_provider_is_a_problem_of_a_healthy_server(tmp_path: Path) -> None:
+    """Only the log said why none of its users could sign in."""
+    with oidc_provider(tmp_path) as provider:
+        provider.status = 503
+        with protected(provider, tmp_path) as node:
+            cli = Cli({"DECUBE_ADDRESS": node.rest_address, "HOME": str(tmp_path)})
+            created = cli("access", "tokens", "create", "eve", "--group", "sso:developers")
+            url = f"http://{node.rest_address}/api/v1/problems"
+            headers = {"Authorization": f"Bearer {created.stdout.strip()}"}
+            wait_until(
+                lambda: "responds with 503" in httpx.get(url, headers=headers).text, "it is listed"
+            )
+            assert cli("health").returncode == 0

@@ -39,6 +39,7 @@ class OidcProvider(OidcIssuer):
         self.lifetime = timedelta(hours=1)
         self.clock_error = timedelta()
         self.now = lambda: datetime.now(UTC)  # noqa: TID251 - a program of others
+        self.groups = ["developers"]
         self.renewals = 0
         self.is_broken = False
         self._codes: dict[str, Mapping[str, str]] = {}
@@ -99,7 +100,7 @@ class OidcProvider(OidcIssuer):
         now = self.now() + self.clock_error
         expiry = int((now + self.lifetime).timestamp())
         self._refresh_token = f"refresh-{self.renewals}"
-        token = self.token(now, nonce=nonce, exp=expiry)
+        token = self.token(now, nonce=nonce, exp=expiry, groups=self.groups)
         return 200, {"id_token": token, "refresh_token": self._refresh_token, "access_token": "x"}
 
     def end_session(self) -> None:

@@ -63,7 +63,7 @@ class Authenticator:
         self._trusts_all_tokens = trusts_all_tokens
         self.tokens = BearerTokens(store, unreadable, clock=clock, ids=_IDS)
         self.signed = SignedTokens(store, unreadable, self.tokens, clock=clock, ids=_IDS)
-        self._issuers = Issuers(configuration, clock)
+        self.issuers = Issuers(configuration, clock)
         self._clock = clock
         self._certificates = CertificateUsers()
         self._verified = VerifiedTokenCache()
@@ -122,7 +122,7 @@ class Authenticator:
             tasks.create_task(self.signed.keys.run())
             tasks.create_task(self._freshness.run())
             tasks.create_task(self._last_use.run())
-            tasks.create_task(self._issuers.run())
+            tasks.create_task(self.issuers.run())
 
     async def compare(self) -> None:
         """Wait until the cached tokens and signing keys have caught up with the store."""
@@ -147,7 +147,7 @@ class Authenticator:
             self._freshness.check()
             verified = self.signed.verify(jwt)
         else:
-            verified = self._issuers.verify(jwt)
+            verified = self.issuers.verify(jwt)
         if verified is None:
             return None
         self._verified.add(token, verified)
@@ -164,7 +164,7 @@ class Authenticator:
                 self._throttle_reads(address)
                 verified = await self.signed.verify_uncached(jwt)
             else:
-                verified = await self._issuers.verify_uncached(jwt)
+                verified = await self.issuers.verify_uncached(jwt)
         except Unauthenticated as error:
             self._record_failure(error, address)
             raise

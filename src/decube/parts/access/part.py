@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from decube.access.permissions import Permission
 from decube.parts.access.api.policies import policy_endpoints
 from decube.parts.access.api.rest import AccessRoutes
 from decube.parts.access.policies import Policies
@@ -11,6 +12,7 @@ from decube.parts.access.reviews import AccessReviews
 from decube.parts.access.service import AccessSwitch
 from decube.parts.access.tokens import SignedTokens, Tokens
 from decube.serving.part import Part
+from decube.serving.problem_source import ProblemSource
 from decube.serving.rest.routing import RestRoutes, RestStreams
 
 if TYPE_CHECKING:
@@ -18,6 +20,7 @@ if TYPE_CHECKING:
 
     from decube.access.control import AccessControl
     from decube.access.guarded_mode import GuardedMode
+    from decube.model.problems import Problem
     from decube.objects.codec import UnreadableRows
     from decube.store.protocol import Store
 
@@ -49,6 +52,16 @@ class AccessPart(Part):
         """Wait for the tokens and roles, except on a standby: its primary may be down."""
         if not self._control.is_standby():
             await self._control.wait_for_initial_sync()
+
+    def problem_sources(self) -> list[ProblemSource]:
+        """Return the source `issuers`. In `/health`, an outage would fail all servers at once."""
+
+        async def find() -> list[Problem]:
+            authenticator = self._control.authenticator
+            return authenticator.issuers.problems() if authenticator is not None else []
+
+        source = ProblemSource(name="issuers", find=find, permission=Permission("get", "nodeinfo"))
+        return [source] if self._control.has_issuers else []
 
     def rest_routes(self, streams: RestStreams) -> RestRoutes:  # noqa: ARG002
         """Return the routes below `/api/v1/access`."""

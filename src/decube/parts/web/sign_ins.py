@@ -37,7 +37,7 @@ RETRY_INTERVAL_S: Final = 10.0
 class _VerifiedToken(NamedTuple):
     """An ID token that the authenticator accepted, with its subject and expiry."""
 
-    token: str
+    credential: Credential
     subject: str
     expires_at_s: float
 
@@ -112,7 +112,7 @@ class SignIns:
             )
         verified = await self.verify_token(tokens.id_token, provider, address)
         refresher = _TokenRefresher(self, provider, verified, tokens.refresh_token, self._clock)
-        return self._sessions.start(_credential(verified), refresher.current)
+        return self._sessions.start(verified.credential, refresher.current)
 
     async def verify_token(
         self, token: str, provider: OidcClient, address: str = ""
@@ -145,7 +145,8 @@ class SignIns:
                 ) from error
             raise
         leeway_s = provider.issuer.clock_leeway.seconds
-        return _VerifiedToken(token, jwt.string_claim("sub"), user.expires_at_s - leeway_s)
+        credential = Credential(f"Bearer {token}".encode(), {}, user.name, frozenset(user.groups))
+        return _VerifiedToken(credential, jwt.string_claim("sub"), user.expires_at_s - leeway_s)
 
     def _provider(self, url: str) -> OidcClient:
         provider = self._providers.get(url)
@@ -180,12 +181,12 @@ class _TokenRefresher:
         Raises `Unauthenticated` if the provider ended the session, `Unavailable` if it is down.
         """
         if self._remaining_s() > REFRESH_MARGIN_S:
-            return _credential(self._verified)
+            return self._verified.credential
         async with self._refresh_lock:
             if self._refresh_token and self._remaining_s() <= REFRESH_MARGIN_S:
                 await self._refresh()
         if self._remaining_s() > 0:
-            return _credential(self._verified)
+            return self._verified.credential
         if self._failure is not None:
             raise self._failure
         raise Unauthenticated(
@@ -216,10 +217,6 @@ class _TokenRefresher:
             self._failure = None
         except Unavailable as error:
             self._failure, self._failed_s = error, now_s
-
-
-def _credential(verified: _VerifiedToken) -> Credential:
-    return Credential(f"Bearer {verified.token}".encode(), {})
 
 
 def _validate_page_url(page: str) -> None:

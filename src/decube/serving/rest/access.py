@@ -103,7 +103,7 @@ class RestAccess:
 
         Raises like `authenticate` and `authorize`.
         """
-        await check_session(scope)
+        renewed = await check_session(scope)
         state = scope["state"]
         if not self._guard.is_on:
             attributes = state.get(_ATTRIBUTES_KEY)
@@ -112,7 +112,8 @@ class RestAccess:
             return
         if _ATTRIBUTES_KEY not in state:
             raise Unauthenticated("access control was turned on: send the request again")
-        await self.authenticate(scope, state[HEADERS_KEY])
+        headers = {b"authorization": renewed} if renewed else state[HEADERS_KEY]
+        await self.authenticate(scope, headers)
         self._check_permission(scope)
 
     def permit_of(self, scope: Scope) -> Permit:

@@ -139,7 +139,7 @@ class RestMiddleware:
             return scope
         token = headers.pop(b"authorization")
         credential = await self._web_sessions.find(token)
-        set_session(scope, self._web_sessions, token)
+        set_session(scope, self._web_sessions, token, credential)
         if credential.authorization:
             headers[b"authorization"] = credential.authorization
         return {**with_peer_identity(scope, credential.facts), "headers": list(headers.items())}

@@ -4,17 +4,20 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from decube.kit.errors import Unauthenticated
+
 if TYPE_CHECKING:
-    from decube.access.web_sessions import WebSessions
+    from decube.access.web_sessions import Credential, WebSessions
     from decube.serving.rest.asgi import Scope
 
 _TOKEN_KEY: Final = "decube.web-session"  # noqa: S105 - the name of a field
 _SESSIONS_KEY: Final = "decube.web-sessions"
+_CREDENTIAL_KEY: Final = "decube.web-credential"
 
 
-def set_session(scope: Scope, sessions: WebSessions, token: bytes) -> None:
+def set_session(scope: Scope, sessions: WebSessions, token: bytes, credential: Credential) -> None:
     """Record the web session of a request. `token` is its `Authorization` header."""
-    scope["state"] |= {_TOKEN_KEY: token, _SESSIONS_KEY: sessions}
+    scope["state"] |= {_TOKEN_KEY: token, _SESSIONS_KEY: sessions, _CREDENTIAL_KEY: credential}
 
 
 def session_of(scope: Scope) -> bytes | None:
@@ -23,7 +26,16 @@ def session_of(scope: Scope) -> bytes | None:
     return token
 
 
-async def check_session(scope: Scope) -> None:
-    """Raise `Unauthenticated` if the web session of a request has ended."""
-    if (token := session_of(scope)) is not None:
-        await scope["state"][_SESSIONS_KEY].find(token)
+async def check_session(scope: Scope) -> bytes:
+    """Return the current `Authorization` header of a request's web session; b"" without one.
+
+    Raises `Unauthenticated` if the session has ended, or a renewal has changed its user or groups:
+    a running stream keeps those of its start.
+    """
+    if (token := session_of(scope)) is None:
+        return b""
+    initial: Credential = scope["state"][_CREDENTIAL_KEY]
+    current: Credential = await scope["state"][_SESSIONS_KEY].find(token)
+    if (current.user, current.groups) != (initial.user, initial.groups):
+        raise Unauthenticated("your name or groups have changed: send the request again")
+    return current.authorization

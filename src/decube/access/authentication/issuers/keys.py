@@ -58,6 +58,11 @@ class IssuerKeys:
         self._failure = ""
         self._waiting = 0
 
+    @property
+    def failure(self) -> str:
+        """Why the last fetch failed; "" if it succeeded."""
+        return self._failure
+
     def trusts(self, key: object) -> bool:
         """Return whether a key set is still the issuer's current one."""
         return key is self.current()

@@ -11,6 +11,7 @@ from decube.access.authentication.issuers.keys import IssuerKeys
 from decube.access.authentication.jwt import token_error
 from decube.access.authentication.token_cache import VerifiedToken
 from decube.access.users import User, groups_of_user, user_name_error
+from decube.model.problems import Problem
 
 if TYPE_CHECKING:
     from decube.access.authentication.issuers.configuration import (
@@ -60,6 +61,22 @@ class Issuers:
         """
         trusted = self._find_token_issuer(token)
         return self._verify_with_keys(token, trusted, await trusted.keys.find(token.key_id))
+
+    def problems(self) -> list[Problem]:
+        """List the issuers whose keys cannot be read; as errors if no earlier keys are valid."""
+        return [
+            Problem(
+                kind="Issuer",
+                resource="access",
+                name=url,
+                severity="error" if keys.current() is None else "warning",
+                reason="KeysUnreadable",
+                message=f"the keys of this identity provider cannot be read: {keys.failure}",
+                next_step="check the provider, and its entry in `access.authentication_file`",
+            )
+            for url, (_, keys) in self._issuers.items()
+            if keys.failure
+        ]
 
     async def run(self) -> None:
         """Keep the keys of all issuers current."""

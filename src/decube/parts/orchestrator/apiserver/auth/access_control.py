@@ -81,8 +81,10 @@ class ApiServerAccessControl:
         registration = self._node_authorizer.node_create_revision(user)
 
         async def reauthenticate() -> object:
-            await check_session(scope)
-            await self._authenticate_credential(credential)
+            current = credential
+            if (renewed := await check_session(scope)) and current is not None:
+                current = current._replace(authorization=renewed.decode("latin-1"))
+            await self._authenticate_credential(current)
             return (
                 self._guard.policy_version,
                 self._node_authorizer.hash_node_and_pod_create_revisions(user),
