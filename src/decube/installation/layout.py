@@ -136,6 +136,11 @@ class Layout:
         return self.server_data / "agent"
 
     @property
+    def volumes(self) -> Path:
+        """The directory of the local volumes."""
+        return self.agent_data / "storage"
+
+    @property
     def agent_kubeconfig(self) -> Path:
         """The file with the node's certificate."""
         return self.agent_data / "kubeconfig"

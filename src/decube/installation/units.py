@@ -11,6 +11,7 @@ from importlib import resources
 from typing import TYPE_CHECKING, Final
 
 from decube.containers.containerd_config import ENVIRONMENT
+from decube.containers.managed_containerd import ROOT_DIRECTORY
 from decube.installation.layout import JOB_USER, SERVER_USER
 from decube.installation.server_list import SERVER_STATE_FILE
 
@@ -27,6 +28,7 @@ _CLIENT_UNIT: Final = """\
 Description={description}
 Wants=network-online.target
 After=network-online.target{after}
+{mounts}
 # What makes it exit, such as a missing server or runtime, can outlast any number of restarts.
 StartLimitIntervalSec=0
 
@@ -60,6 +62,7 @@ _CONTAINERD_UNIT: Final = """\
 [Unit]
 Description=DeCube container runtime
 After=network.target local-fs.target
+{mounts}
 StartLimitIntervalSec=0
 
 [Service]
@@ -113,6 +116,7 @@ def render_server_unit(
         {
             "Description": [
                 "Description=DeCube server",
+                _require_mounts(layout.server_data),
                 "# Without its data, the server would start an empty cluster.",
                 f"AssertPathExists={layout.server_data / SERVER_STATE_FILE}",
             ],
@@ -135,6 +139,7 @@ def render_agent_unit(layout: Layout, installation: Installation) -> str:
     return HEADER + _CLIENT_UNIT.format(
         description="DeCube node agent",
         after=" decube-containerd.service containerd.service",
+        mounts=_require_mounts(layout.agent_data, layout.volumes),
         command=_command_line(command),
         environment=layout.environment,
         settings=_AGENT_SETTINGS,
@@ -150,6 +155,7 @@ def render_executor_unit(layout: Layout, installation: Installation) -> str:
     return HEADER + _CLIENT_UNIT.format(
         description="DeCube executor of jobs",
         after="",
+        mounts=_require_mounts(layout.executor_data),
         command=_command_line(command),
         environment=layout.environment,
         settings=_EXECUTOR_SETTINGS,
@@ -159,6 +165,7 @@ def render_executor_unit(layout: Layout, installation: Installation) -> str:
 def render_containerd_unit(layout: Layout, containerd: Path) -> str:
     """Return the unit of the program `containerd`, next to which are its shim and runc."""
     return HEADER + _CONTAINERD_UNIT.format(
+        mounts=_require_mounts(ROOT_DIRECTORY),
         defaults=" ".join(f"{name}={value}" for name, value in ENVIRONMENT.items()),
         path=_quote(f"PATH={containerd.parent}{os.pathsep}{_SYSTEM_PATH}"),
         environment=layout.environment,
@@ -173,6 +180,11 @@ def render_users(layout: Layout) -> str:
         f'u {SERVER_USER} - "DeCube control plane" {layout.server_data}\n'
         f'u {JOB_USER} - "DeCube jobs" {layout.job_home}\n'
     )
+
+
+def _require_mounts(*directories: Path) -> str:
+    """Return the setting that waits for disks, which the boot does not if they have `nofail`."""
+    return "RequiresMountsFor=" + " ".join(_quote(path.resolve()) for path in directories)
 
 
 def _replace_settings(unit: str, replacements: Mapping[str, list[str]]) -> str:

@@ -7,11 +7,15 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from decube.doctor.checks import machine
 from decube.doctor.checks.network import is_proxied
 from decube.doctor.findings import Check, Result, run_checks
 from decube.doctor.redaction import Redactor
 from decube.doctor.target import Target
 from decube.installation.layout import Layout
+from decube.installation.server_list import prepare_first_server
+from decube.installation.steps import write_file
+from decube.installation.units import HEADER
 from decube.kit.errors import Unavailable
 
 if TYPE_CHECKING:
@@ -75,3 +79,16 @@ def test_secrets_are_masked_and_the_text_around_them_stays(text: str) -> None:
     assert "hunter" not in redacted
     assert redacted.startswith("before ")
     assert redacted.endswith(" after")
+
+
+def test_a_server_without_its_disk_is_explained(tmp_path: Path) -> None:
+    """The only remedy was `systemctl start`, which fails the unit's assertion."""
+    layout = Layout(tmp_path)
+    target = Target(layout=layout, environment={})
+    assert not list(machine.check_server_data(target))
+    write_file(layout.units / "decube.service", HEADER.encode())
+    layout.server_data.mkdir(parents=True)
+    (result,) = machine.check_server_data(target)
+    assert "mount its disk" in result.remedy
+    prepare_first_server(layout.server_data, "one", "192.0.2.1")
+    assert not list(machine.check_server_data(target))

@@ -54,3 +54,18 @@ def test_the_server_has_the_sandbox_of_the_unit_in_deploy(tmp_path: Path) -> Non
     assert installed["ReadWritePaths"] == ["/var/lib/decube", '"/srv/100%% safe"']
     assert installed["InaccessiblePaths"] == ["-/var/lib/decube/agent"]
     assert not units.is_written_by_decube(by_hand)
+
+
+def test_each_unit_waits_for_the_disk_of_its_data(tmp_path: Path) -> None:
+    """With `nofail` in fstab, the server failed its assertion at boot, and never started."""
+    layout, disk = Layout(tmp_path), tmp_path / "disk"
+    layout.server_data.parent.mkdir(parents=True)
+    layout.server_data.symlink_to(disk)
+    for text, directory in (
+        (units.render_server_unit(layout, INSTALLATION), disk),
+        (units.render_agent_unit(layout, INSTALLATION), disk / "agent/storage"),
+        (units.render_executor_unit(layout, INSTALLATION), layout.executor_data),
+        (units.render_containerd_unit(layout, Path("containerd")), Path("/var/lib/containerd")),
+    ):
+        settings = parse(text.partition("[Service]")[0], tmp_path)
+        assert str(directory.resolve()) in settings["RequiresMountsFor"][0].split()

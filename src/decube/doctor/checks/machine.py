@@ -18,6 +18,8 @@ from decube.installation import systemd
 from decube.installation.layout import CONTAINERD_UNIT, UNITS
 from decube.installation.local_server import fetch_public
 from decube.installation.releases import current_release
+from decube.installation.server_list import SERVER_STATE_FILE
+from decube.installation.units import is_written_by_decube
 from decube.installation.upgrade.pruning import release_of_process
 from decube.installation.upgrade.record import read_upgrade
 from decube.installation.upgrade.restore import KEPT_DATA_PREFIX
@@ -74,6 +76,19 @@ def check_configuration(target: Target) -> Iterator[Result]:
     yield from ok_unless(
         (Result("warning", str(warning), remedy) for warning in warnings), "the settings are valid"
     )
+
+
+def check_server_data(target: Target) -> Iterator[Result]:
+    """Report an installed server whose data is gone, and which systemd therefore does not start."""
+    layout = target.layout
+    is_installed = is_written_by_decube(layout.units / UNITS["server"])
+    if is_installed and not (layout.server_data / SERVER_STATE_FILE).exists():
+        yield Result(
+            "error",
+            f"the server cannot start, because {layout.server_data} has no {SERVER_STATE_FILE}",
+            "mount its disk, and run `decube install`; if the data is lost, repeat `decube join`, "
+            "or use `decube install --restore` on the only server",
+        )
 
 
 def check_disks(target: Target) -> Iterator[Result]:
@@ -257,6 +272,11 @@ CHECKS: Final = (
         "machine/configuration",
         check_configuration,
         lambda target: target.loaded or target.configuration_error,
+    ),
+    Check(
+        "machine/data",
+        check_server_data,
+        lambda target: target.installation and not target.is_restricted,
     ),
     Check("machine/disk", check_disks),
     Check("machine/memory", check_memory),
