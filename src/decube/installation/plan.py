@@ -35,6 +35,10 @@ from decube.kit.errors import Unauthenticated
 from decube.kit.net.local_addresses import default_route_host, source_for_server
 from decube.kit.release import running_release
 from decube.model.joining import Server
+from decube.parts.orchestrator.agent.bootstrap import (
+    has_kubeconfig_server_address,
+    set_kubeconfig_server_address,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -119,18 +123,22 @@ def plan_join(
     installation = describe_installation(layout, role, identity, own_address)
     credentials = Credentials(layout, installation, role)
     reject_problems(_check_membership(credentials, cluster))
+    is_worker = "server" not in installation.roles
+    is_new_address = is_worker and not _is_same_host(installation.joined, invitation.address)
     installation, shared_text = replace(installation, joined=invitation.address), ""
     is_listed = True
     try:
         preview = credentials.preview(invitation, on_wait)
     except Unauthenticated:
         # A command that has succeeded can be repeated after its token has expired.
-        if not (layout.record.exists() and credentials.are_complete()):
+        if is_new_address or not (layout.record.exists() and credentials.are_complete()):
             raise
     else:
         shared_text = preview.configuration
         is_listed = role != "server" or has_server_list(layout.server_data, preview.server_list)
-        installation = replace(installation, rest_urls=installation.rest_urls or preview.rest_urls)
+        have_servers_moved = is_worker and set(installation.rest_urls).isdisjoint(preview.rest_urls)
+        if have_servers_moved or not installation.rest_urls:
+            installation = replace(installation, rest_urls=preview.rest_urls)
     server = None
     if "server" in installation.roles:
         server = resolve_settings(layout, installation, {}, shared_text)
@@ -140,6 +148,7 @@ def plan_join(
     units = services.render_units(layout, installation, server)
     steps = [
         *_machine_steps(layout, installation, server, units),
+        *([_agent_address_step(layout, installation)] if is_worker else []),
         Step(
             f"join the cluster at {invitation.address}",
             # A server that `decube cluster remove` has removed still has valid credentials.
@@ -150,6 +159,20 @@ def plan_join(
         *_client_steps(layout, installation, units),
     ]
     return Plan(installation, server, warnings, steps)
+
+
+def _is_same_host(joined: str, address: str) -> bool:
+    return bool(joined) and parse_server_address(joined).host == parse_server_address(address).host
+
+
+def _agent_address_step(layout: Layout, installation: Installation) -> Step:
+    """Return the step that lets a node follow its server to a new address."""
+    file, address = layout.agent_kubeconfig, installation.joined
+    return Step(
+        f"point the agent at {address}",
+        lambda: not file.exists() or has_kubeconfig_server_address(address, file),
+        partial(set_kubeconfig_server_address, address, installation.name, file),
+    )
 
 
 def _check_origin_of_data(

@@ -45,7 +45,7 @@ def join(
 
     The token identifies the cluster, so no file needs to be copied. With three
     servers, any one may fail. Repeat the command to complete an interrupted join,
-    or to add a role. It needs root.
+    to add a role, or to follow a server to its new address. It needs root.
 
     For example:
 

@@ -77,11 +77,17 @@ async def join_cluster(server: str, token: str, name: str, file: Path, now: date
     await _request_and_save_certificate(config, ca, name, file, previous)
 
 
+def has_kubeconfig_server_address(server: str, file: Path) -> bool:
+    """Return whether the node's kubeconfig has this API server address. Raises `Invalid`."""
+    address = _format_host_and_port(parse_server_address(server))
+    return _read_kubeconfig(file).server == f"https://{address}"
+
+
 def set_kubeconfig_server_address(server: str, name: str, file: Path) -> None:
     """Replace the API server address in the node's kubeconfig, but not the CA. Raises `Invalid`."""
-    address, current = _format_host_and_port(parse_server_address(server)), _read_kubeconfig(file)
-    if current.server != f"https://{address}":
-        _save_node_kubeconfig(file, current._replace(server=address), name)
+    if not has_kubeconfig_server_address(server, file):
+        address = _format_host_and_port(parse_server_address(server))
+        _save_node_kubeconfig(file, _read_kubeconfig(file)._replace(server=address), name)
 
 
 async def renew_node_client_certificate(config: ClientConfig, name: str, file: Path) -> None:
