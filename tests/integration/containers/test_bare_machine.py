@@ -41,7 +41,8 @@ def test_the_first_container_needs_no_service_and_no_registry(
         server.command[:] = [*machine.entry, *server.command, "--agent"]
         server.ensure_started()
         server.wait_for_ready_node()
-        server.kubectl("run", "first", "--image=localhost/own:1", "--", "sleep", "1000")
+        script = "trap exit TERM; sleep 1000 & wait"
+        server.kubectl("run", "first", "--image=localhost/own:1", "--", "sh", "-c", script)
         server.wait_for_ready_pods("first")
         assert server.kubectl("exec", "first", "--", "echo", "inside") == "inside\n"
     # The containerd of the agent has survived it.

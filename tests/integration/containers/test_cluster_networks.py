@@ -83,7 +83,11 @@ def test_the_cluster_and_its_agents_keep_their_networks(cluster: Cluster) -> Non
     cluster.kill()
 
     container = {"name": "main", "image": "localhost/busybox:1"}
-    container_spec = {"hostNetwork": True, "dnsPolicy": "ClusterFirstWithHostNet"}
+    container_spec = {
+        "hostNetwork": True,
+        "dnsPolicy": "ClusterFirstWithHostNet",
+        "terminationGracePeriodSeconds": 1,
+    }
     pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "static"}}
     manifest = json.dumps(pod | {"spec": {"containers": [container], **container_spec}})
     (agent.static_pods / "static.json").write_text(manifest)

@@ -89,3 +89,21 @@ def test_a_host_port_survives_a_flush_and_a_reset_leaves_nothing(tmp_path: Path)
         assert not agent.containerd.pods()
         assert not agent.kubeconfig.exists()
         agent.reset()
+
+
+def test_a_reset_lets_containers_save_their_data(tmp_path: Path) -> None:
+    """They got only SIGKILL, also from `decube uninstall`, which keeps their volumes."""
+    script = "trap 'touch /data/saved; exit' TERM; touch /data/started; sleep 1000 & wait"
+    container = {"name": "main", "image": IMAGE, "command": ["sh", "-c", script]}
+    with cluster_of_one(tmp_path) as cluster:
+        cluster.run_pod(
+            "database",
+            containers=[{**container, "volumeMounts": [{"name": "data", "mountPath": "/data"}]}],
+            volumes=[{"name": "data", "hostPath": {"path": str(tmp_path)}}],
+            terminationGracePeriodSeconds=30,
+        )
+        cluster.wait_for_ready_pods("database")
+        wait_until((tmp_path / "started").exists, "it handles the signal")
+        cluster.agents[0].stop()
+        cluster.agents[0].reset()
+    assert (tmp_path / "saved").exists()

@@ -8,7 +8,8 @@ from __future__ import annotations
 
 import asyncio
 import shutil
-from typing import TYPE_CHECKING, NamedTuple
+from contextlib import suppress
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.containers.cgroups import PodCgroup
 from decube.containers.client import ContainerRuntime
@@ -24,7 +25,10 @@ from decube.parts.orchestrator.agent.network.cni_config import IPAM_DIRECTORY
 from decube.parts.orchestrator.agent.node_addresses import INTERFACES_FILE
 from decube.parts.orchestrator.agent.node_name import NODE_NAME_FILE
 from decube.parts.orchestrator.agent.node_services.handover import stop_standby_dns_and_api_proxy
-from decube.parts.orchestrator.agent.runtime.cri_config import POD_UID_LABEL
+from decube.parts.orchestrator.agent.runtime.cri_config import (
+    GRACE_PERIOD_ANNOTATION,
+    POD_UID_LABEL,
+)
 from decube.parts.orchestrator.agent.runtime.logs import pod_log_directory
 from decube.parts.orchestrator.agent.volumes.pod_directories import (
     list_pod_directories,
@@ -36,6 +40,11 @@ from decube.parts.orchestrator.service_proxy.saved_rules import RULES_DIRECTORY
 
 if TYPE_CHECKING:
     from pathlib import Path
+
+    from decube.containers.types import ContainerInstance
+
+_GRACE_S_MAX: Final = 30.0
+"""As long as ordinary pods have when their machine shuts down."""
 
 
 class AgentPaths(NamedTuple):
@@ -55,6 +64,8 @@ async def reset_node(paths: AgentPaths) -> None:
     errors = []
     containerd = ManagedContainerd(paths.containerd)
     networks = read_saved_network_config(paths.data)
+    with suppress(DecubeError):  # Removing the pods reports a runtime that does not work.
+        await _stop_containers(paths)
     await asyncio.to_thread(stop_standby_dns_and_api_proxy)
     # Sandboxes first: the runtime needs the CNI configuration to release IPs and ports.
     for step in (
@@ -107,5 +118,22 @@ async def remove_pods(paths: AgentPaths) -> None:
             PodCgroup(sandbox.uid).remove()
             metadata = {"namespace": sandbox.namespace, "name": sandbox.name, "uid": sandbox.uid}
             shutil.rmtree(pod_log_directory({"metadata": metadata}, paths.logs), ignore_errors=True)
+    finally:
+        await runtime.close()
+
+
+async def _stop_containers(paths: AgentPaths) -> None:
+    """Let the containers of pods save their data, because removing a sandbox kills them."""
+    await ManagedContainerd(paths.containerd).ensure()
+    runtime = ContainerRuntime(paths.containerd)
+
+    async def stop(instance: ContainerInstance) -> None:
+        grace_s = float(instance.annotations.get(GRACE_PERIOD_ANNOTATION, _GRACE_S_MAX))
+        with suppress(DecubeError):  # The others keep their grace period.
+            await runtime.stop_container(instance.id, min(grace_s, _GRACE_S_MAX))
+
+    try:
+        instances = await runtime.list_containers()
+        await asyncio.gather(*(stop(item) for item in instances if POD_UID_LABEL in item.labels))
     finally:
         await runtime.close()

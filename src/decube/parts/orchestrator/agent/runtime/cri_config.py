@@ -50,6 +50,7 @@ POD_NAMESPACE_LABEL: Final = "io.kubernetes.pod.namespace"
 POD_UID_LABEL: Final = "io.kubernetes.pod.uid"
 CONTAINER_NAME_LABEL: Final = "io.kubernetes.container.name"
 """The kubelet's labels on sandboxes and containers, which tools such as crictl also read."""
+GRACE_PERIOD_ANNOTATION: Final = "io.kubernetes.pod.terminationGracePeriod"
 MESSAGE_POLICY_ANNOTATION: Final = "io.kubernetes.container.terminationMessagePolicy"
 """On a container instance: its `terminationMessagePolicy`."""
 
@@ -141,6 +142,7 @@ def container_config(
         },
         annotations={
             FAILURES_ANNOTATION: str(failures),
+            GRACE_PERIOD_ANNOTATION: str(pod["spec"].get("terminationGracePeriodSeconds", 30)),
             IMAGE_ANNOTATION: container["image"],
             MESSAGE_POLICY_ANNOTATION: container.get("terminationMessagePolicy", "File"),
             **({RECURSIVE_READ_ONLY_ANNOTATION: "true"} if is_recursive else {}),
