@@ -16,7 +16,7 @@ from decube.kit.net.addresses import Address, parse_address
 from decube.kit.net.local_addresses import own_addresses
 from decube.kit.release import running_release
 from decube.model.joining import Server
-from decube.parts.orchestrator.agent.node_name import default_node_name
+from decube.parts.orchestrator.agent.node_name import determine_node_name
 from decube.parts.orchestrator.validation.formats import subdomain
 
 if TYPE_CHECKING:
@@ -43,7 +43,8 @@ def describe_installation(
     """
     existing = layout.read_installation()
     state = read_server_state(layout.server_data) if role == "server" else None
-    own = state.own if state else Server(default_node_name(), default_host)
+    node_name = determine_node_name(layout.agent_kubeconfig, layout.agent_data)
+    own = state.own if state else Server(node_name, default_host)
     known = existing or Installation(name=own.name, host=own.host, roles=())
     name, host = (
         _validate_name(identity.name or known.name),

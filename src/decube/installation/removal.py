@@ -18,12 +18,14 @@ from decube.containers.types import CONTAINERD_SOCKET
 from decube.installation import systemd
 from decube.installation.checks import Finding, check_foreign_units
 from decube.installation.layout import CONTAINERD_UNIT, UNITS, UPGRADE_UNIT
+from decube.installation.local_server import LocalServer
 from decube.installation.runtime import is_runtime_running
-from decube.installation.steps import Step
+from decube.installation.steps import Step, write_file
 from decube.installation.waiting import wait_until_working
-from decube.kit.errors import Conflict, Unavailable
+from decube.kit.errors import Conflict, DecubeError, Invalid, Unavailable
 from decube.kit.net.unix_sockets import OWNER_SOCKET
 from decube.parts.orchestrator.agent.mounts import mount_points_below
+from decube.parts.orchestrator.agent.node_name import NODE_NAME_FILE
 from decube.parts.orchestrator.agent.reset import AgentPaths, reset_node
 
 if TYPE_CHECKING:
@@ -44,6 +46,22 @@ def check_removal(layout: Layout, *, purge: bool) -> Iterator[Finding]:
         yield Finding(f"process {pid} is a server on {layout.server_data}", "stop it")
 
 
+def is_needed_for_quorum(layout: Layout) -> bool:
+    """Return whether other servers work now, and stop without the one of this machine."""
+    try:
+        cluster = LocalServer(layout.server_data).cluster()
+    except DecubeError:
+        return False
+    if cluster is None or cluster.size == 1 or not cluster.healthy or cluster.tolerates:
+        return False
+    return any(
+        machine.name == cluster.machine
+        and machine.healthy
+        and machine.role in ("leader", "follower")
+        for machine in cluster.machines
+    )
+
+
 def plan_removal(layout: Layout, *, purge: bool) -> list[Step]:
     """Return the steps that remove an installation, with `purge` also its data."""
     credentials = (layout.executor_token, layout.executor_ca)
@@ -59,6 +77,7 @@ def plan_removal(layout: Layout, *, purge: bool) -> list[Step]:
         ),
         *(_remove_service(layout, unit) for unit in (UNITS["node"], UNITS["server"])),
         _remove_service(layout, CONTAINERD_UNIT),
+        *([] if purge else _keep_node_name(layout)),
         _delete(layout.record),
     ]
     if purge:
@@ -80,6 +99,16 @@ def data_directories(layout: Layout) -> list[Path]:
     directories = [ROOT_DIRECTORY] if has_own_images else []
     directories += [layout.server_data, layout.server_logs, layout.executor_data, layout.job_home]
     return [path for path in (*directories, layout.configuration) if _has_content(path)]
+
+
+def _keep_node_name(layout: Layout) -> Iterator[Step]:
+    """Let the next installation have this one's name, to which its local volumes are bound."""
+    installation = None
+    with suppress(Invalid):  # A damaged file does not prevent the removal.
+        installation = layout.read_installation()
+    if installation and any(layout.volumes.glob("*")):
+        save = partial(write_file, layout.agent_data / NODE_NAME_FILE, installation.name.encode())
+        yield Step(f"keep the name {installation.name} for the local volumes", lambda: False, save)
 
 
 def _remove_service(layout: Layout, unit: str) -> Step:

@@ -1,5 +1,6 @@
 """`decube uninstall`: removes the services, pods and programs of an installation."""
 
+import os
 from contextlib import suppress
 from typing import TYPE_CHECKING, Annotated
 
@@ -7,6 +8,7 @@ from decube.cli.installation.options import DryRun
 from decube.cli.options import ObjectOutput
 from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.confirmation import Yes, confirm
+from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import as_yaml, print_line, print_object
 from decube.kit.errors import DecubeError
 
@@ -44,15 +46,27 @@ def uninstall(
     """
     from decube.cli.installation.execution import changing_machine, execute_steps
     from decube.installation.checks import reject_problems
-    from decube.installation.removal import check_removal, data_directories, plan_removal
+    from decube.installation.removal import (
+        check_removal,
+        data_directories,
+        is_needed_for_quorum,
+        plan_removal,
+    )
 
     without_systemd = "stop DeCube's processes; `decube agent reset` then removes the pods"
     with changing_machine("uninstall", without_systemd) as layout:
         reject_problems(check_removal(layout, purge=purge))
         directories = [str(directory) for directory in data_directories(layout)]
+        if loses_quorum := is_needed_for_quorum(layout):
+            report(
+                "warning: without this server, the cluster loses its quorum and stops",
+                "to keep it, first bring back or replace the others: see `decube cluster status`",
+            )
+            # Scripts that uninstall all servers reach this point, and need no --yes.
+            confirm("stop the whole cluster", yes=yes or dry_run or not os.isatty(0))
         if purge and directories and not dry_run:
             confirm(f"delete {', '.join(directories)}, with all data and volumes", yes=yes)
-        next_steps = _membership_advice(layout, purge=purge)
+        next_steps = _membership_advice(layout, purge=purge, loses_quorum=loses_quorum)
         as_yaml(None)  # Imports what the output needs, while this release still exists.
         result = execute_steps(plan_removal(layout, purge=purge), output, dry_run=dry_run)
     kept = [] if purge else directories
@@ -67,10 +81,13 @@ def uninstall(
         print_line(line)
 
 
-def _membership_advice(layout: "Layout", *, purge: bool) -> list[str]:
+def _membership_advice(layout: "Layout", *, purge: bool, loses_quorum: bool) -> list[str]:
     """Return what remains to be done in a cluster that has other servers."""
     from decube.installation.server_list import read_server_state
 
+    if loses_quorum:
+        remedy = "restore a backup" if purge else "run `decube install` here"
+        return [f"Without this server the cluster is down: bring back another one, or {remedy}."]
     installation = state = None
     with suppress(DecubeError):  # A damaged file does not prevent the removal.
         installation = layout.read_installation()
@@ -86,5 +103,8 @@ def _membership_advice(layout: "Layout", *, purge: bool) -> list[str]:
         "node": f"decube delete node {name}",
         "executor": f"decube access tokens list    # revoke that of the executor {name}",
     }
-    advice = f"The cluster still expects {name}. Unless it joins again, run on a remaining server:"
+    advice = (
+        f"The cluster still expects {name}. "
+        "Unless it joins again with a token for servers, run on a remaining server:"
+    )
     return [advice, *(f"  {commands[role]}" for role in roles)]
