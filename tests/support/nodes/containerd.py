@@ -6,6 +6,7 @@ import asyncio
 import json
 import os
 import shutil
+import signal
 import subprocess
 import tempfile
 from contextlib import contextmanager, suppress
@@ -25,7 +26,7 @@ from tools.signals import restore_signals
 from decube.containers.cgroups import PodCgroup, is_cgroup_v2
 from decube.containers.client import ContainerRuntime
 from decube.containers.containerd_config import ENVIRONMENT
-from decube.kit.errors import DecubeError
+from decube.kit.errors import DecubeError, Internal
 from decube.parts.orchestrator.agent.mounts import unmount_all_below
 from decube.parts.orchestrator.agent.node_services.handover import stop_standby_dns_and_api_proxy
 
@@ -155,18 +156,31 @@ class Containerd:
         return asyncio.run(pods())
 
     def remove_pods(self) -> None:
-        """Remove all pods."""
+        """Remove all pods, also those whose containers a stopped agent was just starting."""
 
-        async def remove() -> None:
+        async def remove() -> bool:
             runtime = ContainerRuntime(self.socket)
             try:
                 for pod in await runtime.list_sandboxes({}):
                     await runtime.remove_sandbox(pod.id)
                     PodCgroup(pod.uid).remove()
+            except Internal as error:
+                if "starting state" not in error.message:
+                    raise
+                return False
             finally:
                 await runtime.close()
+            return True
 
-        asyncio.run(remove())
+        wait_until(lambda: asyncio.run(remove()), "the pods are removed")
+
+    def kill_shims(self) -> None:
+        """Kill its shims. containerd forgets that of a sandbox whose start was cancelled."""
+        option = b"\0-address\0" + bytes(self.socket) + b"\0"
+        for process in Path("/proc").glob("[0-9]*"):
+            with suppress(OSError):  # It has ended.
+                if option in (process / "cmdline").read_bytes():
+                    os.kill(int(process.name), signal.SIGKILL)
 
 
 def pod_cgroups(pod: dict[str, Any], controller: str) -> list[Path]:
@@ -220,10 +234,11 @@ def private_containerd(
         with suppress(DecubeError):  # A failed test can have stopped it.
             containerd.remove_pods()
         containerd.stop()
+        containerd.kill_shims()
         with network.entered():
             stop_standby_dns_and_api_proxy()
-        for pods in containerd.pod_directories:
-            unmount_all_below(pods)
+        for parent in (*containerd.pod_directories, directory / "state"):
+            unmount_all_below(parent)
         # An agent shares it with containers.
         mounted = ["umount", "--recursive", "--lazy", str(directory / "kubelet")]
         subprocess.run(mounted, check=False, capture_output=True)
