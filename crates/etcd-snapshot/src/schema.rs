@@ -73,13 +73,30 @@ pub(crate) fn parse_revision(key: &[u8]) -> Option<(Revision, u32, bool)> {
     Some((Revision(i64::from_be_bytes(*main)), sub, is_tombstone))
 }
 
-/// Passes on the key of a version in the bucket of keys.
-pub(crate) fn with_key_of<T>(record: &Record, use_key: impl FnOnce(&[u8]) -> T) -> T {
-    let mut key = [b't'; REVISION_BYTES + 1];
-    let (start, _) = key.split_at_mut(REVISION_BYTES);
-    start.copy_from_slice(&revision(record.mod_revision(), record.sub_revision()));
-    let length = if record.is_tombstone() { REVISION_BYTES + 1 } else { REVISION_BYTES };
-    use_key(key.get(..length).unwrap_or_default())
+/// Encodes the keys of the bucket of keys, for versions in the order of their writes.
+///
+/// etcd's API hides sub-revisions, so in a store that was copied through it they are all 0. Such
+/// versions are renumbered, because the keys of a bucket must be unique.
+#[derive(Debug, Default)]
+pub(crate) struct VersionKeys {
+    previous: Option<(Revision, u32)>,
+}
+
+impl VersionKeys {
+    /// Passes on the key of the next version.
+    pub(crate) fn with_key_of(&mut self, record: &Record, use_key: impl FnOnce(&[u8])) {
+        let main = record.mod_revision();
+        let sub = match self.previous {
+            Some((previous, taken)) if previous == main => record.sub_revision().max(taken + 1),
+            _ => record.sub_revision(),
+        };
+        self.previous = Some((main, sub));
+        let mut key = [b't'; REVISION_BYTES + 1];
+        let (start, _) = key.split_at_mut(REVISION_BYTES);
+        start.copy_from_slice(&revision(main, sub));
+        let length = if record.is_tombstone() { REVISION_BYTES + 1 } else { REVISION_BYTES };
+        use_key(key.get(..length).unwrap_or_default());
+    }
 }
 
 pub(crate) fn lease(LeaseId(id): LeaseId, ttl_s: i64) -> (Vec<u8>, Vec<u8>) {

@@ -10,7 +10,8 @@ use decube_bbolt::{FileWriter, PlannedBucket, TreeWriter};
 use decube_engine::{AuthChange, DumpByRevision, DumpHead, DumpItem, Engine, Error};
 use decube_snapshot::Digest;
 
-use crate::{schema, users};
+use crate::schema::{self, VersionKeys};
+use crate::users;
 
 type Items = BTreeMap<Vec<u8>, Vec<u8>>;
 
@@ -18,6 +19,7 @@ type Items = BTreeMap<Vec<u8>, Vec<u8>>;
 #[derive(Debug)]
 pub struct SnapshotWriter {
     dump: DumpByRevision,
+    version_keys: VersionKeys,
     file: FileWriter,
     /// The buckets that are not written yet, the next one first. The one of keys has no items here.
     buckets: std::vec::IntoIter<(&'static str, Items)>,
@@ -52,6 +54,7 @@ impl SnapshotWriter {
         }
         Ok(Self {
             dump,
+            version_keys: VersionKeys::default(),
             file: FileWriter::new(planned),
             buckets: buckets.into_iter().collect::<Vec<_>>().into_iter(),
             stage: Stage::NextBucket,
@@ -109,7 +112,7 @@ impl SnapshotWriter {
             self.stage = Stage::NextBucket;
         }
         for record in records {
-            schema::with_key_of(&record, |key| self.file.push(key, record.message()));
+            self.version_keys.with_key_of(&record, |key| self.file.push(key, record.message()));
         }
         Ok(())
     }
@@ -119,13 +122,14 @@ fn each_version(
     dump: &mut DumpByRevision,
     mut take: impl FnMut(&[u8], &[u8]),
 ) -> Result<(), Error> {
+    let mut version_keys = VersionKeys::default();
     loop {
         let records = dump.take()?;
         if records.is_empty() {
             return Ok(());
         }
         for record in records {
-            schema::with_key_of(&record, |key| take(key, record.message()));
+            version_keys.with_key_of(&record, |key| take(key, record.message()));
         }
     }
 }

@@ -11,7 +11,7 @@ import pytest
 from tests.conformance.etcd_files.stores import STEPS, calling, preserved, write_versions
 from tests.support.node import EtcdProcess
 from tests.support.peers import ETCD_VERSIONS, peer
-from tests.support.store.backends import embedded, serving
+from tests.support.store.backends import embedded, remote, serving
 
 from decube.store.embedded import EmbeddedOptions, import_etcd_file
 
@@ -70,6 +70,22 @@ def test_a_snapshot_starts_a_real_etcd(
         assert status["version"] == "3.7.0"
         etcd = restored_etcd(file, tmp_path / f"restored-{number}", servers)
         assert preserved(etcd) == expected, name
+
+
+async def test_a_store_that_was_copied_from_etcd_starts_a_real_etcd(
+    tmp_path: Path, fresh_etcd: Callable[[], str], servers: list[ServerProcess]
+) -> None:
+    """All keys of a transaction had the same sub-revision, on which etcdutl panicked."""
+    source = fresh_etcd()
+    with calling(source) as calls:
+        write_versions(calls)
+        expected = calls.read().kvs
+    async with remote(source) as etcd, etcd.dump() as dump, embedded() as store:
+        await store.restore(dump)
+        async with serving(store) as address:
+            file = await asyncio.to_thread(save, address, tmp_path / "copy.db")
+    with calling(restored_etcd(file, tmp_path / "restored", servers)) as calls:
+        assert calls.read().kvs == expected
 
 
 async def test_a_snapshot_of_etcd_makes_a_store(

@@ -127,6 +127,30 @@ def test_a_grown_cluster_restores_its_backup(tmp_path: Path) -> None:
         cluster.wait_for_members(*servers)
 
 
+@pytest.mark.slow
+@pytest.mark.timeout(900)
+def test_a_server_that_is_restored_from_a_cluster_grows_again(tmp_path: Path) -> None:
+    """The way back from the loss of all disks. etcd could not read the restored store's export."""
+    with growing_cluster(tmp_path) as cluster:
+        first, *others = servers = (cluster.first, cluster.add_server(), cluster.add_server())
+        cluster.wait_for_members(*servers)
+        assert first.run("snapshots", "create")[0] == 0
+        (secret := tmp_path / "secret").write_text(secret_of(first))
+        backups = shutil.copytree(first.data / "snapshots", tmp_path / "snapshots").parent
+        for server in servers:
+            server.cut_power()
+            server.lose_disk()
+        options = (f"--from={backups}", f"--data-dir={first.data}", f"--secret-file={secret}")
+        code, output = first.run("snapshots", "restore", *options)
+        assert code == 0, output
+        first.start()
+        first.wait_for_health()
+        for server in others:
+            cluster.join(server)
+            server.start()
+        cluster.wait_for_members(*servers)
+
+
 def runs_of(server: GrowingServer) -> str:
     return server.run("jobs", "runs", "-o", "json")[1]
 
