@@ -49,6 +49,13 @@ async def stream(pieces: list[bytes], until: int | None = None) -> AsyncIterator
         yield whole[start : start + 64 * 1024]
 
 
+async def restore(store: RemoteStore, digest: str, pieces: AsyncIterator[bytes]) -> int:
+    restoring = RemoteRestore(store, digest)
+    keys = await restoring.fill(pieces)
+    await restoring.finish()
+    return keys
+
+
 async def all_keys(store: Store) -> dict[bytes, KeyValue]:
     return {kv.key: kv for kv in (await store.range(ALL_KEYS)).kvs}
 
@@ -56,7 +63,7 @@ async def all_keys(store: Store) -> dict[bytes, KeyValue]:
 async def test_an_empty_store_gets_all_keys_and_leases(fresh_etcd: Callable[[], str]) -> None:
     pieces, lease = await dump_of_store()
     async with etcd(fresh_etcd) as store:
-        assert await RemoteRestore(store, HASH).run(stream(pieces)) == KEYS + 2
+        assert await restore(store, HASH, stream(pieces)) == KEYS + 2
         found = await all_keys(store)
         assert len(found) == KEYS + 2
         assert found[b"key-0999"].value == b"v" * 3000
@@ -68,13 +75,13 @@ async def test_an_interrupted_fill_continues(fresh_etcd: Callable[[], str]) -> N
     pieces, lease = await dump_of_store()
     async with etcd(fresh_etcd) as store:
         with pytest.raises(Unavailable, match="does not answer"):
-            await RemoteRestore(store, HASH).run(stream(pieces, until=1_500_000))
+            await restore(store, HASH, stream(pieces, until=1_500_000))
         partly = await all_keys(store)
         assert PROGRESS_KEY in partly
         assert 100 < len(partly) < KEYS
         with pytest.raises(Conflict, match="a part of another snapshot"):
-            await RemoteRestore(store, "another").run(stream(pieces))
-        assert await RemoteRestore(store, HASH).run(stream(pieces)) == KEYS + 2
+            await restore(store, "another", stream(pieces))
+        assert await restore(store, HASH, stream(pieces)) == KEYS + 2
         found = await all_keys(store)
         assert found.keys() == {b"key-%04d" % n for n in range(KEYS)} | {b"leased", b"\0odd\xff"}
         # The second run did not write existing keys again.
@@ -87,7 +94,7 @@ async def test_a_store_with_keys_is_rejected(fresh_etcd: Callable[[], str]) -> N
     async with etcd(fresh_etcd) as store:
         await store.txn(Txn(success=(Put(b"precious", b"v"),)))
         with pytest.raises(Conflict, match="not empty: it has 1 keys"):
-            await RemoteRestore(store, HASH).run(stream(pieces))
+            await restore(store, HASH, stream(pieces))
         assert (await all_keys(store)).keys() == {b"precious"}
 
 
@@ -99,7 +106,7 @@ async def test_after_a_damaged_dump_the_store_is_marked_as_incomplete(
     damaged[-5000] ^= 1
     async with etcd(fresh_etcd) as store:
         with pytest.raises(Corrupt, match="the dump is damaged"):
-            await RemoteRestore(store, HASH).run(stream([bytes(damaged)]))
+            await restore(store, HASH, stream([bytes(damaged)]))
         assert PROGRESS_KEY in await all_keys(store)
 
 
@@ -134,7 +141,7 @@ async def test_the_largest_value_that_a_put_accepts_is_restored(
         pieces = await dump_of(Put(b"a", b"1"), Put(b"large", b"x" * size), Put(b"z", b""))
         await check_largest_key_fits(store, stream(pieces))
         assert await all_keys(store) == {}
-        assert await RemoteRestore(store, HASH).run(stream(pieces)) == 3
+        assert await restore(store, HASH, stream(pieces)) == 3
         assert (await all_keys(store)).keys() == {b"a", b"large", b"z"}
 
 
@@ -143,7 +150,7 @@ async def test_lower_limits_of_etcd_are_respected(fresh_etcd: Callable[..., str]
     pieces, lease = await dump_of_store()
     async with etcd(fresh_etcd, "--max-txn-ops=5", "--max-request-bytes=20000") as store:
         await check_largest_key_fits(store, stream(pieces))
-        assert await RemoteRestore(store, HASH).run(stream(pieces)) == KEYS + 2
+        assert await restore(store, HASH, stream(pieces)) == KEYS + 2
         found = await all_keys(store)
         assert len(found) == KEYS + 2
         assert found[b"leased"].lease == lease
@@ -158,3 +165,15 @@ async def test_a_key_that_etcd_rejects_is_found_before_the_first_write(
         with pytest.raises(TooLarge, match=r"large with 70000 bytes.*--max-request-bytes"):
             await check_largest_key_fits(store, stream(pieces))
         assert await all_keys(store) == {}
+
+
+async def test_a_store_is_incomplete_until_its_last_key(fresh_etcd: Callable[[], str]) -> None:
+    """An interruption after the fill left a complete store whose access control was off."""
+    pieces, _ = await dump_of_store()
+    async with etcd(fresh_etcd) as store:
+        await RemoteRestore(store, HASH, omitted={b"key-0001"}).fill(stream(pieces))
+        assert PROGRESS_KEY in await all_keys(store)
+        resumed = RemoteRestore(store, HASH, omitted={b"key-0001"})
+        await resumed.fill(stream(pieces))
+        await resumed.finish(Put(*resumed.omitted.popitem()))
+        assert (await all_keys(store)).keys() & {PROGRESS_KEY, b"key-0001"} == {b"key-0001"}

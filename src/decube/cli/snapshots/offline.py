@@ -81,7 +81,7 @@ async def restore_to_etcd(
         async with opened() as snapshot:
             # With this key, a server turns access control on, and rejects the keys after it.
             filling = RemoteRestore(store, manifest.checksum, omitted={KEY}, replaced=plan.writes)
-            keys = await filling.run(snapshot.dump)
+            keys = await filling.fill(snapshot.dump)
         if filling.left_out:
             write_message(
                 f"{filling.left_out} keys of jobs were left out: that server accepts them only over"
@@ -93,8 +93,9 @@ async def restore_to_etcd(
             **await list_or_revoke_restored_tokens(store, end=options.end_tokens),
         }
         result |= await secret.finish_etcd_restore(store)
-        if state := state or filling.omitted.get(KEY):
-            await store.put(Put(KEY, state))
+        # A store must not count as complete with revoked tokens, or without its access control.
+        state = state or filling.omitted.get(KEY)
+        await filling.finish(*([Put(KEY, state)] if state else ()))
         return result | restore_consequences_field(plan)
 
     target = EtcdTarget(

@@ -158,8 +158,8 @@ class RemoteRestore:
         self._bytes_max = BATCH_BYTES_MAX
         self._ttls: dict[LeaseId, int] = {}
 
-    async def run(self, pieces: AsyncIterable[bytes]) -> int:
-        """Restore the dump into etcd, and return the number of keys in it.
+    async def fill(self, pieces: AsyncIterable[bytes]) -> int:
+        """Write the dump into etcd, and return the number of keys in it. `finish` must follow.
 
         Raises `Conflict` for a store with other data or another fill, and `Corrupt` for a damaged
         dump: the store then has a part of it, and can be emptied.
@@ -178,11 +178,14 @@ class RemoteRestore:
                 if value is not None:
                     await self._add_to_batch(Put(key, value))
             await self._flush_batch()
-            await self._write_batch_once((), None)
         finally:
             keep_alive_task.cancel()
             await asyncio.gather(keep_alive_task, return_exceptions=True)
         return self._position.keys
+
+    async def finish(self, *last: Put) -> None:
+        """Mark the store as complete, atomically with the `last` keys. Raises `Conflict`."""
+        await self._write_batch_once(last, None)
 
     async def check_target(self) -> None:
         """Load the position of an interrupted restore. Raises `Conflict` for any other data."""
