@@ -16,9 +16,6 @@ from decube.kit.tasks import run_all, wait_at_most
 from decube.kit.version import product_version
 from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.agent.eviction import (
-    DISK_PRESSURE,
-    MEMORY_PRESSURE,
-    PID_PRESSURE,
     detect_node_pressure_conditions,
 )
 from decube.parts.orchestrator.agent.host_stats import (
@@ -29,7 +26,13 @@ from decube.parts.orchestrator.agent.runtime.node_features import read_runtime_f
 from decube.parts.orchestrator.model.conditions import find_condition, is_condition_true
 from decube.parts.orchestrator.model.kinds import NODES
 from decube.parts.orchestrator.model.metadata import labels_of, uid_of
-from decube.parts.orchestrator.model.nodes import KUBELET_PORT, LABEL_ARCH, LABEL_HOSTNAME, LABEL_OS
+from decube.parts.orchestrator.model.nodes import (
+    KUBELET_PORT,
+    LABEL_ARCH,
+    LABEL_HOSTNAME,
+    LABEL_OS,
+    pressure_conditions,
+)
 from decube.parts.orchestrator.model.quantities import Quantity
 from decube.parts.orchestrator.model.resource_lists import HUGE_PAGES_PREFIX
 from decube.parts.orchestrator.model.version import GIT_VERSION, kubelet_version
@@ -77,7 +80,6 @@ _RESERVED_MEMORY_BYTES: Final = 100 * 2**20
 _KIB: Final = 1024
 PODS_MAX: Final = 110
 _OWN_ADDRESS_TYPES: Final = ("InternalIP", "Hostname")
-_PRESSURE_RESOURCES: Final = {MEMORY_PRESSURE: "Memory", DISK_PRESSURE: "Disk", PID_PRESSURE: "PID"}
 _log = structlog.get_logger("decube.agent")
 
 
@@ -402,21 +404,9 @@ class NodeStatusBuilder(NamedTuple):
             reason, message = "KubeletNotReady", "; ".join(problems)
         times = _new_condition_timestamps(now)
         pressures = detect_node_pressure_conditions(self.directory)
-        conditions: list[NodeCondition] = []
-        for condition_type, resource in _PRESSURE_RESOURCES.items():
-            is_low = condition_type in pressures
-            conditions.append(
-                {
-                    "type": condition_type,
-                    "status": "True" if is_low else "False",
-                    **times,
-                    "reason": f"KubeletHas{'Insufficient' if is_low else 'Sufficient'}{resource}",
-                    "message": f"there is {'not ' if is_low else ''}enough of it",
-                }
-            )
         status = "False" if problems else "True"
         return [
-            *conditions,
+            *(condition | times for condition in pressure_conditions(pressures)),
             {"type": "Ready", "status": status, **times, "reason": reason, "message": message},
         ]
 

@@ -25,12 +25,15 @@ _CANDIDATES_MAX: Final = 100
 _EXIT_CODES_OF_STOPS: Final = (0, 137, 143)
 """A container that the agent stops exits in order, by SIGKILL or by SIGTERM."""
 _SCHEDULING_STEPS: Final = {
+    "PersistentVolume's node": "its volume is on a node that is gone or cannot take it; compare "
+    "`decube describe pv` with `decube get nodes`",
     "Insufficient": "lower its requests, or add a node; `decube top nodes` shows their load",
     "free ports": "remove its hostPort, or run at most one such pod on each node",
     "node affinity": "compare its nodeSelector and affinity with `decube get nodes --show-labels`",
     "affinity rules": "relax the affinity rules between pods, or add a node",
     "topology spread": "relax its topologySpreadConstraints, or add a node",
-    "taint": "add a toleration, or remove the taint; `decube describe nodes` shows the taints",
+    "taint": "`decube describe nodes` shows the taints: repair a node that is not ready or under "
+    "pressure, otherwise add a toleration",
     "were unschedulable": "uncordon a node with `decube drain NODE --undo`",
 }
 """By a phrase of the scheduler. Later filters come first: their nodes came closest to fitting."""

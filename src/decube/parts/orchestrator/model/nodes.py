@@ -8,7 +8,9 @@ from decube.parts.orchestrator.model.conditions import find_condition
 from decube.parts.orchestrator.model.metadata import name_of, uid_of
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.api import Node, OwnerReference
+    from collections.abc import Container, Iterator
+
+    from decube.parts.orchestrator.model.api import Node, NodeCondition, OwnerReference
 
 KUBELET_PORT: Final = 10250
 LABEL_ARCH: Final = "kubernetes.io/arch"
@@ -17,6 +19,23 @@ LABEL_OS: Final = "kubernetes.io/os"
 LABEL_ZONE: Final = "topology.kubernetes.io/zone"
 SIMULATED_PROVIDER: Final = "simulated://"
 """The prefix of `spec.providerID` on simulated nodes."""
+_PRESSURE_REASONS: Final = {
+    "MemoryPressure": ("memory", "KubeletHasSufficientMemory", "KubeletHasInsufficientMemory"),
+    "DiskPressure": ("disk space", "KubeletHasNoDiskPressure", "KubeletHasDiskPressure"),
+    "PIDPressure": ("process IDs", "KubeletHasSufficientPID", "KubeletHasInsufficientPID"),
+}
+
+
+def pressure_conditions(pressures: Container[str] = ()) -> Iterator[NodeCondition]:
+    """Yield a node's pressure conditions with the kubelet's reasons; `pressures` are true."""
+    for condition_type, (resource, sufficient, insufficient) in _PRESSURE_REASONS.items():
+        is_low = condition_type in pressures
+        yield {
+            "type": condition_type,
+            "status": str(is_low),
+            "reason": insufficient if is_low else sufficient,
+            "message": f"the node has {'insufficient' if is_low else 'sufficient'} {resource}",
+        }
 
 
 def ready_condition_status(node: Node) -> str:

@@ -17,6 +17,7 @@ from decube.parts.orchestrator.model.nodes import (
     LABEL_OS,
     LABEL_ZONE,
     SIMULATED_PROVIDER,
+    pressure_conditions,
 )
 from decube.parts.orchestrator.model.version import KUBERNETES_VERSION
 
@@ -24,17 +25,12 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
     from datetime import datetime
 
-    from decube.parts.orchestrator.model.api import Node, NodeAddress, NodeStatus
+    from decube.parts.orchestrator.model.api import Node, NodeAddress, NodeCondition, NodeStatus
 
 NODES_MAX: Final = 32_000
 """Each node has a /24 pod CIDR in 10.128.0.0/9."""
 PODS_MAX: Final = 254
 _POD_CIDR: Final = re.compile(r"10\.(12[89]|1[3-9]\d|2\d\d)\.(\d+)\.0/24")
-_HEALTHY_CONDITIONS: Final = (
-    ("MemoryPressure", "False", "KubeletHasSufficientMemory", "has sufficient memory available"),
-    ("DiskPressure", "False", "KubeletHasNoDiskPressure", "has no disk pressure"),
-    ("PIDPressure", "False", "KubeletHasSufficientPID", "has sufficient PID available"),
-)
 
 
 class SimulatedNodeTemplate(msgspec.Struct, frozen=True, kw_only=True):
@@ -119,7 +115,12 @@ def healthy_node_status(
 ) -> NodeStatus:
     """Return the status of a healthy node, with 100 MiB of memory reserved for the system."""
     timestamp = rfc3339(now)
-    ready = ("Ready", "True", "KubeletReady", "is posting ready status")
+    ready: NodeCondition = {
+        "type": "Ready",
+        "status": "True",
+        "reason": "KubeletReady",
+        "message": "kubelet is posting ready status",
+    }
     internal_ips: list[NodeAddress] = [
         {"type": "InternalIP", "address": address}
         for address in ipv4_to_dual_stack_ips(node_ip_for_index(index), shape.ip_families)
@@ -136,15 +137,8 @@ def healthy_node_status(
         "capacity": capacity,
         "allocatable": {**capacity, "memory": f"{memory_ki - 100 * 1024}Ki"},
         "conditions": [
-            {
-                "type": condition_type,
-                "status": status,
-                "lastHeartbeatTime": timestamp,
-                "lastTransitionTime": timestamp,
-                "reason": reason,
-                "message": f"kubelet {message}",
-            }
-            for condition_type, status, reason, message in (*_HEALTHY_CONDITIONS, ready)
+            condition | {"lastHeartbeatTime": timestamp, "lastTransitionTime": timestamp}
+            for condition in (*pressure_conditions(), ready)
         ],
         "addresses": [
             *internal_ips,

@@ -20,6 +20,7 @@ from tests.support.orchestrator.diagnosis import (
 from decube.parts.orchestrator.model import kinds
 from decube.parts.orchestrator.model.kinds import ResourceKind
 from decube.parts.orchestrator.model.metadata import key_of
+from decube.parts.orchestrator.model.nodes import pressure_conditions
 
 CRASH = "container main exits with code 1"
 NEW = {"creationTimestamp": JUST_NOW}
@@ -59,6 +60,20 @@ async def check(objects: list[Stored], root_cause: str, next_step: str = "") -> 
 def node(*statuses: Json, metadata: Json | None = None) -> Stored:
     conditions = [each for status in statuses for each in status["conditions"]]
     return stored(kinds.NODES, "one", metadata=metadata, status={"conditions": conditions})
+
+
+async def test_a_full_disk_is_named_as_the_agent_reports_it() -> None:
+    conditions = list(pressure_conditions({"DiskPressure"}))
+    assert conditions[1]["reason"] == "KubeletHasDiskPressure"
+    full = node(condition("Ready", "True"), {"conditions": conditions})
+    await check([full], "has DiskPressure: the node has insufficient disk space")
+
+
+async def test_the_affinity_of_a_volume_is_not_blamed_on_its_pod() -> None:
+    message = "1 node(s) didn't match PersistentVolume's node affinity"
+    kind, pending = pod("a", phase="Pending", **condition("PodScheduled", "False", message))
+    del pending["spec"]["nodeName"]
+    await check([(kind, pending)], message, "decube describe pv")
 
 
 async def test_nodes_that_are_down_or_under_pressure() -> None:
