@@ -39,6 +39,7 @@ _ERRORS_BY_REASON: Final[Mapping[str, type[DecubeError]]] = {
     "Unauthorized": Unauthenticated,
 }
 _GONE_REASONS: Final = ("Expired", "Gone")
+_SERVER_HINT: Final = "try again; if it persists, run `decube doctor` on a server"
 _AGENT_HINT: Final = (
     "`decube nodes list` shows whether the node is ready; `decube doctor` on its machine checks "
     "the agent and its way to the server"
@@ -67,4 +68,5 @@ def error_from_status(status: Mapping[str, Any]) -> DecubeError:
         return TooLarge(message, limit_bytes=0)
     if reason == "ServiceUnavailable" and message.startswith("the agent of "):
         return Unavailable(message, hint=_AGENT_HINT)
-    return _ERRORS_BY_REASON.get(reason, Invalid)(message)
+    kind = _ERRORS_BY_REASON.get(reason, Invalid)
+    return Unavailable(message, hint=_SERVER_HINT) if kind is Unavailable else kind(message)

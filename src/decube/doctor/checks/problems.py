@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from decube.doctor.target import Target
 
 WORKLOADS_CHECK: Final = "cluster/workloads"
-_SOURCES: Final = ("kubernetes", "schedules", "runs")
+_SOURCES: Final = ("kubernetes", "schedules", "runs", "issuers")
 """Other checks apply the rules of the other sources, and of nodes, also without a server."""
 _READ_MAX: Final = 1000
 _SHOWN_MAX: Final = 20

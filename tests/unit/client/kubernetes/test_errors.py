@@ -9,3 +9,9 @@ def test_the_hint_for_an_absent_agent_points_to_its_node() -> None:
     error = error_from_status({"reason": "ServiceUnavailable", "message": message})
     assert isinstance(error, Unavailable)
     assert "decube nodes list" in str(error.details["hint"])
+
+
+def test_a_server_that_responds_is_not_said_to_be_down() -> None:
+    """Without quorum, the default hint advised starting another server."""
+    error = error_from_status({"reason": "Timeout", "message": "the store did not respond"})
+    assert "decube doctor" in str(error.details["hint"])
