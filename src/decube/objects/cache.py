@@ -253,7 +253,9 @@ class Cache(Generic[V]):
 
     async def _watch_store(self, backoff: Backoff) -> None:
         start = Revision(self.revision + 1)
-        request = WatchRequest(range=self.keys, start_revision=start, progress=True)
+        request = WatchRequest(
+            range=self.keys, start_revision=start, progress=True, is_resumed=True
+        )
         async with self._store.watch(request) as batches:
             self._watch, self._comparer = batches, CacheComparer(self._store)
             try:

@@ -226,13 +226,15 @@ class WatchRequest(msgspec.Struct, frozen=True, kw_only=True):
     """Requests every change in `range` from `start_revision` on (0: from the next one on).
 
     With `progress`, an idle watch periodically yields a batch without events, whose revision its
-    consumer can resume from.
+    consumer can resume from. With `is_resumed`, the consumer has seen the revision before the
+    start: a remote store that no longer has it went back in time, and raises `Compacted`.
     """
 
     range: KeyRange
     start_revision: Revision = LATEST
     prev_kv: bool = False
     progress: bool = False
+    is_resumed: bool = False
 
 
 class Event(msgspec.Struct, frozen=True):

@@ -10,11 +10,13 @@ from typing import TYPE_CHECKING
 import pytest
 from tests.support.etcd.migration import Stages, contents, fill, migrate
 from tests.support.peers import etcd_of
-from tests.support.store.backends import embedded, serving
-from tests.support.waiting import WAIT_S_MAX
+from tests.support.store.backends import embedded, remote, serving
+from tests.support.waiting import WAIT_S_MAX, wait_until
 from tools.servers import EtcdProcess
 
 from decube.kit.errors import Compacted, Conflict
+from decube.kit.tasks import cancel_and_wait
+from decube.objects.cache import Cache
 from decube.store.remote import RemoteOptions, RemoteStore
 from decube.store.types import KeyRange, Put, WatchRequest
 
@@ -42,6 +44,23 @@ async def test_a_watch_of_an_emptied_etcd_says_compacted(tmp_path: Path) -> None
         restart_empty(etcd, tmp_path)
         with pytest.raises(Compacted, match="went back from revision 2 to 1"):
             await asyncio.wait_for(anext(watch), WAIT_S_MAX)
+
+
+async def test_a_cache_relists_if_etcd_was_emptied_between_two_watches(tmp_path: Path) -> None:
+    """After an outage of a minute, the next watch knew nothing of the earlier revision."""
+    etcd_of("3.7")
+    with EtcdProcess(tmp_path) as etcd:
+        etcd.ensure_started()
+        async with remote(etcd.etcd_address) as store:
+            await store.put(Put(b"a", b""))
+            cache = Cache(store, KeyRange.prefix(b"a"), view=lambda row: row.key)
+            running = asyncio.create_task(cache.run())
+            await cache.wait_until_loaded()
+            await cancel_and_wait(running)
+            restart_empty(etcd, tmp_path)
+            running = asyncio.create_task(cache.run())
+            await asyncio.to_thread(wait_until, lambda: len(cache) == 0, "the cache has relisted")
+            await cancel_and_wait(running)
 
 
 async def test_a_migration_keeps_its_copy_of_an_emptied_etcd(tmp_path: Path) -> None:

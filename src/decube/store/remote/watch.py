@@ -57,7 +57,7 @@ class RemoteWatch:
         # The first revision that is not complete yet; 0 until the server returned the current one.
         self._next_revision: int = request.start_revision
         # The highest revision that the store is known to have had.
-        self._seen_revision = 0
+        self._seen_revision = request.start_revision - 1 if request.is_resumed else 0
         # Events of whole revisions that are about to be queued.
         self._complete: list[Event] = []
         # Events of a revision whose last fragment has not arrived yet.
