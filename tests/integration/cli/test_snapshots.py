@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import os
 import shutil
 from typing import TYPE_CHECKING
 
@@ -233,6 +234,24 @@ def test_a_server_rejects_a_partly_restored_etcd(
     done = Cli()("up", "--data-dir", str(tmp_path), "--endpoints", endpoint, *ports)
     assert done.returncode == 5
     assert "only a part of a snapshot" in done.stderr
+
+
+def test_a_restore_keeps_the_owner_and_a_mount_point_of_the_data_directory(
+    cli: InnerCli, running: NodeProcess, tmp_path: Path
+) -> None:
+    file, data, store = (tmp_path / name for name in ("config.yaml", "data", "store"))
+    (data / "wal").mkdir(parents=True)
+    os.chown(data, owner := os.geteuid() or 65534, -1)
+    settings = f"node: {{data_dir: {data}}}\netcd: {{data_dir: {store}, wal_dir: {data}/wal}}"
+    location = f"{running.directory / 'data'}/{create_snapshot(cli)}"
+    restore = ("snapshots", "restore", "--from", location, "--config", str(file))
+    file.write_text(f"{settings}\nstore: {{engine: memory}}")
+    assert "engine memory does not read" in cli(*restore).stderr
+    file.write_text(settings)
+    assert cli(*restore, "--dry-run").returncode == 0
+    assert list(data.rglob("*")) == [data / "wal"]
+    assert cli(*restore).returncode == 0
+    assert {path.stat().st_uid for path in (store, *store.rglob("*"))} == {owner}
 
 
 def test_a_restore_fills_the_directories_of_a_configuration_file(

@@ -47,10 +47,15 @@ def creating_target(options: OfflineOptions) -> Iterator[RestoreTarget]:
     Raises `Conflict` if one has files.
     """
     target = _select_target(options)
-    with contextlib.ExitStack() as ownership, contextlib.ExitStack() as cleanup:
-        # Sorted, so that a parent is checked before its child is created.
-        for path in sorted({target.directory, *log_directories(target.settings, target.directory)}):
-            cleanup.callback(_clean_up_directory, path, is_new=_ensure_empty_directory(path))
+    # Sorted, so that a parent is checked before its child is created.
+    paths = sorted({target.directory, *log_directories(target.settings, target.directory)})
+    with contextlib.ExitStack() as cleanup, contextlib.ExitStack() as ownership:
+        for path in paths:
+            is_new = _ensure_empty_directory(path, paths)
+            cleanup.callback(_clean_up_directory, path, paths, is_new=is_new)
+            if is_new and os.geteuid() == 0 and target.directory.exists():
+                owner = target.directory.stat()
+                os.chown(path, owner.st_uid, owner.st_gid, follow_symlinks=False)
             ownership.enter_context(creating_files_for_owner(path))
         yield target
         if not options.dry_run:
@@ -69,18 +74,20 @@ def _select_target(options: OfflineOptions) -> RestoreTarget:
             field="config",
             hint="--to-endpoint fills an empty etcd; `decube cluster restore` restores a cluster",
         )
+    if settings.store.engine == "memory":
+        raise Invalid("the engine memory does not read a restored data directory", field="config")
     etcd = replace(defaults.etcd, data_dir=settings.etcd.data_dir, wal_dir=settings.etcd.wal_dir)
     return RestoreTarget(
         choose_path(settings.node.data_dir, os.environ), replace(defaults, etcd=etcd)
     )
 
 
-def _ensure_empty_directory(directory: Path) -> bool:
-    """Create the directory if needed, and return whether it is new. It must be empty."""
+def _ensure_empty_directory(directory: Path, targets: list[Path]) -> bool:
+    """Create the directory if needed, and return whether it is new. It may hold only `targets`."""
     try:
         is_new = not directory.exists()
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-        entry = next(list_entries(directory), None)
+        entry = next((path for path in list_entries(directory) if path not in targets), None)
     except OSError as error:
         reason = system_reason(error)
         kind = {errno.ENOSPC: Exhausted, errno.EACCES: Denied}.get(error.errno or 0, Unavailable)
@@ -93,9 +100,9 @@ def _ensure_empty_directory(directory: Path) -> bool:
     return is_new
 
 
-def _clean_up_directory(directory: Path, *, is_new: bool) -> None:
+def _clean_up_directory(directory: Path, targets: list[Path], *, is_new: bool) -> None:
     """Return the directory to its original state: empty or absent."""
-    for entry in list_entries(directory):
+    for entry in set(list_entries(directory)).difference(targets):
         if entry.is_dir():
             shutil.rmtree(entry, ignore_errors=True)
         else:
