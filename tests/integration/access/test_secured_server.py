@@ -13,6 +13,7 @@ from tests.support.access.secured import laptop, owner_of, printed_login, secure
 from tests.support.cli import Cli
 from tools.servers import NodeProcess
 
+from decube.cli.kv.target import EtcdTarget
 from decube.cli.options import Server
 from decube.client.rest import RestClient
 from decube.client.tls import ClientTls
@@ -156,3 +157,4 @@ def test_a_given_ca_keeps_the_address_of_the_local_server(
     token = server.directory / "token"
     token.write_text(succeed(owner, "access", "tokens", "create", "carol"))
     assert "carol" in succeed(owner, "whoami", "--token-file", str(token), *ca)
+    assert EtcdTarget(cacert=ca_of(server), token_file=token).with_owner_certificate().cert is None

@@ -16,6 +16,7 @@ from decube.cli.server_selection import local_data_directory, open_client, read_
 from decube.client.hints import HINTS_BY_REASON
 from decube.client.rest import DEFAULT_ADDRESS, RestClient
 from decube.client.tls import handshake_error
+from decube.client.tokens import is_token_given
 from decube.kit.errors import NOT_SENT, Invalid, Unavailable, system_reason
 from decube.kit.net.unix_sockets import OWNER_SOCKET
 from decube.store.types import LeaseId
@@ -56,7 +57,11 @@ class EtcdTarget(Credentials):
         if self.endpoints.strip(", "):
             return self
         path: Path | None = local_data_directory() / OWNER_SOCKET
-        if self.address is not DEFAULT_ADDRESS or self.cacert is None:
+        if (
+            self.address is not DEFAULT_ADDRESS
+            or self.cacert is None
+            or is_token_given(self.token_file)
+        ):
             path = self._client().destination.socket
         server = None if path is None else read_secured_server(path.parent)
         if server is None:
