@@ -128,8 +128,8 @@ class NotificationSender:
         self._delivery = delivery
         self._clock = clock
         self._backoffs: dict[str, _DestinationBackoff] = {}
-        self._reported: set[bytes] = set()
-        """The outbox keys whose failure is stored, so that their retries write nothing."""
+        self._reported: dict[bytes, bytes] = {}
+        """The key of each outbox key's stored failure, so that its retries write nothing."""
         self._is_leader = is_leader
         self.dropped = 0
         """The number of notifications that this server has given up."""
@@ -184,6 +184,8 @@ class NotificationSender:
         error, wait_s = await self._deliver_with_backoff(entry.view.id, run, receiver, awaited)
         if error is None:
             await self._delete_notification(entry.row, Delete(KeyRange(key)))
+            # The callback URLs of a job share a key, so those that still fail must store it again.
+            self._reported = {item: other for item, other in self._reported.items() if other != key}
             return None
         failure = DeliveryFailure(
             job=run.spec.job,
@@ -201,7 +203,7 @@ class NotificationSender:
             await self._delete_notification(entry.row)
             return None
         if entry.row.key not in self._reported:
-            self._reported.add(entry.row.key)
+            self._reported[entry.row.key] = key
             log.info("a notification waits for its receiver")
             await self._store_failure(key, failure)
         return wait_s
@@ -254,7 +256,7 @@ class NotificationSender:
 
     async def _delete_notification(self, row: KeyValue, *also: Delete) -> None:
         await self._store.txn(Txn(success=(Delete(KeyRange(row.key)), *also)))
-        self._reported.discard(row.key)
+        self._reported.pop(row.key, None)
 
 
 def _redacted_reason(error: DecubeError, receiver: Notification) -> str:

@@ -224,3 +224,17 @@ async def test_a_failure_expires_after_a_day(scene: Scene, hours: int, reasons: 
     now = scene.clock.now()
     await delete_expired_failures(scene.store, now + timedelta(hours=hours))
     assert [failure.reason for failure in await list_failures(scene.store, now)] == reasons
+
+
+async def test_a_failure_returns_after_the_success_of_another_callback(scene: Scene) -> None:
+    scene.receivers.failing["bad.test"] = Unavailable("bad.test did not respond")
+    await scene.end(ended_run(1, callback_url="https://bad.test"))
+    async with scene.sender():
+        await wait_until_asleep(scene.clock)
+        await scene.end(ended_run(2, callback_url="https://good.test"))
+        await scene.wait_for_outbox(1)
+        async with asyncio.timeout(WAIT_S_MAX):
+            while not (failures := await list_failures(scene.store, scene.clock.now())):
+                await wait_until_asleep(scene.clock)
+                await scene.clock.advance(60)
+    assert failures[0].is_retried
