@@ -167,6 +167,18 @@ async def test_an_edit_outlasts_a_restart_and_the_visit_to_the_provider(tmp_path
             assert "half-written" not in await page.evaluate("JSON.stringify(sessionStorage)")
 
 
+async def test_a_secret_is_not_stored_for_the_visit_to_the_provider(tmp_path: Path) -> None:
+    with oidc_provider(tmp_path) as provider, protected(provider, tmp_path) as node:
+        url = provider.redirect = f"http://{node.rest_address}/"
+        async with visiting(f"{url}#/create", []) as page:
+            await sign_in(page)
+            await page.locator(".cm-content").fill("kind: Secret # hunter2")
+            node.kill()
+            node.ensure_started()
+            await sign_in(page)
+            assert "hunter2" not in await page.locator(".cm-content").inner_text()
+
+
 def test_an_unreachable_provider_is_a_problem_of_a_healthy_server(tmp_path: Path) -> None:
     """Only the log said why none of its users could sign in."""
     with oidc_provider(tmp_path) as provider:

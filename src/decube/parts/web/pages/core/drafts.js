@@ -1,7 +1,7 @@
 // Unsaved edits. They outlast their views, and a session that the server ends: they are then
 // suspended until the same user signs in again. A sign-out, or another user, discards them.
 //
-// They can contain Secrets, so they leave the memory only for the visit to an identity provider.
+// They leave the memory only for the visit to an identity provider, and never with a Secret.
 import { useLayoutEffect, useState } from "./html.js";
 import { onSession, rejection, token } from "./session.js";
 
@@ -61,8 +61,11 @@ export function setDraftOwner(user) {
 
 /** Keep the suspended edits for the next load of the page in this tab. */
 export function storeDrafts() {
+  const text = JSON.stringify(suspended);
+  // Browsers save the session storage on disk. Without a copy there, they ask before they leave.
+  if (!suspended || /\bSecret\b/.test(text)) return;
   try {
-    if (suspended) sessionStorage.setItem(STORED, JSON.stringify(suspended));
+    sessionStorage.setItem(STORED, text);
     suspended = null;
   } catch {
     // They exceed the quota, so the browser asks before it leaves.
