@@ -7,15 +7,16 @@ from datetime import timedelta
 from typing import TYPE_CHECKING
 
 import pytest
+from tests.support.cli import Cli
+from tests.support.network.http_server import responding, send
 from tests.support.waiting import wait_until
 
 from decube.kit.clock import SystemClock
 from decube.model.timestamps import rfc3339
 
 if TYPE_CHECKING:
+    from http.server import BaseHTTPRequestHandler
     from pathlib import Path
-
-    from tests.support.cli import Cli
 
 
 @pytest.fixture(scope="module")
@@ -110,3 +111,19 @@ def test_a_run_starts_by_itself_at_its_time(cli: Cli, job: str) -> None:
 
     wait_until(has_run, f"the run of {at}")
     assert found["last_time"] == at
+
+
+def test_a_job_is_deleted_on_a_server_without_triggers() -> None:
+    """The command failed after the deletion, when it looked for the job's triggers."""
+
+    def respond(request: BaseHTTPRequestHandler) -> None:
+        if request.command == "DELETE":
+            send(request, b'{"deleted": true}')
+        elif request.path.endswith("/local-access"):
+            send(request, b'{"file": "", "proof": ""}')
+        else:
+            send(request, b'{"error": {"code": "unknown_route", "message": "no route"}}', 404)
+
+    with responding(respond) as address:
+        deleted = Cli({"DECUBE_ADDRESS": address})("jobs", "delete", "report")
+    assert (deleted.returncode, deleted.stdout) == (0, "job/report deleted\n"), deleted.stderr

@@ -20,7 +20,15 @@ from decube.cli.terminal.output import OutputFormat, print_line
 from decube.cli.terminal.table import Columns, escape_controls, print_table
 from decube.client.rest import RestClient
 from decube.client.routes import JOBS, SCHEDULES, TRIGGERS
-from decube.kit.errors import AlreadyExists, Conflict, Denied, Invalid, NotFound, system_reason
+from decube.kit.errors import (
+    AlreadyExists,
+    Conflict,
+    Denied,
+    Invalid,
+    NotFound,
+    Unimplemented,
+    system_reason,
+)
 
 _STEP_COLUMNS: Final = Columns(("Step", "Needs", "When", "Does"), required=3, free_text="Does")
 
@@ -105,7 +113,7 @@ def _names_referring_to(client: RestClient, path: str, job: str) -> list[str]:
     """Return the names of a job's schedules or triggers, none if the user may not list them."""
     try:
         items = read_all_pages(client, path, {}).items
-    except (Denied, NotFound):  # older servers have no triggers
+    except (Denied, Unimplemented):  # older servers have no triggers
         return []
     return [item["name"] for item in items if item["job"] == job]
 
