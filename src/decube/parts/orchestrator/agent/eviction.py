@@ -30,6 +30,7 @@ from decube.parts.orchestrator.agent.runtime.cri_config import (
 )
 from decube.parts.orchestrator.agent.runtime.logs import pod_log_directory
 from decube.parts.orchestrator.model.metadata import ObjectKey, is_terminating, key_of, uid_of
+from decube.parts.orchestrator.model.nodes import DISK_PRESSURE, MEMORY_PRESSURE, PID_PRESSURE
 from decube.parts.orchestrator.model.pods import (
     disk_backed_empty_dir_names,
     has_critical_priority,
@@ -50,7 +51,6 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.agent.pods.manager import PodManager
     from decube.parts.orchestrator.model.api import Pod
 
-MEMORY_PRESSURE, DISK_PRESSURE, PID_PRESSURE = "MemoryPressure", "DiskPressure", "PIDPressure"
 _AVAILABLE_MEMORY_BYTES_MIN: Final = 100 * 2**20
 _FREE_PIDS_FRACTION_MIN: Final = 0.05
 _PRESSURE_CHECK_INTERVAL_S: Final = 10.0

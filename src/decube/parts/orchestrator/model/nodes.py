@@ -19,10 +19,11 @@ LABEL_OS: Final = "kubernetes.io/os"
 LABEL_ZONE: Final = "topology.kubernetes.io/zone"
 SIMULATED_PROVIDER: Final = "simulated://"
 """The prefix of `spec.providerID` on simulated nodes."""
+MEMORY_PRESSURE, DISK_PRESSURE, PID_PRESSURE = "MemoryPressure", "DiskPressure", "PIDPressure"
 _PRESSURE_REASONS: Final = {
-    "MemoryPressure": ("memory", "KubeletHasSufficientMemory", "KubeletHasInsufficientMemory"),
-    "DiskPressure": ("disk space", "KubeletHasNoDiskPressure", "KubeletHasDiskPressure"),
-    "PIDPressure": ("process IDs", "KubeletHasSufficientPID", "KubeletHasInsufficientPID"),
+    MEMORY_PRESSURE: ("memory", "KubeletHasSufficientMemory", "KubeletHasInsufficientMemory"),
+    DISK_PRESSURE: ("disk space", "KubeletHasNoDiskPressure", "KubeletHasDiskPressure"),
+    PID_PRESSURE: ("process IDs", "KubeletHasSufficientPID", "KubeletHasInsufficientPID"),
 }
 
 

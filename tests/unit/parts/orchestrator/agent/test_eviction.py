@@ -5,12 +5,11 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from decube.parts.orchestrator.agent.eviction import (
-    MEMORY_PRESSURE,
-    PID_PRESSURE,
     first_pod_to_evict,
     storage_limit_eviction_message,
 )
 from decube.parts.orchestrator.agent.host_stats import disk_usage_bytes
+from decube.parts.orchestrator.model.nodes import MEMORY_PRESSURE, PID_PRESSURE
 
 if TYPE_CHECKING:
     from pathlib import Path
