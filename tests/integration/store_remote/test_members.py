@@ -11,6 +11,7 @@ from tests.support.peers import PATIENT_ETCDCTL, peer
 from tests.support.store.backends import Scene, remote, take_events
 from tests.support.waiting import wait_until
 
+from decube.kit.backoff import BackoffPolicy
 from decube.kit.errors import Unavailable
 
 if TYPE_CHECKING:
@@ -75,7 +76,9 @@ async def test_a_learner_that_is_listed_first_is_skipped(
         async with scene.watch() as batches:
             await scene.put("a")
             assert len(await take_events(batches, 1)) == 1
-    async with remote(learner.etcd_address, request_timeout_s=0.5) as store:
+    # So eager that a retry would start just before the deadline, and hide the cause.
+    eager = BackoffPolicy(initial_s=1e-6, max_s=1e-6)
+    async with remote(learner.etcd_address, request_timeout_s=0.5, backoff=eager) as store:
         with pytest.raises(Unavailable, match="learner"):
             await Scene(store, "remote-etcd").put("a")
 

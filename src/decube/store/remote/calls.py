@@ -29,6 +29,8 @@ Response = TypeVar("Response")
 REQUIRE_LEADER: Final[Metadata] = (("hasleader", "true"),)
 
 _USER_REJECTED: Final = "user_rejected"
+_ATTEMPT_S_MIN: Final = 0.25
+"""A retry that times out hides the cause, and leaves the outcome of a rejected write unknown."""
 
 
 class RpcCaller:
@@ -87,11 +89,8 @@ class RpcCaller:
             backoff = backoff or Backoff(self._options.backoff, clock=self._clock)
             delay_s = backoff.next_delay_s()
             is_retryable = idempotent or failure.details.get("reason") in NOT_EXECUTED
-            is_last = (
-                self._clock.monotonic_s() + delay_s >= deadline_s
-                or self._should_stop_retrying(backoff)
-            )
-            if not is_retryable or is_last:
+            left_s = self._seconds_until_deadline(deadline_s) - delay_s
+            if not is_retryable or self._should_stop_retrying(backoff, left_s):
                 raise failure
             await self._clock.sleep(delay_s)
 
@@ -114,7 +113,9 @@ class RpcCaller:
         )
         return await send(member, metadata, self._seconds_until_deadline(deadline_s))
 
-    def _should_stop_retrying(self, backoff: Backoff) -> bool:
+    def _should_stop_retrying(self, backoff: Backoff, left_s: float) -> bool:
+        if left_s <= min(_ATTEMPT_S_MIN, self._options.request_timeout_s / 2):
+            return True
         endpoints = len(self._options.endpoints)
         return not self._options.patient and backoff.failures >= endpoints
 
