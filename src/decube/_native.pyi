@@ -194,7 +194,7 @@ class Engine:
         """Return the token that authenticates this server to its peers while etcd auth is on."""
 
     def range(self, request: RangeRequest) -> RangeResult:
-        """Read at one revision in the caller's thread, without using the disk.
+        """Read at one revision in the caller's thread, which waits for values on disk.
 
         Kinds: `key_empty`, `compacted` (compact_revision), `future_revision` (current).
         """

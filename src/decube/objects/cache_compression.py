@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from operator import attrgetter
+from struct import Struct
 from typing import TYPE_CHECKING, Final, Generic, cast
 
 from decube._native import lz4_compress, lz4_decompress
@@ -25,6 +26,7 @@ _DICTIONARY_BYTES_MAX: Final = 16 * 1024
 _DICTIONARY_TO_MEDIAN_MAX: Final = 4
 """A dictionary stays in memory as long as any value of its batch, and is indexed for each."""
 _COMPRESSED: Final = cast("bytes", None)
+_unpack_size: Final = Struct("<I").unpack_from
 _fields_of: Final = attrgetter(*KeyValue.__struct_fields__)
 _value_field: Final[Callable[[KeyValue], bytes]] = vars(KeyValue)["value"].__get__
 
@@ -43,7 +45,7 @@ class _CompressedRow(KeyValue, frozen=True, gc=False):
     @property
     def value_size(self) -> int:
         value = _value_field(self)
-        return int.from_bytes(self.block[:4], "little") if value is _COMPRESSED else len(value)
+        return _unpack_size(self.block)[0] if value is _COMPRESSED else len(value)
 
     def __repr__(self) -> str:
         return repr(KeyValue(*_fields_of(self)))  # The dictionary is another object.

@@ -82,7 +82,7 @@ class KubernetesControlPlanePart(Part):
         """With a `node_inventory`, the REST port also serves Mube's routes.
 
         A node without a heartbeat for `node_grace_s` is marked as not ready. While
-        `is_store_remote`, reads prefer the watch caches.
+        `is_store_remote`, single objects are also read from the watch caches.
         """
         self._node_grace_s = node_grace_s
         self._pod_tunnel = pod_tunnel

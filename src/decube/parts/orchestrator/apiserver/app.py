@@ -56,7 +56,8 @@ if TYPE_CHECKING:
 
 _OK, _INTERNAL = 200, 500
 _SLICE_BYTES: Final = 128 * 1024
-_PROTOBUF_BYTES_PER_UNIT: Final = 500
+_PROTOBUF_BYTES_PER_UNIT: Final = 200
+"""The conversion releases the GIL, so a thread pays from about a millisecond on."""
 """For `kit.offload`: the Rust core converts much faster than Python decodes."""
 _START: Final = "http.response.start"
 _BODY: Final = "http.response.body"

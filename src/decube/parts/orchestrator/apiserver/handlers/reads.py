@@ -379,28 +379,27 @@ async def list_response(
     """Return a list response in the format of `Accept`, chunked if large. Raises `StatusError`."""
     encoder = _ListEncoder(kind, request, now)
     rows = await listing.next_chunk()
-    head, items = encoder.list_envelope_fields(), await encoder.encode_items(rows)
+    head, items = encoder.list_envelope_fields(), [await encoder.encode_items(rows)]
     if request.responds_in_protobuf:
-        items = await _buffer_protobuf_list_items(listing, encoder, items)
+        items += await _buffer_protobuf_list_items(listing, encoder)
     warnings = _unreadable_object_warnings(kind, listing.unreadable_object_reasons())
     if not listing.is_complete:
         return ChunkedResponse(
-            _encode_list_in_chunks(listing, encoder, head, items), warnings=warnings
+            _encode_list_in_chunks(listing, encoder, head, b"".join(items)), warnings=warnings
         )
     head["metadata"] = encoder.list_metadata(listing)
-    body = b'%b,"%b":[%b]}' % (_encode_unclosed_json_object(head), encoder.items_field, items)
+    body = b"".join([encoder.encode_opening(head), *items, b"]}"])
     return add_warning_headers(Response(200, body), warnings)
 
 
-async def _buffer_protobuf_list_items(
-    listing: ListIterator, encoder: _ListEncoder, first: bytes
-) -> bytes:
-    """Buffer a list's items up to a size limit, because a protobuf list cannot be streamed."""
-    chunks, size = [first], len(first)
+async def _buffer_protobuf_list_items(listing: ListIterator, encoder: _ListEncoder) -> list[bytes]:
+    """Buffer further items up to a size limit, because a protobuf list cannot be streamed."""
+    parts, size = [], 0
     while not listing.is_complete and size < _PROTOBUF_LIST_BYTES_MAX:
-        chunks.append(await encoder.encode_items(await listing.next_chunk()))
-        size += len(chunks[-1])
-    return b",".join(filter(None, chunks))
+        if items := await encoder.encode_items(await listing.next_chunk()):
+            parts += [b",", items]
+            size += len(items)
+    return parts
 
 
 def _unreadable_object_warnings(kind: ResourceKind, unreadable: dict[bytes, str]) -> list[str]:
@@ -416,7 +415,7 @@ async def _encode_list_in_chunks(
     listing: ListIterator, encoder: _ListEncoder, head: dict[str, Any], items: bytes
 ) -> AsyncGenerator[bytes]:
     """Yield a list in chunks. `metadata` comes last, since `continue` is only known at the end."""
-    yield b'%b,"%b":[%b' % (_encode_unclosed_json_object(head), encoder.items_field, items)
+    yield encoder.encode_opening(head) + items
     while not listing.is_complete:
         if items := await encoder.encode_items(await listing.next_chunk()):
             yield b"," + items
@@ -437,7 +436,11 @@ class _ListEncoder:
         self._encode_item = (
             stored_object_to_response_json if has_type_meta else stored_object_to_list_item_json
         )
-        self.items_field = b"rows" if self._representation == "Table" else b"items"
+
+    def encode_opening(self, head: dict[str, Any]) -> bytes:
+        """Encode the top-level fields of the list, up to its first item."""
+        field = "rows" if self._representation == "Table" else "items"
+        return msgspec.json.encode({**head, field: []}).removesuffix(b"]}")
 
     def list_envelope_fields(self) -> dict[str, Any]:
         """Return the top-level fields of the list, other than its items and `metadata`."""
@@ -480,8 +483,3 @@ class _ListEncoder:
             encode = stored_object_to_metadata_json
             return b",".join([item % encode(kind, row.value, row.mod_revision) for row in rows])
         return b",".join([self._encode_item(kind, row.value, row.mod_revision) for row in rows])
-
-
-def _encode_unclosed_json_object(head: dict[str, Any]) -> bytes:
-    """Encode an object as JSON without its closing brace."""
-    return msgspec.json.encode(head)[:-1]

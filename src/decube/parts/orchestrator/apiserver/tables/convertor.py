@@ -94,9 +94,7 @@ def _to_table_row(
     # The columns of kinds with two versions read the stored one.
     is_converted = kind.group == EVENTS_GROUP or is_autoscaling_v1_hpa(kind)
     printed = _FULL_DECODER.decode(row.value) if is_converted else obj
-    table_row: dict[str, Any] = {
-        "cells": [_render_cell(column, printed, now) for column in columns]
-    }
+    table_row: dict[str, Any] = {"cells": _render_cells(columns, printed, now)}
     if include == "Object":
         table_row["object"] = obj
     elif include != "None":
@@ -105,11 +103,14 @@ def _to_table_row(
     return table_row
 
 
-def _render_cell(column: Column, obj: Object, now: datetime) -> object:
-    try:
-        return column.cell(obj, now)
-    except Exception:  # noqa: BLE001 - one malformed field must not fail the table
-        return "<invalid>"
+def _render_cells(columns: Sequence[Column], obj: Object, now: datetime) -> list[object]:
+    cells = []
+    for column in columns:
+        try:
+            cells.append(column.cell(obj, now))
+        except Exception:  # noqa: BLE001 - one malformed field must not fail the table
+            cells.append("<invalid>")
+    return cells
 
 
 def partial_object_metadata(obj: Object) -> Object:

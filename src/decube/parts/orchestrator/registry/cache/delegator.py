@@ -1,7 +1,8 @@
 """Serves a GET or LIST from the watch cache or from the store, like upstream's `CacheDelegator`.
 
-The embedded store of a primary is read directly, which is cheapest except for Secrets. Etcd or a
-standby's primary is shared by all servers, so objects come from this server's cache where possible:
+Objects come from this server's cache where possible: etcd or a standby's primary is shared by all
+servers, and the embedded store has its values on disk. A primary always reads consistently, and
+gets a single object from its embedded store, which is cheaper.
 
     request                              the store is asked for
     `resourceVersion` 0, or a cached one nothing
@@ -90,7 +91,9 @@ class CacheDelegator:
     ) -> KeyValue:
         """Read one object. Raises `StatusError` if it is missing or undecodable."""
         kind = watch_cache.kind
-        is_batched = self._gets_in_flight[watch_cache] >= _DIRECT_GETS_MAX
+        is_concurrent = self._gets_in_flight[watch_cache] >= _DIRECT_GETS_MAX
+        # The cache has Secrets decrypted.
+        is_batched = is_concurrent and (self._is_store_remote() or kind is SECRETS)
         if is_batched or self.can_serve_without_store_read(watch_cache, revision_min):
             store = self._store_for_request(watch_cache, revision_min)
         else:
@@ -119,11 +122,8 @@ class CacheDelegator:
         return IndexedListIterator(store, query, watch_cache.cache, wait_until_fresh)
 
     def _store_for_request(self, watch_cache: WatchCache, revision_min: int | None) -> Store:
-        store: Store = self._store
-        # The cache has Secrets decrypted.
-        if self._is_store_remote() or watch_cache.kind is SECRETS:
-            take_snapshot = partial(self._take_snapshot, watch_cache, revision_min)
-            store = _WatchCacheSnapshotStore(self._store, take_snapshot)
+        take_snapshot = partial(self._take_snapshot, watch_cache, revision_min)
+        store = _WatchCacheSnapshotStore(self._store, take_snapshot)
         return store_with_version_conversion(store, watch_cache.kind, self._converter)
 
     async def _take_snapshot(

@@ -15,7 +15,7 @@ from decube.parts.orchestrator.registry.storage.selection import (
     decode_indexed_fields,
 )
 from decube.parts.orchestrator.registry.storage.unreadable import unreadable_reason
-from decube.store.pages import next_page_key_limit
+from decube.store.pages import PAGE_KEYS_MAX, next_page_key_limit
 from decube.store.types import LATEST, KeyRange, KeyValue, RangeRequest, RangeResult, Revision
 
 if TYPE_CHECKING:
@@ -61,6 +61,12 @@ class ListResult(NamedTuple):
     rows: list[KeyValue]
     revision: int
     unreadable: dict[bytes, str]
+
+
+class CachedPage(RangeResult, frozen=True):
+    """A page from the watch cache. Its rows are readable, so a list need not look at each."""
+
+    size_bytes: int
 
 
 class ListIterator:
@@ -115,36 +121,44 @@ class ListIterator:
         rows: list[KeyValue] = []
         size = 0
         while size < CHUNK_BYTES and not self.is_complete:
-            result = await self._read_unfiltered_chunk()
-            selected = self._filter_and_advance_cursor(result)
+            page = await self._read_unfiltered_chunk()
+            if isinstance(page, CachedPage) and self._query.selection.matches_everything:
+                selected, scanned = list(page.kvs), len(page.kvs)
+                size += page.size_bytes
+            else:
+                selected, scanned = self._filter(page)
+                size += sum(row.value_size for row in selected)
             rows += selected
-            size += sum(row.value_size for row in selected)
+            self._selected += len(selected)
+            self._advance_cursor(page, scanned)
         return rows
 
-    def _filter_and_advance_cursor(self, result: RangeResult) -> list[KeyValue]:
-        """Return the stored objects that match the selectors, and advance the list's position."""
-        selection, limit = self._query.selection, self._query.limit
-        rows, matches_everything = [], selection.matches_everything
-        for index, row in enumerate(result.kvs):
+    def _filter(self, page: RangeResult) -> tuple[list[KeyValue], int]:
+        """Return the matching objects up to the list's limit, and how many rows it scanned."""
+        rows, matches_everything = [], self._query.selection.matches_everything
+        for scanned, row in enumerate(page.kvs, 1):
             view = self._cached_indexed_fields(row)
             if view is None and not self._check_readable_or_record_skip(row):
                 continue
             if matches_everything or self._matches_selectors(row, view):
                 rows.append(row)
-                self._selected += 1
-            if limit and self._selected >= limit:
-                self.is_complete = True
-                if result.more or index + 1 < len(result.kvs):
-                    last = row.key.decode(errors="surrogateescape")
-                    position = ListCursor(ResourceVersion(self.revision), last)
-                    self.token = encode_cursor(position, self._digest)
-                    if matches_everything:
-                        self.remaining = result.count - index - 1
-                return rows
-        self.is_complete = not result.more
-        if result.more:
-            self._keys = KeyRange(result.kvs[-1].key + b"\0", self._keys.end)
-        return rows
+                if self._selected + len(rows) == self._query.limit:
+                    return rows, scanned
+        return rows, len(page.kvs)
+
+    def _advance_cursor(self, page: RangeResult, scanned: int) -> None:
+        has_more = page.more or scanned < len(page.kvs)
+        self.is_complete = not has_more or 0 < self._query.limit <= self._selected
+        if not has_more:
+            return
+        last_key = page.kvs[scanned - 1].key
+        self._keys = KeyRange(last_key + b"\0", self._keys.end)
+        if self.is_complete:
+            last = last_key.decode(errors="surrogateescape")
+            position = ListCursor(ResourceVersion(self.revision), last)
+            self.token = encode_cursor(position, self._digest)
+            if self._query.selection.matches_everything:
+                self.remaining = page.count - scanned
 
     def unreadable_object_reasons(self) -> dict[bytes, str]:
         """Return the undecodable objects that this LIST skipped, or will skip on later pages."""
@@ -186,7 +200,10 @@ class ListIterator:
         except Compacted as error:
             raise self._expired_revision_error() from error
         self.revision = self.revision or result.revision
-        self._keys_max = next_page_key_limit(result.kvs, CHUNK_BYTES)
+        if isinstance(result, CachedPage):  # Unlike etcd, the cache stops at `bytes_max`.
+            self._keys_max = min(4 * len(result.kvs), PAGE_KEYS_MAX)
+        else:
+            self._keys_max = next_page_key_limit(result.kvs, CHUNK_BYTES)
         return result
 
     def _expired_revision_error(self) -> StatusError:

@@ -1,4 +1,4 @@
-"""With a remote store, reads come from the watch cache and return what the store would."""
+"""Reads come from the watch cache and return what the store would."""
 
 from __future__ import annotations
 
@@ -275,3 +275,30 @@ async def test_a_primary_selects_without_reading_objects(
         primary, f"{MAPS}?labelSelector=digit=1&continue={first['metadata']['continue']}"
     )
     assert names(first) + names(rest) == ["map-01", "map-11"]
+
+
+async def test_a_primary_lists_the_same_pages_from_its_cache_as_from_its_store(
+    link: Link, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(freshness, "_PROGRESS_WAITS_S", (WAIT_S_MAX,))
+    primary = OwnApi(link)
+    await primary.start()
+    for name in NAMES:  # Three fill a chunk.
+        new = {"metadata": {"name": name}, "data": {"text": "x" * 50_000}}
+        await primary.send(Request("POST", MAPS, new))
+    cache = primary.watch_caches.for_kind(CONFIG_MAPS).cache
+    await cache.wait_until_loaded()
+
+    async def read_pages(limit: int) -> list[dict[str, Any]]:
+        pages = [await read(primary, f"{MAPS}?limit={limit}")]
+        while token := pages[-1]["metadata"].get("continue"):
+            pages.append(await read(primary, f"{MAPS}?limit={limit}&continue={token}"))
+        assert [name for page in pages for name in names(page)] == NAMES
+        return pages
+
+    limits, link.object_reads = (0, 3, 5, 12, 13), 0
+    cached = [await read_pages(limit) for limit in limits]
+    assert (link.object_reads, list(map(len, cached))) == (0, [1, 4, 3, 1, 1])
+    cache.is_rolled_back = True
+    assert [await read_pages(limit) for limit in limits] == cached
+    assert link.object_reads
