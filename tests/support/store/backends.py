@@ -6,7 +6,7 @@ import asyncio
 import itertools
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, TypeVar
 
 from prometheus_client import CollectorRegistry
 from tests.support.peers import ETCD_VERSIONS
@@ -124,7 +124,7 @@ async def on_tikv(*endpoints: str) -> AsyncIterator[TikvPort]:
 
 @asynccontextmanager
 async def remote(
-    *addresses: str, request_timeout_s: float = WAIT_S_MAX, **options: Any
+    *addresses: str, request_timeout_s: float = WAIT_S_MAX, **options: object
 ) -> AsyncIterator[RemoteStore]:
     """Connect to etcd endpoints."""
     store = await RemoteStore.connect(
