@@ -3,7 +3,7 @@
 from typing import Final, NamedTuple
 
 from decube.client.kubernetes.client import KubernetesClient
-from decube.kit.errors import Invalid, NotFound
+from decube.kit.errors import Conflict, Invalid, NotFound
 from decube.parts.orchestrator.model.api import PersistentVolume
 from decube.parts.orchestrator.model.kinds import NODES, PERSISTENT_VOLUMES
 from decube.parts.orchestrator.model.local_volumes import (
@@ -90,7 +90,10 @@ async def read_inventory(api: KubernetesClient) -> list[LocalVolume]:
 
 
 async def find_volume(api: KubernetesClient, name: str, node: str = "") -> LocalVolume:
-    """Return the local volume with a name. Raises `DecubeError`."""
+    """Return the local volume with a name. Raises `DecubeError`.
+
+    An orphan is rejected while another node's PersistentVolume has its name, as after a rename.
+    """
     inventory = await read_inventory(api)
     matches = [local for local in inventory if local.name == name and node in ("", local.node)]
     if not matches:
@@ -98,6 +101,13 @@ async def find_volume(api: KubernetesClient, name: str, node: str = "") -> Local
     if len(matches) > 1:
         nodes = ", ".join(local.node for local in matches)
         raise Invalid(f"several nodes have {name}: {nodes}", field="node", hint="add --node")
+    for other in inventory:
+        if other.name == name and other.volume is not None and other is not matches[0]:
+            raise Conflict(
+                f"the PersistentVolume {name} still belongs to the node {other.node}",
+                hint="to move it, scale its workload to zero, set its reclaim policy to Retain, "
+                "delete its claim and the PersistentVolume, and run `decube volumes adopt`",
+            )
     return matches[0]
 
 
