@@ -64,11 +64,14 @@ def wait_until_gone(cluster: Cluster, volume: Volume) -> None:
     )
 
 
-def start_pod(cluster: Cluster, claim: str) -> None:
+def start_pod(cluster: Cluster, claim: str, script: str = "", **container: object) -> None:
+    if script:
+        container["command"] = ["sh", "-c", script]
     mount = {"name": "data", "mountPath": "/data"}
     cluster.run_pod(
         claim,
-        containers=[{"name": "main", "image": IMAGE, "volumeMounts": [mount]}],
+        containers=[{"name": "main", "image": IMAGE, "volumeMounts": [mount], **container}],
+        terminationGracePeriodSeconds=60 if script else 1,
         volumes=[{"name": "data", "persistentVolumeClaim": {"claimName": claim}}],
     )
 
@@ -182,3 +185,77 @@ def test_a_node_only_reports_about_its_own_volumes(cluster: Cluster) -> None:
         (("get", "pv", "-l", "volumes.decube.io/node=two", *as_one), "Forbidden"),
     ):
         assert expected in cluster.kubectl(*command, is_ok=False)
+
+
+@pytest.mark.slow
+def test_adopting_on_a_renamed_node_names_the_steps(cluster: Cluster) -> None:
+    """It only said that the PersistentVolume already exists."""
+    volume = write_volume(cluster, "renamed")
+    orphans = {"volumes.decube.io/orphans": json.dumps({volume.name: {"claim": "default/renamed"}})}
+    metadata = {"name": "new", "annotations": orphans}
+    cluster.objects.apply({"apiVersion": "v1", "kind": "Node", "metadata": metadata})
+    error = volumes(cluster, "adopt", volume.name, "--node", "new", is_ok=False)
+    cluster.kubectl("delete", "node", "new")
+    assert "still belongs to the node one" in error
+
+
+STOPS_ON_REQUEST = """
+trap 'until rm /data/stop; do sleep 0.1; done; echo end >> /data/file; exit' TERM
+echo start >> /data/file
+while :; do sleep 0.1; done
+"""
+
+
+def wait_for_lines(volume: Volume, expected: str) -> None:
+    wait_until(lambda: volume.file.read_text().split()[1:] == expected.split(), expected)
+
+
+@pytest.mark.slow
+def test_a_restored_pod_waits_for_the_pod_that_had_replaced_it(cluster: Cluster) -> None:
+    """Both wrote to the volume for the whole grace period."""
+    volume = write_volume(cluster, "exclusive")
+    start_pod(cluster, "exclusive", STOPS_ON_REQUEST)
+    in_pod(cluster, "exclusive", "touch /data/stop")
+    decube(cluster, "snapshots", "create", "first-pod")
+    cluster.delete_pods("exclusive")
+    start_pod(cluster, "exclusive", STOPS_ON_REQUEST)
+    wait_for_lines(volume, "start end start")
+    decube(cluster, "snapshots", "restore", "first-pod", "--yes")
+    cluster.wait_for_event("exclusive", "waiting for the deleted pod exclusive")
+    volume.file.with_name("stop").touch()
+    wait_for_lines(volume, "start end start end start")
+
+
+@pytest.mark.slow
+def test_a_pod_runs_again_if_a_restore_undoes_its_deletion(cluster: Cluster) -> None:
+    """It ended for good, despite `restartPolicy: Always`."""
+    volume = write_volume(cluster, "undeleted")
+    start_pod(cluster, "undeleted", STOPS_ON_REQUEST)
+    cluster.wait_for_ready_pods("undeleted")
+    decube(cluster, "snapshots", "create", "running")
+    cluster.kubectl("delete", "pod", "undeleted", "--wait=false")
+    decube(cluster, "snapshots", "restore", "running", "--yes")
+    cluster.run_pod("after-restore")  # It shows that the agent has listed the pods again.
+    cluster.wait_for_ready_pods("after-restore")
+    volume.file.with_name("stop").touch()
+    wait_for_lines(volume, "start end start")
+
+
+@pytest.mark.slow
+def test_an_adopted_container_restarts_without_the_server(cluster: Cluster) -> None:
+    """Only the agent that had started a container knew its Secrets and volumes."""
+    agent, volume = cluster.agents[0], write_volume(cluster, "offline")
+    cluster.kubectl("create", "secret", "generic", "offline", "--from-literal=WORD=secret")
+    script = "echo $WORD >> /data/file; until rm /data/stop; do sleep 0.1; done"
+    start_pod(cluster, "offline", script, envFrom=[{"secretRef": {"name": "offline"}}])
+    cluster.wait_for_ready_pods("offline")
+    agent.stop()
+    agent.start()
+    cluster.run_pod("after-restart")  # It takes longer than the adoption.
+    cluster.wait_for_ready_pods("after-restart")
+    cluster.stop()
+    try:
+        volume.file.with_name("stop").touch()
+        wait_for_lines(volume, "secret secret")
+    finally:
+        cluster.ensure_started()

@@ -12,17 +12,18 @@ from typing import TYPE_CHECKING, Final
 import structlog
 
 from decube.client.kubernetes.informer import Informer
-from decube.kit.errors import DecubeError, Unimplemented
+from decube.kit.errors import DecubeError, Unavailable, Unimplemented
 from decube.kit.tasks import wait_for_any
 from decube.parts.orchestrator.agent.pods.preemption import select_pods_to_preempt
 from decube.parts.orchestrator.agent.pods.worker import PodAdmitResult, PodWorker
 from decube.parts.orchestrator.agent.runtime.cri_config import POD_UID_LABEL
 from decube.parts.orchestrator.model.kinds import NODES, PODS
-from decube.parts.orchestrator.model.metadata import key_of, uid_of
+from decube.parts.orchestrator.model.metadata import key_of, name_of, namespace_of, uid_of
 from decube.parts.orchestrator.model.pods import (
     has_critical_priority,
     has_no_containers,
     is_scheduled,
+    pvc_name_of_pod_volume,
 )
 from decube.parts.orchestrator.node_state.admission import (
     PodRejection,
@@ -74,7 +75,8 @@ class PodManager:
         self._informer = Informer(api, PODS, {"fieldSelector": f"spec.nodeName={node.name}"})
         self._has_synced = False
         """Whether the informer has listed the pods. Until then, no pod counts as orphaned."""
-        self._has_removed_orphaned_volumes = False
+        self._has_found_orphans = asyncio.Event()
+        """Set once all pods that an earlier agent has left behind have a worker."""
         self._workers: dict[str, PodWorker] = {}
         self._tasks: asyncio.TaskGroup
 
@@ -151,6 +153,22 @@ class PodManager:
         ]
         return resize_deferral_reason(pod, allocations, self._allocatable())
 
+    async def _require_released_claims(self, pod: Pod) -> None:
+        """Raise `Unavailable` while a pod that is gone from the API may write to a pod's claims.
+
+        After a restore or a forced deletion, no controller can wait for such a pod.
+        """
+        if not (claims := _claim_names(pod)):
+            return
+        await self._has_found_orphans.wait()
+        for worker in self._workers.values():
+            other = worker.pod
+            if not worker.is_running_orphan or namespace_of(other) != namespace_of(pod):
+                continue
+            is_spec_unknown = not other["spec"]["containers"]
+            if is_spec_unknown or claims & _claim_names(other):
+                raise Unavailable(f"waiting for the deleted pod {name_of(other)} to stop")
+
     def _wake_pod_worker(self, uid: str) -> None:
         if uid in self._workers:
             self._workers[uid].wake()
@@ -175,7 +193,12 @@ class PodManager:
     def _start_pod_worker(self, pod: Pod, *, is_gone: bool = False) -> None:
         uid, node = uid_of(pod), self._node
         worker = PodWorker(
-            node, pod, self._admit_pod, self._reason_to_defer_resize, is_gone=is_gone
+            node,
+            pod,
+            self._admit_pod,
+            self._reason_to_defer_resize,
+            self._require_released_claims,
+            is_gone=is_gone,
         )
 
         async def run_worker() -> None:
@@ -281,7 +304,7 @@ class PodManager:
         """
         for _ in range(_POLLS_PER_RELIST - 1):
             await asyncio.sleep(_POLL_INTERVAL_S)
-            if not self._has_removed_orphaned_volumes:
+            if not self._has_found_orphans.is_set():
                 return  # The agent is starting.
             try:
                 if await self._node.runtime.list_container_states() != container_states:
@@ -292,9 +315,9 @@ class PodManager:
 
     def _remove_orphaned_volumes(self) -> None:
         """Remove, once after startup, the volumes of pods unknown to the API and the runtime."""
-        if self._has_removed_orphaned_volumes or not self._has_synced:
+        if self._has_found_orphans.is_set() or not self._has_synced:
             return
-        self._has_removed_orphaned_volumes = True
+        self._has_found_orphans.set()
         desired = self._workers.keys() | self._node.static_pods.pods.keys()
         for uid in self._node.volumes.uids_of_pods_with_volumes() - desired:
             self._remove_orphaned_pod(uid)
@@ -306,6 +329,11 @@ class PodManager:
             "spec": {"containers": [], "terminationGracePeriodSeconds": 0},
         }
         self._start_pod_worker(pod, is_gone=True)
+
+
+def _claim_names(pod: Pod) -> set[str]:
+    volumes = pod["spec"].get("volumes", ())
+    return {name for volume in volumes if (name := pvc_name_of_pod_volume(pod, volume))}
 
 
 def _runtime_states_by_pod_uid(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
@@ -46,8 +47,11 @@ from decube.parts.orchestrator.agent.runtime.state import (
 from decube.parts.orchestrator.agent.volumes.manager import ContainerMountContext
 from decube.parts.orchestrator.agent.volumes.sources import mounts_need_runtime_features
 from decube.parts.orchestrator.model.metadata import uid_of
+from decube.parts.orchestrator.model.pods import pvc_name_of_pod_volume
 
 if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+
     from decube.containers.types import Sandbox, SandboxConfig
     from decube.parts.orchestrator.agent.pods.context import PodWorkerDependencies
     from decube.parts.orchestrator.agent.pods.resize import PodResizer
@@ -65,7 +69,9 @@ class PodSyncer:
         node: PodWorkerDependencies,
         waiting_reasons: dict[str, WaitingReason],
         resizer: PodResizer,
+        require_released_claims: Callable[[Pod], Awaitable[None]],
     ) -> None:
+        self._require_released_claims = require_released_claims
         self._resizer = resizer
         self._node = node
         self._waiting_reasons = waiting_reasons
@@ -97,6 +103,24 @@ class PodSyncer:
             await node.volumes.unmount_volumes(pod)
             await node.runtime.stop_sandbox(action.sandbox_id)
             PodCgroup(uid_of(pod)).remove()
+
+    async def prefetch_for_restarts(
+        self, pod: Pod, state: PodRuntimeState, pod_ips: list[str]
+    ) -> None:
+        """Cache what the containers of an earlier agent need to restart without the API server."""
+        node, spec = self._node, pod["spec"]
+        running = {instance.name for instance in state.containers if instance.state == "running"}
+        for container in (*spec.get("initContainers", ()), *spec["containers"]):
+            if container["name"] not in running or container["name"] in self._variables:
+                continue
+            with suppress(DecubeError):  # The next sync retries, and a restart reports the error.
+                await self._get_runtime_handler(pod)
+                for volume in spec.get("volumes", ()):
+                    if claim := pvc_name_of_pod_volume(pod, volume):
+                        await node.volumes.get_bound_persistent_volume(pod, claim)
+                await self._resolve_environment(
+                    node.pod_with_ips_in_status(pod, pod_ips), container
+                )
 
     async def _start_sandbox(self, pod: Pod, attempt: int, state: PodRuntimeState) -> None:
         """Release the IPs of old sandboxes, set up the volumes, and start a new sandbox."""
@@ -132,10 +156,14 @@ class PodSyncer:
                 self._node.events.record_pod_event(pod, "BackOff", message, is_warning=True)
             raise ContainerStartError(name, "ContainerCreating", message, remaining_s)
 
-    async def _prepare_cgroup_and_sandbox_config(self, pod: Pod, attempt: int) -> SandboxConfig:
+    async def _get_runtime_handler(self, pod: Pod) -> str:
         if self._runtime_handler is None:
             self._runtime_handler = await self._node.references.get_runtime_class_handler(pod)
-        config = sandbox_config(pod, attempt, self._node.config, self._runtime_handler)
+        return self._runtime_handler
+
+    async def _prepare_cgroup_and_sandbox_config(self, pod: Pod, attempt: int) -> SandboxConfig:
+        handler = await self._get_runtime_handler(pod)
+        config = sandbox_config(pod, attempt, self._node.config, handler)
         try:
             return await self._node.isolation.ensure_cgroup_and_userns(
                 pod, config, self._resizer.current_pod_cgroup_limits(pod)
@@ -150,6 +178,7 @@ class PodSyncer:
         """Mount a pod's volumes, or record `FailedMount` and raise `ContainerStartError`."""
         name = pod["spec"]["containers"][0]["name"]
         try:
+            await self._require_released_claims(pod)
             await self._node.volumes.set_up(pod)
         except DecubeError as error:
             message = f"MountVolume.SetUp failed: {error.message}"
@@ -214,19 +243,11 @@ class PodSyncer:
         self, pod: Pod, action: StartContainerAction, state: PodRuntimeState
     ) -> ResolvedContainerEnvAndMounts:
         """Resolve a container's environment and mounts. Raises `PodConfigError`, `DecubeError`."""
-        node, container, name = self._node, action.container, action.container["name"]
+        node, container = self._node, action.container
         verify_container_features_supported(container)
         image_user = await self._read_image_user(pod, container)
         verify_run_as_non_root(pod, container, image_user)
-        service_links = service_env_vars(pod, node.references, node.config.networks.api_address)
-        try:
-            self._variables[name] = await container_env_vars(
-                pod, container, node.references, service_links, node.volumes.pod_volume_directory
-            )
-        except Unavailable:
-            if name not in self._variables:
-                raise
-        environment = service_links | self._variables[name]
+        environment = await self._resolve_environment(pod, container)
         running = {instance.name for instance in state.containers if instance.state == "running"}
         features = RuntimeFeatures()
         if mounts_need_runtime_features(pod, container):
@@ -235,6 +256,19 @@ class PodSyncer:
         mounts = await node.volumes.prepare_container_mounts(pod, container, context)
         target_id = _ephemeral_container_target_id(action.target_container_name, state)
         return ResolvedContainerEnvAndMounts(environment, mounts, target_id, image_user)
+
+    async def _resolve_environment(self, pod: Pod, container: Container) -> dict[str, str]:
+        """Resolve a container's environment, or return the last one if the API server is down."""
+        node, name = self._node, container["name"]
+        service_links = service_env_vars(pod, node.references, node.config.networks.api_address)
+        try:
+            self._variables[name] = await container_env_vars(
+                pod, container, node.references, service_links, node.volumes.pod_volume_directory
+            )
+        except Unavailable:
+            if name not in self._variables:
+                raise
+        return service_links | self._variables[name]
 
     async def _read_image_user(self, pod: Pod, container: Container) -> str:
         """Return the user of a container's image, "" if the security context does not need it."""

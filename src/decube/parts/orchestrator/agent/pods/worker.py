@@ -85,12 +85,13 @@ class PodAdmitResult(NamedTuple):
 class PodWorker:
     """Syncs one pod from its admission to its removal, like a pod worker of the kubelet."""
 
-    def __init__(
+    def __init__(  # noqa: PLR0913 - the checks against other pods
         self,
         node: PodWorkerDependencies,
         pod: Pod,
         admit: Callable[[PodWorker], Awaitable[PodAdmitResult]],
         find_resize_deferral: Callable[[Pod], str],
+        require_released_claims: Callable[[Pod], Awaitable[None]],
         *,
         is_gone: bool = False,
     ) -> None:
@@ -105,7 +106,9 @@ class PodWorker:
         self._sync_task: asyncio.Task[float | None] | None = None
         self._waiting_reasons = node.waiting_reasons.setdefault(uid_of(pod), {})
         self._resizer = PodResizer(node, pod, lambda: find_resize_deferral(self.pod))
-        self._syncer = PodSyncer(node, self._waiting_reasons, self._resizer)
+        self._syncer = PodSyncer(
+            node, self._waiting_reasons, self._resizer, require_released_claims
+        )
         self._ips_by_sandbox: dict[str, list[str]] = {}
         self._backoff = Backoff(_ERROR_BACKOFF)
         self._admit = admit
@@ -116,6 +119,7 @@ class PodWorker:
         self._has_succeeded_before_stop = False
         """If so, a kill does not fail the pod, whose Job would otherwise run it again."""
         self._final_status: PodStatus | None = None
+        self._has_nothing_to_stop = False
 
     @property
     def is_active(self) -> bool:
@@ -143,6 +147,11 @@ class PodWorker:
     def is_stopping(self) -> bool:
         """Whether the pod is deleted, or the node has killed it."""
         return self.is_deleted or self._kill_request is not None
+
+    @property
+    def is_running_orphan(self) -> bool:
+        """Whether the pod is gone from the API, but its containers have yet to stop."""
+        return self.is_gone and not self._has_nothing_to_stop and not self.has_stopped.is_set()
 
     def update(self, pod: Pod | None) -> None:
         """Request a sync with a new version of the pod, or with None if the pod was deleted."""
@@ -259,6 +268,7 @@ class PodWorker:
         if self.is_stopping:
             return await self._sync_stopping_pod(state)
         self._stop_started_s = self._final_status = None
+        self._has_nothing_to_stop = False
         self.has_stopped.clear()
         if not await self._admit_or_fail_pod(state):
             return _REJECTED_STATIC_POD_REQUEUE_S if self.is_static else None
@@ -289,6 +299,9 @@ class PodWorker:
             await self._report_status(state)
             if is_terminal(self.pod) and not self.is_static:
                 await node.volumes.tear_down(self.pod)
+            await self._syncer.prefetch_for_restarts(
+                self.allocated_pod, state, self._cached_pod_ips()
+            )
             return plan.requeue_after_s
         # Actions are slow, so the status that the previous sync produced is written meanwhile.
         retry_after_s, reported = await asyncio.gather(
@@ -344,9 +357,13 @@ class PodWorker:
         node = self._node
         may_exist = self.is_gone and state.sandboxes and not self.is_static
         if may_exist and await node.is_pod_corrupt_in_api_server(self.pod):
+            self._has_nothing_to_stop = True
             return _UNREADABLE_REQUEUE_S  # Lists omit it only because it cannot be decoded.
+        self._has_nothing_to_stop = all(item.state == "exited" for item in state.containers)
         if self._final_status is None:
             await self._stop_containers(state)
+            if not self.is_stopping:  # A restore has undone the deletion.
+                return 0.0
             try:
                 await self._sync_terminated_pod()
             finally:

@@ -134,7 +134,7 @@ class VolumeManager:
         if "csi" in volume:
             await self._csi.mount_inline_volume(pod, volume, is_remount=True)
         elif claim := pvc_name_of_pod_volume(pod, volume):
-            persistent = await self._get_bound_persistent_volume(pod, claim)
+            persistent = await self.get_bound_persistent_volume(pod, claim)
             if is_local_path_volume(persistent) or not {"csi", "local"} & persistent["spec"].keys():
                 return
             bound = await self._references.get_bound_claim_and_volume(namespace_of(pod), claim)
@@ -386,7 +386,7 @@ class VolumeManager:
         kind = next((name for name in volume if name != "name"), "none")
         raise PodConfigError(f"volume {volume['name']}: this node does not support {kind}")
 
-    async def _get_bound_persistent_volume(self, pod: Pod, claim: str) -> PersistentVolume:
+    async def get_bound_persistent_volume(self, pod: Pod, claim: str) -> PersistentVolume:
         """Return the PersistentVolume bound to a pod's PVC, cached after the first request."""
         by_claim = self._claims.setdefault(uid_of(pod), {})
         if claim not in by_claim:
@@ -397,7 +397,7 @@ class VolumeManager:
 
     async def _resolve_pvc_host_path(self, pod: Pod, volume: Volume, claim: str) -> Path:
         """Return the host path of a claim's PersistentVolume."""
-        persistent = await self._get_bound_persistent_volume(pod, claim)
+        persistent = await self.get_bound_persistent_volume(pod, claim)
         name = name_of(persistent)
         if "csi" in persistent["spec"]:
             return self._csi.mounted_target_path(uid_of(pod), name)
@@ -412,7 +412,7 @@ class VolumeManager:
         """Return the host path and plugin of a running pod's mounted PVC. Raises `DecubeError`."""
         if uid_of(pod) not in self._pods:
             raise PodConfigError(f"volume {volume['name']} is not mounted")
-        persistent = await self._get_bound_persistent_volume(pod, claim)
+        persistent = await self.get_bound_persistent_volume(pod, claim)
         spec = persistent["spec"]
         if "csi" in spec:
             path = self._csi.mounted_target_path(uid_of(pod), name_of(persistent))
