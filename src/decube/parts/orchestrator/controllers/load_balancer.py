@@ -1,7 +1,8 @@
 """Publishes node addresses as the ingress IPs of LoadBalancer Services, like k3s' ServiceLB.
 
 A Service is left alone if it has a `loadBalancerClass`, or if another field manager has written its
-`status.loadBalancer`.
+`status.loadBalancer`. The nodes give each port to the oldest Service that has it. The others get a
+warning, and no addresses if they are left without any port.
 """
 
 from __future__ import annotations
@@ -19,11 +20,13 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
     FIELD_MANAGER,
     ReconcilePlan,
     plan_update,
+    warning_event,
 )
 from decube.parts.orchestrator.controllers.runtime.snapshot import new_partial_object_decoder
 from decube.parts.orchestrator.controllers.runtime.watches import (
     Watch,
     map_endpoint_slice_to_service,
+    map_object_to_own_key,
     spec_labels_or_owners_changed,
 )
 from decube.parts.orchestrator.controllers.workloads.counts import omit_empty_fields
@@ -32,6 +35,7 @@ from decube.parts.orchestrator.model.kinds import ENDPOINT_SLICES, NODES, SERVIC
 from decube.parts.orchestrator.model.metadata import (
     Object,
     ObjectKey,
+    key_of,
     labels_of,
     name_of,
     namespace_of,
@@ -43,6 +47,8 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, CacheSnapshot
 
 _EXCLUDE_NODE_LABEL: Final = "node.kubernetes.io/exclude-from-external-load-balancers"
+_PORT_CONFLICT_POLL_S: Final = 10.0
+"""A Service that changes its port or type does not wake those that wait for its old port."""
 
 
 class _PartialServiceSpec(msgspec.Struct):
@@ -85,6 +91,33 @@ def _map_to_load_balancer_services(
     return _SERVICES_BY_TYPE.find_keys(snapshot, "LoadBalancer")
 
 
+def _ports_on_nodes(service: Service) -> list[str]:
+    """Return the ports that a LoadBalancer Service takes on all nodes, such as `80/TCP (IPv4)`."""
+    spec = service["spec"]
+    if spec.get("loadBalancerClass"):
+        return []
+    return [
+        f"{port['port']}/{port.get('protocol', 'TCP')} ({family})"
+        for port in spec.get("ports") or ()
+        for family in spec.get("ipFamilies") or [IPV4]
+    ]
+
+
+def _ports_if_load_balancer(cached: CachedObject[Service]) -> list[str]:
+    is_load_balancer = cached.decode_selected_fields(_SERVICE_TYPE).spec.type == "LoadBalancer"
+    return _ports_on_nodes(cached.decode()) if is_load_balancer else []
+
+
+_SERVICES_BY_PORT: Final = ObjectIndex(SERVICES, _ports_if_load_balancer)
+
+
+def _map_to_services_with_same_port(
+    changed: CachedObject[Service], snapshot: CacheSnapshot
+) -> list[ObjectKey]:
+    ports = _ports_if_load_balancer(changed)
+    return [key for port in ports for key in _SERVICES_BY_PORT.find_keys(snapshot, port)]
+
+
 class NodeIpLoadBalancerController(Controller[Service]):
     """Publishes node addresses in `status.loadBalancer.ingress` of LoadBalancer Services."""
 
@@ -92,6 +125,8 @@ class NodeIpLoadBalancerController(Controller[Service]):
     event_source = "service-controller"
     kind = SERVICES
     watches = (
+        Watch(SERVICES, map_object_to_own_key),
+        Watch(SERVICES, _map_to_services_with_same_port, spec_labels_or_owners_changed),
         Watch(NODES, _map_to_load_balancer_services, _node_config_or_addresses_changed),
         Watch(ENDPOINT_SLICES, map_endpoint_slice_to_service),
     )
@@ -101,9 +136,16 @@ class NodeIpLoadBalancerController(Controller[Service]):
         if not _may_write_load_balancer_status(service) or service["spec"].get("loadBalancerClass"):
             return ReconcilePlan()
         addresses = _load_balancer_ingress_ips(service, snapshot)
+        plan = ReconcilePlan()
+        if conflicts := _port_conflicts(service, snapshot):
+            message = f"{'; '.join(conflicts)}: use another port, or an Ingress"
+            plan.events.append(warning_event("SyncLoadBalancerFailed", message))
+            plan.requeue_after_s = _PORT_CONFLICT_POLL_S
+            if len(conflicts) == len(_ports_on_nodes(service)):
+                addresses = []
         stored = service["status"]["loadBalancer"].get("ingress") or ()
         if [ingress.get("ip", "") for ingress in stored] == addresses:
-            return ReconcilePlan()
+            return plan
         load_balancer: LoadBalancerStatus = {"ingress": [{"ip": address} for address in addresses]}
 
         def mutate(current: Service) -> Service:
@@ -115,7 +157,23 @@ class NodeIpLoadBalancerController(Controller[Service]):
             }
             return {**current, "status": status}
 
-        return ReconcilePlan([plan_update(service, mutate, "status")])
+        plan.steps.append(plan_update(service, mutate, "status"))
+        return plan
+
+
+def _port_conflicts(service: Service, snapshot: CacheSnapshot) -> list[str]:
+    """Describe each port of a Service that the nodes' proxies give to an older Service."""
+
+    def creation_order(item: Service) -> tuple[str, ObjectKey]:
+        return item["metadata"].get("creationTimestamp") or "", key_of(item)
+
+    conflicts = []
+    for port in _ports_on_nodes(service):
+        for other in _SERVICES_BY_PORT.find(snapshot, port):
+            if creation_order(other.decode()) < creation_order(service):
+                conflicts.append(f"the older Service {'/'.join(other.key)} has port {port}")
+                break
+    return conflicts
 
 
 def _may_write_load_balancer_status(service: Service) -> bool:

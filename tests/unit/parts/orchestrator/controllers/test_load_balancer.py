@@ -89,3 +89,22 @@ def test_a_service_has_only_the_addresses_of_its_ip_families() -> None:
     dual["status"]["addresses"].append({"type": "InternalIP", "address": "10.0.0.1"})
     assert addresses(service(ipFamilies=["IPv4"]), dual, node("b", "fd00::2")) == ["10.0.0.1"]
     assert addresses(service(ipFamilies=["IPv6", "IPv4"]), dual) == ["fd00::1", "10.0.0.1"]
+
+
+def test_a_service_whose_ports_an_older_one_has_gets_no_address() -> None:
+    """Both showed the nodes' addresses, and the clients of one silently reached the other."""
+
+    def created(name: str, year: int, *ports: int, **spec: Json) -> Json:
+        item = service(ports=[{"port": port} for port in ports], **spec)
+        item["metadata"] |= {"name": name, "creationTimestamp": f"{year}-01-01T00:00:00Z"}
+        return item
+
+    old, new, worker = created("old", 2024, 80), created("new", 2025, 80), node("a", "10.0.0.1")
+    assert addresses(new, old, worker) == []
+    assert addresses(old, new, worker) == ["10.0.0.1"]
+    for spec in ({"type": "ClusterIP"}, {"loadBalancerClass": "a"}, {"ipFamilies": ["IPv6"]}):
+        assert addresses(new, created("old", 2024, 80, **spec), worker) == ["10.0.0.1"]
+    partly = created("new", 2025, 80, 443)
+    assert addresses(partly, old, worker) == ["10.0.0.1"]
+    (event,) = NodeIpLoadBalancerController().plan(partly, snapshot_of(NOW, partly, old)).events
+    assert "default/old has port 80/TCP" in event.message
