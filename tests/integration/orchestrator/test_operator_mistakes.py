@@ -51,12 +51,14 @@ def test_the_webhook_of_an_uninstalled_addon_is_a_problem(tmp_path: Path) -> Non
         assert "decube delete validatingwebhookconfiguration/leftover" in found.stdout
 
 
-def test_the_namespace_of_node_leases_comes_back(tmp_path: Path) -> None:
+def test_the_namespace_of_node_leases_and_the_dns_service_come_back(tmp_path: Path) -> None:
     """Without `kube-node-lease`, all nodes were not ready until the server restarted."""
     with Orchestrator(tmp_path) as server:
         server.ensure_started()
+        server.kubectl("delete", "service/kube-dns", "-n", "kube-system")
         server.kubectl("delete", "namespace/kube-node-lease")
         server.kubectl("wait", "--for=create", "namespace/kube-node-lease", "--timeout=50s")
+        server.kubectl("wait", "--for=create", "service/kube-dns", "-n", "kube-system")
 
 
 def test_a_namespace_names_the_rejection_that_blocks_its_deletion(tmp_path: Path) -> None:

@@ -75,7 +75,7 @@ async def create_system_objects(
 async def bootstrap_cluster(
     registry: Registry, store: Store, clock: Clock, pod_tunnel: str, *, has_dns: bool = True
 ) -> None:
-    """Create all missing system objects, then recreate `kube-node-lease` when it is deleted."""
+    """Create the system objects, then recreate a deleted `kube-node-lease` or `kube-dns`."""
     backoff = Backoff(clock=clock)
     while True:
         try:
@@ -91,6 +91,9 @@ async def bootstrap_cluster(
             await _create_object_if_missing(
                 registry, NAMESPACES, {"metadata": {"name": NODE_LEASE_NAMESPACE}}
             )
+            if has_dns:
+                service = _new_kube_dns_service(registry.networks.dns_address)
+                await _create_object_if_missing(registry, SERVICES, service)
 
 
 async def _create_built_in_api_services(registry: Registry) -> None:
