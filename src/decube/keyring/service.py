@@ -87,6 +87,7 @@ class Keyring:
         self._snapshot_keys = Keys()
         self._identity = self._secret = ""
         self._stamp: object = None
+        self._row_revision = 0
         self._jobs_error = ""
         self._kept_file = sources.data_directory / KEPT_FILE
         self._lock = asyncio.Lock()
@@ -186,6 +187,9 @@ class Keyring:
         self._jobs_error = supplied.jobs_error
         row = await rows.read_keyring_row(self.own, serializable=is_standby)
         saved = self._read_preserved_keys(supplied)
+        if self.options.is_shared and row and row.mod_revision < self._row_revision:
+            # etcd was restored below this server, which must not undo a rotation.
+            saved, applies_files = saved.merged(self.stored), True
         unlocked, is_lost = self._decrypt_keyring(row, supplied, saved)
         known = saved.merged(unlocked.keys).merged(self.stored)
         is_used = False
@@ -203,6 +207,7 @@ class Keyring:
         if not applies_files:
             secret = unlocked.secret or secret
         if desired == unlocked.keys and not is_lost and (not desired or secret == unlocked.secret):
+            self._row_revision = row.mod_revision if row else 0
             return True
         if not await self._write_keyring(row, desired, secret):
             return False
@@ -325,9 +330,10 @@ class Keyring:
         write = Put(rows.KEY, rows.encode(keys, secret)) if keys else Delete(KeyRange(rows.KEY))
         is_first_identity = keys.kubernetes and not self.stored.kubernetes
         extra = self.options.with_first_identity if is_first_identity else ()
-        if not (await self._write(Txn(compares=(unchanged,), success=(write, *extra)))).succeeded:
+        result = await self._write(Txn(compares=(unchanged,), success=(write, *extra)))
+        if not result.succeeded:
             return False
-        self.stored = keys
+        self.stored, self._row_revision = keys, result.revision
         self._activate_keys()
         if keys:
             _log.info("stored the keyring", encrypted_by=rows.secret_id(secret), keys=keys.ids())

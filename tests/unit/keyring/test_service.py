@@ -268,3 +268,21 @@ async def test_a_lost_secret_takes_only_the_encrypted_values_with_it(
     names = [row.key.split(b"/")[2] for row in left.kvs]
     assert names == [b"finished-runs", b"job-secrets", b"keyring", b"schedules"]
     assert (await started(store, tmp_path)).identity() != lost.identity()
+
+
+@pytest.mark.parametrize("previous", [OLD, ""])
+async def test_a_restore_of_etcd_does_not_undo_a_rotation(
+    store: Store, tmp_path: Path, previous: str
+) -> None:
+    """New snapshots silently needed the old secret again. Without it, all servers failed."""
+    async with embedded() as restored:
+        keys = (await started(store, tmp_path, SHARED, secret=OLD)).stored
+        await restored.txn(Txn(success=(Put(rows.KEY, await stored_row(store)),)))
+        await started(store, tmp_path, SHARED, secret=NEW, previous_secret=OLD)
+        variables = {"DECUBE_CLUSTER_SECRET": NEW, "DECUBE_CLUSTER_PREVIOUS_SECRET": previous}
+        sources = keyring_of(store, tmp_path, SHARED, **variables).sources
+        server = Keyring(store, restored.txn, sources, SHARED)
+        await server.apply()
+        server.own = restored
+        await server.refresh()
+        assert rows.decode(await stored_row(restored)).decrypt(NEW) == keys
