@@ -62,6 +62,7 @@ class ServerCertificate:
         self._loaded_signature = self._stat_certificate_files()
         self.material = load_certificate(tls, now)
         self._pending_signature: Signature | None = None
+        self._rejection: tuple[Signature, str] | None = None
         self._more_cas_pem = b""
         self._lock = threading.Lock()
         self._http_tls: _native.HttpTls | None = None
@@ -86,7 +87,8 @@ class ServerCertificate:
         """Reload the files if they have changed, and return whether they were reloaded.
 
         A change counts when two calls see it, because the two files of a pair are written one after
-        the other. Raises `Invalid` once for each invalid state of the files.
+        the other. Raises `Invalid` once for each invalid state of the files. Rejected files are
+        tried again, because time or new permissions can make them valid.
         """
         signature = self._stat_certificate_files()
         if signature == self._loaded_signature:
@@ -95,17 +97,23 @@ class ServerCertificate:
         if signature != self._pending_signature:
             self._pending_signature = signature
             return False
-        self.reload(now)
+        try:
+            self.reload(now)
+        except Invalid as error:
+            if self._rejection == (signature, error.message):
+                return False
+            self._rejection = signature, error.message
+            raise
         return True
 
     def reload(self, now: datetime) -> None:
         """Reload the files immediately, when both are known to be complete. Raises `Invalid`."""
-        self._loaded_signature = self._stat_certificate_files()
+        signature = self._stat_certificate_files()
         material = load_certificate(self.tls, now)
         with self._lock, self._unsupported_key_as_invalid():
             if self._http_tls is not None:
                 self._http_tls.replace(self._to_der(material))
-            self.material = material
+            self.material, self._loaded_signature = material, signature
 
     def _to_der(self, material: LoadedCertificate) -> TlsMaterial:
         key = read_private_key(material.private_key_pem)

@@ -121,3 +121,14 @@ def test_an_invalid_new_pair_is_reported_once_and_the_old_one_stays(pair: Pair, 
     pair.cert_file.write_bytes(good)
     os.utime(pair.cert_file, ns=(1, 1))
     assert [certificate.refresh(NOW) for _ in range(2)] == [False, True]
+
+
+def test_a_rejected_pair_is_loaded_once_it_is_valid(pair: Pair, ca: TestCa) -> None:
+    """A certificate that came a second too early was never read again, and the old one expired."""
+    certificate, early = ServerCertificate(listener_tls(pair), NOW), NOW - timedelta(days=1)
+    replace_pair(pair, ca.issue("renewed"))
+    assert not certificate.refresh(early)
+    with pytest.raises(Invalid, match="not valid before"):
+        certificate.refresh(early)
+    assert certificate.refresh(NOW)
+    assert certificate.material.leaf.subject == "CN=renewed"
