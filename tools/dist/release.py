@@ -77,7 +77,10 @@ def assemble_release(
         _add_bytecode(tree / interpreter.STANDARD_LIBRARY)
         version = _wheel_version(time)
         manifest = {"id": release_id, "version": version, "architecture": architecture.name}
-        (tree / "release.json").write_text(json.dumps(manifest, indent=2) + "\n")
+        sizes = {str(file.relative_to(tree)): file.stat().st_size for file in regular_files(tree)}
+        (tree / "release.json").write_text(
+            json.dumps({**manifest, "sizes": sizes}, indent=2) + "\n"
+        )
         directory = output / f"decube-{release_id}"
         shutil.rmtree(directory, ignore_errors=True)
         tree.rename(directory)

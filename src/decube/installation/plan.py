@@ -218,6 +218,8 @@ def _machine_steps(
     """Yield the steps that need no cluster: programs, users, directories and the runtime."""
     if release := running_release():
         directory = releases.release_directory(layout, release)
+        if not directory.is_dir():
+            releases.verify_release(release)
         copy = partial(releases.install_release, layout, release)
         yield Step(f"copy the release to {directory}", directory.is_dir, copy)
         yield Step(

@@ -12,6 +12,7 @@ import stat
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from decube.kit.errors import Damaged
 from decube.kit.files import PARTIAL, sync_directory
 from decube.kit.release import read_manifest
 
@@ -24,6 +25,18 @@ _EXECUTABLE, _READABLE = 0o755, 0o644
 def release_directory(layout: Layout, source: Path) -> Path:
     """Return where an unpacked release belongs. Raises `Invalid`."""
     return layout.releases / read_manifest(source).id
+
+
+def verify_release(directory: Path) -> None:
+    """Raise `Damaged` if a file is missing or truncated, as after an interrupted copy."""
+    hint = "unpack or copy the release again, and check that the disk has room for it"
+    for name, size in read_manifest(directory).sizes.items():
+        file = directory / name
+        if not file.is_file():
+            raise Damaged(f"the release is incomplete: {file} is missing", hint=hint)
+        if (actual := file.stat().st_size) != size:
+            message = f"the release is damaged: {file} has {actual} bytes instead of {size}"
+            raise Damaged(message, hint=hint)
 
 
 def install_release(layout: Layout, source: Path) -> Path:

@@ -29,6 +29,8 @@ class ReleaseManifest(msgspec.Struct, frozen=True, kw_only=True):
     version: str
     architecture: str
     """As `uname -m` prints it."""
+    sizes: dict[str, int] = {}
+    """The size of each file, by its path. Older releases have none."""
 
 
 def running_release() -> Path | None:

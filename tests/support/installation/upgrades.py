@@ -28,7 +28,7 @@ def derive_release(release: Release, output: Path, number: int, flaw: Flaw = "")
     manifest = json.loads((release.directory / MANIFEST).read_text())
     base, time = manifest["version"].partition(".post")[0], f"2100{number:010}"
     version = f"{base}.post{time}"
-    manifest |= {"id": f"{base}-{time}-test", "version": version}
+    manifest |= {"id": f"{base}-{time}-test", "version": version, "sizes": {}}
     directory = output / f"decube-{manifest['id']}"
     subprocess.run(["cp", "--archive", "--link", release.directory, directory], check=True)
     _replace(directory / MANIFEST, json.dumps(manifest))

@@ -6,8 +6,16 @@ import json
 import stat
 from typing import TYPE_CHECKING
 
+import pytest
+
 from decube.installation.layout import Layout
-from decube.installation.releases import current_release, install_release, select_release
+from decube.installation.releases import (
+    current_release,
+    install_release,
+    select_release,
+    verify_release,
+)
+from decube.kit.errors import Damaged
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -19,7 +27,8 @@ def unpack_privately(directory: Path) -> Path:
     (directory / "bin/decube").touch(mode=0o700)
     (directory / "bin/link").symlink_to("decube")
     manifest = {"id": directory.name, "version": "0.1.0", "architecture": "x86_64"}
-    (directory / "release.json").write_text(json.dumps(manifest))
+    sizes = {"bin/decube": (directory / "bin/decube").write_text("whole")}
+    (directory / "release.json").write_text(json.dumps({**manifest, "sizes": sizes}))
     return directory
 
 
@@ -40,3 +49,15 @@ def test_the_link_moves_between_releases(tmp_path: Path) -> None:
         copy = install_release(layout, unpack_privately(tmp_path / name))
         select_release(layout, copy)
         assert current_release(layout) == copy
+
+
+def test_a_truncated_or_missing_file_is_found(tmp_path: Path) -> None:
+    """Such a release was installed, and failed when the file was first needed."""
+    source = unpack_privately(tmp_path / "first")
+    verify_release(source)
+    (source / "bin/decube").write_text("wh")
+    with pytest.raises(Damaged, match="has 2 bytes instead of 5"):
+        verify_release(source)
+    (source / "bin/decube").unlink()
+    with pytest.raises(Damaged, match="bin/decube is missing"):
+        verify_release(source)

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from decube.installation.layout import CONTAINERD_UNIT, UNITS
-from decube.installation.releases import current_release, install_release
+from decube.installation.releases import current_release, install_release, verify_release
 from decube.installation.services import is_server_waiting
 from decube.installation.steps import exclusive_changes
 from decube.installation.units import is_written_by_decube
@@ -104,6 +104,7 @@ def _unpacked_target(
             raise NotFound("there is no previous release on this machine", hint=hint)
         yield previous
     elif file.is_dir():
+        verify_release(file)
         yield file.resolve()
     elif not file.is_file():
         raise Invalid(f"there is no file {file}", field="file")
