@@ -9,6 +9,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot be scraped"
 
+      - alert: DecubeUnhealthy
+        expr: decube_healthy == 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot write to its store, or cannot decrypt it"
+
       - alert: DecubeStoreStopped
         expr: decube_store_latched == 1
         labels: {severity: critical}
@@ -233,7 +240,7 @@ groups:
         annotations:
           summary: "notifications about runs do not reach their receivers"
 
-  # For scrapes of the managers of an etcd cluster (`apiAddr`).
+  # For servers with an etcd member, and for the managers of an etcd cluster (`apiAddr`).
   - name: decube-cluster
     rules:
       - alert: DecubeClusterUnhealthy

@@ -295,6 +295,9 @@ def _process_tasks(
     tasks = [Task("heap-trimming", lambda: trim_heap_periodically(SystemClock()))]
     if interval_s := watchdog_interval_s():
         tasks.append(Task("watchdog", lambda: ping_watchdog(interval_s)))
+    if node.cluster_metrics is not None:
+        metrics.register(node.cluster_metrics)
+        tasks.append(Task("cluster-metrics", node.cluster_metrics.run))
     by_listener = dict(certificates.by_listener)
     if orchestrator is not None:
         by_listener["kubernetes"] = orchestrator.certificates.serving

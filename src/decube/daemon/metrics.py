@@ -94,7 +94,7 @@ class _NodeCollector(Collector):
         return iter(())
 
     def collect(self) -> Iterator[Metric]:
-        """Yield the metrics of the server's identity, leadership and lost log lines."""
+        """Yield the metrics of the server's identity, leadership, health and lost log lines."""
         info = self._node.node_info()
         labels = {"node_id": info.node_id, "version": info.version, "role": info.role}
         yield InfoMetricFamily("decube_node", "Name, version and role of the server", value=labels)
@@ -102,6 +102,9 @@ class _NodeCollector(Collector):
         yield GaugeMetricFamily(
             "decube_is_leader", "1 while this server is the leader", value=is_leader
         )
+        is_healthy = not (self._node.stopped() or self._node.alarm())
+        help_text = "1 if the server can write to its store and decrypt it"
+        yield GaugeMetricFamily("decube_healthy", help_text, value=float(is_healthy))
         for file in log_files():
             help_text = "Log lines that could not be written to the log file"
             yield CounterMetricFamily("decube_log_lines_lost", help_text, value=file.lines_lost)

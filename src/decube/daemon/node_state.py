@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from decube.archives.location.distributed import Peers
     from decube.config.listeners import ListenerName
     from decube.config.settings import Settings
+    from decube.daemon.cluster_metrics import ClusterMetrics
     from decube.model.joining import Server, ServerList
     from decube.parts.etcd_clusters.service import ClusterService
 
@@ -125,6 +126,7 @@ class NodeState:
         self.part_problems: list[Callable[[], str]] = []
         # The etcd cluster of the backend `cluster`.
         self.cluster: ClusterService | None = None
+        self.cluster_metrics: ClusterMetrics | None = None
         # Returns why the cluster secret does not match the store, or "".
         self.keyring_problem: Callable[[], str] = str
         # The files with which the owner's commands reach the etcd port, if the server issues them.

@@ -178,3 +178,17 @@ def test_a_cluster_starts_with_the_data_of_an_embedded_store(tmp_path: Path) -> 
         subprocess.run([peer("etcdutl"), *restore, *member], check=True)
         server.ensure_started()
         assert server.call(f"{PODS}/moved")[0] == 200
+
+
+def test_a_server_has_the_metrics_of_its_cluster(tmp_path: Path) -> None:
+    """Only `decube cluster run` had them, so no alert told of a dead member or failed backups."""
+    own = f"127.0.0.1:{free_peer_port()}"
+    expected = {
+        "decube_healthy 1.0",
+        "decube_cluster_members_healthy 1.0",
+        "decube_cluster_etcd_restarts_total 0.0",
+    }
+    with closing(ClusteredServer(tmp_path / "server", own, own)) as server:
+        server.ensure_started()
+        url = f"http://{server.rest_address}/metrics"
+        wait_until(lambda: expected <= set(httpx2.get(url).text.splitlines()), "it has them", 30)

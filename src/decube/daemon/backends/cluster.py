@@ -19,6 +19,7 @@ from decube.daemon.backends.cluster_options import (
 )
 from decube.daemon.backends.local_member import LocalMember, find_local_member
 from decube.daemon.backends.stores import has_log_segments, log_directories
+from decube.daemon.cluster_metrics import ClusterMetrics
 from decube.kit import logging
 from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import DecubeError
@@ -116,6 +117,7 @@ async def connect_to_cluster(
     health = ClusterHealth(store, manager)
     node.health = health
     node.cluster = manager.service
+    node.cluster_metrics = ClusterMetrics(manager)
     group = await resources.enter_async_context(asyncio.TaskGroup())
     polling = group.create_task(health.run(), name="cluster-health")
     resources.callback(polling.cancel)

@@ -35,6 +35,7 @@ from decube.parts.etcd_clusters.peers.gossip import Gossip, GossipOptions
 from decube.parts.etcd_clusters.peers.gossip_keys import GossipKeyReloader, GossipKeySource
 from decube.parts.etcd_clusters.peers.machines import GossipView
 from decube.parts.etcd_clusters.peers.metadata import MemberMetadata, encode_metadata
+from decube.parts.etcd_clusters.pki.certificates import files_of
 from decube.parts.etcd_clusters.pki.expiry import expiry_of
 from decube.parts.etcd_clusters.pki.renewal import CertificateRenewer
 from decube.parts.etcd_clusters.service import ClusterService
@@ -164,7 +165,7 @@ class Manager:
         """Return the tasks that run until they are cancelled."""
         read_only = {
             **read_routes(self.service),
-            "/metrics": metrics_route(self.service, self._collect_metric_counters),
+            "/metrics": metrics_route(self.service, self.metric_counters),
         }
         changes = {**write_routes(self.service), **self._write_routes}
         unix_socket, tcp_socket = self._listeners
@@ -183,10 +184,14 @@ class Manager:
             tasks.append(Task("api", lambda: serve(tcp_socket, ManagerRouter(read_only, {}))))
         return tasks
 
-    def _collect_metric_counters(self) -> ManagerCounters:
+    def metric_counters(self) -> ManagerCounters:
+        """Return the values of the metrics that are not in the cluster's status."""
         member = self.context.options.member
         files = {"server": member.client_tls, "peer": member.peer_tls}
         expiry = {role: expiry_of(tls.cert_file) for role, tls in files.items() if tls is not None}
+        if ca := self.context.options.ca:
+            expiry["ca"] = expiry_of(ca.certificate)
+            expiry["client"] = expiry_of(files_of(ca.certificate.parent, "client").certificate)
         return ManagerCounters(
             etcd_restarts=self._lifecycle.failures,
             backup_failing=bool(self.schedule.problem),

@@ -49,14 +49,15 @@ def metrics_route(service: ClusterService, count: Callable[[], ManagerCounters])
     return metrics
 
 
+def list_metrics(status: ClusterStatus, counters: ManagerCounters) -> list[Metric]:
+    """Return all metrics of a manager."""
+    return [*_cluster_metrics(status), *_machine_metrics(status), *_manager_metrics(counters)]
+
+
 def render_metrics(status: ClusterStatus, counters: ManagerCounters) -> bytes:
     """Render the metrics in Prometheus' text format."""
     lines: list[str] = []
-    for metric in (
-        *_cluster_metrics(status),
-        *_machine_metrics(status),
-        *_manager_metrics(counters),
-    ):
+    for metric in list_metrics(status, counters):
         kind = "counter" if metric.name.endswith("_total") else "gauge"
         lines += [f"# HELP {metric.name} {metric.help}", f"# TYPE {metric.name} {kind}"]
         for label_value, value in metric.values.items():
