@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import shutil
+from functools import partial
 from typing import TYPE_CHECKING
 
 import pytest
+from tests.support.cli import InnerCli
 from tests.support.etcd_clusters.managed_cluster import (
     ManagedCluster,
     ManagedMachine,
@@ -89,6 +91,10 @@ def test_a_running_cluster_goes_back_to_a_backup(tmp_path: Path) -> None:
         assert "--yes is required to replace the data on m1" in machine.run(*arguments, code=2)
         assert machine.get("late") == "lost"
         machine.run(*arguments, "--yes")
+        # The status was healthy while a single disk had the data.
+        status = partial(InnerCli(), "cluster", "status", "--config", str(machine.config))
+        wait_until(lambda: status().returncode == 0, "the restore has ended")
+        assert len(machine.call("cluster/member/list")["members"]) == 3
         for member in cluster.machines:
             wait_until(
                 lambda member=member: restored(member), f"{member.name} has the restored data"

@@ -3,6 +3,9 @@
 Valid local data always wins. Before etcd starts on it, the cluster is asked whether this machine is
 still a member, because a removed etcd exits with code 0. The data of a removed member is set aside,
 and the machine joins again.
+
+Members dial each other by the URLs in their data, and changing those needs quorum. So when TLS is
+turned on, a member's peer port stays plain until the cluster has stored its new URL.
 """
 
 from __future__ import annotations
@@ -11,12 +14,15 @@ import asyncio
 import re
 from typing import TYPE_CHECKING, Final
 
+import msgspec
 import structlog
 
 from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.errors import Conflict, DecubeError
 from decube.parts.etcd_clusters.cluster_state import reason_to_keep_data
+from decube.parts.etcd_clusters.etcd_api.gateway import TlsFailure
 from decube.parts.etcd_clusters.etcd_api.messages import NO_MEMBER
+from decube.parts.etcd_clusters.overview import fetch_overview
 from decube.parts.etcd_clusters.process.binary import Version
 from decube.parts.etcd_clusters.process.etcd_process import LOG_FILE, STOP_S_MAX, EtcdProcess
 from decube.parts.etcd_clusters.process.flags import command_line, settings_of
@@ -30,6 +36,7 @@ if TYPE_CHECKING:
     from decube.parts.etcd_clusters.bootstrap.membership import Membership
     from decube.parts.etcd_clusters.bootstrap.restore_orders import RestoreOrders
     from decube.parts.etcd_clusters.machine.context import ManagerContext
+    from decube.parts.etcd_clusters.process.options import MemberOptions
 
 _RESTART_BACKOFF: Final = BackoffPolicy(initial_s=0.2, max_s=10.0)
 _STARTING_POLL_S: Final = 0.1
@@ -71,6 +78,7 @@ class MemberLifecycle:
         bootstrapper: Bootstrapper,
         orders: RestoreOrders,
     ) -> None:
+        self._context = context
         self._options = context.options
         self._binaries = context.binaries
         self._disk = context.disk
@@ -213,6 +221,7 @@ class MemberLifecycle:
         if self._disk.has_data and await self._corruption.should_replace_data():
             self._set_data_aside("damaged")
         if not self._disk.has_data:
+            self._state_file.update(peer_url="")
             initial_cluster = await self._bootstrapper.find_cluster()
         self._is_joining = initial_cluster is not None and initial_cluster.state == "existing"
         await self._binaries.rescan()
@@ -223,18 +232,37 @@ class MemberLifecycle:
             installed=self._binaries.versions,
         )
         binary = self._binaries.current
-        arguments = command_line(self._options.member, initial_cluster, binary.version)
+        arguments = command_line(self._reachable_member(), initial_cluster, binary.version)
         _log.info("starts etcd", version=str(binary.version), path=str(binary.path))
         self._logs.recent_errors.clear()
         trusted = trusted_ca_hash(self._options.member)
         return EtcdProcess.start(binary, arguments, self._options.directory, trusted)
+
+    def _reachable_member(self) -> MemberOptions:
+        """Return the member's options, with a plain peer port while the cluster expects one."""
+        member = self._options.member
+        if self._state_file.current.peer_url != _without_tls(member.peer_url):
+            return member
+        return msgspec.structs.replace(member, listen_peer_url=_without_tls(member.listen_peer_url))
+
+    def _must_secure_peer_port(self, process: EtcdProcess) -> bool:
+        """Return whether etcd's peer port is plain although the cluster now dials it with TLS."""
+        url = self._reachable_member().listen_peer_url
+        plain = _without_tls(url)
+        return url != plain and f"--listen-peer-urls={plain}" in process.arguments
+
+    async def _stop_for_restart(self, process: EtcdProcess, reason: str) -> None:
+        if self._restart is None:
+            _log.warning("starts etcd again", reason=reason)
+            self._restart = _RestartRequest()
+            await process.stop(within_s=STOP_S_MAX if self._has_leader else _LEADERLESS_STOP_S)
 
     async def _supervise_etcd(self, process: EtcdProcess) -> None:
         """Poll etcd and forward its log until it exits."""
         exited = asyncio.create_task(process.wait(), name="etcd")
         try:
             while not exited.done():
-                is_running = await self._poll_etcd_status()
+                is_running = await self._poll_etcd_status(process)
                 self._logs.forward(stopping=self._restart is not None)
                 if self._restart is None and self._orders.must_set_data_aside():
                     # The next start sets the data aside.
@@ -247,18 +275,13 @@ class MemberLifecycle:
             exited.cancel()
             self.running.clear()
 
-    async def _poll_etcd_status(self) -> bool:
+    async def _poll_etcd_status(self, process: EtcdProcess) -> bool:
         """Fetch etcd's status and publish it. Return whether the member serves clients."""
         self._bootstrapper.remember_data()
         try:
             status = await self._etcd.status(self._options.local_url)
         except DecubeError as error:
-            self._has_leader = False
-            if "timed out" in error.message:
-                self._machines.update(phase="starting", reason=_NO_RESPONSE_REASON)
-            elif self.running.is_set():
-                self._machines.update(phase="starting", reason=error.message)
-            self.running.clear()
+            await self._handle_failed_poll(process, error)
             if self._is_joining:
                 # A new member often responds only after 7 s, because it publishes its name while
                 # its connections are being re-established. It can vote before that.
@@ -276,7 +299,7 @@ class MemberLifecycle:
         self._machines.update(
             phase="running",
             has_data=True,
-            reason="" if status.leader else "the cluster has no leader",
+            reason="" if status.leader else f"the cluster has no leader{self._peer_problem()}",
             member_id=header.member_id,
             cluster_id=header.cluster_id,
             etcd_version=status.version,
@@ -287,13 +310,58 @@ class MemberLifecycle:
             return False
         self._orders.adopt_completed()
         self._bootstrapper.remember_others()
-        if status.leader and not self.running.is_set():
-            _log.info("etcd runs", member=f"{header.member_id:x}")
-            self.running.set()
+        if status.leader:
+            await self._on_leader_known(process)
+        return bool(status.leader)
+
+    async def _on_leader_known(self, process: EtcdProcess) -> None:
+        """Finish a change of address or a restore, and set `running`."""
+        member = self._options.member
+        self._logs.certificate_error = ""
+        if not self.running.is_set():
             await self._membership.correct_address(self._options.local_url)
+        if self._must_secure_peer_port(process):
+            await self._stop_for_restart(process, "its peer port gets TLS")
+        elif not self.running.is_set() and self._reachable_member() == member:
+            _log.info("etcd runs", member=f"{self._state_file.current.member_id:x}")
+            self.running.set()
             if (order := self._orders.complete()) is not None:
                 await self._events.record("restored the cluster", order.backup or "without data")
-        return bool(status.leader)
+        elif self._machines.metadata.awaits_members:
+            overview = await fetch_overview(self._context)
+            if overview.settings and not overview.is_rejoining(self._machines.desired_size(0)):
+                self._machines.update(awaits_members=False)
+
+    async def _handle_failed_poll(self, process: EtcdProcess, error: DecubeError) -> None:
+        """Publish why etcd does not respond, and restart it if it needs the new CAs for that."""
+        self._has_leader = False
+        is_silent, is_tls = "timed out" in error.message, isinstance(error, TlsFailure)
+        if is_silent:
+            self._machines.update(
+                phase="starting", reason=_NO_RESPONSE_REASON + self._peer_problem()
+            )
+        elif is_tls or self.running.is_set():
+            self._machines.update(phase="starting", reason=error.message)
+        self.running.clear()
+        # A rolling restart needs members that respond. If the new CAs reject etcd's certificate,
+        # their file may be wrong, and etcd may still serve its clients.
+        is_rejected = is_tls and "certificate verify failed" not in error.message
+        is_locked_out = is_rejected or (is_silent and not self._has_responded)
+        if is_locked_out and process.trusted != trusted_ca_hash(self._options.member):
+            await self._stop_for_restart(process, "it does not respond, and its CAs have changed")
+
+    def _peer_problem(self) -> str:
+        """Return what may keep the members apart, as the suffix of a reason."""
+        known = self._state_file.current.peer_url
+        if self._logs.certificate_error:
+            return f"; it reports {self._logs.certificate_error}"
+        if known in ("", self._options.member.peer_url):
+            return ""
+        return f"; the members still know this machine as {known}"
+
+
+def _without_tls(url: str) -> str:
+    return url.replace("https://", "http://")
 
 
 def indicates_corruption(log_lines: Iterable[str]) -> bool:

@@ -16,7 +16,13 @@ from decube.parts.etcd_clusters.bootstrap.restore_orders import replaced_cluster
 from decube.parts.etcd_clusters.etcd_api.client import first_response, quorum
 from decube.parts.etcd_clusters.etcd_api.messages import NO_MEMBER, Member, StatusResponse
 from decube.parts.etcd_clusters.etcd_api.shared_keys import SharedKeys, SharedSettings
-from decube.parts.etcd_clusters.types import RESTORE_REASON, ClusterStatus, MachineStatus, Role
+from decube.parts.etcd_clusters.types import (
+    REJOIN_REASON,
+    RESTORE_REASON,
+    ClusterStatus,
+    MachineStatus,
+    Role,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -74,6 +80,15 @@ class ClusterOverview(NamedTuple):
         """The metadata of this machine and of the other live machines."""
         others = (machine.metadata for machine in self.machines if machine.state == "alive")
         return [self.own, *(peer for peer in others if peer is not None)]
+
+    def is_rejoining(self, configured_size: int) -> bool:
+        """Return whether a restored cluster lacks members, and has the machines for all of them."""
+        peers, settings = self.live_metadata, self.settings
+        if settings is None or settings.paused:
+            return False
+        serving = sum(probed.status is not None for probed in self.voters)
+        is_restored = any(peer.restores or peer.awaits_members for peer in peers)
+        return is_restored and serving < (settings.size or configured_size) <= len(peers)
 
 
 async def fetch_overview(context: ManagerContext) -> ClusterOverview:
@@ -133,6 +148,8 @@ def cluster_status(overview: ClusterOverview, size: int) -> ClusterStatus:
         reason = RESTORE_REASON
     elif alarms:
         reason = f"alarm {', '.join(alarms)}: writes are rejected"
+    elif overview.is_rejoining(size):
+        reason = REJOIN_REASON
     leader_metadata = next(
         (peer for peer in peers if leader and peer.member_id == leader.member.id), None
     )

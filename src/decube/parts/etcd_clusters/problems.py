@@ -6,7 +6,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from decube.model.problems import FULL_STORE_STEP, Problem
-from decube.parts.etcd_clusters.types import RESTORE_REASON
+from decube.parts.etcd_clusters.types import REJOIN_REASON, RESTORE_REASON
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -27,7 +27,7 @@ def find_cluster_problems(cluster: KnownCluster) -> Iterator[Problem]:
         step = "start the manager of the cluster, or check the way to it"
         yield error(reason="Unreachable", message=cluster.problem, next_step=step)
         return
-    if status.reason == RESTORE_REASON:
+    if status.reason in (RESTORE_REASON, REJOIN_REASON):
         yield error(reason="Restoring", message=status.reason, next_step=_DETAILS)
     elif not status.healthy:
         step = f"start the other servers; {_DETAILS}, and docs/howto/cluster.md what else to do"

@@ -8,6 +8,7 @@ import msgspec
 
 Role = Literal["leader", "follower", "learner", "spare", "waiting", "unknown"]
 RESTORE_REASON = "a restore is replacing the data, also what is written now"
+REJOIN_REASON = "the data is restored, but the other machines still copy it"
 
 
 class _Value(msgspec.Struct, frozen=True, kw_only=True):

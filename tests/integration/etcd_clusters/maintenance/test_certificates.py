@@ -9,6 +9,7 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+import pytest
 from cryptography import x509
 from tests.support.etcd_clusters.managed_cluster import (
     ManagedCluster,
@@ -128,6 +129,50 @@ def test_the_ca_is_replaced_under_load(tmp_path: Path) -> None:
                         "all members have restarted",
                     )
                 cluster.wait_until_complete()
+
+
+def test_etcd_restarts_when_the_ca_is_replaced_at_once(tmp_path: Path) -> None:
+    """It rejected its manager for ever, whose rolling restart waited for it to respond."""
+    old, new = (create_ca(tmp_path / name, NOW) for name in ("old", "new"))
+    renew_certificates(new, ["127.0.0.1"], NOW)
+    with managed_cluster(tmp_path, 1) as cluster:
+        (machine,) = cluster.machines
+        machine.use_tls(old.certificate.parent)
+        cluster.form()
+        for file in new.certificate.parent.iterdir():
+            replace(tmp_path / "m1.certs" / file.name, file.read_bytes())
+        machine.wait_until_healthy()
+
+
+def test_the_status_names_a_certificate_that_expired_before_the_start(tmp_path: Path) -> None:
+    """It only said that etcd does not respond."""
+    ca = create_ca(tmp_path / "ca", NOW)
+    renew_certificates(ca, ["127.0.0.1"], NOW - timedelta(400))
+    with managed_cluster(tmp_path, 1) as cluster:
+        (machine,) = cluster.machines
+        machine.use_tls(ca.certificate.parent)
+        del machine.settings["caKey"]
+        machine.settings["gossip"] = {"keys": [SECRETS[0]]}
+        cluster.start()
+        wait_until(lambda: machine.logged("starts etcd"), "the manager runs")
+        wait_until(lambda: "has expired" in machine.run("status", code=7), "the status reports it")
+
+
+@pytest.mark.slow
+def test_tls_is_turned_on_for_all_machines_at_once(tmp_path: Path) -> None:
+    """The members dialled each other's TLS ports in plain text, and never had a leader."""
+    ca = create_ca(tmp_path / "ca", NOW)
+    with managed_cluster(tmp_path) as cluster:
+        cluster.form()
+        cluster.put("greeting", "hello")
+        for machine in cluster.machines:
+            machine.cut_power()
+            machine.log.unlink()
+            machine.use_tls(ca.certificate.parent)
+        cluster.form()
+        for machine in cluster.machines:
+            assert machine.get("greeting") == "hello"
+            assert ssl.get_server_certificate(("127.0.0.1", machine.peer_port), timeout=10)
 
 
 def is_running(pid: int) -> bool:

@@ -160,20 +160,22 @@ class Membership:
         return not any(self._peer_url in member.peer_urls for member in member_list.members)
 
     async def correct_address(self, local_url: str) -> None:
-        """Update this member's peer URL in the cluster if it has changed."""
+        """Update this member's peer URL in the cluster if it has changed, and record it."""
         own_id = self._state_file.current.member_id
         try:
             member_list = await self._etcd.list_members(local_url)
             peer_urls = next(
                 (member.peer_urls for member in member_list.members if member.id == own_id), None
             )
-            if peer_urls is None or peer_urls == (self._peer_url,):
-                return
-            await self._etcd.update(local_url, own_id, self._peer_url)
+            if peer_urls not in (None, (self._peer_url,)):
+                await self._etcd.update(local_url, own_id, self._peer_url)
+                _log.info(
+                    "the cluster knows the new address of this machine", address=self._peer_url
+                )
         except DecubeError as error:
             _log.warning("the cluster has an old address of this machine", error=error.message)
         else:
-            _log.info("the cluster knows the new address of this machine", address=self._peer_url)
+            self._state_file.update(peer_url=self._peer_url)
 
     async def promote(self) -> bool:
         """Try to promote this learner to a voter. etcd rejects that until it has caught up."""

@@ -123,6 +123,7 @@ class RestoreOrders:
         state = self._state_file.current
         if state.order_step == "enter":
             self._state_file.update(order_step="done")
+            self._machines.update(awaits_members=state.order_is_own)
             self._publish_restore_order()
             return state.order if state.order_is_own else None
         return None

@@ -58,6 +58,10 @@ _CHUNKS_AHEAD: Final = 4
 msgspec.json.Decoder(SnapshotLine)
 
 
+class TlsFailure(Unavailable):
+    """A member accepts connections, but TLS with it fails."""
+
+
 class GatewayTarget(NamedTuple):
     """The destination of a call: a member's client URL, the path, timeout and auth token."""
 
@@ -154,7 +158,8 @@ def error_from_status(url: str, error: GatewayError) -> DecubeError:
 def unreachable(url: str, error: Exception) -> Unavailable:
     """Return the `Unavailable` error for a member that could not be reached."""
     reason = getattr(error, "strerror", None) or str(error) or type(error).__name__
-    return Unavailable(f"cannot reach {url}: {reason.lower()}", unreachable=True)
+    kind = TlsFailure if isinstance(error, ssl.SSLError) else Unavailable
+    return kind(f"cannot reach {url}: {reason.lower()}", unreachable=True)
 
 
 async def stream_database(gateway: Gateway, target: GatewayTarget) -> AsyncIterator[bytes]:

@@ -44,6 +44,8 @@ class ManagerState(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     # The member that this machine's data belongs to.
     member_id: MemberId = NO_MEMBER
     cluster_id: int = 0
+    # The peer URL by which the cluster last knew that member.
+    peer_url: str = ""
     # The learner that was added for this machine and has not started yet.
     joining: MemberId = NO_MEMBER
     # The last restore order followed, whether it was given on this machine, and its next step: set

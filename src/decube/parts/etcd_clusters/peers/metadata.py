@@ -85,6 +85,8 @@ class MemberMetadata(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tr
     # The last restore order followed, and whether this machine has yet to bootstrap its cluster.
     order: RestoreOrder | None = None
     restores: bool = False
+    # Whether this machine has bootstrapped that cluster, and the others have yet to join it.
+    awaits_members: bool = False
     # Whether the configuration has changed since etcd was started.
     needs_restart: bool = False
     etcd_version: str = ""

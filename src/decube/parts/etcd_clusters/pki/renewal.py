@@ -112,6 +112,8 @@ class CertificateRenewer:
         if not expiries or min(expiries)[0] - self._clock.now() > _WARNING_PERIOD:
             return ""
         expires, path = min(expiries)
+        if path == ca.certificate:
+            return f"{path} expires on {expires:%F}: replace the CA as in docs/howto/cluster.md"
         return f"{path} expires on {expires:%F}: replace it, and etcd uses the new one at once"
 
     def _certificate_paths(self, ca: CaOptions) -> list[Path]:

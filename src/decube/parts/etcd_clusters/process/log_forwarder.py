@@ -10,6 +10,7 @@ logged in the last minute is therefore demoted to the debug level.
 from __future__ import annotations
 
 import os
+import re
 from collections import deque
 from typing import TYPE_CHECKING, Any, Final
 
@@ -49,6 +50,7 @@ _EXPECTED: Final = (
     "Validation on configuration change failed",
     "rejecting member add request",
 )
+_CERTIFICATE_ERROR: Final = re.compile(r"x509: .{1,160}?(?=: | \(|$)")
 _SYSTEM_CLOCK: Final = SystemClock()
 _log = structlog.get_logger("etcd")
 
@@ -70,6 +72,8 @@ class LogForwarder:
         self._is_trace = False
         # The latest warnings, errors and non-JSON lines, without stack traces.
         self.recent_errors: deque[str] = deque(maxlen=LINES_KEPT)
+        # Why etcd last rejected a certificate.
+        self.certificate_error = ""
 
     def forward(self, *, stopping: bool = False) -> None:
         """Copy etcd's new log lines to the manager's log; at debug level if `stopping`."""
@@ -113,6 +117,8 @@ class LogForwarder:
         self._is_trace = False
         level = _LEVELS.get(str(fields.pop("level", "info")), "info")
         message = str(fields.pop("msg", ""))
+        if rejection := _CERTIFICATE_ERROR.search(str(fields.get("error", ""))):
+            self.certificate_error = rejection[0].strip()
         if (
             self._stopping
             or message.startswith(_EXPECTED)
