@@ -6,7 +6,7 @@ use std::time::Duration;
 use parking_lot::{Mutex, RwLock};
 use rustls::crypto::CryptoProvider;
 
-use crate::expiry::not_after_s;
+use crate::expiry::Validity;
 use crate::files::{self, Contents};
 use crate::options::{TlsError, TlsFiles};
 
@@ -33,12 +33,12 @@ pub(crate) struct Reloaded<T> {
 
 struct Current<T> {
     config: Arc<T>,
-    not_after_s: u64,
+    validity: Validity,
 }
 
 /// The result of the last read.
 struct LastRead {
-    /// `None` if a file could not be read.
+    /// `None` if the next read must check the files even if they are unchanged.
     contents: Option<Contents>,
     rejected: Option<String>,
 }
@@ -61,7 +61,7 @@ impl<T> Reloaded<T> {
 
     pub(crate) fn status(&self) -> TlsStatus {
         let rejected = self.last.lock().rejected.clone();
-        TlsStatus { not_after_s: self.current.read().not_after_s, rejected }
+        TlsStatus { not_after_s: self.current.read().validity.not_after_s, rejected }
     }
 
     /// Reads the files and uses them if they changed. Returns whether that happened. Blocks for the
@@ -73,7 +73,7 @@ impl<T> Reloaded<T> {
             Ok(contents) => {
                 let made = Current::new(&contents, &self.files, self.make);
                 last.contents = Some(contents);
-                made
+                made.and_then(|next| self.check_dates(next).inspect_err(|_| last.contents = None))
             }
             Err(error) => {
                 last.contents = None;
@@ -83,7 +83,7 @@ impl<T> Reloaded<T> {
         let certificate = self.files.cert_file.display();
         match loaded {
             Ok(current) => {
-                let not_after_s = current.not_after_s;
+                let not_after_s = current.validity.not_after_s;
                 *self.current.write() = current;
                 last.rejected = None;
                 tracing::info!(%certificate, not_after_s, "a new certificate is in use");
@@ -97,6 +97,16 @@ impl<T> Reloaded<T> {
                 }
                 Err(error)
             }
+        }
+    }
+
+    /// Rejects a certificate that is not valid now, unless the current one is no better.
+    fn check_dates(&self, next: Current<T>) -> Result<Current<T>, TlsError> {
+        match (next.validity.problem(), self.current.read().validity.problem()) {
+            (Some(reason), None) => {
+                Err(files::invalid(&self.files.cert_file, "certificate", reason.to_owned()))
+            }
+            _ => Ok(next),
         }
     }
 }
@@ -116,9 +126,9 @@ impl<T: Send + Sync + 'static> Reloaded<T> {
 impl<T> Current<T> {
     fn new(contents: &Contents, files: &TlsFiles, make: Make<T>) -> Result<Self, TlsError> {
         let config = Arc::new(make(contents, files)?);
-        let not_after_s = not_after_s(&contents.chain(files)?)
+        let validity = Validity::of(&contents.chain(files)?)
             .map_err(|reason| files::invalid(&files.cert_file, "certificate", reason))?;
-        Ok(Self { config, not_after_s })
+        Ok(Self { config, validity })
     }
 }
 

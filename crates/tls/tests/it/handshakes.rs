@@ -106,7 +106,7 @@ async fn a_required_certificate_is_checked() {
 }
 
 /// A CA's own certificate, used by a client or a server.
-fn own_certificate(ca: &TestCa) -> TlsFiles {
+pub(crate) fn own_certificate(ca: &TestCa) -> TlsFiles {
     let (cert_file, key_file) = (ca.ca_file(), ca.path("ca.key"));
     TlsFiles { cert_file, key_file, ca_file: None, client_auth: ClientAuth::None }
 }

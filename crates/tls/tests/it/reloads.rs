@@ -4,10 +4,11 @@ use std::fs;
 use std::time::Duration;
 
 use decube_tls::{ClientTls, ServerLimits, ServerTls};
+use rcgen::date_time_ymd;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::ca::{LOCALHOST, Leaf, TestCa, trusting};
-use crate::handshakes::talk;
+use crate::handshakes::{own_certificate, talk};
 
 const INTERVAL: Duration = Duration::from_secs(60);
 
@@ -69,6 +70,22 @@ async fn an_invalid_pair_is_reported_until_it_is_fixed_and_the_old_one_stays() {
     fs::copy(&next.cert_file, &files.cert_file).expect("a copy");
     assert!(server.reload().expect("it is back"));
     assert_eq!(server.status().rejected, None);
+}
+
+#[test]
+fn a_valid_certificate_is_not_replaced_by_an_expired_or_future_one() {
+    let expired = TestCa::with("expired", |params| params.not_after = date_time_ymd(2001, 1, 1));
+    let future = TestCa::with("future", |params| params.not_before = date_time_ymd(2200, 1, 1));
+    for (next, reason) in [(expired, "has expired"), (future, "is not valid yet")] {
+        let valid = TestCa::new("valid");
+        let (files, next) = (own_certificate(&valid), own_certificate(&next));
+        let server = ServerTls::open(files.clone(), ServerLimits::default()).expect("good files");
+        fs::copy(&next.cert_file, &files.cert_file).expect("a copy");
+        fs::copy(&next.key_file, &files.key_file).expect("a copy");
+        server.reload().expect_err("clients would reject it");
+        server.reload().expect_err("it is checked again, because time passes");
+        assert!(server.status().rejected.is_some_and(|rejected| rejected.contains(reason)));
+    }
 }
 
 #[tokio::test(start_paused = true)]
