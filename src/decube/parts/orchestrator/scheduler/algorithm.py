@@ -51,6 +51,7 @@ class SchedulingFailure(NamedTuple):
     message: str
     nominated_node: str = ""
     victims: Sequence[tuple[ObjectKey, AssignedPod]] = ()
+    has_untried_nodes: bool = False
 
 
 @dataclass(slots=True)
@@ -150,19 +151,36 @@ class SchedulingAlgorithm:
         """Try preemption for a pod, unless pods that it preempted earlier are still terminating."""
         cache, node_count = self._cache, self._cache.nodes.node_count
         message = diagnosis.failed_scheduling_message(node_count)
-        if reservation is not None and any(
-            neighbor.info.is_terminating and neighbor.priority < reservation.priority
-            for neighbor in cache.pods_by_node.get(reservation.node, {}).values()
-        ):
+        if reservation is not None and self._should_wait_for_victims(reservation, diagnosis):
             cache.add_pod(pod.key, reservation)
             return SchedulingFailure(pod, f"{message} {_VICTIMS_TERMINATING}", reservation.node)
         if pod.info.spec.preemption_policy == "Never":
             return SchedulingFailure(pod, f"{message} {_POLICY_NEVER}")
-        preemption = find_best_preemption_candidate(self._framework, pod.info, diagnosis)
-        if preemption.node:
-            self._assume_pod_on_node(pod, preemption.node)
+        preemption = find_best_preemption_candidate(
+            self._framework, pod.info, diagnosis, pod.preemption_start_row
+        )
+        pod.preemption_start_row = preemption.next_row
         message = f"{message} {preemption.message(node_count)}"
-        return SchedulingFailure(pod, message, preemption.node, preemption.victims)
+        if not preemption.node:
+            return SchedulingFailure(pod, message, has_untried_nodes=bool(preemption.next_row))
+        cache.add_pod(pod.key, AssignedPod(pod.info, preemption.node, pod.uid, is_nominated=True))
+        victims = []
+        for key, victim in preemption.victims:
+            if victim.is_nominated:
+                cache.remove_pod(key)  # It is still pending, and loses only its nomination.
+            else:
+                victims.append((key, victim))
+        return SchedulingFailure(pod, message, preemption.node, victims)
+
+    def _should_wait_for_victims(self, nominated: AssignedPod, diagnosis: FilterDiagnosis) -> bool:
+        """Return whether victims are terminating on a node that can still take their preemptor."""
+        if not any(
+            neighbor.info.is_terminating and neighbor.priority < nominated.priority
+            for neighbor in self._cache.pods_by_node.get(nominated.node, {}).values()
+        ):
+            return False
+        row = self._cache.nodes.get_or_add_node_index(nominated.node)
+        return bool(diagnosis.nodes_where_preemption_might_help()[row])
 
     def _assume_pod_on_node(self, pod: QueuedPod, node: str) -> None:
         self._cache.add_pod(pod.key, AssignedPod(pod.info, node, pod.uid))

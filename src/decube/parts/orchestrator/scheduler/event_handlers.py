@@ -161,7 +161,8 @@ class SchedulerEventHandler:
             return
         nominated_node = pod.status.nominated_node_name
         if nominated_node and key not in self._cache.pods:
-            self._cache.add_pod(key, AssignedPod(info, nominated_node, metadata.uid))
+            nominated = AssignedPod(info, nominated_node, metadata.uid, is_nominated=True)
+            self._cache.add_pod(key, nominated)
         self._queue.add(
             QueuedPod(key, metadata.uid, info, row, metadata.creation_timestamp, start_time)
         )

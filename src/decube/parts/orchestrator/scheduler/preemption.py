@@ -17,12 +17,13 @@ from decube.parts.orchestrator.scheduler.framework import (
 from decube.parts.orchestrator.scheduler.plugins.node_resources import insufficient_resource_reason
 
 if TYPE_CHECKING:
+    from decube.model.selector import Selector
     from decube.parts.orchestrator.scheduler.pod_info import PodInfo
 
 _CANDIDATES_MAX: Final = 100
 """Enough candidate nodes for a good choice, and few enough for clusters of thousands."""
 _DRY_RUNS_MAX: Final = 20
-"""The number of nodes to try if all filters have to run again for each potential victim."""
+"""The nodes to try in one attempt if all filters have to run again for each potential victim."""
 _NOT_HELPFUL: Final = "Preemption is not helpful for scheduling"
 _NO_VICTIMS: Final = "No preemption victims found for incoming pod"
 Victims = list[tuple[ObjectKey, AssignedPod]]
@@ -34,6 +35,8 @@ class PreemptionResult(NamedTuple):
     node: str
     victims: Victims
     reasons: Counter[str]
+    next_row: int = 0
+    """The first untried node if the search stopped at its limit without a result, or 0."""
 
     def message(self, node_count: int) -> str:
         """Return the `preemption:` part of the `FailedScheduling` message."""
@@ -45,6 +48,11 @@ class PreemptionResult(NamedTuple):
         return f"preemption: {fit_error_message(node_count, self.reasons)}"
 
 
+class _DisruptionBudget(NamedTuple):
+    selector: Selector
+    disruptions_allowed: int
+
+
 class _PreemptionCandidate(NamedTuple):
     """A node, the pods to preempt on it, and the number of PDB violations that this causes."""
 
@@ -54,7 +62,7 @@ class _PreemptionCandidate(NamedTuple):
 
 
 def find_best_preemption_candidate(
-    framework: Framework, pod: PodInfo, diagnosis: FilterDiagnosis
+    framework: Framework, pod: PodInfo, diagnosis: FilterDiagnosis, start_row: int = 0
 ) -> PreemptionResult:
     """Find the node where evicting lower-priority pods makes room at the lowest cost.
 
@@ -66,27 +74,36 @@ def find_best_preemption_candidate(
     if not cache.has_lower_priority_pod(pod.priority):
         reasons[_NO_VICTIMS] = len(resolvable)
         return PreemptionResult("", [], +reasons)
-    if _has_only_resource_constraints(cache, pod):
-        select_victims, attempts_max = _select_victims_by_requests, len(resolvable)
-    else:
-        select_victims, attempts_max = _select_victims_by_dry_run, _DRY_RUNS_MAX
+    needs_dry_run = not _has_only_resource_constraints(cache, pod)
+    budgets = _disruption_budgets_by_namespace(cache)
     candidates: list[_PreemptionCandidate] = []
-    for row in resolvable[:attempts_max]:
+    dry_runs = next_row = 0
+    can_respect_budgets = False
+    untried = len(resolvable)
+    for row in resolvable[resolvable >= start_row]:
+        if dry_runs >= _DRY_RUNS_MAX or (
+            can_respect_budgets and len(candidates) >= _CANDIDATES_MAX
+        ):
+            next_row = int(row)
+            break
+        untried -= 1
         node = cache.nodes.names[row]
-        potential, protected = _potential_preemption_victims(cache, node, pod.priority)
+        potential, protected = _potential_preemption_victims(cache, node, pod.priority, budgets)
         if not potential:
             reasons[_NO_VICTIMS] += 1
             continue
-        victims, node_reasons = select_victims(framework, pod, row, potential)
+        victims, node_reasons = _select_victims_by_requests(framework, pod, row, potential)
+        if needs_dry_run and not node_reasons:
+            dry_runs += 1
+            victims, node_reasons = _select_victims_by_dry_run(framework, pod, row, potential)
         reasons.update(node_reasons)
         if victims:
             violations = sum(key in protected for key, _ in victims)
+            can_respect_budgets |= not violations
             candidates.append(_PreemptionCandidate(node, victims, violations))
-        if len(candidates) >= _CANDIDATES_MAX:
-            break
     if not candidates:
-        reasons[_NOT_HELPFUL] += len(resolvable[attempts_max:])
-        return PreemptionResult("", [], +reasons)
+        reasons[_NOT_HELPFUL] += untried
+        return PreemptionResult("", [], +reasons, next_row)
     best = min(candidates, key=_preemption_cost)
     return PreemptionResult(best.node, best.victims, Counter())
 
@@ -104,28 +121,36 @@ def _has_only_resource_constraints(cache: SchedulerCache, pod: PodInfo) -> bool:
 
 
 def _potential_preemption_victims(
-    cache: SchedulerCache, node: str, priority: int
+    cache: SchedulerCache, node: str, priority: int, budgets: dict[str, list[_DisruptionBudget]]
 ) -> tuple[Victims, set[ObjectKey]]:
     """Return the pods on a node that could be preempted, and the subset that a PDB protects.
 
     The pods are sorted in the order in which to spare them: protected, higher priority, older.
+    As in `filterPodsWithPDBViolation`, each pod uses up one of the disruptions that a PDB allows.
     """
     pods = cache.pods_by_node.get(node, {})
     lower = [key for key, pod in pods.items() if pod.priority < priority]
-    protected = {key for key in lower if _violates_disruption_budget(cache, pods[key].info)}
-    lower.sort(key=lambda key: (key not in protected, -pods[key].priority, pods[key].start_time))
+    lower.sort(key=lambda key: (-pods[key].priority, pods[key].start_time))
+    protected: set[ObjectKey] = set()
+    disruptions: Counter[tuple[str, int]] = Counter()
+    for key in lower:
+        info = pods[key].info
+        for position, budget in enumerate(budgets.get(info.namespace, ())):
+            if not pods[key].is_nominated and budget.selector.matches(info.labels):
+                disruptions[info.namespace, position] += 1
+                if disruptions[info.namespace, position] > budget.disruptions_allowed:
+                    protected.add(key)
+    lower.sort(key=lambda key: key not in protected)
     return [(key, pods[key]) for key in lower], protected
 
 
-def _violates_disruption_budget(cache: SchedulerCache, pod: PodInfo) -> bool:
-    """Return whether evicting a pod would violate a PodDisruptionBudget."""
-    return any(
-        namespace == pod.namespace
-        and budget.status.disruptions_allowed <= 0
-        and budget.spec.selector is not None
-        and budget.spec.selector.selector().matches(pod.labels)
-        for (namespace, _), budget in cache.disruption_budgets.items()
-    )
+def _disruption_budgets_by_namespace(cache: SchedulerCache) -> dict[str, list[_DisruptionBudget]]:
+    budgets: dict[str, list[_DisruptionBudget]] = {}
+    for (namespace, _), budget in cache.disruption_budgets.items():
+        if (selector := budget.spec.selector) is not None:
+            parsed = _DisruptionBudget(selector.selector(), budget.status.disruptions_allowed)
+            budgets.setdefault(namespace, []).append(parsed)
+    return budgets
 
 
 def _select_victims_by_dry_run(

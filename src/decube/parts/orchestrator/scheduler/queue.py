@@ -51,6 +51,8 @@ class QueuedPod:
     """The message last written to its `PodScheduled` condition."""
     backoff_until_s: float = 0.0
     may_retry_early: bool = False
+    preemption_start_row: int = 0
+    """The node at which an unfinished search for preemption victims continues, or 0."""
 
 
 class _EarlyRetryPacer:

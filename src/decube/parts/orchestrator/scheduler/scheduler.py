@@ -181,6 +181,9 @@ class Scheduler:
             failure for failure in plan.failures if not self._is_futile_early_retry(failure)
         ]
         for failure in plan.failures:
+            if failure.has_untried_nodes:
+                self._queue.requeue_with_backoff(failure.pod)
+                continue
             # Until the cache shows its victims as terminating, a pod could preempt further ones.
             self._queue.add_unschedulable(failure.pod, may_retry_early=not failure.victims)
         if plan.delayed:

@@ -29,9 +29,17 @@ class Cluster:
             self.cache.nodes.add_or_update_node(msgspec.convert(node, Node))
 
     def pod(
-        self, name: str, *, priority: int = 0, cpu: str = "1", deleted: str = "", **labels: str
+        self,
+        name: str,
+        *,
+        priority: int = 0,
+        cpu: str = "1",
+        deleted: str = "",
+        port: int = 0,
+        **labels: str,
     ) -> QueuedPod:
-        container = {"resources": {"requests": {"cpu": cpu}}}
+        ports = [{"hostPort": port}] if port else []
+        container = {"resources": {"requests": {"cpu": cpu}}, "ports": ports}
         metadata = {"name": name, "labels": labels, "deletionTimestamp": deleted}
         pod: dict[str, Any] = {
             "metadata": metadata,
@@ -140,3 +148,53 @@ def test_a_replica_prefers_the_node_that_has_pulled_its_image_since_the_last_one
     cluster.cache.nodes.add_or_update_node(msgspec.convert(node, Node))
     (third,) = cluster.algorithm.schedule_one(QueuedPod(("", "c"), "c", info, ROW)).bindings
     assert third.node != first.node
+
+
+def test_each_victim_uses_up_a_disruption_of_its_budget() -> None:
+    """A budget that allowed one disruption lost all its pods on a node."""
+    cluster = Cluster(2)
+    for name in "ab":
+        cluster.run("node-0", cluster.pod(name, app="db"))
+    cluster.run("node-1", cluster.pod("c", cpu="2", priority=5))
+    budget = {
+        "spec": {"selector": {"matchLabels": {"app": "db"}}},
+        "status": {"disruptionsAllowed": 1},
+    }
+    cluster.cache.disruption_budgets["", "db"] = msgspec.convert(budget, PodDisruptionBudget)
+    (failure,) = cluster.algorithm.schedule_one(cluster.pod("new", priority=7, cpu="2")).failures
+    assert failure.nominated_node == "node-1"
+
+
+def test_a_nominated_pod_loses_only_its_nomination() -> None:
+    """It was deleted like a running pod."""
+    cluster = Cluster(1)
+    cluster.run("node-0", cluster.pod("low", cpu="2"))
+    cluster.algorithm.schedule_one(cluster.pod("middle", priority=1, cpu="2"))
+    (failure,) = cluster.algorithm.schedule_one(cluster.pod("high", priority=2, cpu="2")).failures
+    assert [key for key, _ in failure.victims] == [("", "low")]
+    assert ("", "middle") not in cluster.cache.pods
+
+
+def test_a_preemptor_gives_up_a_cordoned_node() -> None:
+    """It waited for its victims there, which never end if the node is unreachable."""
+    cluster = Cluster(2)
+    cluster.run("node-0", cluster.pod("a", cpu="2", deleted="2026-01-01T00:00:00Z"))
+    cluster.run("node-1", cluster.pod("b", cpu="2", priority=1))
+    pod = cluster.pod("new", priority=7)
+    assert cluster.algorithm.schedule_one(pod).failures[0].nominated_node == "node-0"
+    node = {"metadata": {"name": "node-0"}, "spec": {"unschedulable": True}}
+    cluster.cache.nodes.add_or_update_node(msgspec.convert(node, Node))
+    assert cluster.algorithm.schedule_one(pod).failures[0].nominated_node == "node-1"
+
+
+@pytest.mark.parametrize(("last_priority", "nominated"), [(0, "node-29"), (9, "")])
+def test_preemption_continues_with_the_untried_nodes(last_priority: int, nominated: str) -> None:
+    """A pod with a host port, a claim or affinity only ever tried the first 20 nodes."""
+    cluster = Cluster(30)
+    for number, priority in enumerate([*[9] * 29, last_priority]):
+        cluster.run(f"node-{number}", cluster.pod(f"web-{number}", priority=priority, port=80))
+        cluster.run(f"node-{number}", cluster.pod(f"daemon-{number}"))
+    pod = cluster.pod("new", priority=7, port=80)
+    first, second = (cluster.algorithm.schedule_one(pod).failures[0] for _ in range(2))
+    assert second.nominated_node == nominated
+    assert (first.has_untried_nodes, second.has_untried_nodes) == (True, False)

@@ -31,6 +31,7 @@ class AssignedPod(NamedTuple):
     node: str
     uid: str = ""
     start_time: str = ""
+    is_nominated: bool = False
 
     @property
     def priority(self) -> int:
