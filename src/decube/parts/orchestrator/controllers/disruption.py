@@ -21,6 +21,7 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
     ReconcilePlan,
     plan_status_update_unless_stale,
     shortest_requeue_delay_s,
+    warning_event,
 )
 from decube.parts.orchestrator.controllers.runtime.watches import (
     Watch,
@@ -34,6 +35,7 @@ from decube.parts.orchestrator.controllers.workloads.pod_summaries import (
 from decube.parts.orchestrator.model.api import (
     Condition,
     Deployment,
+    OwnerReference,
     Pod,
     PodDisruptionBudget,
     PodDisruptionBudgetSpec,
@@ -55,6 +57,7 @@ from decube.parts.orchestrator.model.kinds import (
 from decube.parts.orchestrator.model.metadata import (
     ObjectKey,
     controller_of,
+    name_of,
     namespace_of,
     uid_of,
 )
@@ -124,10 +127,7 @@ class DisruptionController(Controller[PodDisruptionBudget]):
         pods = list(filter(None, summaries))
         by_owner = {cached.controller_reference: cached for cached in compress(selected, summaries)}
         one_per_owner = [snapshot.decode_full_object(cached) for cached in by_owner.values()]
-        custom_scales = list(self._replicas_of_custom_resource_owners(one_per_owner, snapshot))
-        scale = _sum_workload_replicas(one_per_owner, snapshot) + sum(filter(None, custom_scales))
-        if None in custom_scales:
-            scale = 0  # unknown, so no disruption is allowed
+        scale, error = self._expected_scale(budget["spec"], one_per_owner, snapshot)
         expected, desired_healthy = _expected_and_desired_healthy_counts(
             budget["spec"], len(pods), scale
         )
@@ -142,36 +142,62 @@ class DisruptionController(Controller[PodDisruptionBudget]):
             "currentHealthy": healthy,
             "desiredHealthy": desired_healthy,
             "expectedPods": expected,
-            "conditions": [_disruption_allowed_condition(budget, allowed, snapshot)],
+            "conditions": [_disruption_allowed_condition(budget, allowed, error, snapshot)],
         }
         if disrupted:
             status["disruptedPods"] = disrupted
-        plan = ReconcilePlan(
-            [],
-            shortest_requeue_delay_s([expiry_s, _CUSTOM_SCALE_POLL_S if custom_scales else None]),
-        )
+        owners = filter(None, map(controller_of, one_per_owner))
+        is_custom = any("." in owner["apiVersion"] for owner in owners)
+        poll_s = _CUSTOM_SCALE_POLL_S if is_custom else None
+        plan = ReconcilePlan([], shortest_requeue_delay_s([expiry_s, poll_s]))
+        if error:
+            message = f"Failed to calculate the number of expected pods: {error}"
+            plan.events.append(warning_event("CalculateExpectedPodCountFailed", message))
         if status != budget.get("status"):
             # A concurrent eviction may have decremented `disruptionsAllowed`.
             plan.steps.append(plan_status_update_unless_stale(budget, status))
         return plan
 
-    def _replicas_of_custom_resource_owners(
-        self, pods: list[Pod], snapshot: CacheSnapshot
-    ) -> Iterator[int | None]:
-        """Yield the desired replica count of each scalable custom resource that owns these pods.
+    def _expected_scale(
+        self, spec: PodDisruptionBudgetSpec, pods: list[Pod], snapshot: CacheSnapshot
+    ) -> tuple[int, str]:
+        """Return the sum of the replicas of the pods' workloads, like `getExpectedScale`.
 
-        Yields None for an owner that is not in the informer cache.
+        If one has no scale, like a Job, returns 0 and an error, so that no disruption is allowed.
         """
-        owners = {
-            (owner["apiVersion"].partition("/")[0], owner["kind"], namespace_of(pod), owner["name"])
-            for pod in pods
-            if (owner := controller_of(pod)) is not None
-        }
-        for group, kind_name, namespace, name in owners:
-            kind = self._catalogue and self._catalogue.resolve_group_kind(group, kind_name)
-            if kind and kind.custom is not None and kind.custom.scale is not None:
-                obj = snapshot.get(kind, namespace, name)
-                yield None if obj is None else scale_of(obj, kind.custom)["spec"]["replicas"]
+        if spec.get("maxUnavailable") is None and not isinstance(spec.get("minAvailable"), str):
+            return 0, ""
+        replicas_by_uid: dict[str, int] = {}
+        for pod in pods:
+            if (owner := controller_of(pod)) is None:
+                continue
+            if (scale := self._workload_scale(owner, namespace_of(pod), snapshot)) is None:
+                return 0, f'found no controller with a scale for pod "{name_of(pod)}"'
+            uid, replicas = scale
+            replicas_by_uid[uid] = replicas
+        return sum(replicas_by_uid.values()), ""
+
+    def _workload_scale(
+        self, owner: OwnerReference, namespace: str, snapshot: CacheSnapshot
+    ) -> tuple[str, int] | None:
+        """Return the uid and the desired replicas of a pod's owner, or of its Deployment."""
+        group = owner["apiVersion"].rpartition("/")[0]
+        kind = self._catalogue and self._catalogue.resolve_group_kind(group, owner["kind"])
+        if kind and kind.custom is not None:
+            obj = snapshot.get(kind, namespace, owner["name"]) if kind.custom.scale else None
+            if obj is None:
+                return None
+            return uid_of(obj), scale_of(obj, kind.custom)["spec"]["replicas"]
+        if owner["kind"] not in _SCALABLE_KINDS:
+            return None
+        workload: Deployment | ReplicaSet | StatefulSet | ReplicationController | None
+        workload = snapshot.get(_SCALABLE_KINDS[owner["kind"]], namespace, owner["name"])
+        if workload is None:
+            return None
+        for parent in workload["metadata"].get("ownerReferences", ()):
+            if parent["kind"] == "Deployment":
+                workload = snapshot.get(DEPLOYMENTS, namespace, parent["name"]) or workload
+        return uid_of(workload), workload["spec"].get("replicas", 1)
 
 
 def _summarize_pod_with_containers(cached: CachedObject[Pod]) -> PodSummary | None:
@@ -189,25 +215,6 @@ def _expected_and_desired_healthy_counts(
     if isinstance(min_available, str):
         return scale, resolve_int_or_percent(min_available, scale, round_up=True)
     return pod_count, min_available or 0
-
-
-def _sum_workload_replicas(pods: list[Pod], snapshot: CacheSnapshot) -> int:
-    """Return the sum of `spec.replicas` over the pods' workloads, like `getExpectedScale`."""
-    replicas_by_uid: dict[str, int] = {}
-    for pod in pods:
-        owner, namespace = controller_of(pod), namespace_of(pod)
-        if owner is None or owner["uid"] in replicas_by_uid or owner["kind"] not in _SCALABLE_KINDS:
-            continue
-        workload: Deployment | ReplicaSet | StatefulSet | ReplicationController | None
-        workload = snapshot.get(_SCALABLE_KINDS[owner["kind"]], namespace, owner["name"])
-        if workload is None:
-            continue
-        for parent in workload["metadata"].get("ownerReferences", ()):
-            if parent["kind"] == "Deployment":
-                workload = snapshot.get(DEPLOYMENTS, namespace, parent["name"]) or workload
-        replicas_by_uid[owner["uid"]] = 0  # marks a ReplicaSet as seen; its Deployment counts
-        replicas_by_uid[uid_of(workload)] = workload["spec"].get("replicas", 1)
-    return sum(replicas_by_uid.values())
 
 
 def _prune_expired_disrupted_pods(
@@ -229,9 +236,9 @@ def _prune_expired_disrupted_pods(
 
 
 def _disruption_allowed_condition(
-    budget: PodDisruptionBudget, allowed: int, snapshot: CacheSnapshot
+    budget: PodDisruptionBudget, allowed: int, error: str, snapshot: CacheSnapshot
 ) -> Condition:
-    status = "True" if allowed else "False"
+    status, reason = ("True", "SufficientPods") if allowed else ("False", "InsufficientPods")
     old = find_condition(budget.get("status", {}).get("conditions"), "DisruptionAllowed")
     is_unchanged = old.get("status") == status
     return {
@@ -239,6 +246,6 @@ def _disruption_allowed_condition(
         "status": status,
         "observedGeneration": budget["metadata"]["generation"],
         "lastTransitionTime": old["lastTransitionTime"] if is_unchanged else snapshot.timestamp,
-        "reason": "SufficientPods" if allowed else "InsufficientPods",
-        "message": "",
+        "reason": "SyncFailed" if error else reason,
+        "message": error,
     }

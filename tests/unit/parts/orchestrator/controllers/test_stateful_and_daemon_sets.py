@@ -12,11 +12,13 @@ from decube.parts.orchestrator.controllers.daemon_set.placement import (
     DaemonNodeMatcher,
     NodeEligibility,
     summarize_node,
+    tolerations_with_daemon_defaults,
 )
 from decube.parts.orchestrator.controllers.daemon_set.rollout import DaemonSetRolloutPlanner
 from decube.parts.orchestrator.controllers.disruption import DisruptionController
 from decube.parts.orchestrator.controllers.runtime.plan import CreateStep, DeleteStep, UpdateStep
 from decube.parts.orchestrator.controllers.stateful_set.controller import StatefulSetController
+from decube.parts.orchestrator.controllers.stateful_set.pods import claims_from_templates
 from decube.parts.orchestrator.controllers.workloads.history import (
     REVISION_HASH_LABEL,
     ControllerRevisionHistory,
@@ -189,3 +191,84 @@ def test_the_names_in_a_revision_are_sorted() -> None:
     data = ControllerRevisionHistory(item, snapshot_of(NOW, item)).latest["data"]
     assert data["spec"]["template"] == {"$patch": "replace", **template}
     assert json.dumps(data) == json.dumps(data, sort_keys=True)
+
+
+def test_an_ordered_update_waits_for_the_scale_down() -> None:
+    """Two members were down at the same time."""
+    item = stateful_set()
+    pods = [pod(f"db-{number}", owner=item) for number in range(4)]
+    pods[3]["metadata"]["deletionTimestamp"] = "2026-01-01T00:01:30Z"
+    steps = StatefulSetController().plan(item, snapshot_of(NOW, item, *pods)).steps
+    assert not any(isinstance(step, DeleteStep) for step in steps)
+
+
+def test_a_stateful_set_owns_only_pods_with_its_name() -> None:
+    """It adopted the orphans of another set with the same labels, which were deleted with it."""
+    item = stateful_set()
+    pods = {"db-0": pod("db-0"), "old-0": pod("old-0"), "old-1": pod("old-1", owner=item)}
+    steps = StatefulSetController().plan(item, snapshot_of(NOW, item, *pods.values())).steps
+    owner_counts = {
+        step.name: len(step.mutate(pods[step.name])["metadata"]["ownerReferences"])
+        for step in steps
+        if isinstance(step, UpdateStep) and step.name in pods
+    }
+    assert owner_counts == {"db-0": 1, "old-1": 0}
+
+
+def test_a_claim_has_the_finalizers_of_its_template() -> None:
+    """They were dropped, and did not protect the data."""
+    template = {"metadata": {"name": "data", "finalizers": ["example.com/backup"]}, "spec": {}}
+    claims = claims_from_templates(stateful_set(volumeClaimTemplates=[template]), 0)
+    assert claims["data"]["metadata"]["finalizers"] == ["example.com/backup"]
+
+
+@pytest.mark.parametrize(("limit", "deleted_count"), [(1, 1), (2, 0), (-1, 0)])
+def test_the_history_limit_counts_unused_revisions(limit: int, deleted_count: int) -> None:
+    """Those in use counted too, and a negative limit deleted the whole history."""
+    item = stateful_set()
+    kind = {"apiVersion": "apps/v1", "kind": "ControllerRevision"}
+    revisions = [kind | {"metadata": pod(name, owner=item)["metadata"]} for name in "abc"]
+    history = ControllerRevisionHistory(item, snapshot_of(NOW, item, *revisions))
+    assert len(history.plan_history_truncation(limit, {"a"})) == deleted_count
+
+
+def test_a_daemon_tolerates_an_unreachable_node_forever() -> None:
+    """The `tolerationSeconds` of its template stayed in effect."""
+    limited: Json = {**tolerations_with_daemon_defaults({})[1], "tolerationSeconds": 5}
+    assert limited not in tolerations_with_daemon_defaults({"tolerations": [limited]})
+
+
+@pytest.mark.parametrize(("ready", "deleted"), [(True, ["b"]), (False, [])])
+def test_a_surge_removes_the_old_daemon_of_a_tainted_node(
+    *, ready: bool, deleted: list[str]
+) -> None:
+    """The old version ran there forever."""
+    pods = [PodSummary.of(pod("a", mark="new", ready=ready)), PodSummary.of(pod("b"))]
+    fits = {name: NodeEligibility(name == "a", should_continue_running=True) for name in "ab"}
+    item: Json = {"spec": {"updateStrategy": {"rollingUpdate": {"maxSurge": 1}}}}
+    daemons = DaemonSetRolloutPlanner(item, pods, fits, "new", NOW)
+    daemons.plan_rolling_update()
+    assert [pod.name for pod in daemons.pods_to_delete] == deleted
+
+
+@pytest.mark.parametrize(
+    ("spec", "expected"),
+    [({"maxUnavailable": 1}, (0, "SyncFailed")), ({"minAvailable": 3}, (1, "SufficientPods"))],
+)
+def test_a_relative_budget_needs_the_scale_of_each_owner(
+    spec: Json, expected: tuple[int, str]
+) -> None:
+    """Each pod of a Job with the same labels let a drain evict one more member."""
+    owner = stateful_set()
+    job = {"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": "backup", "uid": "j"}}
+    pods = [*(pod(name, owner=owner) for name in "abc"), pod("backup", owner=job)]
+    item: Json = {
+        "apiVersion": "policy/v1",
+        "kind": "PodDisruptionBudget",
+        "metadata": owner["metadata"] | {"resourceVersion": "1"},
+        "spec": {"selector": owner["spec"]["selector"], **spec},
+    }
+    (update,) = DisruptionController().plan(item, snapshot_of(NOW, item, owner, *pods)).steps
+    assert isinstance(update, UpdateStep)
+    status = update.mutate(item)["status"]
+    assert (status["disruptionsAllowed"], status["conditions"][0]["reason"]) == expected

@@ -95,7 +95,12 @@ def tolerations_with_daemon_defaults(spec: PodSpec) -> list[Toleration]:
     added: list[Toleration] = [
         {"key": key, "operator": "Exists", "effect": effect} for key, effect in taints
     ]
-    own = [toleration for toleration in spec.get("tolerations", ()) if toleration not in added]
+    # A default replaces the same toleration with `tolerationSeconds`, which would evict the pod.
+    own = [
+        toleration
+        for toleration in spec.get("tolerations", ())
+        if not any(default.items() <= toleration.items() for default in added)
+    ]
     return [*own, *added]
 
 

@@ -135,18 +135,28 @@ class DaemonSetRolloutPlanner:
         self.pods_to_delete += old_available[: max(0, self._max_unavailable - unavailable_count)]
 
     def _plan_surge_pods(self) -> None:
-        """Plan creating updated daemon pods next to outdated ones, within `maxSurge`."""
-        surge_count = 0
+        """Plan creating updated daemon pods next to outdated ones, within `maxSurge`.
+
+        An outdated pod on a node that gets no new one is deleted once enough others are available.
+        """
+        surge_count = available_count = 0
+        misscheduled: list[PodSummary] = []
         candidates: list[str] = []
         for name, node in self.nodes.items():
             pods = self._non_terminating_pods[name]
             old = [pod for pod in pods if not self.is_pod_updated(pod)]
+            available_count += any(map(self.is_pod_available, pods))
             if old and len(old) < len(pods):
                 surge_count += 1
             elif old and node.should_run:
                 (candidates if self.is_pod_available(old[0]) else self.nodes_needing_pods).append(
                     name
                 )
+            elif old:
+                (misscheduled if self.is_pod_available(old[0]) else self.pods_to_delete).append(
+                    old[0]
+                )
+        self.pods_to_delete += misscheduled[: max(0, available_count - self.desired_count)]
         self.nodes_needing_pods += candidates[: max(0, self._max_surge - surge_count)]
 
 

@@ -107,7 +107,12 @@ class StatefulSetController(Controller[StatefulSet]):
     @override
     def plan(self, stateful_set: StatefulSet, snapshot: CacheSnapshot) -> ReconcilePlan:
         history = ControllerRevisionHistory(stateful_set, snapshot)
-        owned, steps = plan_adoption_and_release(stateful_set, PODS, snapshot)
+        owned, steps = plan_adoption_and_release(
+            stateful_set,
+            PODS,
+            snapshot,
+            is_member_name=lambda name: pod_ordinal(stateful_set, name) is not None,
+        )
         pods = snapshot.summarize(summarize_pod, owned)
         rollout = _StatefulSetRolloutPlanner(stateful_set, pods, history, snapshot)
         if not is_terminating(stateful_set):
@@ -180,6 +185,8 @@ class _StatefulSetRolloutPlanner:
             ):
                 return steps
         steps += map(self._plan_pod_delete, self._pods_to_delete_for_scale_down())
+        if self._is_ordered and len(self._pods) > len(self._ordinals):
+            return steps  # The update waits until the scale-down has ended.
         return steps or [*map(self._plan_pod_delete, self._pods_to_delete_for_rolling_update())]
 
     def _pods_to_delete_for_scale_down(self) -> list[PodSummary]:

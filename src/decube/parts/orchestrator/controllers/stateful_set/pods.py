@@ -83,6 +83,7 @@ def claims_from_templates(
                 "namespace": namespace_of(stateful_set),
                 "labels": {**labels_of(template), **selector_labels},
                 "annotations": annotations_of(template),
+                "finalizers": [*template["metadata"].get("finalizers", ())],
             },
             "spec": deep_copy(template["spec"]),
         }

@@ -73,16 +73,20 @@ def plan_adoption_and_release(
     snapshot: CacheSnapshot,
     *,
     finalizer: str = "",
+    is_member_name: Callable[[str], bool] | None = None,
 ) -> tuple[list[CachedObject[AnyObjectT]], list[Step]]:
     """Return the objects that belong to an owner, and the writes that adopt and release objects.
 
-    Like `ClaimPods`. `finalizer` is added on adoption and removed on release.
+    Like `ClaimPods`. `finalizer` is added on adoption and removed on release. An object must match
+    `is_member_name` as well as the selector.
     """
     selector = read_selector(owner["spec"]["selector"])
     claimed: list[CachedObject[AnyObjectT]] = []
     steps: list[Step] = []
     for cached in snapshot.list_owned_undecoded_objects(kind, uid_of(owner)):
-        if selector.matches(cached.labels):
+        if selector.matches(cached.labels) and (
+            is_member_name is None or is_member_name(cached.name)
+        ):
             claimed.append(cached)
         elif not is_terminating(owner):
             obj = snapshot.decode_full_object(cached)
@@ -90,6 +94,8 @@ def plan_adoption_and_release(
     if is_terminating(owner) or selector.is_everything:
         return claimed, steps
     for cached in snapshot.list_orphans(kind, namespace_of(owner), selector):
+        if is_member_name is not None and not is_member_name(cached.name):
+            continue
         orphan = snapshot.decode_full_object(cached)
         if not is_terminating(orphan) and not (
             kind is PODS and has_no_containers(cast(Pod, orphan))

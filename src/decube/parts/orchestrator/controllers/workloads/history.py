@@ -74,6 +74,7 @@ class ControllerRevisionHistory:
                 self.steps.append(CreateStep(CONTROLLER_REVISIONS, self.latest))
             else:
                 self.collision_count += 1
+        self._is_stateful_set = owner["kind"] == "StatefulSet"
         self.older = [revision for revision in revisions if revision is not self.latest]
 
     def pod_template_of_revision(
@@ -90,7 +91,8 @@ class ControllerRevisionHistory:
     def plan_history_truncation(self, history_limit: int, in_use: Collection[str]) -> list[Step]:
         """Plan deleting the oldest ControllerRevisions beyond `revisionHistoryLimit`.
 
-        Revisions whose name or hash is in `in_use` are kept.
+        Revisions whose name or hash is in `in_use` are kept. They count towards the limit only for
+        a DaemonSet. A negative limit keeps all revisions.
         """
         unused = [
             revision
@@ -98,9 +100,9 @@ class ControllerRevisionHistory:
             if name_of(revision) not in in_use
             and controller_revision_hash_label(revision) not in in_use
         ]
-        return [
-            plan_delete(revision) for revision in unused[: max(0, len(self.older) - history_limit)]
-        ]
+        count = len(unused if self._is_stateful_set else self.older)
+        excess = count - history_limit if 0 <= history_limit < count else 0
+        return [plan_delete(revision) for revision in unused[:excess]]
 
 
 def controller_revision_hash_label(obj: ControllerRevision | Pod) -> str:
