@@ -18,7 +18,12 @@ from decube.parts.orchestrator.controllers.job.tracking import (
     INDEX_FAILURE_COUNT,
     format_completion_indexes,
 )
-from decube.parts.orchestrator.controllers.runtime.plan import CreateStep, ReconcilePlan, UpdateStep
+from decube.parts.orchestrator.controllers.runtime.plan import (
+    CreateStep,
+    DeleteStep,
+    ReconcilePlan,
+    UpdateStep,
+)
 from decube.parts.orchestrator.model.metadata import new_controller_reference
 from decube.parts.orchestrator.model.workloads import TRACKING_FINALIZER, parse_completion_indexes
 
@@ -209,3 +214,55 @@ def test_a_job_that_finishes_while_suspended_has_a_start_time() -> None:
     item["status"] = {"conditions": [{"type": "Suspended", "status": "True"}]}
     status = next_status(plan(item, pod(item, "a", "Succeeded")), item)
     assert status["startTime"] == "2026-01-01T00:01:00Z"
+
+
+def test_the_backoff_outlasts_a_deleted_pod() -> None:
+    """Evicted pods were replaced at once, so that a drain could use up `backoffLimit`."""
+    item, controller = job(), JobController()
+    controller.plan(item, snapshot_of(NOW, item, pod(item, "p", "Failed", ended_s=55)))
+    assert controller.plan(item, snapshot_of(NOW, item)).requeue_after_s == 5
+    item["metadata"]["uid"] = "recreated"
+    assert created(controller.plan(item, snapshot_of(NOW, item)))
+
+
+def test_rejected_pods_are_not_active() -> None:
+    """A Job over its quota reported pods that did not exist."""
+    item = job()
+    snapshot = snapshot_of(NOW, item, pod(item, "p", "Running"), last_rejection="exceeded quota")
+    assert next_status(JobController().plan(item, snapshot), item)["active"] == 1
+
+
+def test_a_success_policy_stops_the_other_pods_without_counting_them() -> None:
+    """They counted as failed."""
+    policy = {"rules": [{"succeededCount": 1}]}
+    item = job({"completedIndexes": "0"}, completionMode="Indexed", successPolicy=policy)
+    steps = plan(item, pod(item, "p", "Running", **{COMPLETION_INDEX: "1"})).steps
+    assert [step.finalizer for step in steps if isinstance(step, DeleteStep)] == [
+        TRACKING_FINALIZER
+    ]
+
+
+def test_a_job_of_another_controller_is_deleted_after_its_ttl() -> None:
+    """It stayed forever."""
+    done = {"type": "Complete", "status": "True", "lastTransitionTime": "2026-01-01T00:00:00Z"}
+    item = job({"conditions": [done]}, managedBy="example.com/queue", ttlSecondsAfterFinished=1)
+    assert [type(step) for step in plan(item).steps] == [DeleteStep]
+
+
+@pytest.mark.parametrize(
+    ("condition", "reason"),
+    [
+        ("SuccessCriteriaMet", "Completed"),
+        ("FailureTarget", "DeadlineExceeded"),
+        ("Suspended", "Resumed"),
+        ("Other", "Suspended"),
+    ],
+)
+def test_a_transition_has_an_event(condition: str, reason: str) -> None:
+    """Not even a failed Job had one."""
+    conditions = [{"type": condition, "status": "True", "reason": reason}]
+    event = (
+        plan(job({"conditions": conditions}, suspend=reason == "Suspended")).steps[-1].on_success
+    )
+    assert event is not None
+    assert event.reason == reason

@@ -10,7 +10,10 @@ from typing import TYPE_CHECKING, Final
 
 from typing_extensions import override
 
-from decube.parts.orchestrator.controllers.job.failure_policy import pod_finish_time
+from decube.parts.orchestrator.controllers.job.failure_policy import (
+    JobBackoffRecord,
+    pod_finish_time,
+)
 from decube.parts.orchestrator.controllers.job.outcome import (
     COMPLETIONS_REACHED,
     JobOutcome,
@@ -23,17 +26,21 @@ from decube.parts.orchestrator.controllers.job.pods import (
     plan_job_pod_creates_or_deletes,
 )
 from decube.parts.orchestrator.controllers.job.tracking import (
+    SUCCESS_CRITERIA_MET,
     JobPodTracker,
     format_completion_indexes,
 )
 from decube.parts.orchestrator.controllers.runtime.controller import Controller
 from decube.parts.orchestrator.controllers.runtime.plan import (
     DeleteStep,
+    EventToRecord,
     ReconcilePlan,
     plan_finalizer_removal,
     plan_status_update,
     plan_update,
     shortest_requeue_delay_s,
+    warning_event,
+    with_success_and_failure_events,
 )
 from decube.parts.orchestrator.controllers.runtime.watches import Watch
 from decube.parts.orchestrator.controllers.workloads.adoption import (
@@ -97,20 +104,32 @@ class JobController(Controller[Job]):
     owns = (PODS,)
     watches = (watch_orphans_for_adoption(PODS, JOBS),)
 
+    def __init__(self) -> None:
+        self._backoff_records: dict[ObjectKey, JobBackoffRecord] = {}
+
+    @override
+    def drop_state_of_deleted_object(self, key: ObjectKey) -> None:
+        self._backoff_records.pop(key, None)
+
     @override
     def plan(self, job: Job, snapshot: CacheSnapshot) -> ReconcilePlan:
+        if finished := job_finished_condition(job):
+            self._backoff_records.pop(key_of(job), None)
+            return _plan_job_delete_after_ttl(job, finished, snapshot)
         if job["spec"].get("managedBy", _JOB_CONTROLLER_NAME) != _JOB_CONTROLLER_NAME:
             return ReconcilePlan()
-        if finished := job_finished_condition(job):
-            return _plan_job_delete_after_ttl(job, finished, snapshot)
         owned, steps = plan_adoption_and_release(job, PODS, snapshot, finalizer=TRACKING_FINALIZER)
         tracker = JobPodTracker(job, _decode_relevant_pods(owned, snapshot))
         outcome = early_termination_outcome(tracker, snapshot.now)
         actions = JobPodPlan()
         if outcome is not None:
-            actions = JobPodPlan([*map(plan_pod_delete, tracker.active)], deleted=tracker.active)
+            # Without the finalizer, the remaining pods of a successful Job do not count as failed.
+            finalizer = TRACKING_FINALIZER if outcome.interim_type == SUCCESS_CRITERIA_MET else ""
+            deletes = [plan_pod_delete(pod, finalizer=finalizer) for pod in tracker.active]
+            actions = JobPodPlan(deletes, deleted=tracker.active)
         elif not is_terminating(job):
-            actions = plan_job_pod_creates_or_deletes(tracker, snapshot.now)
+            backoff_s = self._update_backoff_record(tracker).remaining_s(snapshot.now)
+            actions = plan_job_pod_creates_or_deletes(tracker, backoff_s, snapshot.now)
             if _has_reached_completions(tracker, actions):
                 outcome = COMPLETIONS_REACHED
         steps += actions.steps
@@ -120,9 +139,36 @@ class JobController(Controller[Job]):
         ]
         status = _new_job_status(tracker, actions, outcome, snapshot)
         if status != job.get("status"):
-            steps.append(plan_status_update(job, status))
+            update, event = plan_status_update(job, status), _job_transition_event(job, status)
+            steps.append(with_success_and_failure_events(update, on_success=event))
         deadline_s = None if outcome else seconds_until_active_deadline(tracker, snapshot.now)
         return ReconcilePlan(steps, shortest_requeue_delay_s([actions.requeue_after_s, deadline_s]))
+
+    def _update_backoff_record(self, tracker: JobPodTracker) -> JobBackoffRecord:
+        key, uid = key_of(tracker.job), uid_of(tracker.job)
+        record = self._backoff_records.get(key)
+        if record is None or record.job_uid != uid:
+            record = self._backoff_records[key] = JobBackoffRecord(uid)
+        # The pods that this controller deletes, as for `suspend`, are untracked and no failures.
+        pods = (
+            pod for pod in tracker.pods if uid_of(pod) in tracker.tracked or not is_terminating(pod)
+        )
+        succeeded = (pod for pod in tracker.pods if phase_of(pod) == "Succeeded")
+        record.add_finished_pods(succeeded, filter(tracker.is_pod_failed, pods))
+        return record
+
+
+def _job_transition_event(job: Job, status: JobStatus) -> EventToRecord | None:
+    """Return the Event for a new status that finishes, suspends or resumes a Job."""
+    if finished := job_finished_condition({**job, "status": status}):
+        if finished["type"] == JOB_COMPLETE:
+            return EventToRecord("Completed", "Job completed")
+        return warning_event(finished["reason"], finished["message"])
+    is_suspended = is_condition_true(status.get("conditions"), _SUSPENDED)
+    if is_suspended == is_condition_true(job.get("status", {}).get("conditions"), _SUSPENDED):
+        return None
+    reason = "Suspended" if is_suspended else "Resumed"
+    return EventToRecord(reason, f"Job {reason.lower()}")
 
 
 def _decode_relevant_pods(owned: list[CachedObject[Pod]], snapshot: CacheSnapshot) -> list[Pod]:
@@ -148,7 +194,7 @@ def _plan_job_delete_after_ttl(
     job: Job, finished: JobCondition, snapshot: CacheSnapshot
 ) -> ReconcilePlan:
     ttl_s = job["spec"].get("ttlSecondsAfterFinished")
-    if ttl_s is None or is_terminating(job):
+    if ttl_s is None or is_terminating(job) or not finished.get("lastTransitionTime"):
         return ReconcilePlan()
     expiry = datetime.fromisoformat(finished["lastTransitionTime"]) + timedelta(seconds=ttl_s)
     if expiry > snapshot.now:
@@ -179,7 +225,7 @@ def _new_job_status(
     optional: JobStatus = {
         **counters,
         "conditions": conditions,
-        "active": len(active) + actions.created_count,
+        "active": len(active) + (0 if snapshot.last_rejection else actions.created_count),
         "completedIndexes": format_completion_indexes(tracker.completed_indexes),
         "completionTime": find_condition(conditions, JOB_COMPLETE).get("lastTransitionTime")
         or tracker.status.get("completionTime", ""),

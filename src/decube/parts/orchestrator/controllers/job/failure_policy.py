@@ -5,7 +5,7 @@ from __future__ import annotations
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from decube.parts.orchestrator.model.metadata import is_terminating, key_of
+from decube.parts.orchestrator.model.metadata import is_terminating, key_of, uid_of
 from decube.parts.orchestrator.model.pods import ready_condition
 
 if TYPE_CHECKING:
@@ -99,15 +99,30 @@ def pod_finish_time(pod: Pod) -> datetime:
     return datetime.fromisoformat(metadata["creationTimestamp"])
 
 
-def remaining_job_backoff_s(
-    succeeded: Iterable[Pod], failed: Iterable[Pod], now: datetime
-) -> float:
-    """Return the remaining backoff of a Job, from its pod failures since the last success."""
-    last_success = max(map(pod_finish_time, succeeded), default=None)
-    failure_times = [
-        time for time in map(pod_finish_time, failed) if last_success is None or time > last_success
-    ]
-    return remaining_failure_backoff_s(len(failure_times), max(failure_times, default=now), now)
+class JobBackoffRecord:
+    """The times of a Job's pod failures since its last success, like `backoffRecord`.
+
+    It outlives the pods, because an evicted or preempted pod is gone before its backoff ends.
+    """
+
+    def __init__(self, job_uid: str) -> None:
+        self.job_uid = job_uid
+        self._failure_times: dict[str, datetime] = {}
+
+    def add_finished_pods(self, succeeded: Iterable[Pod], failed: Iterable[Pod]) -> None:
+        """Record the failures, and forget those before the last success."""
+        times = {uid_of(pod): pod_finish_time(pod) for pod in failed} | self._failure_times
+        last_success = max(map(pod_finish_time, succeeded), default=None) if times else None
+        self._failure_times = {
+            uid: times[uid]
+            for uid in sorted(times, key=times.__getitem__)[-_DOUBLINGS_MAX:]
+            if last_success is None or times[uid] > last_success
+        }
+
+    def remaining_s(self, now: datetime) -> float:
+        """Return the seconds until the Job may create pods again."""
+        times = self._failure_times.values()
+        return remaining_failure_backoff_s(len(times), max(times, default=now), now)
 
 
 def remaining_failure_backoff_s(failure_count: int, last_failure: datetime, now: datetime) -> float:

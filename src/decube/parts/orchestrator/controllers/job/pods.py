@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from decube.parts.orchestrator.controllers.job.failure_policy import (
     pod_finish_time,
     remaining_failure_backoff_s,
-    remaining_job_backoff_s,
 )
 from decube.parts.orchestrator.controllers.job.tracking import (
     COMPLETION_INDEX,
@@ -30,7 +29,6 @@ from decube.parts.orchestrator.controllers.workloads.pods import (
     pod_from_template,
 )
 from decube.parts.orchestrator.model.metadata import name_of, uid_of
-from decube.parts.orchestrator.model.pods import phase_of
 from decube.parts.orchestrator.model.workloads import TRACKING_FINALIZER
 
 if TYPE_CHECKING:
@@ -52,7 +50,9 @@ class JobPodPlan(NamedTuple):
     requeue_after_s: float | None = None
 
 
-def plan_job_pod_creates_or_deletes(tracker: JobPodTracker, now: datetime) -> JobPodPlan:
+def plan_job_pod_creates_or_deletes(
+    tracker: JobPodTracker, backoff_s: float, now: datetime
+) -> JobPodPlan:
     """Plan deleting a Job's excess pods, or else creating missing ones after the backoff."""
     missing = _desired_active_pod_count(tracker) - len(tracker.active)
     if excess := _pods_to_delete(tracker, -missing):
@@ -66,10 +66,7 @@ def plan_job_pod_creates_or_deletes(tracker: JobPodTracker, now: datetime) -> Jo
     missing = min(missing, BURST_REPLICAS)
     if tracker.has_backoff_limit_per_index:
         return _plan_creates_with_per_index_backoff(tracker, missing, now)
-    succeeded = (pod for pod in tracker.pods if phase_of(pod) == "Succeeded")
-    if backoff_s := remaining_job_backoff_s(
-        succeeded, filter(tracker.is_pod_failed, tracker.pods), now
-    ):
+    if backoff_s:
         return JobPodPlan(requeue_after_s=backoff_s)
     if not tracker.is_indexed:
         return JobPodPlan([plan_pod_creates(_new_job_pod(tracker.job), missing)], missing)
