@@ -199,3 +199,11 @@ def test_a_complete_update_changes_nothing_and_removes_the_oldest_revision() -> 
                 item = step.mutate(item)
     assert [step.name for step in found.steps] == [sets[0]["metadata"]["name"]]
     assert not plan(item, *sets[1:]).steps
+
+
+def test_a_terminating_replica_set_of_a_predecessor_is_a_collision() -> None:
+    """A recreated Deployment had neither pods nor a status while a finalizer held that name."""
+    item = deployment()
+    namesake = replica_set(item, 0, 0, 1)
+    namesake["metadata"] |= {"ownerReferences": [], "deletionTimestamp": rfc3339(NOW)}
+    assert status_after(plan(item, namesake), item)["collisionCount"] == 1

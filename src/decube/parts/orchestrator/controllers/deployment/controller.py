@@ -94,8 +94,8 @@ class DeploymentController(Controller[Deployment]):
                 new = PlannedReplicaSet(new_replica_set(deployment), exists=False)
                 new.set_planned_replicas(deployment, 0)
                 set_new_replica_set_annotations(deployment, new, old)
-                if (namesake := snapshot.get(REPLICA_SETS, *key_of(new.obj))) is not None:
-                    steps += _plan_collision_count_increment(deployment, namesake)
+                if snapshot.get(REPLICA_SETS, *key_of(new.obj)) is not None:
+                    steps += _plan_collision_count_increment(deployment)
                     return ReconcilePlan(steps, _CREATE_RETRY_S)
             rollout.advance_rollout(deployment, new, old)
 
@@ -119,10 +119,8 @@ def _creates_first_pods(state: DeploymentWithReplicaSets) -> bool:
     return state.is_new and new is not None and not new.exists and new.replicas > 0
 
 
-def _plan_collision_count_increment(deployment: Deployment, namesake: ReplicaSet) -> list[Step]:
+def _plan_collision_count_increment(deployment: Deployment) -> list[Step]:
     """Plan incrementing `collisionCount` if the name of a Deployment's new ReplicaSet is taken."""
-    if is_terminating(namesake):
-        return []
     count = deployment.get("status", {}).get("collisionCount", 0)
 
     def mutate(current: Deployment) -> Deployment:
