@@ -199,7 +199,7 @@ class ObjectUpdater:
             new = await self._mutate_and_validate_update(attributes, now, weight)
             await next_stage()
             await self._admission.validate(attributes)
-            if is_noop_update(new, old) and not has_read_outdated_storage_version(store):
+            if is_noop_update(new, old) and not has_read_outdated_storage_version(store, kind, row):
                 return old
             read_all = is_retry or options.is_dry_run
             new, extra = await plan_ip_and_port_reservations(

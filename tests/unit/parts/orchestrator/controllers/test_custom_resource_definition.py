@@ -14,8 +14,10 @@ from decube.parts.orchestrator.controllers.custom_resource_definition import (
     CustomResourceDefinitionController,
 )
 from decube.parts.orchestrator.model.conditions import find_condition
-from decube.parts.orchestrator.model.kinds import CUSTOM_RESOURCE_DEFINITIONS
-from decube.parts.orchestrator.registry.options import WriteOptions
+from decube.parts.orchestrator.model.kinds import CONFIG_MAPS, CUSTOM_RESOURCE_DEFINITIONS
+from decube.parts.orchestrator.model.metadata import new_controller_reference
+from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
+from decube.store.types import KeyRange, RangeRequest, Revision
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -24,6 +26,7 @@ if TYPE_CHECKING:
 
 DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 ROUTES = "/apis/example.com/v1/routes"
+ROUTES_V2 = "/apis/example.com/v2/routes"
 MERGE = "application/merge-patch+json"
 APPROVAL = "api-approved.kubernetes.io"
 
@@ -170,3 +173,64 @@ async def test_columns_have_their_type_and_priority(
     table = Request("GET", ROUTES, accept="application/json;as=Table;v=v1;g=meta.k8s.io")
     _, column = (await api.send(table)).item["columnDefinitions"]
     assert (column["type"], column["priority"]) == expected
+
+
+async def set_versions(api: OwnApi, *versions: Json) -> None:
+    patch = {
+        "spec": {
+            "versions": [definition("", **version)["spec"]["versions"][0] for version in versions]
+        }
+    }
+    response = await api.send(Request("PATCH", f"{DEFINITIONS}/routes.example.com", patch, MERGE))
+    revision = Revision(int(response.item["metadata"]["resourceVersion"]))
+    await api.watch_caches.definitions.wait_for_revision(revision)
+
+
+async def test_writes_use_the_storage_version_without_a_webhook() -> None:
+    """A migration rewrote nothing, so a later webhook got objects of a removed version."""
+    async with embedded() as store:
+        api = OwnApi(store)
+        await api.start()
+        await establish(api, definition("example.com"))
+        route = {"apiVersion": "example.com/v1", "kind": "Route", "metadata": {"name": "a"}}
+        created = await api.send(Request("POST", ROUTES, route))
+        await set_versions(api, {"storage": False}, {"name": "v2"})
+        migrated = await api.send(Request("PUT", f"{ROUTES}/a", created.item))
+        assert migrated.item["apiVersion"] == "example.com/v1"
+        assert (await api.send(Request("PUT", f"{ROUTES}/a", migrated.item))).item == migrated.item
+        rows = await store.range(
+            RangeRequest(range=KeyRange.prefix(b"/decube/kubernetes/example.com/"))
+        )
+        assert rows.kvs[0].value.startswith(b'{"kind":"Route","apiVersion":"example.com/v2"')
+
+
+async def test_a_watch_ends_when_its_schema_has_changed(api: OwnApi) -> None:
+    """Its events lacked the new fields, which an operator's next update then removed."""
+    await establish(api, definition("example.com"))
+    version = (await api.send(Request("GET", ROUTES))).item["metadata"]["resourceVersion"]
+    query = f"watch=1&resourceVersion={version}"
+    events = await api.watch(ROUTES, query)
+    schema = {"openAPIV3Schema": {"type": "object", "properties": {"port": {"type": "integer"}}}}
+    await set_versions(api, {"schema": schema}, {"name": "v2", "schema": schema, "storage": False})
+    route = {"apiVersion": "example.com/v2", "kind": "Route", "metadata": {"name": "a"}, "port": 80}
+    assert (await api.send(Request("POST", ROUTES_V2, route))).status == 201
+    assert await anext(events, None) is None
+    assert b'"port":80' in await anext(await api.watch(ROUTES, query))
+
+
+async def test_dependents_are_collected_after_their_owners_definition_is_gone() -> None:
+    """Those that the garbage collector had not reached by then stayed forever."""
+    async with cluster() as it:
+        await it.create(CUSTOM_RESOURCE_DEFINITIONS, sibling("routes", "r"))
+        await it.until(it.caches.catalogue.custom_kinds, "established")
+        (kind,) = it.caches.catalogue.custom_kinds()
+        route = {"apiVersion": kind.api_version, "kind": kind.kind, "metadata": {"name": "a"}}
+        owners = [new_controller_reference(await it.registry.create(kind, route, WriteOptions()))]
+        for number in range(200):
+            await it.create(
+                CONFIG_MAPS, {"metadata": {"name": f"owned-{number}", "ownerReferences": owners}}
+            )
+        await it.registry.delete(
+            CUSTOM_RESOURCE_DEFINITIONS, "", "routes.example.com", DeleteOptions()
+        )
+        await it.until(lambda: "owned-" not in str(it.all(CONFIG_MAPS)), "all are collected")

@@ -172,18 +172,7 @@ class ReadHandler:
             self._watch_caches.for_kind(target.kind),
             _WatchEncoder(self, target, request),
         )
-        revision = 0 if query.get_bool("sendInitialEvents") else query.get_int("resourceVersion")
-        initial: AsyncGenerator[bytes] | None = None
-        if not revision:
-            listing = self._delegator.new_list_iterator(
-                watch_cache,
-                parse_list_query(target, query, limit=0),
-                _parse_min_resource_version(query),
-            )
-            rows = await listing.next_chunk()
-            revision = listing.revision
-            sends_initial = query.get_bool("sendInitialEvents") or "sendInitialEvents" not in query
-            initial = encoder.encode_initial_events(listing, rows) if sends_initial else None
+        revision, initial = await self._start_revision_and_initial_events(target, query, encoder)
         try:
             subscription = await watch_cache.subscribe(
                 target.namespace, encoder.selection, revision
@@ -205,12 +194,43 @@ class ReadHandler:
                     reason = "the changes were not read in time: list again"
                     yield encoder.encode_error(StatusError("Expired", reason))
                     return
+                if self._is_definition_outdated(target.kind, has_events=bool(pending)):
+                    return
                 if not pending and query.get_bool("allowWatchBookmarks"):
                     yield encoder.encode_bookmark(watch_cache.revision)
                 while pending and not encoder.has_failed:
                     yield await encoder.pop_and_encode_pending_events(pending)
 
         return encoder.streaming_response(events())
+
+    async def _start_revision_and_initial_events(
+        self, target: ResourceRequest, query: QueryParameters, encoder: _WatchEncoder
+    ) -> tuple[int, AsyncGenerator[bytes] | None]:
+        revision = 0 if query.get_bool("sendInitialEvents") else query.get_int("resourceVersion")
+        if revision:
+            return revision, None
+        listing = self._delegator.new_list_iterator(
+            self._watch_caches.for_kind(target.kind),
+            parse_list_query(target, query, limit=0),
+            _parse_min_resource_version(query),
+        )
+        rows = await listing.next_chunk()
+        sends_initial = query.get_bool("sendInitialEvents") or "sendInitialEvents" not in query
+        initial = encoder.encode_initial_events(listing, rows) if sends_initial else None
+        return listing.revision, initial
+
+    def _is_definition_outdated(self, kind: ResourceKind, *, has_events: bool) -> bool:
+        """Return whether a watch of custom resources must end, so that its client starts anew.
+
+        Its events would be pruned with an old schema, or converted by an old webhook.
+        """
+        if (old := kind.custom) is None:
+            return False
+        catalogue = self._watch_caches.catalogue
+        served = catalogue.resolve_group_version_resource(kind.group, kind.version, kind.resource)
+        if served is None or (new := served.custom) is None:
+            return not has_events  # No later watch could get the last deletions.
+        return (new.schema_digest, new.conversion) != (old.schema_digest, old.conversion)
 
 
 class _WatchEncoder:

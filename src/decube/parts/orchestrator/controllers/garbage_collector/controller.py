@@ -59,6 +59,8 @@ class GarbageCollectorController(CustomQueueController[bytes]):
     async def feed_work_queue(self, context: ControllerContext, queue: WorkQueue[bytes]) -> None:
         def enqueue(changes: Iterable[EntryChange[GraphNode]]) -> None:
             for old, new in changes:
+                if old is not None and new is None and any(self._graph.dependents(old.view.uid)):
+                    self._graph.record_owner_deletion(old)
                 for key in _keys_to_reconcile_after_change(old, new, self._graph):
                     queue.add(key)
 

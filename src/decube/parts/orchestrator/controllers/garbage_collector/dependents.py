@@ -89,13 +89,15 @@ def _plan_gc_finalizer_processing(entry: Entry[GraphNode], graph: OwnerGraph) ->
 def classify_owners(node: GraphNode, graph: OwnerGraph) -> OwnerClassification:
     """Classify an object's owners as existing, in foreground deletion, or gone.
 
-    Corrupt owners and those of unknown kinds count as existing.
+    Corrupt owners count as existing. So do those of unknown kinds, unless their deletion was seen.
     """
     states = OwnerClassification(set(), set(), set())
     for reference in node.owners:
         key = graph.storage_key_of_owner(reference, node.namespace)
         owner = None if key is None else graph.get(key)
-        if key is None or (owner is not None and owner.view.is_unreadable):
+        if key is None and graph.was_owner_deleted(reference, node.namespace):
+            states.dangling.add(reference.uid)
+        elif key is None or (owner is not None and owner.view.is_unreadable):
             states.solid.add(reference.uid)
         elif owner is None or owner.view.uid != reference.uid:
             states.dangling.add(reference.uid)

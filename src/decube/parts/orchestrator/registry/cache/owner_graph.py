@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import sys
-from collections import Counter
+from collections import Counter, OrderedDict
 from itertools import chain
 from operator import attrgetter
 from typing import TYPE_CHECKING, Final
@@ -89,6 +89,7 @@ _DECODER: Final = msgspec.json.Decoder(_PartialObject)
 _POD_DECODER: Final = msgspec.json.Decoder(_PartialPod)
 _POD_KEY_PREFIX: Final = POD_KEY_PREFIX.encode()
 _NON_OBJECT_PREFIXES: Final = (_KEY_PREFIX + b"reserved/", _KEY_PREFIX + b"servers/")
+_DELETED_OWNERS_MAX: Final = 10_000
 _UNREADABLE_INDEX: Final = "unreadable"
 
 
@@ -150,6 +151,7 @@ class OwnerGraph:
         self.aggregated: AggregatedApiObjectCache[GraphNode] = AggregatedApiObjectCache()
         """The objects of extension API servers, which the garbage collector fills in."""
         self._catalogue = catalogue or KindCatalogue()
+        self._deleted_owner_namespaces: OrderedDict[str, str] = OrderedDict()
         self._is_running = False
 
     async def run(self) -> None:
@@ -250,6 +252,19 @@ class OwnerGraph:
             for entry in cache.entries():
                 if entry.row.key.removeprefix(_KEY_PREFIX).startswith(prefix):
                     yield entry
+
+    def record_owner_deletion(self, owner: Entry[GraphNode]) -> None:
+        """Remember a deleted custom resource, whose CRD may go first. Like `absentOwnerCache`."""
+        kind = self._find_kind_of_key(owner.row.key)
+        if is_aggregated_api_object_key(owner.row.key) or (kind and kind.custom is None):
+            return
+        self._deleted_owner_namespaces[owner.view.uid] = owner.view.namespace
+        if len(self._deleted_owner_namespaces) > _DELETED_OWNERS_MAX:
+            self._deleted_owner_namespaces.popitem(last=False)
+
+    def was_owner_deleted(self, owner: OwnerEdge, namespace: str) -> bool:
+        """Return whether the deletion of the owner of an object in `namespace` was recorded."""
+        return self._deleted_owner_namespaces.get(owner.uid) in ("", namespace)
 
     def storage_key_of_owner(self, owner: OwnerEdge, namespace: str) -> bytes | None:
         """Return the storage key of the object that an owner reference points to.

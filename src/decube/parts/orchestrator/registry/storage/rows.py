@@ -9,6 +9,7 @@ that field spliced in, so listing thousands of objects decodes none of them.
 
 from __future__ import annotations
 
+from dataclasses import replace
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any, Final, cast
 
@@ -48,6 +49,13 @@ def _type_meta_json_prefix(kind: ResourceKind) -> bytes:
     return names[:-1] + b',"metadata":{'
 
 
+@lru_cache(_KINDS_MAX)
+def kind_in_storage_version(kind: ResourceKind) -> ResourceKind:
+    """Return a custom kind in its storage version, which need not be served."""
+    version = "" if kind.custom is None else kind.custom.storage_version
+    return kind if version in ("", kind.version) else replace(kind, version=version)
+
+
 def encode_for_storage(kind: ResourceKind, item: AnyObject, old: Object | None = None) -> bytes:
     """Encode an object as JSON in its storage version.
 
@@ -59,6 +67,8 @@ def encode_for_storage(kind: ResourceKind, item: AnyObject, old: Object | None =
     if versions.is_autoscaling_v1_hpa(kind):
         kind = HORIZONTAL_POD_AUTOSCALERS
         item = versions.autoscaler_v1_to_v2(item, old)
+    if kind.custom is not None and not kind.has_conversion_webhook:
+        kind = kind_in_storage_version(kind)
     metadata = {**item["metadata"]}
     metadata.pop("resourceVersion", None)
     head = {"kind": kind.kind, "apiVersion": kind.api_version, "metadata": metadata}

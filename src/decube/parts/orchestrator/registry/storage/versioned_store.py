@@ -1,20 +1,19 @@
 """Converts custom resources between the requested version and the storage version.
 
-Only definitions with a conversion webhook need this. Other objects are stored in the version in
-which they were written, because their versions differ only in `apiVersion`.
+Only definitions with a conversion webhook need this. The versions of the others differ only in
+`apiVersion`, which `encode_for_storage` sets.
 """
 
 from __future__ import annotations
 
-from dataclasses import replace
-from functools import lru_cache
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 import msgspec
 
 from decube.parts.orchestrator.registry.storage.rows import (
     encode_for_storage,
     is_encoded_in_api_version,
+    kind_in_storage_version,
 )
 from decube.parts.orchestrator.registry.storage.unreadable import unreadable_reason
 from decube.store.types import Put, RangeResult, Txn, TxnResult
@@ -29,8 +28,6 @@ if TYPE_CHECKING:
     from decube.store.protocol import Store
     from decube.store.types import KeyValue, Operation, OperationResult, RangeRequest
 
-_KINDS_MAX: Final = 1024
-
 
 def store_with_version_conversion(
     store: Store, kind: ResourceKind, converter: CustomResourceConverter | None
@@ -41,9 +38,13 @@ def store_with_version_conversion(
     return VersionConvertingStore(store, kind, converter)
 
 
-def has_read_outdated_storage_version(store: Store) -> bool:
+def has_read_outdated_storage_version(store: Store, kind: ResourceKind, row: KeyValue) -> bool:
     """Return whether an object read through `store` was not in its CRD's storage version."""
-    return isinstance(store, VersionConvertingStore) and store.needs_migration
+    if isinstance(store, VersionConvertingStore):
+        return store.needs_migration
+    return kind.custom is not None and not is_encoded_in_api_version(
+        kind_in_storage_version(kind), row.value
+    )
 
 
 async def convert_written_object_for_response(store: Store, item: Object) -> Object:
@@ -82,13 +83,6 @@ async def convert_to_request_version(
     return [converted.get(row.key, row) for row in rows]
 
 
-@lru_cache(_KINDS_MAX)
-def _kind_in_storage_version(kind: ResourceKind) -> ResourceKind:
-    """Return a kind in its storage version, which need not be served."""
-    conversion = None if kind.custom is None else kind.custom.conversion
-    return replace(kind, version=conversion.storage_version) if conversion else kind
-
-
 class VersionConvertingStore(DelegatingStore):
     """A store wrapper that converts one custom kind between its requested and storage versions."""
 
@@ -124,7 +118,7 @@ class VersionConvertingStore(DelegatingStore):
     async def _to_storage_version(self, operation: Operation) -> Operation:
         if not isinstance(operation, Put) or not operation.key.startswith(self._key_prefix):
             return operation
-        kind = _kind_in_storage_version(self._kind)
+        kind = kind_in_storage_version(self._kind)
         item = msgspec.json.decode(operation.value)
         (item,) = await self._converter.convert(self._kind, [item], kind.api_version)
         self._written = item
@@ -142,7 +136,7 @@ class VersionConvertingStore(DelegatingStore):
 
     async def round_trip_storage_version(self, item: Object) -> Object:
         """Convert an object to the storage version and back, like `DryRunnableStorage.copyInto`."""
-        for kind in (_kind_in_storage_version(self._kind), self._kind):
+        for kind in (kind_in_storage_version(self._kind), self._kind):
             (item,) = await self._converter.convert(self._kind, [item], kind.api_version)
         return item
 
@@ -150,7 +144,7 @@ class VersionConvertingStore(DelegatingStore):
         rows_of_kind = [
             row for row in result.kvs if row.key.startswith(self._key_prefix) and row.value
         ]
-        storage_kind = _kind_in_storage_version(self._kind)
+        storage_kind = kind_in_storage_version(self._kind)
         self.needs_migration = self.needs_migration or not all(
             is_encoded_in_api_version(storage_kind, row.value) for row in rows_of_kind
         )
