@@ -14,6 +14,7 @@ from decube.model.reserved_keys import SIGNING_KEYS_PREFIX
 from decube.model.timestamps import rfc3339
 from decube.objects.kind import ROOT
 from decube.parts.jobs import recovery as jobs
+from decube.parts.leases import recovery as leases
 from decube.parts.orchestrator.identity import recovery as kubernetes
 from decube.store.embedded.dump import scan_dump
 from decube.store.pages import read_all
@@ -31,7 +32,9 @@ if TYPE_CHECKING:
 RUNS: Final = f"{ROOT}runs/".encode()
 _JOBS: Final = f"{ROOT}jobs/".encode()
 _JOB_PREFIXES: Final = (_JOBS, *jobs.PREFIXES)
-_PREFIXES: Final = tuple(sorted((*_JOB_PREFIXES, *access.PREFIXES, *kubernetes.PREFIXES)))
+_PREFIXES: Final = tuple(
+    sorted((*_JOB_PREFIXES, *access.PREFIXES, *kubernetes.PREFIXES, leases.PREFIX))
+)
 _END: Final = KeyRange.prefix(_PREFIXES[-1]).end
 _OPERATIONS_MAX: Final = 100
 _TXN_BYTES_MAX: Final = 256 * 1024
@@ -51,7 +54,7 @@ class RowCollector:
     ) -> None:
         self.rows: Rows = {}
         self.revision = 0
-        """The latest change of a row that was read from a store, signing keys aside."""
+        """The latest change of a row that was read from a store, signing keys and leases aside."""
         self._results = jobs.result_keys(restored)
         self._encryption = encryption
 
@@ -78,7 +81,7 @@ class RowCollector:
             if not self._is_skipped_pod_key(prefix):
                 async for row in read_all(store, KeyRange.prefix(prefix)):
                     self.put(row.key, row.value)
-                    if not row.key.startswith(SIGNING_KEYS_PREFIX):
+                    if not row.key.startswith((SIGNING_KEYS_PREFIX, leases.PREFIX)):
                         self.revision = max(self.revision, row.mod_revision)
         keys = sorted(self._results)
         for start in range(0, len(keys), _OPERATIONS_MAX):
@@ -95,6 +98,7 @@ def plan_recovery(rollback: Rollback, *, end_tokens: bool = False) -> RecoveryPl
     """Plan all repairs after a rollback. `end_tokens` revokes service account tokens."""
     plan = RecoveryPlan()
     jobs.plan_jobs(rollback, plan)
+    leases.report_ended_leases(rollback, plan)
     if rollback.cause == "restore":
         access.plan_revocations(rollback, plan)
         kubernetes.plan_post_restore_auth_cleanup(rollback, plan)
