@@ -18,7 +18,7 @@ from decube.db.errors import MigrationNeeded, UnreadableRow
 from decube.db.rows import IndexEncoder
 from decube.db.schema import ABSENT, encoded_schema, finished
 from decube.db.sequence import KeySequence
-from decube.kit.errors import Conflict, Internal, Invalid
+from decube.kit.errors import Conflict, Invalid
 from decube.kit.text import escape_bytes
 from decube.store.pages import FIRST_PAGE_KEYS, next_page_key_limit
 from decube.store.types import (
@@ -66,10 +66,18 @@ class TableMigration(Generic[Row]):
         self._schema = schema
         rewrite = schema.rewrite
         self._rewrite = rewrite
+        self._is_new_version = rewrite is not None and rewrite.version < schema.version
         self._before = IndexEncoder(None, rewrite.indexes if rewrite else (), rows.keys)
         self._after = IndexEncoder(rows.definition, schema.indexes, rows.keys)
         entries = len(schema.indexes) + (len(rewrite.indexes) if rewrite else 0)
         self._rows_max = max(1, _OPERATIONS_MAX // (1 + entries))
+        declared = {field.stored for field in rows.definition.fields.values()}
+        self._removed_secrets = set(rewrite.encrypted if rewrite else ()) - declared
+        self._changed_defaults = {
+            index.field
+            for index in schema.indexes
+            if rows.definition.indexes.get(index.field, index).default != index.default
+        }
 
     async def check(self, revision: Revision) -> None:
         """Dry-run the migration at a revision. Raises `MigrationNeeded` if a row does not fit."""
@@ -109,7 +117,7 @@ class TableMigration(Generic[Row]):
                         await numbers.skip(batch[-1].number)
                     except Conflict:
                         return
-                writes = await self._writes(batch, compares)
+                writes = await self._writes(batch, compares, schema.revision)
             else:
                 writes = [
                     Put(self._keys.schema, encoded_schema(finished(self._schema))),
@@ -132,35 +140,52 @@ class TableMigration(Generic[Row]):
         return batch
 
     async def _writes(
-        self, batch: Sequence[_Rewritten], compares: list[Compare]
+        self, batch: Sequence[_Rewritten], compares: list[Compare], revision: Revision
     ) -> list[Operation]:
-        """Return the writes for a batch, and add its conditions."""
+        """Return the writes for a batch, and add its conditions.
+
+        In a new version, a row can take the unique value of a later row, which then gets another.
+        """
+        stored = await self._read_owners(batch, revision)
+        owners = dict(stored)
         writes: list[Operation] = [Put(self._keys.rewritten, batch[-1].kv.key)]
-        claims: dict[bytes, bytes] = {}
         for row in batch:
             compares.append(has_revision(row.kv.key, row.kv.mod_revision))
             if row.value != row.kv.value:
                 writes.append(Put(row.kv.key, row.value))
-            writes += [Delete(KeyRange(key)) for key in row.before.keys() - row.after.keys()]
             primary = row.kv.key[len(self._keys.row) :]
-            for entry in row.after.keys() - row.before.keys():
-                if row.after[entry]:
-                    if entry in claims:
+            for entry in row.before.keys() - row.after.keys():
+                if not row.before[entry]:
+                    writes.append(Delete(KeyRange(entry)))
+                elif owners.get(entry) == primary:
+                    del owners[entry]
+            for entry, is_unique in row.after.items():
+                if is_unique:
+                    owner = owners.get(entry, primary)
+                    if owner < primary or (owner > primary and not self._is_new_version):
                         raise self._duplicate(row.kv.key)
-                    claims[entry] = primary
-                else:
+                    owners[entry] = primary
+                elif entry not in row.before:
                     writes.append(Put(entry, primary))
-        reads = tuple(RangeRequest(range=KeyRange(entry)) for entry in claims)
-        held = (await self._store.txn(Txn(success=reads))).results if reads else ()
-        for (entry, primary), read in zip(claims.items(), held, strict=True):
-            if not isinstance(read, RangeResult):
-                raise Internal("a read returned another result")
-            if not read.kvs:
-                compares.append(is_absent(entry))
-                writes.append(Put(entry, primary))
-            elif read.kvs[0].value != primary:
-                raise self._duplicate(self._keys.row + primary)
+        compares += map(is_absent, owners.keys() - stored.keys())
+        writes += [Delete(KeyRange(entry)) for entry in stored.keys() - owners.keys()]
+        writes += [Put(entry, primary) for entry, primary in owners.items() - stored.items()]
         return writes
+
+    async def _read_owners(
+        self, batch: Sequence[_Rewritten], revision: Revision
+    ) -> dict[bytes, bytes]:
+        """Map the old and new unique entries of a batch to the primary keys that have them."""
+        reads = tuple(
+            RangeRequest(range=KeyRange(entry), revision=revision)
+            for row in batch
+            for entry, is_unique in (row.before | row.after).items()
+            if is_unique
+        )
+        results = (await self._store.txn(Txn(success=reads))).results if reads else ()
+        return {
+            kv.key: kv.value for read in results if isinstance(read, RangeResult) for kv in read.kvs
+        }
 
     def _convert(self, kv: KeyValue) -> _Rewritten:
         """Migrate one row in memory. Raises `MigrationNeeded` if it does not fit the class."""
@@ -173,6 +198,7 @@ class TableMigration(Generic[Row]):
             else:
                 migrated = text
             row = self._rows.decode(kv.key, migrated)
+            self._check_fields(kv.key, migrated)
             if rewrite is None:
                 return _Rewritten(kv, None, kv.value, {}, {})
             row, migrated = self._rows.encode(row, migrated)
@@ -194,6 +220,22 @@ class TableMigration(Generic[Row]):
             self._before.of(primary, None, text),
             self._after.of(primary, row, migrated),
         )
+
+    def _check_fields(self, key: bytes, text: bytes) -> None:
+        """Raise `MigrationNeeded` if a row would expose a secret, or disagree with an index."""
+        if not self._removed_secrets and not self._changed_defaults:
+            return
+        present = msgspec.json.decode(text).keys()
+        if exposed := self._removed_secrets & present:
+            raise MigrationNeeded(
+                f"{escape_bytes(key)} would keep {min(exposed)} without encryption: remove or "
+                "rename that field in `migrate`"
+            )
+        if absent := self._changed_defaults - present:
+            raise MigrationNeeded(
+                f"{escape_bytes(key)} is indexed by the former default of {min(absent)}: raise the "
+                f"version of {self._rows.definition.row_type.__name__}"
+            )
 
     def _duplicate(self, key: bytes) -> MigrationNeeded:
         return MigrationNeeded(

@@ -108,6 +108,8 @@ class RowCodec(Generic[Row]):
         encrypted: Collection[str] = self.definition.encrypted if older is None else older.encrypted
         version = self._version if older is None else older.version
         end = kv.value.rfind(_VERSION, -_VERSION_BYTES_MAX)
+        if end >= 0 and not kv.value[end + len(_VERSION) : -1].isdigit():
+            end = -1  # the key of a nested dictionary
         if (1 if end < 0 else int(kv.value[end + len(_VERSION) : -1])) != version:
             raise UnreadableRow(
                 f"{escape_bytes(kv.key)} does not have version {version} of {self._title}"

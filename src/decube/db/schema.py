@@ -46,6 +46,8 @@ class Schema(msgspec.Struct, frozen=True, omit_defaults=True):
     encrypted: tuple[str, ...] = ()
     shapes: tuple[str, ...] = ()
     rewrite: Rewrite | None = None
+    key: str = ""
+    """The stored name of the primary key; empty if an older release wrote the schema."""
 
     def with_shape(self, shape: str) -> Schema:
         """Record that the class with this hash can read all rows."""
@@ -85,7 +87,9 @@ def first_schema(definition: Definition[Any]) -> Schema:
     """Return the schema of a new table."""
     indexes = tuple(definition.indexes.values())
     encrypted = tuple(sorted(definition.encrypted))
-    return Schema(definition.version, indexes, encrypted, (definition.shape,))
+    return Schema(
+        definition.version, indexes, encrypted, (definition.shape,), key=definition.key.stored
+    )
 
 
 def must_wait(stored: Schema, definition: Definition[Any]) -> bool:
@@ -123,6 +127,8 @@ def next_schema(stored: Schema, definition: Definition[Any]) -> Schema:
     if stored.version < definition.version:
         return msgspec.structs.replace(first_schema(definition), rewrite=rewrite)
     name = definition.row_type.__name__
+    if stored.key not in ("", definition.key.stored):
+        raise MigrationNeeded(f"the primary key of {name} is {stored.key}, and cannot change")
     if set(stored.encrypted) != definition.encrypted:
         raise MigrationNeeded(
             f"{name} has other encrypted fields than its table: raise its version"

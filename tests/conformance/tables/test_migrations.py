@@ -265,3 +265,64 @@ class Key(Table, table="keys"):
 
 async def test_an_unread_table_is_empty(db: Database) -> None:
     assert await db.select(Key).all() == []
+
+
+async def test_rows_take_each_others_unique_values_in_a_migration(db: Database) -> None:
+    """The dry run passed, the migration stopped, and neither version could write the table."""
+
+    class Shifted(Table, table="user", version=2):
+        id: AutoIncrement = 0
+        name: Unique[str]
+
+        @classmethod
+        def migrate(cls, row: dict[str, Any], version: int) -> dict[str, Any]:
+            del version
+            return {**row, "name": str(int(row["name"]) + 1)}
+
+    users = await db.insert_many(WithUnique(name=str(number)) for number in range(10))
+    for number, user in enumerate(users, start=1):
+        assert (await db.select(Shifted).where(Shifted.name == str(number)).one()).id == user.id
+    await db.insert(Shifted(name="0"))
+
+
+async def test_a_removed_field_does_not_lose_its_encryption(db: Database) -> None:
+    """The migration kept it as an unknown field, in plain text."""
+
+    class Without(Table, table="user", version=3):
+        id: AutoIncrement = 0
+
+    row = await db.insert(Split(first="Ada", last="King", secret="x"))  # noqa: S106 - a test
+    with pytest.raises(MigrationNeeded, match="keep secret without encryption"):
+        await db.get(Without, row.id)
+    assert await db.update(row) == row
+
+
+async def test_another_default_of_an_indexed_field_needs_a_version(db: Database) -> None:
+    """Queries missed the rows without the field, and counted them after their deletion."""
+
+    class Changed(Table, table="user"):
+        id: AutoIncrement = 0
+        age: Indexed[int] = 21
+
+    class Raised(Table, table="user", version=2):
+        id: AutoIncrement = 0
+        age: Indexed[int] = 21
+
+    await db.insert(User(name="Ada"))
+    await db.get(WithField, 1)
+    with pytest.raises(MigrationNeeded, match="former default of age"):
+        await db.get(Changed, 1)
+    assert await db.select(Raised).where(Raised.age <= 21).count() == 1
+    assert await db.select(Raised).where(Raised.age == 21).count() == 1
+
+
+async def test_another_field_cannot_become_the_primary_key(db: Database) -> None:
+    """`get` missed the stored rows, and `upsert` stored them twice."""
+
+    class ByName(Table, table="user"):
+        id: int = 0
+        name: PrimaryKey[str]
+
+    await db.insert(User(name="Ada"))
+    with pytest.raises(MigrationNeeded, match="primary key of ByName is id"):
+        await db.get(ByName, "Ada")

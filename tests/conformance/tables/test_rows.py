@@ -226,3 +226,14 @@ async def test_times_are_stored_with_their_zone(db: Database) -> None:
     assert await db.insert(row) == row
     same = datetime(2026, 5, 1, 14, tzinfo=timezone(timedelta(hours=2)))
     assert await db.select(Everything).where(Everything.moment == same).all() == [row]
+
+
+async def test_a_dictionary_can_have_the_key_of_the_version(db: Database) -> None:
+    """The row could be neither read nor deleted, and queries of its table failed."""
+
+    class Device(Table):
+        name: PrimaryKey[str]
+        state: dict[str, int]
+
+    device = await db.insert(Device(name="a", state={"volts": 5, "$version": 4}))
+    assert await db.select(Device).all() == [device]
