@@ -9,7 +9,7 @@ import msgspec
 from decube.db.errors import LockLost, TooManyOperations
 from decube.db.locks import is_held
 from decube.db.schema import ABSENT
-from decube.kit.errors import Conflict, DecubeError, Invalid
+from decube.kit.errors import Conflict, Invalid
 from decube.store.types import (
     Compare,
     CompareOperator,
@@ -145,7 +145,9 @@ async def commit(
             claims[key] = (footprint, row)
             compares.append(is_absent(key))
     if not writes:
-        return
+        if lock is None:
+            return
+        footprints, compares, claims = (), [], {}  # reads of one revision cannot conflict
     reasons = [footprint.table.keys.schema for footprint in footprints]
     if lock is not None:
         compares.append(is_held(lock))
@@ -162,32 +164,45 @@ async def commit(
             "more than the store allows: divide it"
         ) from error
     if not result.succeeded:
-        raise _commit_error(result, tables, footprints, list(claims.items()), lock)
+        kvs = [read.kvs[0] if read.kvs else None for read in _ranges(result)]
+        _check_schemas_and_lock(kvs, tables, footprints, lock)
+        _check_claims(kvs[len(reasons) :], tables, claims, revision)
+        raise Conflict("another client has changed what this transaction read: retry it")
 
 
-def _commit_error(
-    result: TxnResult,
+def _check_schemas_and_lock(
+    kvs: Sequence[KeyValue | None],
     tables: Catalog,
     footprints: Sequence[Footprint],
-    claims: Sequence[tuple[bytes, tuple[Footprint, bytes]]],
     lock: Lock | None,
-) -> DecubeError:
-    """Return the error that explains which compare of a failed commit did not hold."""
-    kvs = [read.kvs[0] if read.kvs else None for read in _ranges(result)]
+) -> None:
+    """Raise `Conflict` or `LockLost` if a schema or the lock has made a commit fail."""
     for footprint, schema in zip(footprints, kvs, strict=False):
         if (0 if schema is None else schema.mod_revision) != footprint.table.schema_revision:
             tables.forget(footprint.table)
-            return Conflict(f"the schema of {footprint.table.definition.name} has changed: retry")
+            raise Conflict(f"the schema of {footprint.table.definition.name} has changed: retry")
     if lock is not None:
         holder = kvs[len(footprints)]
         if holder is None or holder.create_revision != lock.token:
-            return LockLost(f"the lock {lock.name!r} was lost: take it again and repeat the work")
-    for (key, (footprint, row)), kv in zip(claims, kvs[-len(claims) :], strict=False):
-        # Another client can have inserted a row with the number that this one had reserved.
+            raise LockLost(f"the lock {lock.name!r} was lost: take it again and repeat the work")
+
+
+def _check_claims(
+    kvs: Sequence[KeyValue | None],
+    tables: Catalog,
+    claims: dict[bytes, tuple[Footprint, bytes]],
+    revision: Revision,
+) -> None:
+    """Raise `AlreadyExists` if a claimed key has made a commit fail, and a retry cannot help."""
+    for kv in filter(None, kvs):
+        footprint, row = claims[kv.key]
         change = footprint.changes[row]
-        if kv is not None and not (key == row and change.is_numbered):
-            return footprint.table.exists(key, row, change.text or b"{}")
-    return Conflict("another client has changed what this transaction read: retry it")
+        if kv.key == row and change.is_numbered:
+            # After a restore, or an import with explicit keys, the whole block can be in use.
+            tables.forget(footprint.table)
+        # A retry sees a key that is newer than the reads, and may then not claim it.
+        elif not revision or kv.mod_revision <= revision:
+            raise footprint.table.exists(kv.key, row, change.text or b"{}")
 
 
 def _ranges(result: TxnResult) -> Iterator[RangeResult]:

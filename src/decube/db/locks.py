@@ -94,13 +94,26 @@ async def locked(
     clock: Clock = _SYSTEM_CLOCK,
 ) -> AsyncIterator[Lock]:
     """Hold a lock during a block. Raises `LockTimeout`."""
+    deadline_s = None if timeout_s is None else asyncio.get_running_loop().time() + timeout_s
+    while True:
+        async with _renewed_lease(store, lock, ttl_s, clock) as lease:
+            if await _acquire(store, lock, lease, deadline_s):
+                yield lock
+                return
+
+
+@asynccontextmanager
+async def _renewed_lease(
+    store: Store, lock: Lock, ttl_s: int, clock: Clock
+) -> AsyncIterator[LeaseId]:
+    """Grant a lease for a lock, renew it during a block, and revoke it."""
     lease = (await store.lease_grant(ttl_s)).id
+    lock.is_lost = False
     keep_alive = asyncio.create_task(
         _keep_alive(store, lock, lease, ttl_s, clock), name=f"decube lock {lock.name}"
     )
     try:
-        await _acquire(store, lock, lease, timeout_s)
-        yield lock
+        yield lease
     finally:
         keep_alive.cancel()
         # If it cannot be revoked now, the lease ends by itself.
@@ -109,11 +122,14 @@ async def locked(
                 await store.lease_revoke(lease)
 
 
-async def _acquire(store: Store, lock: Lock, lease: LeaseId, timeout_s: float | None) -> None:
-    """Acquire a lock, waiting until its holder releases it."""
+async def _acquire(store: Store, lock: Lock, lease: LeaseId, deadline_s: float | None) -> bool:
+    """Acquire a lock, waiting until its holder releases it.
+
+    Return False if an outage or a restore during the wait has ended the lease or its renewals.
+    """
     held_since = await _try_acquire(store, lock, lease)
     try:
-        async with asyncio.timeout(timeout_s):
+        async with asyncio.timeout_at(deadline_s):
             while held_since is not None:
                 request = WatchRequest(
                     range=KeyRange(lock.key), start_revision=Revision(held_since + 1)
@@ -123,10 +139,13 @@ async def _acquire(store: Store, lock: Lock, lease: LeaseId, timeout_s: float | 
                     async with store.watch(request) as batches:
                         await anext(batches)
                 held_since = await _try_acquire(store, lock, lease)
+    except LockLost:
+        return False
     except TimeoutError as error:
         raise LockTimeout(
             f"another client holds the lock {lock.name!r}: try again later"
         ) from error
+    return not lock.is_lost
 
 
 async def _try_acquire(store: Store, lock: Lock, lease: LeaseId) -> Revision | None:

@@ -61,6 +61,8 @@ async def test_a_lost_lock_fences_the_writes_of_its_holder(
             assert newer.token > lock.token
             with pytest.raises(LockLost, match="take it again"):
                 await first.retry(lambda tx: tx.insert(Report(name="late")), lock=lock)
+            with pytest.raises(LockLost):  # it succeeded, because it writes nothing
+                await first.retry(lambda tx: tx.upsert(Report(name="held")), lock=lock)
     assert await second.get(Report, "late") is None
 
 

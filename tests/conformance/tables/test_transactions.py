@@ -251,3 +251,23 @@ async def test_an_ended_transaction_is_rejected(db: Database) -> None:
         pass
     with pytest.raises(Closed, match="async with"):
         await tx.get(Account, "a")
+
+
+async def test_a_unique_value_that_appears_after_the_read_is_retried(db: Database) -> None:
+    """Concurrent upserts, and inserts of what a query had not found, raised `AlreadyExists`."""
+
+    async def get_or_create(tx: Transaction) -> Job:
+        if found := await tx.select(Job).where(Job.slot == 1).first():
+            return found
+        await db.insert(Job(slot=1, state="faster"))
+        return await tx.insert(Job(slot=1))
+
+    assert (await db.retry(get_or_create)).state == "faster"
+
+
+async def test_reserved_numbers_that_are_in_use_are_given_up(client: OpenClient) -> None:
+    """Each attempt tried only the next number, so inserts failed with `Conflict`."""
+    first, second = client(), client()
+    await first.insert_many(Job() for _ in range(32))
+    await second.insert_many(Job(id=number) for number in range(33, 64))
+    assert (await first.insert(Job())).id >= 64

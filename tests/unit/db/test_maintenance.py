@@ -12,7 +12,7 @@ from tests.support.waiting import WAIT_S_MAX, wait_until_asleep
 from decube.db.database import HISTORY_S, compact_regularly
 from decube.db.locks import Lock, locked
 from decube.kit.clock import ManualClock
-from decube.kit.errors import Compacted
+from decube.kit.errors import Compacted, Unavailable
 from decube.store.types import KeyRange, Put, RangeRequest, Txn
 from decube.store.wrappers import DelegatingStore
 
@@ -73,3 +73,34 @@ async def test_history_is_removed_after_a_while() -> None:
         with pytest.raises(Compacted):
             await store.range(RangeRequest(range=KeyRange(b"a"), revision=first))
         compacting.cancel()
+
+
+@pytest.mark.parametrize("is_revoked", [True, False])
+async def test_a_waiter_replaces_a_lease_that_it_has_lost(*, is_revoked: bool) -> None:
+    """After an outage it failed, or took the lock with a lease that nothing renewed."""
+
+    class NoRenewals(DelegatingStore):
+        async def _call(self, operation: str, call: Callable[[Store], Awaitable[T]]) -> T:
+            if operation == "lease_keep_alive":
+                raise Unavailable("the server restarts")
+            if operation == "txn":
+                result = await call(self._store)
+                has_tried.set()
+                return result
+            return await call(self._store)
+
+    async def wait_for_lock() -> bool:
+        async with locked(NoRenewals(store), Lock("default", "a"), None, TTL_S, clock) as lock:
+            return lock.is_lost
+
+    clock, has_tried = ManualClock(), asyncio.Event()
+    async with embedded() as store, asyncio.timeout(WAIT_S_MAX):
+        async with locked(store, Lock("default", "a"), None, TTL_S):
+            held = set(await store.leases())
+            waiter = asyncio.create_task(wait_for_lock())
+            await has_tried.wait()
+            await wait_until_asleep(clock)
+            await clock.advance(2 * TTL_S)
+            if is_revoked:
+                await store.lease_revoke(*(set(await store.leases()) - held))
+        assert not await waiter
