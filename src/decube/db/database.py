@@ -224,13 +224,16 @@ def open_directory(
         from decube.store.embedded import EmbeddedOptions, EmbeddedStore  # noqa: PLC0415
 
         store = await EmbeddedStore.open(EmbeddedOptions(log_dir=Path(directory)))
+        # Short programs never reach a periodic compaction, and nothing reads old revisions yet.
+        with suppress(DecubeError):
+            await store.compact((await store.status()).revision)
         compacting = asyncio.create_task(compact_regularly(store), name="decube db compaction")
 
         async def close() -> None:
             compacting.cancel()
             await store.close()
 
-        return Database(store, namespace, secrets, close)
+        return await _own_database(store, namespace, secrets, close)
 
     return Opening(opened)
 
@@ -268,9 +271,23 @@ def connect(  # noqa: PLR0913 - all by name
         store = await RemoteStore.connect(
             RemoteOptions(endpoints=endpoints, tls=tls, credentials=user)
         )
-        return Database(store, namespace, secrets, store.close)
+        return await _own_database(store, namespace, secrets, store.close)
 
     return Opening(opened)
+
+
+async def _own_database(
+    store: Store,
+    namespace: str,
+    secrets: Sequence[str | bytes],
+    close: Callable[[], Awaitable[None]],
+) -> Database:
+    """Return a database that owns its store; close the store if the arguments are invalid."""
+    try:
+        return Database(store, namespace, secrets, close)
+    except DecubeError:
+        await close()
+        raise
 
 
 def open_store(

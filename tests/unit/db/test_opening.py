@@ -10,6 +10,8 @@ from typing import TYPE_CHECKING
 import pytest
 
 from decube.db import AutoIncrement, Conflict, Indexed, Table, Unavailable, open_directory, sync
+from decube.kit.errors import Invalid
+from decube.store.embedded import EmbeddedOptions, EmbeddedStore
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -91,3 +93,21 @@ def test_retries_have_a_limit(tmp_path: Path) -> None:
         with pytest.raises(Conflict):
             db.retry(conflict, attempts=2)
         assert len(tries) == 2
+
+
+async def test_an_invalid_argument_leaves_the_directory_free(tmp_path: Path) -> None:
+    """It stayed locked until the program ended."""
+    with pytest.raises(Invalid):
+        await open_directory(tmp_path, secrets=["short"])
+    await (await open_directory(tmp_path)).close()
+
+
+async def test_short_programs_do_not_accumulate_history(tmp_path: Path) -> None:
+    """Only a program that ran for five minutes removed any."""
+    for _ in range(5):
+        async with open_directory(tmp_path) as db:
+            await db.delete(Note, (await db.insert(Note(text="x" * 10_000))).id)
+    store = await EmbeddedStore.open(EmbeddedOptions(log_dir=tmp_path))
+    size_bytes = (await store.status()).db_size_bytes
+    await store.close()
+    assert size_bytes < 70_000
