@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 @asynccontextmanager
 async def mail_server(
-    rejected: str = "", rejection: str = ""
+    rejected: str = "", rejection: str = "", data_reply: str = "250 accepted"
 ) -> AsyncIterator[tuple[str, list[bytes]]]:
     """Serve SMTP without TLS; yield the URL, and the logins and mails. It can reject a receiver."""
     mails: list[bytes] = []
@@ -25,7 +25,7 @@ async def mail_server(
             if command == b"DATA":
                 writer.write(b"354 go on\r\n")
                 mails.append(await reader.readuntil(b"\r\n.\r\n"))
-                writer.write(b"250 accepted\r\n")
+                writer.write(f"{data_reply}\r\n".encode())
             elif command == b"EHLO":
                 writer.write(b"250-test\r\n250 AUTH PLAIN\r\n")
             elif command == b"AUTH":

@@ -39,7 +39,7 @@ class MailServer:
         """Send a mail.
 
         Raises `Invalid` for a permanent rejection, `ReceiverUnavailable` for a temporary rejection
-        of the recipient, and `Unavailable` for other failures.
+        of the recipient or any of the message, and `Unavailable` for other failures.
         """
         try:
             async with self._one_at_a_time:  # the server has few threads
@@ -49,6 +49,11 @@ class MailServer:
             if all(code < _PERMANENT for code, _ in error.recipients.values()):
                 raise ReceiverUnavailable(f"{message} at the moment") from error
             raise Invalid(message) from error
+        except smtplib.SMTPDataError as error:
+            # Other mails can pass. It is retried because providers also give 5xx for a quota.
+            raise ReceiverUnavailable(
+                f"the mail server rejects the mail to {mail['To']}: {error}"
+            ) from error
         except smtplib.SMTPException as error:
             raise Unavailable(f"the mail server rejects the mail: {error}") from error
         except OSError as error:

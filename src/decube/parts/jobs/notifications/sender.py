@@ -128,8 +128,10 @@ class NotificationSender:
         self._delivery = delivery
         self._clock = clock
         self._backoffs: dict[str, _DestinationBackoff] = {}
-        self._reported: dict[bytes, bytes] = {}
-        """The key of each outbox key's stored failure, so that its retries write nothing."""
+        self._reported: dict[bytes, int] = {}
+        """For each outbox key with a stored failure, the `_recoveries` of its receiver then."""
+        self._recoveries: dict[bytes, int] = {}
+        """How often each failure key was deleted. Until it is again, retries write nothing."""
         self._is_leader = is_leader
         self.dropped = 0
         """The number of notifications that this server has given up."""
@@ -154,6 +156,7 @@ class NotificationSender:
 
     def _create_outbox_cache(self) -> Cache[OutboxItem]:
         self._reported.clear()
+        self._recoveries.clear()
         self._outbox = Cache(self._store, OUTBOX_KEYS, view=_decode_outbox_key, clock=self._clock)
         return self._outbox
 
@@ -185,7 +188,8 @@ class NotificationSender:
         if error is None:
             await self._delete_notification(entry.row, Delete(KeyRange(key)))
             # The callback URLs of a job share a key, so those that still fail must store it again.
-            self._reported = {item: other for item, other in self._reported.items() if other != key}
+            if key in self._recoveries:
+                self._recoveries[key] += 1
             return None
         failure = DeliveryFailure(
             job=run.spec.job,
@@ -202,8 +206,9 @@ class NotificationSender:
             await self._store_failure(key, failure)
             await self._delete_notification(entry.row)
             return None
-        if entry.row.key not in self._reported:
-            self._reported[entry.row.key] = key
+        recoveries = self._recoveries.setdefault(key, 0)
+        if self._reported.get(entry.row.key) != recoveries:
+            self._reported[entry.row.key] = recoveries
             log.info("a notification waits for its receiver")
             await self._store_failure(key, failure)
         return wait_s
@@ -257,6 +262,8 @@ class NotificationSender:
     async def _delete_notification(self, row: KeyValue, *also: Delete) -> None:
         await self._store.txn(Txn(success=(Delete(KeyRange(row.key)), *also)))
         self._reported.pop(row.key, None)
+        if not self._reported:
+            self._recoveries.clear()
 
 
 def _redacted_reason(error: DecubeError, receiver: Notification) -> str:

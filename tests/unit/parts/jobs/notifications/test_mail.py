@@ -32,3 +32,11 @@ async def test_a_receiver_can_be_rejected_for_a_moment() -> None:
     async with mail_server(rejected="ops@example.com", rejection="451 try later") as (url, _):
         with pytest.raises(ReceiverUnavailable, match="at the moment"):
             await MailServer(url=url).send(mail)
+
+
+async def test_a_rejected_message_is_no_outage_of_the_server() -> None:
+    """It held up the mails of all other jobs."""
+    mail = mail_message(ended_run(), "decube@example.com", "ops@example.com", "1.0")
+    async with mail_server(data_reply="554 not verified") as (url, _):
+        with pytest.raises(ReceiverUnavailable, match="not verified"):
+            await MailServer(url=url).send(mail)
