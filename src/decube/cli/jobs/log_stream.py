@@ -11,10 +11,11 @@ from typing import Final, Protocol
 from decube.cli.terminal.errors import report
 from decube.client.rest import RestClient
 from decube.client.routes import RUNS
-from decube.kit.errors import Exhausted, NotLeader, Unavailable
+from decube.kit.errors import DecubeError, Exhausted, NotLeader, Unavailable
 
 _SILENCE_S_MAX: Final = 60.0
 """A quiet job and a dead connection look the same, so the request is repeated after this time."""
+_FAILURES_AFTER_END_MAX: Final = 4
 _MISSING_CAUSES: Final = "logs expire, and are not part of snapshots"
 
 
@@ -69,13 +70,14 @@ class LogStream:
         """Print the log until the run finishes.
 
         An unavailable server is an error only on the first request, unless the run `is_known` to
-        exist.
+        exist. A log that stays unreadable after the run's end is one too: its bucket can be down.
         """
         from decube.kit.backoff import Backoff, BackoffPolicy
 
         # A short limit: a user is waiting.
         backoff = Backoff(BackoffPolicy(max_s=2.0))
         has_begun, is_reported = is_known, False
+        failures_after_end = 0
         while True:
             previous_query = dict(self.query)
             try:
@@ -90,12 +92,23 @@ class LogStream:
                 if not has_begun and self.query == previous_query:
                     raise
                 has_begun = True
+                failures_after_end += self._is_reported_finished()
+                if failures_after_end >= _FAILURES_AFTER_END_MAX:
+                    raise
                 if not is_reported:
                     self._notify(f"{error.message}; trying again")
                 is_reported = True
             if self.query != previous_query:
                 backoff.reset()
+                failures_after_end = 0
             threading.Event().wait(backoff.next_delay_s())
+
+    def _is_reported_finished(self) -> bool:
+        """Return whether the server responds, and says that the run has finished."""
+        try:
+            return bool(self._client.call("GET", f"{RUNS}/{self._run}")["run"]["finished_at"])
+        except DecubeError:
+            return False
 
     def _switch_to_latest_attempt(self) -> bool:
         """Switch to the run's latest attempt, and return whether that is a new one."""

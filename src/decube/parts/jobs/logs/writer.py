@@ -11,6 +11,7 @@ Only unflushed bytes are in memory, up to about `BUFFERED_BYTES_MAX`; further ap
 from __future__ import annotations
 
 import asyncio
+import math
 from typing import TYPE_CHECKING, Final
 from weakref import WeakValueDictionary
 
@@ -40,6 +41,8 @@ IDLE_S_MAX: Final = 600.0
 ENDED_S_MAX: Final = 15.0
 """How long an ended log stays in memory, so that a repeated append needs no storage read."""
 _UNHEALTHY_FAILURES_MIN: Final = 3
+_UNHEALTHY_AFTER_S: Final = 60.0
+"""A write to a bucket that does not respond can take ten minutes to fail."""
 _RETRIES: Final = BackoffPolicy(initial_s=0.5, max_s=10.0)
 TRUNCATION_NOTICE: Final = (
     "\n[DeCube: the log is longer than {limit} bytes, the rest was not kept]\n"
@@ -77,6 +80,7 @@ class RunLogWriter:
         self._is_urgent = asyncio.Event()
         self._is_closed = False
         self._forget_at_s = 0.0
+        self._overdue_at_s = math.inf
 
     def find(self, log_id: LogId) -> ActiveLog | None:
         """Return the in-memory state of a log that was recently appended to on this server."""
@@ -183,8 +187,9 @@ class RunLogWriter:
             self._evict_idle_logs()
 
     def problem(self) -> str:
-        """Return a message for health while flushes keep failing, or ""."""
-        if self._backoff.failures < _UNHEALTHY_FAILURES_MIN:
+        """Return a message for health while flushes keep failing or hang, or ""."""
+        is_overdue = self._clock.monotonic_s() > self._overdue_at_s
+        if self._backoff.failures < _UNHEALTHY_FAILURES_MIN and not is_overdue:
             return ""
         return "logs of runs cannot be saved: check jobs.log_location and the server's log"
 
@@ -201,12 +206,16 @@ class RunLogWriter:
             chunks = [logs[log_id].unsaved() for log_id in sorted(logs)]
             if not chunks:
                 return
+            self._overdue_at_s = min(
+                self._overdue_at_s, self._clock.monotonic_s() + _UNHEALTHY_AFTER_S
+            )
             try:
                 blocks = await self._storage.save(chunks)
             except BaseException:
                 self._unsaved = {**logs, **self._unsaved}
                 self._has_unflushed.set()
                 raise
+            self._overdue_at_s = math.inf
             for chunk in chunks:
                 logs[chunk.log].confirm(chunk)
                 self._unsaved_bytes -= len(chunk.content)

@@ -9,6 +9,7 @@ import pytest
 from tests.support.jobs.logs import LOG, RUN, KnownRuns, logs_in, running, text_of
 
 from decube.archives.location.directory import DirectoryLocation
+from decube.kit.clock import ManualClock
 from decube.kit.errors import Conflict, Unavailable
 from decube.parts.jobs.logs.blocks import LogId
 from decube.parts.jobs.logs.run_lookup import RunState
@@ -123,3 +124,21 @@ async def test_an_append_during_a_save_is_in_the_next_one(
     assert await text_of(logs) == b"one two"
     await logs.writer.flush()
     assert await text_of(logs_in(location)) == b"one two"
+
+
+async def test_a_flush_that_hangs_is_a_problem(
+    location: DirectoryLocation, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The server stayed healthy while its bucket did not respond."""
+
+    async def save_slowly(_: object) -> tuple[()]:
+        await clock.advance(61)
+        assert "cannot be saved" in logs.writer.problem()
+        return ()
+
+    clock = ManualClock()
+    logs = logs_in(location, clock=clock)
+    monkeypatch.setattr(logs.storage, "save", save_slowly)
+    await logs.writer.append(LOG, 0, b"one")
+    await logs.writer.flush()
+    assert not logs.writer.problem()
