@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from functools import partial
 from operator import attrgetter
 from typing import TYPE_CHECKING, Final
@@ -132,9 +133,13 @@ class RunService:
         """
         run = await self.get(run_id)
         if parent := run.spec.parent:
+            top = parent
+            with suppress(NotFound):  # the history can have dropped a workflow
+                while outer := (await self.get(top)).spec.parent:
+                    top = outer
             raise Conflict(
-                f"run {run_id} is step {run.spec.step} of run {parent}: retry that one",
-                hint=f"`decube jobs retry {parent} --from-failed` keeps the steps that succeeded",
+                f"run {run_id} is step {run.spec.step} of run {parent}: retry the workflow",
+                hint=f"`decube jobs retry {top} --from-failed` keeps the steps that succeeded",
             )
         if not is_finished(run) and not awaits_decision(run):
             raise Conflict(f"run {run_id} has not finished: cancel it first")

@@ -74,9 +74,11 @@ def step_views_of(run: Run, active: Mapping[str, Run]) -> list[StepView]:
     views = []
     for step in run.spec.steps:
         status = recorded.get(step.name) or StepStatus(step.name)
-        state = status.state
+        state, reason = status.state, status.reason
         if is_finished(run) and not status.finished_at:
             state = "CANCELLED" if state == "WAITING" else "LOST"
+        elif state == "AWAITING_APPROVAL" and run.status.is_in_doubt:
+            state, reason = "WAITING", "cannot be approved: the run is in doubt"
         views.append(
             StepView(
                 name=step.name,
@@ -90,7 +92,7 @@ def step_views_of(run: Run, active: Mapping[str, Run]) -> list[StepView]:
                 state=state,
                 started_at=status.started_at,
                 finished_at=status.finished_at,
-                reason=status.reason,
+                reason=reason,
                 reused_from=status.reused_from,
                 approval=None if step.approval is None else _approval_view(step.approval, status),
                 runs=tuple(_run_view(entry, active.get(entry.id)) for entry in status.runs),

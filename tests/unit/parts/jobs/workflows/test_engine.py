@@ -26,12 +26,14 @@ from decube.parts.jobs.definitions.service import DefinitionService
 from decube.parts.jobs.runs.dispatch.environment import EnvironmentBuilder
 from decube.parts.jobs.runs.outbox import OUTBOX_KEYS, parse_outbox_key
 from decube.parts.jobs.runs.service import RunService
+from decube.parts.jobs.runs.states import mark_in_doubt
 from decube.parts.jobs.runs.storage import RunStorage
 from decube.parts.jobs.runs.types import RunRequest
 from decube.parts.jobs.schedules.runs import QueueSubmitter
 from decube.parts.jobs.types import JobSpec
 from decube.parts.jobs.workflows.approvals import Decision
 from decube.parts.jobs.workflows.service import WorkflowService
+from decube.parts.jobs.workflows.views import step_views_of
 from decube.store.types import Delete, RangeRequest, Txn
 
 if TYPE_CHECKING:
@@ -214,6 +216,9 @@ async def test_cancelling_reaches_the_steps_of_a_nested_workflow(server: Server)
     for name in ("a", "clean"):
         assignment = await take(executor)
         assert assignment.task.command == (name,)
+        with pytest.raises(Conflict) as rejected:  # it named the nested run, which is a step too
+            await server.workflows.retry(assignment.run, ANN)
+        assert f"retry {run_id} " in str(rejected.value.details["hint"])
         await server.runs.cancel(run_id, ANN, is_forced=name == "clean")
         assert [stop.run for stop in (await executor.work(wait_s=WAIT_S)).stop] == [assignment.run]
         await executor.report(assignment, "CANCELLED")
@@ -247,6 +252,14 @@ async def test_after_a_rollback_a_retry_continues_with_the_step_in_doubt(server:
     assert (await server.ended(retry.metadata.name)).status.state == "SUCCEEDED"
     assert (await server.runs.get(run_id)).status.state == "LOST"
     assert (await server.runs.get(run.status.steps[1].runs[0].id)).status.state == "CANCELLED"
+
+
+async def test_a_workflow_in_doubt_asks_for_no_approval(server: Server) -> None:
+    """The CLI and the web page offered a decision that the server rejects."""
+    run_id = await server.start(workflow(step("go", approval={"groups": ["release"]})))
+    run = await server.until(run_id, lambda run: run.status.steps)
+    assert step_views_of(run, {})[0].state == "AWAITING_APPROVAL"
+    assert step_views_of(mark_in_doubt(run, "restore"), {})[0].state == "WAITING"
 
 
 async def test_a_retry_by_another_user_does_not_let_the_requester_approve(server: Server) -> None:
