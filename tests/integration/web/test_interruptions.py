@@ -409,6 +409,25 @@ def test_a_double_click_starts_one_run(server: Orchestrator, page: Page, name: s
     assert methods.count("POST") == 1
 
 
+def test_a_viewer_is_not_offered_to_run_or_approve(
+    server: Orchestrator, tab: Page, name: str
+) -> None:
+    """The buttons were there, and the server denied them."""
+    publish_approval(server, name)
+    run_id = run(server, "jobs", "run", name).strip()
+    run(server, "access", "grant", "view", "--user", name)
+    tab.goto(f"http://{server.rest_address}/#/sign-in")
+    sign_in(tab, token_of(server, name))
+    tab.get_by_role("heading", name="Activity").wait_for()
+    with tab.expect_response(lambda response: "runs%2Freject" in response.url):
+        go(tab, f"#/runs/{run_id}")
+    for action in ("Approve", "Reject", "Cancel"):
+        assert not tab.get_by_role("button", name=action).count()
+    go(tab, f"#/jobs/{name}")
+    tab.get_by_text("do not allow running jobs").wait_for()
+    assert not tab.locator("form").get_by_role("button", name="Run").count()
+
+
 def test_a_revoked_token_ends_the_session_also_above_the_rate_limit(
     server: Orchestrator, tab: Page, name: str
 ) -> None:

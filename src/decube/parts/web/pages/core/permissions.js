@@ -1,10 +1,11 @@
-// What the user may do, by SelfSubjectAccessReviews. Views use it to hide actions; the server still
+// What the user may do, by access reviews. Views use it to hide actions; the server still
 // authorizes each request.
 import { call } from "./api.js";
 import { useEffect, useState } from "./html.js";
 import { onSession } from "./session.js";
 
 const REVIEWS = "kubernetes/apis/authorization.k8s.io/v1/selfsubjectaccessreviews";
+const OWN_GROUP = "decube";
 const CACHED_MS = 30_000;
 const CACHED_MAX = 200;
 const RETRY_MS = 5_000;
@@ -62,18 +63,37 @@ export function useAllowed(...accesses) {
   return result.key === key ? result.isAllowed : undefined;
 }
 
-/** @param {Access} access @returns {Promise<boolean>} */
-function review(access) {
-  const key = JSON.stringify(access);
-  const cached = cache.get(key);
-  if (cached && performance.now() < cached.expiresMs) return cached.isAllowed;
+/**
+ * Like `useAllowed`, for one of DeCube's own resources.
+ * @param {string} verb @param {string} resource such as "runs/approve" @param {string} [name]
+ */
+export function useAllowedOwn(verb, resource, name) {
+  return useAllowed({ verb, group: OWN_GROUP, resource, name });
+}
+
+/** @param {Access} access @returns {Promise<{allowed: boolean}>} */
+async function requestReview(access) {
+  const { verb, group, resource, name = "" } = access;
+  // A server without the orchestrator has no Kubernetes API.
+  if (group === OWN_GROUP) {
+    const query = new URLSearchParams({ verb, api_group: group, resource, name });
+    return await call(`api/v1/access/can-i?${query}`);
+  }
   const body = {
     apiVersion: "authorization.k8s.io/v1",
     kind: "SelfSubjectAccessReview",
     spec: { resourceAttributes: access },
   };
-  const isAllowed = call(REVIEWS, { method: "POST", body }).then(
-    ({ status }) => status.allowed === true,
+  return (await call(REVIEWS, { method: "POST", body })).status;
+}
+
+/** @param {Access} access @returns {Promise<boolean>} */
+function review(access) {
+  const key = JSON.stringify(access);
+  const cached = cache.get(key);
+  if (cached && performance.now() < cached.expiresMs) return cached.isAllowed;
+  const isAllowed = requestReview(access).then(
+    ({ allowed }) => allowed === true,
     (failure) => {
       if (failure.status === 401 || failure.status === 403) return false;
       cache.delete(key);

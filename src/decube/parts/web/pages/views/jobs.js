@@ -2,6 +2,7 @@
 import { call, Failure } from "../core/api.js";
 import { html, useState } from "../core/html.js";
 import { list } from "../core/lists.js";
+import { useAllowedOwn } from "../core/permissions.js";
 import { go, to } from "../core/router.js";
 import { useSource } from "../core/source.js";
 import { Heading, Problem, State, Waiting } from "../show/basics.js";
@@ -79,6 +80,7 @@ async function upload(file) {
 function RunForm({ job }) {
   const [failure, setFailure] = useState(/** @type {any} */ (null));
   const [isBusy, setIsBusy] = useState(false);
+  const mayRun = useAllowedOwn("create", "runs");
   const parameters = job.env_vars.args ?? [];
   /** @param {SubmitEvent} event */
   const submit = async (event) => {
@@ -115,7 +117,8 @@ function RunForm({ job }) {
       <${Field} parameter=${parameter} />
       <small class="soft">${parameter.description}</small></label>`,
     )}
-    <button class="primary" disabled=${isBusy}>Run</button>
+    ${mayRun && html`<button class="primary" disabled=${isBusy}>Run</button>`}
+    ${mayRun === false && html`<p class="soft">Your roles do not allow running jobs.</p>`}
     ${failure && html`<${Problem} failure=${failure} />`}
   </form>`;
 }

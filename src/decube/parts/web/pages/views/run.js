@@ -2,6 +2,7 @@
 import { call } from "../core/api.js";
 import { html } from "../core/html.js";
 import { runWithSteps } from "../core/lists.js";
+import { useAllowedOwn } from "../core/permissions.js";
 import { go, to } from "../core/router.js";
 import { useSource } from "../core/source.js";
 import { DescriptionList, Heading, Pairs, Problem, State, Waiting } from "../show/basics.js";
@@ -15,6 +16,8 @@ import { Steps } from "./steps.js";
 export function Run({ path: [id], query }) {
   const source = useSource(runWithSteps(id));
   const task = useTask();
+  const mayRun = useAllowedOwn("create", "runs");
+  const mayCancel = useAllowedOwn("update", "runs", id);
   const [{ run, steps } = {}] = source.items;
   if (!run) return html`<${Heading} title="Run ${id}" /><${Waiting} source=${source} />`;
   /** @param {string} action */
@@ -26,6 +29,7 @@ export function Run({ path: [id], query }) {
   const button = (name, action, style = "") =>
     html` <button class=${style} aria-busy=${task.isRunning}
       onClick=${(event) => event.detail < 2 && task.run(() => act(action))}>${name}</button>`;
+  const canRetry = mayRun && !run.parent;
   const canContinue = run.is_workflow && run.finished_at && run.state !== "SUCCEEDED";
   const cancelButton =
     run.is_workflow && run.cancelled_by
@@ -36,8 +40,8 @@ export function Run({ path: [id], query }) {
     <nav class="path"><a href=${to(["jobs", run.job])}>${run.job}</a>
       ${parent && html` · step ${run.step} of <a href=${parent}>run ${run.parent}</a>`}</nav>
     <${Heading} title="Run ${id}">
-      ${canContinue && button("Retry from the failed step", "retry?from_failed=true", "primary")}
-      ${run.finished_at ? button("Run again", "retry") : cancelButton}
+      ${canRetry && canContinue && button("Retry from the failed step", "retry?from_failed=true", "primary")}
+      ${run.finished_at ? canRetry && button("Run again", "retry") : mayCancel && cancelButton}
     <//>
     <${Waiting} source=${source} />
     ${task.failure && html`<${Problem} failure=${task.failure} />`}

@@ -2,6 +2,7 @@
 import { call } from "../core/api.js";
 import { html, useState } from "../core/html.js";
 import { list } from "../core/lists.js";
+import { useAllowedOwn } from "../core/permissions.js";
 import { to } from "../core/router.js";
 import { useSource } from "../core/source.js";
 import { Heading, Problem, Waiting } from "../show/basics.js";
@@ -16,6 +17,7 @@ const NEXT_MAX = 200;
 
 export function Schedules() {
   const schedules = useSource(list("schedules", `next=${NEXT_MAX}`));
+  const mayRun = useAllowedOwn("create", "runs");
   const [failure, setFailure] = useState(/** @type {any} */ (null));
   /** @param {string} name @param {string} action */
   const act = async (name, action) => {
@@ -47,7 +49,7 @@ export function Schedules() {
       value: () => "",
       width: 18,
       cell: (schedule) => html`
-      <button onClick=${() => void act(schedule.name, "trigger")}>Run now</button>
+      ${mayRun && html`<button onClick=${() => void act(schedule.name, "trigger")}>Run now</button>`}
       <button onClick=${() => void act(schedule.name, schedule.paused ? "resume" : "pause")}>
         ${schedule.paused ? "Resume" : "Pause"}</button>`,
     },

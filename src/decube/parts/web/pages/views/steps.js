@@ -2,6 +2,7 @@
 import { call } from "../core/api.js";
 import { html, useState } from "../core/html.js";
 import { runWithSteps } from "../core/lists.js";
+import { useAllowedOwn } from "../core/permissions.js";
 import { to } from "../core/router.js";
 import { useSource } from "../core/source.js";
 import { DescriptionList, Problem, State } from "../show/basics.js";
@@ -44,6 +45,8 @@ export function Steps({ run, steps, query }) {
 function Approval({ run, step, onFailure }) {
   const [comment, setComment] = useState("");
   const [isBusy, setIsBusy] = useState(false);
+  const mayApprove = useAllowedOwn("create", "runs/approve", run.id);
+  const mayReject = useAllowedOwn("create", "runs/reject", run.id);
   const { groups, message, expires_at: expiry, allow_requester: isForRequester } = step.approval;
   /** @param {"approve" | "reject"} decision */
   const decide = async (decision) => {
@@ -65,9 +68,9 @@ function Approval({ run, step, onFailure }) {
     <p class="soft">A member of ${groups.join(" or ")} decides${!isForRequester && `, but not ${run.user}`}.
       ${expiry && html` The request expires <${Age} of=${expiry} />.`}</p>
     <div class="line">
-      <label>Comment<input value=${comment} onInput=${(event) => setComment(event.target.value)} /></label>
-      <button class="primary" disabled=${isBusy} onClick=${() => void decide("approve")}>Approve</button>
-      <button class="danger" disabled=${isBusy} onClick=${() => void decide("reject")}>Reject</button>
+      ${(mayApprove || mayReject) && html`<label>Comment<input value=${comment} onInput=${(event) => setComment(event.target.value)} /></label>`}
+      ${mayApprove && html`<button class="primary" disabled=${isBusy} onClick=${() => void decide("approve")}>Approve</button>`}
+      ${mayReject && html`<button class="danger" disabled=${isBusy} onClick=${() => void decide("reject")}>Reject</button>`}
     </div>
   </section>`;
 }
