@@ -19,7 +19,7 @@ from decube.db.snapshot import Snapshot
 from decube.db.transaction import Transaction
 from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.clock import SystemClock
-from decube.kit.errors import Compacted, Conflict, DecubeError, TooLarge
+from decube.kit.errors import Compacted, Conflict, DecubeError, Invalid, TooLarge
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Coroutine, Generator, Iterable, Sequence
@@ -254,6 +254,8 @@ def connect(  # noqa: PLR0913 - all by name
     `cert_file` and `key_file` are the certificate of the client. Raises `Unavailable` if no
     endpoint responds.
     """
+    if not all(isinstance(endpoint, str) for endpoint in endpoints):
+        raise Invalid("each endpoint must be a string: write connect(*urls)", field="endpoints")
 
     async def opened() -> Database:
         # Programs with an embedded store do not need protobuf.

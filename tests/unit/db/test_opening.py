@@ -111,3 +111,9 @@ async def test_short_programs_do_not_accumulate_history(tmp_path: Path) -> None:
     size_bytes = (await store.status()).db_size_bytes
     await store.close()
     assert size_bytes < 70_000
+
+
+def test_a_list_of_endpoints_is_rejected_with_the_right_call() -> None:
+    """The error was "Invalid IPv6 URL"."""
+    with pytest.raises(Invalid, match=r"connect\(\*urls\)"):
+        sync.connect(["127.0.0.1:1"])
