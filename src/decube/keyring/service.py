@@ -187,7 +187,7 @@ class Keyring:
         self._jobs_error = supplied.jobs_error
         row = await rows.read_keyring_row(self.own, serializable=is_standby)
         saved = self._read_preserved_keys(supplied)
-        if self.options.is_shared and row and row.mod_revision < self._row_revision:
+        if self.options.is_shared and row and self._is_earlier_version(row):
             # etcd was restored below this server, which must not undo a rotation.
             saved, applies_files = saved.merged(self.stored), True
         unlocked, is_lost = self._decrypt_keyring(row, supplied, saved)
@@ -215,6 +215,13 @@ class Keyring:
             # Running servers have cached the Secrets of the imported key as unreadable.
             await reencrypt_secrets(self.own, self._write, self.kubernetes)
         return True
+
+    def _is_earlier_version(self, row: KeyValue) -> bool:
+        """Return whether a row is an older one of this keyring, and not another cluster's."""
+        if row.mod_revision >= self._row_revision:
+            return False
+        ids = rows.decode_keyring_ids(row.value)
+        return ids is None or set(ids.key_ids) <= set(self.stored.ids())
 
     def _read_preserved_keys(self, supplied: SuppliedSecrets) -> Keys:
         if not self._kept_file.exists():

@@ -286,3 +286,18 @@ async def test_a_restore_of_etcd_does_not_undo_a_rotation(
         server.own = restored
         await server.refresh()
         assert rows.decode(await stored_row(restored)).decrypt(NEW) == keys
+
+
+async def test_a_backup_restored_into_a_new_cluster_keeps_its_identity(
+    store: Store, tmp_path: Path
+) -> None:
+    """The new cluster's CA replaced the one that the restored nodes and kubeconfigs trust."""
+    async with embedded() as restored:
+        lost = await started(restored, tmp_path, SHARED, secret=NEW)
+        await put_json(store, "/raises-the-revision", {})
+        new = await started(store, tmp_path, SHARED, secret=NEW)
+        server = Keyring(store, restored.txn, new.sources, SHARED)
+        await server.apply()
+        server.own = restored
+        await server.refresh()
+        assert (await started(restored, tmp_path, SHARED, secret=NEW)).identity() == lost.identity()
