@@ -50,10 +50,12 @@ def item(name: str, *owners: str, **metadata: object) -> dict[str, Any]:
 
 
 @asynccontextmanager
-async def relations(*items: dict[str, Any]) -> AsyncIterator[OwnerGraph]:
+async def relations(
+    *items: dict[str, Any], others: tuple[Put, ...] = ()
+) -> AsyncIterator[OwnerGraph]:
     async with embedded() as store:
         puts = [Put(key(obj["metadata"]["name"]), encode_for_storage(MAPS, obj)) for obj in items]
-        await store.txn(Txn(success=tuple(puts)))
+        await store.txn(Txn(success=(*puts, *others)))
         found = OwnerGraph(store)
         running = asyncio.create_task(found.run())
         await found.wait_for_revision(Revision(1))
@@ -132,3 +134,16 @@ async def test_an_object_that_changes_during_its_deletion_is_deleted_later() -> 
         context = ControllerContext(registry, WatchCacheManager(store), clock, "test")
         collector = GarbageCollectorController(graph, new_aggregator(context.caches))
         assert await collector.reconcile(key("a"), context) is not None
+
+
+async def test_a_restored_owner_keeps_its_objects_while_its_kind_is_unknown() -> None:
+    """Its earlier deletion still counted until its restored CRD was served."""
+    dependent, owner_key = item("a", "b"), b"/decube/kubernetes/example.com/routes/default/b"
+    dependent["metadata"]["ownerReferences"][0] |= {"apiVersion": "example.com/v1", "kind": "Route"}
+    restored = Put(owner_key, encode_for_storage(MAPS, item("b")))
+    async with relations(dependent, others=(restored,)) as graph:
+        entry, owner = graph.get(key("a")), graph.get(owner_key)
+        assert entry is not None
+        assert owner is not None
+        graph.record_owner_deletion(owner)
+        assert not plan_garbage_collection(entry, graph)

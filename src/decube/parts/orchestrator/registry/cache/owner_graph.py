@@ -151,7 +151,7 @@ class OwnerGraph:
         self.aggregated: AggregatedApiObjectCache[GraphNode] = AggregatedApiObjectCache()
         """The objects of extension API servers, which the garbage collector fills in."""
         self._catalogue = catalogue or KindCatalogue()
-        self._deleted_owner_namespaces: OrderedDict[str, str] = OrderedDict()
+        self._deleted_owners: OrderedDict[str, Entry[GraphNode]] = OrderedDict()
         self._is_running = False
 
     async def run(self) -> None:
@@ -258,13 +258,16 @@ class OwnerGraph:
         kind = self._find_kind_of_key(owner.row.key)
         if is_aggregated_api_object_key(owner.row.key) or (kind and kind.custom is None):
             return
-        self._deleted_owner_namespaces[owner.view.uid] = owner.view.namespace
-        if len(self._deleted_owner_namespaces) > _DELETED_OWNERS_MAX:
-            self._deleted_owner_namespaces.popitem(last=False)
+        self._deleted_owners[owner.view.uid] = owner
+        if len(self._deleted_owners) > _DELETED_OWNERS_MAX:
+            self._deleted_owners.popitem(last=False)
 
     def was_owner_deleted(self, owner: OwnerEdge, namespace: str) -> bool:
-        """Return whether the deletion of the owner of an object in `namespace` was recorded."""
-        return self._deleted_owner_namespaces.get(owner.uid) in ("", namespace)
+        """Return whether the owner of an object in `namespace` was deleted, and not restored."""
+        deleted = self._deleted_owners.get(owner.uid)
+        if deleted is None or deleted.view.namespace not in ("", namespace):
+            return False
+        return self.get(deleted.row.key) is None
 
     def storage_key_of_owner(self, owner: OwnerEdge, namespace: str) -> bytes | None:
         """Return the storage key of the object that an owner reference points to.
