@@ -53,6 +53,8 @@ class QueuedPod:
     may_retry_early: bool = False
     preemption_start_row: int = 0
     """The node at which an unfinished search for preemption victims continues, or 0."""
+    preemption_capacity_version: int = 0
+    """The cache's `capacity_version` when that search began."""
 
 
 class _EarlyRetryPacer:

@@ -113,12 +113,11 @@ class Scheduler:
     def _requeue_unschedulable_pods(self) -> None:
         """Requeue the unschedulable pods that recent cluster events may have made schedulable."""
         cache = self._cache
-        capacity_version = cache.removals + cache.node_and_storage_generation
-        if capacity_version != self._capacity_version:
+        if cache.capacity_version != self._capacity_version:
             self._queue.requeue_unschedulable()
         elif cache.pods_version != self._pods_version:
             self._queue.requeue_unschedulable(only_pod_dependent=True)
-        self._capacity_version, self._pods_version = capacity_version, cache.pods_version
+        self._capacity_version, self._pods_version = cache.capacity_version, cache.pods_version
 
     async def _schedule_pod_batch(self, pods: list[QueuedPod]) -> None:
         """Schedule a batch of pods and write their bindings, separately for each gang of pods."""

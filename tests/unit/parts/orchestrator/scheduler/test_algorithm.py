@@ -198,3 +198,17 @@ def test_preemption_continues_with_the_untried_nodes(last_priority: int, nominat
     first, second = (cluster.algorithm.schedule_one(pod).failures[0] for _ in range(2))
     assert second.nominated_node == nominated
     assert (first.has_untried_nodes, second.has_untried_nodes) == (True, False)
+
+
+def test_preemption_starts_over_if_a_tried_node_has_changed() -> None:
+    """The pod missed that change while it tried the other nodes, and waited for five minutes."""
+    cluster = Cluster(30)
+    for number in range(30):
+        cluster.run(f"node-{number}", cluster.pod(f"web-{number}", priority=9, cpu="0", port=80))
+        cluster.run(f"node-{number}", cluster.pod(f"batch-{number}", cpu="2"))
+    pod = cluster.pod("new", priority=7, port=80)
+    cluster.algorithm.schedule_one(pod)
+    cluster.cache.remove_pod(("", "web-0"))
+    second, third = (cluster.algorithm.schedule_one(pod).failures[0] for _ in range(2))
+    assert second.has_untried_nodes
+    assert third.nominated_node == "node-0"

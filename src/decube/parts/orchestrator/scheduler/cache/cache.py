@@ -80,6 +80,11 @@ class SchedulerCache:
         """A counter that rises with every change of a node or a storage object."""
         return self.nodes.version + self.storage.version
 
+    @property
+    def capacity_version(self) -> int:
+        """A counter that rises with every change that can make room for a pod."""
+        return self.removals + self.node_and_storage_generation
+
     def add_pod(self, key: ObjectKey, pod: AssignedPod) -> None:
         """Add a pod to its node in the scheduler's cache, replacing its previous version."""
         old = self.pods.get(key)
