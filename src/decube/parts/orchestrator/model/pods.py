@@ -75,6 +75,11 @@ def has_no_containers(pod: Pod) -> bool:
     return not pod["spec"].get("containers")
 
 
+def termination_grace_period_s(pod: Pod) -> int:
+    """Return the pod's `terminationGracePeriodSeconds`."""
+    return pod["spec"].get("terminationGracePeriodSeconds", 30)
+
+
 def is_sidecar(init_container: Container) -> bool:
     """Return whether an init container keeps running, like `podutil.IsRestartableInitContainer`."""
     return init_container.get("restartPolicy") == SIDECAR_RESTART_POLICY

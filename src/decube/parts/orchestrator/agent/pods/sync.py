@@ -11,10 +11,7 @@ from decube.containers.cgroups import PodCgroup
 from decube.containers.features import RuntimeFeatures
 from decube.kit.errors import DecubeError, Internal, Unavailable
 from decube.parts.orchestrator.agent.pods.sandbox_backoff import SandboxBackoff
-from decube.parts.orchestrator.agent.pods.termination import (
-    stop_container,
-    termination_grace_period_s,
-)
+from decube.parts.orchestrator.agent.pods.termination import stop_container
 from decube.parts.orchestrator.agent.references import PodConfigError
 from decube.parts.orchestrator.agent.runtime.cri_config import (
     ResolvedContainerEnvAndMounts,
@@ -47,7 +44,7 @@ from decube.parts.orchestrator.agent.runtime.state import (
 from decube.parts.orchestrator.agent.volumes.manager import ContainerMountContext
 from decube.parts.orchestrator.agent.volumes.sources import mounts_need_runtime_features
 from decube.parts.orchestrator.model.metadata import uid_of
-from decube.parts.orchestrator.model.pods import pvc_name_of_pod_volume
+from decube.parts.orchestrator.model.pods import pvc_name_of_pod_volume, termination_grace_period_s
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable

@@ -10,6 +10,7 @@ from decube.containers.cgroups import PodCgroup
 from decube.parts.orchestrator.agent.runtime.state import containers_in_termination_order
 from decube.parts.orchestrator.model.conditions import with_condition
 from decube.parts.orchestrator.model.metadata import uid_of
+from decube.parts.orchestrator.model.pods import termination_grace_period_s
 
 if TYPE_CHECKING:
     from decube.containers.types import ContainerInstance
@@ -100,8 +101,3 @@ def deletion_grace_period_s(pod: Pod) -> float:
     Ignores `deletionTimestamp`, because the API server's clock may be skewed.
     """
     return float(pod["metadata"].get("deletionGracePeriodSeconds", termination_grace_period_s(pod)))
-
-
-def termination_grace_period_s(pod: Pod) -> float:
-    """Return the pod's `terminationGracePeriodSeconds`."""
-    return float(pod["spec"].get("terminationGracePeriodSeconds", 30))

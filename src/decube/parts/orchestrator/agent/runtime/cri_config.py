@@ -31,7 +31,7 @@ from decube.parts.orchestrator.agent.runtime.state import (
     count_consecutive_container_exits,
 )
 from decube.parts.orchestrator.model.metadata import name_of, namespace_of, uid_of
-from decube.parts.orchestrator.model.pods import host_ports_of
+from decube.parts.orchestrator.model.pods import host_ports_of, termination_grace_period_s
 from decube.parts.orchestrator.model.restart_policies import RESTART_ACTIONS
 
 if TYPE_CHECKING:
@@ -142,7 +142,7 @@ def container_config(
         },
         annotations={
             FAILURES_ANNOTATION: str(failures),
-            GRACE_PERIOD_ANNOTATION: str(pod["spec"].get("terminationGracePeriodSeconds", 30)),
+            GRACE_PERIOD_ANNOTATION: str(termination_grace_period_s(pod)),
             IMAGE_ANNOTATION: container["image"],
             MESSAGE_POLICY_ANNOTATION: container.get("terminationMessagePolicy", "File"),
             **({RECURSIVE_READ_ONLY_ANNOTATION: "true"} if is_recursive else {}),
