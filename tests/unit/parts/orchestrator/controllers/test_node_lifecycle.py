@@ -117,7 +117,39 @@ def test_pods_of_an_unreachable_node_get_no_requests() -> None:
     nodes, snapshot = NodeLifecycleController(), snapshot_of(NOW, unreachable, pod("a"))
     after = changed(nodes.plan(unreachable, snapshot), pod("a"))
     assert after["status"]["conditions"][0]["status"] == "False"
-    assert nodes.plan(unreachable, snapshot).steps == []
+    assert nodes.plan(unreachable, snapshot).steps, "a failed write is repeated"
+    newer_pod = snapshot_of(NOW, unreachable, node("n2"), pod("a"))
+    assert nodes.plan(unreachable, newer_pod).steps == []
+
+
+def test_a_terminating_pod_of_an_unreachable_node_stops_serving() -> None:
+    unreachable, ending = with_condition_taints(node("n1", "Unknown"), STAMP), pod("a")
+    ending["metadata"]["deletionTimestamp"] = STAMP
+    plan = NodeLifecycleController().plan(unreachable, snapshot_of(NOW, unreachable, ending))
+    assert changed(plan, ending)["status"]["conditions"][0]["status"] == "False"
+
+
+def test_each_outage_of_a_dedicated_node_starts_anew() -> None:
+    """Its permanent taint used up `tolerationSeconds`, and only its first outage marked pods."""
+    dedicated = {"key": "dedicated", "effect": "NoExecute"}
+    database = pod("a", dedicated, {**EVICTING, "tolerationSeconds": 300})
+    failed = with_condition_taints(node("n1", "Unknown", dedicated, EVICTING), STAMP)
+    healthy, nodes = node("n1", "True", dedicated), NodeLifecycleController()
+    for day, others in enumerate(([], [node("n2")])):
+        now = NOW + timedelta(days=day)
+        assert nodes.plan(healthy, snapshot_of(now, database)).steps == []
+        plan = nodes.plan(failed, snapshot_of(now + timedelta(hours=1), *others, database))
+        assert plan.requeue_after_s == 300
+        assert changed(plan, database)["status"]["conditions"][0]["status"] == "False"
+
+
+def test_a_node_that_is_excluded_from_zone_health_still_loses_its_pods() -> None:
+    failed = node("n1", "Unknown")
+    failed["metadata"]["labels"] = {"node.kubernetes.io/exclude-disruption": ""}
+    snapshot = snapshot_of(NOW, failed, node("n2"))
+    (steps,) = NodeHealthTracker().check_heartbeats_and_plan_updates(snapshot, 0, lambda _: 0.0)
+    taints = changed(ReconcilePlan(steps), failed)["spec"]["taints"]
+    assert taints == [{**EVICTING, "timeAdded": STAMP}]
 
 
 def test_a_node_is_unreachable_after_its_grace_period() -> None:

@@ -50,12 +50,13 @@ if TYPE_CHECKING:
 class _NodeEvictionState(msgspec.Struct):
     """The eviction state of the pods on a node that is unreachable or tainted `NoExecute`.
 
-    `tolerating_since` is the start of each pod's `tolerationSeconds`. Pods in `marked_not_ready`
-    are not marked again, so that a kubelet that still works can report them as ready.
+    `tolerating_since` is the start of each pod's `tolerationSeconds`. `marked_not_ready` has the
+    `resourceVersion` at which each pod was marked. Only that version is marked again, after a
+    failed write, so that a kubelet that still works can report the pod as ready.
     """
 
     tolerating_since: dict[str, datetime] = msgspec.field(default_factory=dict)
-    marked_not_ready: set[str] = msgspec.field(default_factory=set)
+    marked_not_ready: dict[str, str] = msgspec.field(default_factory=dict)
 
 
 class NodeLifecycleController(Controller[Node]):
@@ -105,7 +106,9 @@ class NodeLifecycleController(Controller[Node]):
                 if is_terminating(pod)
             ]
         if is_unreachable:
-            plan.steps += _plan_marking_pods_not_ready(pods, state, now)
+            plan.steps += _plan_marking_pods_not_ready(bound_pods, state, now)
+        else:
+            state.marked_not_ready = {}
         if taints:
             _plan_taint_evictions(plan, pods, taints, state, snapshot)
         else:
@@ -117,9 +120,9 @@ def _plan_marking_pods_not_ready(
     pods: list[Pod], state: _NodeEvictionState, now: str
 ) -> Iterator[Step]:
     """Plan setting `Ready` to False on an unreachable node's pods, so that Services drop them."""
-    for pod in pods:
-        if uid_of(pod) not in state.marked_not_ready and is_ready(pod):
-            state.marked_not_ready.add(uid_of(pod))
+    for pod in filter(is_ready, pods):
+        version = pod["metadata"]["resourceVersion"]
+        if state.marked_not_ready.setdefault(uid_of(pod), version) == version:
             yield _plan_pod_condition_update(
                 pod, {"type": "Ready", "status": "False", "lastTransitionTime": now}
             )
@@ -134,12 +137,13 @@ def _plan_taint_evictions(
 ) -> None:
     """Plan evicting pods whose `NoExecute` tolerations expired. Requeue at the next expiry."""
     now, since = snapshot.now, state.tolerating_since
-    state.tolerating_since = {uid_of(pod): since.get(uid_of(pod), now) for pod in pods}
+    state.tolerating_since = {}
     for pod in pods:
         toleration_s = _min_toleration_s(pod, taints)
         if toleration_s is None:
-            continue
-        remaining_s = toleration_s - (now - state.tolerating_since[uid_of(pod)]).total_seconds()
+            continue  # Time under a taint that is tolerated forever does not count.
+        start = state.tolerating_since[uid_of(pod)] = since.get(uid_of(pod), now)
+        remaining_s = toleration_s - (now - start).total_seconds()
         if remaining_s > 0:
             plan.requeue_after_s = shortest_requeue_delay_s([plan.requeue_after_s, remaining_s])
         else:

@@ -48,7 +48,8 @@ class NodeHealth(NamedTuple):
     """A node's name, zone and readiness, as input to the per-zone eviction rate limit.
 
     `is_unreachable`: `Ready` is Unknown. `needs_taint`: `Ready` is False or Unknown, but the node
-    has no `NoExecute` taint for that yet.
+    has no `NoExecute` taint for that yet. `is_excluded`: it does not count towards the health of
+    its zone, but is tainted like any other node.
     """
 
     name: str
@@ -56,6 +57,7 @@ class NodeHealth(NamedTuple):
     is_ready: bool
     is_unreachable: bool
     needs_taint: bool
+    is_excluded: bool = False
 
 
 class _LastObservedHeartbeat(NamedTuple):
@@ -67,7 +69,6 @@ class _LastObservedHeartbeat(NamedTuple):
     last_heartbeat_time: str
     heartbeat_seen_s: float
     health: NodeHealth
-    is_excluded: bool
 
 
 class NodeHealthTracker:
@@ -137,7 +138,7 @@ class NodeHealthTracker:
         yield [*steps, *self._plan_eviction_taint_updates(snapshot, now_s)]
 
     def _plan_eviction_taint_updates(self, snapshot: CacheSnapshot, now_s: float) -> Iterator[Step]:
-        nodes = [seen.health for seen in self._observations.values() if not seen.is_excluded]
+        nodes = [seen.health for seen in self._observations.values()]
         decision = self._limiter.choose_nodes_to_taint(nodes, now_s)
         for name in decision.nodes_to_taint:
             if (node := snapshot.get(NODES, "", name)) is not None:
@@ -178,8 +179,8 @@ def _observe_node_heartbeat(
             is_ready=status == "True",
             is_unreachable=status == "Unknown",
             needs_taint=status in ("False", "Unknown") and not is_tainted,
+            is_excluded=_EXCLUDE_DISRUPTION_LABEL in labels_of(node),
         ),
-        is_excluded=_EXCLUDE_DISRUPTION_LABEL in labels_of(node),
     )
 
 
@@ -239,7 +240,7 @@ class ZoneEvictionLimiter:
         self, nodes: Sequence[NodeHealth], now_s: float
     ) -> EvictionTaintDecision:
         """Choose at most one failed node per zone to taint `NoExecute`. Call it periodically."""
-        if nodes and not any(node.is_ready for node in nodes):
+        if nodes and not any(node.is_ready and not node.is_excluded for node in nodes):
             return EvictionTaintDecision(is_full_disruption=True)
         zones: dict[str, list[NodeHealth]] = {}
         for node in nodes:
@@ -248,7 +249,7 @@ class ZoneEvictionLimiter:
             del self._last_taint_s[deleted_zone]
         names = []
         for zone, members in zones.items():
-            rate = _zone_eviction_rate(members)
+            rate = _zone_eviction_rate([node for node in members if not node.is_excluded])
             name = next((node.name for node in members if node.needs_taint), None)
             if name and rate and now_s - self._last_taint_s.get(zone, -math.inf) >= 1 / rate:
                 self._last_taint_s[zone] = now_s
