@@ -23,6 +23,7 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
     ReconcilePlan,
     is_object_deleted_in_storage,
     plan_status_update,
+    plan_status_update_unless_stale,
     plan_update,
     warning_event,
 )
@@ -296,7 +297,7 @@ def _plan_volume_phase_update(
     if volume["status"].get("phase") == phase:
         return ReconcilePlan()
     status: PersistentVolumeStatus = {"phase": phase, "lastPhaseTransitionTime": snapshot.timestamp}
-    return ReconcilePlan([plan_status_update(volume, status)])
+    return ReconcilePlan([plan_status_update_unless_stale(volume, status)])
 
 
 def _plan_volume_release(
@@ -324,7 +325,9 @@ def _plan_volume_release(
             registry, PERSISTENT_VOLUME_CLAIMS, key, claim_ref["uid"]
         )
 
-    return ReconcilePlan([plan_status_update(volume, status, is_claim_deleted)], events=events)
+    # Provisioners delete a Released volume, so it must not have got another claim meanwhile.
+    release = plan_status_update_unless_stale(volume, status, is_claim_deleted)
+    return ReconcilePlan([release], events=events)
 
 
 def _without_claim_binding(volume: PersistentVolume) -> PersistentVolume:

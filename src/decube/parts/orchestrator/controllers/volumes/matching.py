@@ -21,9 +21,15 @@ if TYPE_CHECKING:
 def find_reserved_volume(
     claim: PersistentVolumeClaim, snapshot: CacheSnapshot
 ) -> PersistentVolume | None:
-    """Return a volume whose `claimRef` points to the claim, and that satisfies it."""
+    """Return a volume whose `claimRef` points to the claim, and that satisfies it.
+
+    The class may differ: a claim without one has been given the default class.
+    """
     for volume in map(snapshot.decode_full_object, VOLUMES_BY_CLAIM.find(snapshot, key_of(claim))):
-        if is_reserved_for_claim(volume, claim) and not volume_mismatch_reason(volume, claim):
+        if is_terminating(volume) or not is_reserved_for_claim(volume, claim):
+            continue
+        offer = _offer_of_volume(volume)._replace(storage_class=storage_class_of(claim))
+        if not offer.mismatch_reason(claim):
             return volume
     return None
 
@@ -70,7 +76,7 @@ class _VolumeOffer(NamedTuple):
 
     nanobytes: int
     storage_class: str
-    attributes_class: str | None
+    attributes_class: str
     volume_mode: str
     access_modes: frozenset[str]
 
@@ -81,7 +87,7 @@ class _VolumeOffer(NamedTuple):
             "requested PV is too small": self.nanobytes < requested_size,
             "storageClassName does not match": self.storage_class != storage_class_of(claim),
             "volumeAttributesClassName does not match": (
-                self.attributes_class != spec.get("volumeAttributesClassName")
+                self.attributes_class != spec.get("volumeAttributesClassName", "")
             ),
             "incompatible volumeMode": self.volume_mode != spec["volumeMode"],
             "incompatible accessMode": not self.access_modes.issuperset(spec["accessModes"]),
@@ -94,7 +100,7 @@ def _offer_of_volume(volume: PersistentVolume) -> _VolumeOffer:
     return _VolumeOffer(
         parse_quantity(spec["capacity"].get("storage", "0")).nano,
         storage_class_of(volume),
-        spec.get("volumeAttributesClassName"),
+        spec.get("volumeAttributesClassName", ""),
         spec["volumeMode"],
         frozenset(spec["accessModes"]),
     )

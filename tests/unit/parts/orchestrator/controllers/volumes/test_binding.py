@@ -20,7 +20,7 @@ def volume(name: str, size: str = "1Gi", **spec: Any) -> Json:  # noqa: ANN401
     return {
         "apiVersion": "v1",
         "kind": "PersistentVolume",
-        "metadata": {"name": name, "uid": name, "labels": {"name": name}},
+        "metadata": {"name": name, "uid": name, "labels": {"name": name}, "resourceVersion": "1"},
         "spec": {
             "capacity": {"storage": size},
             "accessModes": ["ReadWriteOnce"],
@@ -163,3 +163,24 @@ def test_concurrent_claims_spread_over_equal_volumes() -> None:
     assert plan(claims[0], *volumes).requeue_after_s is not None
     found = settle(*claims, *volumes)
     assert len({found[name]["spec"]["volumeName"] for name in names}) == len(names)
+
+
+def test_a_reserved_volume_may_have_another_class() -> None:
+    """A claim with the default class got a new, empty volume instead."""
+    reserved = volume("kept", claimRef={"namespace": "default", "name": "data"})
+    found = settle(claim(storageClassName="fast"), storage_class(), reserved)
+    assert found["data"]["spec"].get("volumeName") == "kept"
+
+
+def test_an_empty_attributes_class_means_none() -> None:
+    found = settle(claim(volumeAttributesClassName=""), volume("a"))
+    assert found["data"]["status"]["phase"] == "Bound"
+
+
+def test_a_volume_that_got_another_claim_meanwhile_is_not_released() -> None:
+    cached = volume("a", claimRef={"namespace": "default", "name": "old", "uid": "old"})
+    stored = volume("a", claimRef={"namespace": "default", "name": "data", "uid": "c"})
+    stored["metadata"]["resourceVersion"] = "2"
+    (step,) = VolumeStatusController().plan(cached, snapshot_of(NOW, cached)).steps
+    assert isinstance(step, UpdateStep)
+    assert step.mutate(stored) == stored
