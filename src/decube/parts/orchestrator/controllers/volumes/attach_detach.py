@@ -52,6 +52,7 @@ from decube.parts.orchestrator.model.taints import is_out_of_service
 from decube.parts.orchestrator.model.volumes import (
     csi_driver_requires_attach,
     csi_volume_name_in_node_status,
+    is_volume_bound_to_claim,
     volume_attachment_name,
 )
 
@@ -166,9 +167,14 @@ def _plan_attachment_create(volume: PersistentVolume, node_name: str) -> Step:
 def _node_names_using_volume(volume: PersistentVolume, snapshot: CacheSnapshot) -> set[str]:
     """Return the nodes of the non-terminal pods that mount a volume's claim."""
     reference = volume["spec"].get("claimRef", {})
-    pods = scheduled_pods_using_claim(
-        (reference.get("namespace", ""), reference.get("name", "")), snapshot
-    )
+    claim_key = (reference.get("namespace", ""), reference.get("name", ""))
+    claim = snapshot.get(PERSISTENT_VOLUME_CLAIMS, *claim_key) if all(claim_key) else None
+    # The `claimRef` of a released volume can have the name of a newer claim.
+    if claim is None or not is_volume_bound_to_claim(volume, claim):
+        return set()
+    if claim["spec"].get("volumeName") != name_of(volume):
+        return set()
+    pods = scheduled_pods_using_claim(claim_key, snapshot)
     return {pod.node_name for pod in pods if not is_terminal(snapshot.decode_full_object(pod))}
 
 

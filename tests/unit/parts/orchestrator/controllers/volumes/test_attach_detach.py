@@ -24,7 +24,7 @@ def item(version: str, kind: str, name: str, spec: Json, **more: object) -> Json
 def volume(*modes: str) -> Json:
     spec = {
         "csi": {"driver": "disks.example.com", "volumeHandle": "disk-1"},
-        "claimRef": {"namespace": "default", "name": "data"},
+        "claimRef": {"namespace": "default", "name": "data", "uid": "data"},
         "accessModes": modes or ("ReadWriteOnce",),
     }
     found = item("v1", "PersistentVolume", "pv", spec)
@@ -54,7 +54,8 @@ def node(name: str, *, ready: str = "True", since_s: int = 0, taint: str = "") -
 def steps(planned: Json, *others: Json) -> list[str]:
     """Return what the plan does: `+node` for each new attachment, `-name` for each deleted one."""
     found = []
-    for step in AttachDetachController().plan(planned, snapshot_of(NOW, planned, *others)).steps:
+    claim = item("v1", "PersistentVolumeClaim", "data", {"volumeName": "pv"})
+    for step in AttachDetachController().plan(planned, snapshot_of(NOW, claim, *others)).steps:
         if isinstance(step, CreateStep):
             found.append(f"+{step.obj['spec']['nodeName']}")
         else:
@@ -99,3 +100,13 @@ def test_some_drivers_need_no_attachments() -> None:
 def test_a_mounted_volume_stays_attached(holder: Json, expected: list[str]) -> None:
     """Its node still writes to it, until it is certainly gone."""
     assert steps(volume(), attachment("a"), holder) == expected
+
+
+def test_only_the_volume_that_is_bound_to_a_claim_is_attached() -> None:
+    """The volume of a deleted claim was attached for the pods of a new claim with its name."""
+    released, spare = volume(), volume()
+    released["spec"]["claimRef"]["uid"] = "deleted"
+    spare["metadata"]["name"] = "spare"
+    assert steps(released, pod("web", "a")) == []
+    assert steps(released, pod("web", "a"), attachment("a")) == ["-to-a"]
+    assert steps(spare, pod("web", "a")) == []
