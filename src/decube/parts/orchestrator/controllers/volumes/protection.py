@@ -24,6 +24,7 @@ from decube.parts.orchestrator.controllers.runtime.watches import (
 )
 from decube.parts.orchestrator.controllers.volumes.references import (
     claim_names_of_pod,
+    has_ephemeral_volume,
     scheduled_pods_using_claim,
 )
 from decube.parts.orchestrator.model.api import PersistentVolume, PersistentVolumeClaim, Pod
@@ -34,6 +35,7 @@ from decube.parts.orchestrator.model.metadata import (
     has_finalizer,
     is_terminating,
     key_of,
+    name_of,
     namespace_of,
     uid_of,
     with_annotations,
@@ -59,6 +61,10 @@ def _map_pod_to_claims(pod: CachedObject[Pod], _: CacheSnapshot) -> Iterable[Obj
     return [(pod.namespace, name) for name in claim_names_of_pod(pod)]
 
 
+def _may_change_claim_use(old: CachedObject[Pod] | None, new: CachedObject[Pod] | None) -> bool:
+    return new is None or has_ephemeral_volume(new) or spec_labels_or_owners_changed(old, new)
+
+
 class ClaimProtectionController(Controller[PersistentVolumeClaim]):
     """Removes the `pvc-protection` finalizer from a terminating PVC that no scheduled pod uses.
 
@@ -67,7 +73,7 @@ class ClaimProtectionController(Controller[PersistentVolumeClaim]):
 
     name = "persistentvolumeclaim-protection-controller"
     kind = PERSISTENT_VOLUME_CLAIMS
-    watches = (Watch(PODS, _map_pod_to_claims, spec_labels_or_owners_changed),)
+    watches = (Watch(PODS, _map_pod_to_claims, _may_change_claim_use),)
     runs_on_full_store = True
 
     def __init__(self, caches: WatchCacheManager) -> None:
@@ -78,7 +84,7 @@ class ClaimProtectionController(Controller[PersistentVolumeClaim]):
         if not is_terminating(claim) or not has_finalizer(claim, CLAIM_FINALIZER):
             return ReconcilePlan()
         steps = _plan_noting_pvc_deletion_on_pv(claim)
-        if any(scheduled_pods_using_claim(key_of(claim), snapshot)):
+        if _is_claim_in_use(claim, snapshot):
             return ReconcilePlan(steps)
         for namespace, pod_name in snapshot.unreadable_object_keys(PODS):
             if namespace == namespace_of(claim):
@@ -90,11 +96,26 @@ class ClaimProtectionController(Controller[PersistentVolumeClaim]):
         async def is_claim_unused(registry: Registry) -> bool:
             revision = Revision(await registry.current_store_revision())
             await self._caches.for_kind(PODS).cache.wait_until(revision)
-            return not any(scheduled_pods_using_claim(key_of(claim), snapshot))
+            return not _is_claim_in_use(claim, snapshot)
 
         return ReconcilePlan(
             [*steps, plan_finalizer_removal(claim, CLAIM_FINALIZER, is_claim_unused)]
         )
+
+
+def _is_claim_in_use(claim: PersistentVolumeClaim, snapshot: CacheSnapshot) -> bool:
+    """Return whether a scheduled pod needs a claim, like `podUsesPVCForDeletion`.
+
+    A deleted pod that has stopped gives up its ephemeral claims, because in a foreground deletion
+    it waits for them.
+    """
+    for cached in scheduled_pods_using_claim(key_of(claim), snapshot):
+        pod = snapshot.decode_full_object(cached)
+        has_stopped = is_terminating(pod) and pod["metadata"].get("deletionGracePeriodSeconds") == 0
+        sources = (volume.get("persistentVolumeClaim", {}) for volume in pod["spec"]["volumes"])
+        if not has_stopped or any(source.get("claimName") == name_of(claim) for source in sources):
+            return True
+    return False
 
 
 def _plan_noting_pvc_deletion_on_pv(claim: PersistentVolumeClaim) -> list[Step]:

@@ -5,13 +5,14 @@ from __future__ import annotations
 from datetime import UTC, datetime
 
 import pytest
-from tests.support.orchestrator.controllers import Json, snapshot_of
+from tests.support.orchestrator.controllers import Json, cluster, snapshot_of
 from tests.support.store.backends import embedded
 
 from decube.parts.orchestrator.controllers.volumes.protection import (
     ClaimProtectionController,
     VolumeProtectionController,
 )
+from decube.parts.orchestrator.model.kinds import NODES, PERSISTENT_VOLUME_CLAIMS, PODS
 from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
@@ -55,3 +56,24 @@ def test_a_volume_stays_while_a_claim_has_it(phase: str, *, is_released: bool) -
     volume = deleted("PersistentVolume", "pv-protection", status={"phase": phase})
     found = VolumeProtectionController().plan(volume, snapshot_of(NOW, volume))
     assert bool(found.steps) is is_released
+
+
+async def test_foreground_deletion_of_a_pod_with_an_ephemeral_volume_ends() -> None:
+    """The pod and its claim waited for each other, for example after the TTL of a Job."""
+    request = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+    spec = {
+        "nodeName": "node-1",
+        "containers": [{"name": "a", "image": "a"}],
+        "volumes": [{"name": "x", "ephemeral": {"volumeClaimTemplate": {"spec": request}}}],
+    }
+    async with cluster() as it:
+        await it.create(NODES, {"metadata": {"name": "node-1", "namespace": ""}})
+        await it.create(PODS, {"metadata": {"name": "a"}, "spec": spec})
+        await it.until(lambda: it.all(PERSISTENT_VOLUME_CLAIMS), "the claim exists")
+        await it.change(
+            PERSISTENT_VOLUME_CLAIMS,
+            "a-x",
+            lambda claim: claim["metadata"].update(finalizers=["kubernetes.io/pvc-protection"]),
+        )
+        await it.delete(PODS, "a", "Foreground")
+        await it.until(lambda: not it.all(PODS) + it.all(PERSISTENT_VOLUME_CLAIMS), "both are gone")
