@@ -308,3 +308,19 @@ def test_a_plan_reuses_the_endpoints_of_pods_until_their_service_changes() -> No
 
     written, decoded = plan_again(service(ports=[{"targetPort": 9, "protocol": "TCP"}]))
     assert (written["ports"][0]["port"], decoded) == (9, 2)
+
+
+def test_slices_of_other_controllers_stay() -> None:
+    """They were overwritten or deleted if the Service was their owner."""
+    (foreign,) = carried_out(plan(service(), pod(9)))
+    foreign["metadata"]["name"] = "remote"
+    foreign["metadata"]["labels"]["endpointslice.kubernetes.io/managed-by"] = "mesh.example.com"
+    assert foreign in carried_out(plan(service(), pod(1), foreign), foreign)
+
+
+def test_a_slice_that_was_restored_without_its_owner_is_replaced() -> None:
+    """Its old addresses got a share of the traffic forever."""
+    (restored,) = carried_out(plan(service(), pod(9)))
+    restored["metadata"] |= {"name": "restored", "ownerReferences": []}
+    (left,) = carried_out(plan(service(), pod(1), restored), restored)
+    assert [endpoint["addresses"] for endpoint in left["endpoints"]] == [["10.244.0.1"]]

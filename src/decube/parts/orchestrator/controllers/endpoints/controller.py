@@ -20,6 +20,7 @@ from decube.parts.orchestrator.controllers.endpoints.slices import (
     SLICE_MANAGED_BY,
     DesiredEndpoint,
     EndpointSliceTemplate,
+    list_owned_and_stale_slices,
     plan_endpoint_slice_sync,
     plan_placeholder_endpoint_slice,
 )
@@ -142,12 +143,12 @@ def _plan_endpoint_slice_writes(
         SLICE_MANAGED_BY: "endpointslice-controller.k8s.io",
     }
     labels, families = _labels_from_service(service, own_labels), service_ip_families(service)
-    owned = snapshot.list_owned_objects(ENDPOINT_SLICES, service)
+    owned, stale = list_owned_and_stale_slices(service, own_labels[SLICE_MANAGED_BY], snapshot)
     node_names = {pod.node_name for pod in pods}
     zones = {
         name: snapshot.object_labels(NODES, "", name).get(LABEL_ZONE, "") for name in node_names
     }
-    steps: list[Step] = []
+    steps: list[Step] = [*map(plan_delete, stale)]
     for family in families:
         template = EndpointSliceTemplate(service, labels, annotations, family)
         slices = [stored for stored in owned if stored["addressType"] == family]

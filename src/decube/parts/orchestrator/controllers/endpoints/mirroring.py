@@ -18,6 +18,7 @@ from decube.parts.orchestrator.controllers.endpoints.slices import (
     SLICE_MANAGED_BY,
     DesiredEndpoint,
     EndpointSliceTemplate,
+    list_owned_and_stale_slices,
     plan_endpoint_slice_sync,
 )
 from decube.parts.orchestrator.controllers.runtime.controller import Controller
@@ -66,7 +67,7 @@ class EndpointSliceMirroringController(Controller[Endpoints]):
     @override
     def plan(self, endpoints: Endpoints, snapshot: CacheSnapshot) -> ReconcilePlan:
         service = snapshot.get(SERVICES, *key_of(endpoints))
-        slices = snapshot.list_owned_objects(ENDPOINT_SLICES, endpoints)
+        slices, stale = list_owned_and_stale_slices(endpoints, _MANAGED_BY, snapshot)
         labels, annotations = labels_of(endpoints), annotations_of(endpoints)
         if service is None:
             # Users may create the Endpoints before the Service. But mirrored slices prove that the
@@ -82,7 +83,7 @@ class EndpointSliceMirroringController(Controller[Endpoints]):
         annotations = {
             name: value for name, value in annotations.items() if name not in _ANNOTATIONS_TO_SKIP
         }
-        steps: list[Step] = []
+        steps: list[Step] = [*map(plan_delete, stale)]
         for family in IP_FAMILIES:
             steps += plan_endpoint_slice_sync(
                 EndpointSliceTemplate(

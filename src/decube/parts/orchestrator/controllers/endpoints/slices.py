@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, cast
 
 import msgspec
 
+from decube.model.selector import Selector
 from decube.parts.orchestrator.controllers.runtime.plan import (
     CreateStep,
     Step,
@@ -27,18 +28,23 @@ from decube.parts.orchestrator.model.api import (
 )
 from decube.parts.orchestrator.model.kinds import ENDPOINT_SLICES
 from decube.parts.orchestrator.model.metadata import (
+    controller_of,
     is_terminating,
     labels_of,
     name_of,
     namespace_of,
     new_controller_reference,
+    uid_of,
     with_annotations,
     with_metadata,
 )
+from decube.parts.orchestrator.model.networks import SERVICE_NAME
 from decube.parts.orchestrator.model.schema.json_values import deep_copy
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
+
+    from decube.parts.orchestrator.controllers.runtime.snapshot import CacheSnapshot
 
 SLICE_MANAGED_BY: Final = "endpointslice.kubernetes.io/managed-by"
 
@@ -71,6 +77,25 @@ class _DesiredEndpointSlice(NamedTuple):
     def has_changed_endpoints(self) -> bool:
         """Whether the desired endpoints differ from the stored ones."""
         return self.stored is None or self.endpoints != (self.stored["endpoints"] or [])
+
+
+def list_owned_and_stale_slices(
+    owner: Service | Endpoints, managed_by: str, snapshot: CacheSnapshot
+) -> tuple[list[EndpointSlice], list[EndpointSlice]]:
+    """Return the EndpointSlices that a controller manages for a Service: `owner`'s, and the rest.
+
+    The labels decide. Other controllers also make a Service the owner of their slices, and a slice
+    that was restored from a manifest without its owner still gets traffic.
+    """
+    selector = Selector.equal_to({SERVICE_NAME: name_of(owner), SLICE_MANAGED_BY: managed_by})
+    owned, stale = [], []
+    for stored in snapshot.list_by_selector(ENDPOINT_SLICES, namespace_of(owner), selector):
+        reference = controller_of(stored)
+        if reference is not None and reference["uid"] == uid_of(owner):
+            owned.append(stored)
+        elif not is_terminating(stored) and not is_terminating(owner):
+            stale.append(stored)
+    return owned, stale
 
 
 def plan_endpoint_slice_sync(
