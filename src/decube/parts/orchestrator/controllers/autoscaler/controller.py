@@ -163,11 +163,12 @@ class HorizontalPodAutoscalerController(ObjectController[HorizontalPodAutoscaler
 
         Like `validateAndParseSelector`.
         """
-        self._selectors[key] = selector
         if selector.is_everything:
+            self._selectors.pop(key, None)  # It would overlap all others.
             return ConditionReasonAndMessage(
                 "InvalidSelector", "the HPA target's scale is missing a selector"
             )
+        self._selectors[key] = selector
         pod_labels = [labels_of(pod) for pod in pods]
         for rival, rival_selector in self._selectors.items():
             if rival != key and rival[0] == key[0] and any(map(rival_selector.matches, pod_labels)):

@@ -16,9 +16,13 @@ from decube.parts.orchestrator.controllers.autoscaler.controller import (
     HorizontalPodAutoscalerController,
 )
 from decube.parts.orchestrator.controllers.autoscaler.metrics_client import MetricsClient
+from decube.parts.orchestrator.controllers.custom_resource_definition import (
+    CustomResourceDefinitionController,
+)
 from decube.parts.orchestrator.controllers.runtime.controller import ControllerContext
 from decube.parts.orchestrator.controllers.runtime.runner import ControllerRunner
 from decube.parts.orchestrator.model.kinds import (
+    CUSTOM_RESOURCE_DEFINITIONS,
     DEPLOYMENTS,
     HORIZONTAL_POD_AUTOSCALERS,
     PODS,
@@ -157,3 +161,32 @@ async def test_an_autoscaler_without_a_workload_says_so() -> None:
     async with scene(scaleTargetRef=target) as it:
         found = await it.reconcile()
     assert conditions(found) == {"AbleToScale": ("False", "FailedGetScale")}
+
+
+async def test_a_target_without_a_selector_does_not_stop_other_autoscalers() -> None:
+    """All autoscalers of its namespace reported `AmbiguousSelector`."""
+    scale = {"specReplicasPath": ".spec.replicas", "statusReplicasPath": ".status.replicas"}
+    schema = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
+    version = {"name": "v1", "served": True, "storage": True, "schema": schema}
+    spec = {
+        "group": "example.com",
+        "scope": "Namespaced",
+        "names": {"plural": "pools", "kind": "Pool"},
+        "versions": [{**version, "subresources": {"scale": scale}}],
+    }
+    async with scene() as it:
+        definition = {"metadata": {"name": "pools.example.com"}, "spec": spec}
+        await it.registry.create(CUSTOM_RESOURCE_DEFINITIONS, definition, WriteOptions())
+        establisher = ControllerRunner(CustomResourceDefinitionController(it.caches.owner_graph))
+        for _ in range(2):  # The second pass waits until the cache has the first one's write.
+            await establisher.reconcile(("", "pools.example.com"), it.context)
+        await it.create(it.caches.catalogue.custom_kinds()[0], "pool", spec={"replicas": 1})
+        target = {"apiVersion": "example.com/v1", "kind": "Pool", "name": "pool"}
+        await it.create(
+            HORIZONTAL_POD_AUTOSCALERS, "pool", spec={"scaleTargetRef": target, "maxReplicas": 5}
+        )
+        await it.reconciler.reconcile(("default", "pool"), it.context)
+        await it.add_pod("a")
+        await it.clock.advance(10)
+        it.report("a", 2400)
+        assert conditions(await it.reconcile())["ScalingActive"] == ("True", "ValidMetricFound")
