@@ -6,7 +6,7 @@ from copy import deepcopy
 from datetime import UTC, datetime, timedelta
 
 import pytest
-from tests.support.orchestrator.controllers import Json, snapshot_of
+from tests.support.orchestrator.controllers import Json, cluster, snapshot_of
 
 from decube.parts.orchestrator.controllers.job.controller import (
     JobController,
@@ -24,8 +24,10 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
     ReconcilePlan,
     UpdateStep,
 )
+from decube.parts.orchestrator.model.kinds import JOBS, NAMESPACES, PODS
 from decube.parts.orchestrator.model.metadata import new_controller_reference
 from decube.parts.orchestrator.model.workloads import TRACKING_FINALIZER, parse_completion_indexes
+from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
 
 NOW = datetime(2026, 1, 1, 0, 1, tzinfo=UTC)
 
@@ -266,3 +268,14 @@ def test_a_transition_has_an_event(condition: str, reason: str) -> None:
     )
     assert event is not None
     assert event.reason == reason
+
+
+async def test_a_pod_that_awaits_its_replacement_does_not_block_namespace_deletion() -> None:
+    template = {"spec": {"restartPolicy": "Never", "containers": [{"name": "a", "image": "a"}]}}
+    spec = {"completionMode": "Indexed", "backoffLimitPerIndex": 2, "template": template}
+    async with cluster() as it:
+        await it.registry.create(NAMESPACES, {"metadata": {"name": "team"}}, WriteOptions())
+        await it.create(JOBS, {"metadata": {"name": "a", "namespace": "team"}, "spec": spec})
+        await it.until(lambda: it.all(PODS), "the pod exists")
+        await it.registry.delete(NAMESPACES, "", "team", DeleteOptions())
+        await it.until(lambda: len(it.all(NAMESPACES)) == 1, "the namespace is gone")

@@ -29,7 +29,7 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
     plan_update,
 )
 from decube.parts.orchestrator.model.api import Namespace
-from decube.parts.orchestrator.model.kinds import API_SERVICES, NAMESPACES, PODS
+from decube.parts.orchestrator.model.kinds import API_SERVICES, JOBS, NAMESPACES, PODS
 from decube.parts.orchestrator.model.metadata import is_terminating, name_of
 from decube.parts.orchestrator.model.namespaces import NAMESPACE_FINALIZER
 from decube.store.types import Revision
@@ -40,6 +40,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.registry.cache.owner_graph import OwnerGraph
 
 _POD_KEY_PREFIX: Final = PODS.key_prefix.encode()
+_JOB_KEY_PREFIX: Final = JOBS.key_prefix.encode()
 _DELETIONS_PER_PLAN_MAX: Final = 1000
 _DELETION_POLL_S: Final = 0.2
 _REJECTED_DEBOUNCE_S: Final = 5.0
@@ -73,7 +74,11 @@ class NamespaceController(ObjectController[Namespace]):
         await graph.wait_for_revision(Revision(int(namespace["metadata"]["resourceVersion"])))
         content = list(graph.objects_in_namespace(name))
         pods = [entry for entry in content if entry.row.key.startswith(_POD_KEY_PREFIX)]
-        live = (entry for entry in pods or content if not entry.view.is_terminating)
+        # A Job can hold a pod's finalizer until it has a replacement, which admission rejects.
+        jobs = [entry for entry in content if entry.row.key.startswith(_JOB_KEY_PREFIX)]
+        live = (
+            entry for entry in (pods + jobs if pods else content) if not entry.view.is_terminating
+        )
         steps: list[Step] = [
             plan_delete_as_part_of_cascade(entry, graph)
             for entry in islice(live, _DELETIONS_PER_PLAN_MAX)
