@@ -207,3 +207,12 @@ def test_a_terminating_replica_set_of_a_predecessor_is_a_collision() -> None:
     namesake = replica_set(item, 0, 0, 1)
     namesake["metadata"] |= {"ownerReferences": [], "deletionTimestamp": rfc3339(NOW)}
     assert status_after(plan(item, namesake), item)["collisionCount"] == 1
+
+
+@pytest.mark.parametrize(("generation", "starts"), [(1, True), (2, False)])
+def test_recreate_waits_for_a_current_status(generation: int, *, starts: bool) -> None:
+    """A status from before the old pods were created let both versions run at once."""
+    old = replica_set(deployment(image="web:1"), 0, 0, 1)
+    old["metadata"]["generation"] = generation
+    steps = plan(deployment(strategy={"type": "Recreate"}), old).steps
+    assert any(isinstance(step, CreateStep) for step in steps) == starts

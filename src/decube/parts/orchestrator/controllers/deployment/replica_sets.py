@@ -182,10 +182,11 @@ def replica_sets_beyond_history_limit(
         ),
     )
     excess = history[: max(0, len(history) - deployment["spec"]["revisionHistoryLimit"])]
-    return [replica_set.obj for replica_set in excess if _is_scaled_to_zero(replica_set)]
+    return [replica_set.obj for replica_set in excess if is_scaled_to_zero(replica_set)]
 
 
-def _is_scaled_to_zero(replica_set: PlannedReplicaSet) -> bool:
+def is_scaled_to_zero(replica_set: PlannedReplicaSet) -> bool:
+    """Return whether a ReplicaSet has 0 replicas, and a current status that confirms it."""
     status = replica_set.status
     if replica_set.size or replica_set.replicas or status.get("replicas"):
         return False

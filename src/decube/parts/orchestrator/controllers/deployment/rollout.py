@@ -14,6 +14,7 @@ from decube.parts.orchestrator.controllers.deployment.replica_sets import (
     MAX_REPLICAS_ANNOTATION,
     PlannedReplicaSet,
     creation_time_sort_key,
+    is_scaled_to_zero,
     max_surge,
     max_unavailable,
 )
@@ -56,10 +57,8 @@ def scale_down_for_recreate(deployment: Deployment, old: list[PlannedReplicaSet]
     if _is_rolling_update(deployment):
         return True
     _scale_to_zero(deployment, old)
-    return not any(
-        replica_set.size
-        or replica_set.status.get("replicas")
-        or replica_set.status.get("terminatingReplicas")
+    return all(
+        is_scaled_to_zero(replica_set) and not replica_set.status.get("terminatingReplicas")
         for replica_set in old
     )
 
