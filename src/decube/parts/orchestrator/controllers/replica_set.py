@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING, Final, cast
 
 from typing_extensions import override
@@ -40,12 +41,14 @@ from decube.parts.orchestrator.model.api import (
 )
 from decube.parts.orchestrator.model.conditions import find_condition, without_condition
 from decube.parts.orchestrator.model.kinds import PODS, REPLICA_SETS, REPLICATION_CONTROLLERS
-from decube.parts.orchestrator.model.metadata import is_terminating
+from decube.parts.orchestrator.model.metadata import is_terminating, uid_of
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.runtime.snapshot import CacheSnapshot
 
 REPLICA_FAILURE: Final = "ReplicaFailure"
+_SUMMARIZE_RELATED_POD: Final = partial(summarize_pod)
+"""A separate function, because a snapshot caches one set of summaries for each."""
 
 
 class ReplicaSetController(Controller[ReplicaSet]):
@@ -85,7 +88,7 @@ def _plan_replica_set_sync(replica_set: ReplicaSet, snapshot: CacheSnapshot) -> 
     active = [pod for pod in pods if pod.is_active]
     missing = spec["replicas"] - len(active)
     if not is_terminating(replica_set):
-        steps += _plan_pod_creates_or_deletes(replica_set, active, missing)
+        steps += _plan_pod_creates_or_deletes(replica_set, active, missing, snapshot)
     if _is_initial_scale_up(replica_set, pods, snapshot):
         return ReconcilePlan(steps, debounce_s=POD_BINDING_S)
 
@@ -131,7 +134,7 @@ def _is_initial_scale_up(
 
 
 def _plan_pod_creates_or_deletes(
-    replica_set: ReplicaSet, active: list[PodSummary], missing: int
+    replica_set: ReplicaSet, active: list[PodSummary], missing: int, snapshot: CacheSnapshot
 ) -> list[Step]:
     count = min(abs(missing), BURST_REPLICAS)
     if missing > 0:
@@ -139,8 +142,22 @@ def _plan_pod_creates_or_deletes(
             plan_pod_creates(pod_from_template(replica_set, replica_set["spec"]["template"]), count)
         ]
     if missing < 0:
-        return [plan_pod_delete(pod.reference) for pod in sort_for_scale_down(active)[:count]]
+        ordered = sort_for_scale_down(active, _related_pods(replica_set, snapshot))
+        return [plan_pod_delete(pod.reference) for pod in ordered[:count]]
     return []
+
+
+def _related_pods(replica_set: ReplicaSet, snapshot: CacheSnapshot) -> tuple[PodSummary, ...]:
+    """Return the pods of the owner's other ReplicaSets, like `getIndirectlyRelatedPods`."""
+    pods = (
+        pod
+        for owner in replica_set["metadata"].get("ownerReferences", ())
+        if owner.get("controller")
+        for other in snapshot.list_owned_objects(REPLICA_SETS, {"metadata": {"uid": owner["uid"]}})
+        if uid_of(other) != uid_of(replica_set)
+        for pod in snapshot.list_owned_undecoded_objects(PODS, uid_of(other))
+    )
+    return tuple(snapshot.summarize(_SUMMARIZE_RELATED_POD, pods))
 
 
 def _replica_set_conditions(

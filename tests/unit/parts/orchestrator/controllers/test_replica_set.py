@@ -108,3 +108,17 @@ def test_a_rejection_is_reported_until_a_plan_succeeds() -> None:
     assert item["status"]["conditions"][0]["message"] == "no quota"
     (change,) = (step for step in plan(item).steps if isinstance(step, UpdateStep))
     assert "conditions" not in change.mutate(item)["status"]
+
+
+def test_a_rollout_first_deletes_the_old_pod_beside_a_new_one() -> None:
+    """The new pods were not counted, so a rollout could leave all replicas on one node."""
+    old, new = replica_set(1), replica_set(1)
+    owner = {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "d", "uid": "d"}}
+    new["metadata"] |= {"name": "new", "uid": "n"}
+    for item in (old, new):
+        item["metadata"]["ownerReferences"] = [new_controller_reference(owner)]
+    pods = [pod("a", old), pod("b", old), pod("c", new)]
+    for item, node in zip(pods, ("node-1", "node-2", "node-2"), strict=True):
+        item["spec"]["nodeName"] = node
+    steps = plan(old, new, *pods).steps
+    assert [step.name for step in steps if isinstance(step, DeleteStep)] == ["b"]

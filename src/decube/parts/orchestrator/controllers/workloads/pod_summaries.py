@@ -106,13 +106,15 @@ def summarize_pod(cached: CachedObject[Pod]) -> PodSummary:
     return PodSummary.of(decode_partial_pod(cached))
 
 
-def sort_for_scale_down(pods: list[PodSummary]) -> list[PodSummary]:
+def sort_for_scale_down(
+    pods: list[PodSummary], related: tuple[PodSummary, ...] = ()
+) -> list[PodSummary]:
     """Sort pods so that those to delete first come first, like `ActivePodsWithRanks`.
 
-    In order: unscheduled, not running, not ready, lower `pod-deletion-cost`, more ready pods on the
-    same node, ready for a shorter time, more restarts, newer.
+    In order: unscheduled, not running, not ready, lower `pod-deletion-cost`, more active pods on
+    the same node (with the `related` ones), ready for a shorter time, more restarts, newer.
     """
-    ready_pods_by_node = Counter(pod.node_name for pod in pods if pod.is_ready)
+    pods_by_node = Counter(pod.node_name for pod in (*pods, *related) if pod.is_active)
 
     def deletion_priority(pod: PodSummary) -> tuple[object, ...]:
         return (
@@ -120,7 +122,7 @@ def sort_for_scale_down(pods: list[PodSummary]) -> list[PodSummary]:
             -_PHASE_RANKS.get(pod.phase, 0),
             not pod.is_ready,
             -pod.deletion_cost,
-            ready_pods_by_node[pod.node_name],
+            pods_by_node[pod.node_name],
             not pod.ready_transition_time,
             pod.ready_transition_time,
             pod.restart_count,
