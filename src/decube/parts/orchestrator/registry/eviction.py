@@ -59,7 +59,8 @@ async def evict(
     options.preconditions.pop("resourceVersion", None)  # the condition changes it
     now = rfc3339(clock.now())
     status_write = WriteOptions(subresource="status", is_dry_run=bool(options.dry_run))
-    if pod.get("status", {}).get("phase") not in _NOT_RUNNING and not is_terminating(pod):
+    is_charged = False
+    if not _can_ignore_pdb(pod):
         budgets = await _read_pdbs_for_pod(store, pod)
         if len(budgets) > 1:
             message = (
@@ -70,9 +71,14 @@ async def evict(
         if budgets and not _can_evict_unhealthy_pod(pod, budgets[0]):
             change = partial(_decrement_disruptions_allowed, pod=metadata["name"], now=now)
             await registry.update(POD_DISRUPTION_BUDGETS, key_of(budgets[0]), change, status_write)
+            is_charged = True
 
     def add_disruption_target_condition(current: Pod) -> Pod:
         check_preconditions(PODS, current, options)
+        if not is_charged and _is_healthy(current) and not _is_healthy(pod):
+            # A budget may count on it by now. Clients retry after this status.
+            message = "Cannot evict pod as it became ready during the eviction."
+            raise StatusError("TooManyRequests", message, retryAfterSeconds=1)
         status, condition = (
             current.get("status", {}),
             conditions.pod_condition_with_timestamps(_DISRUPTION_TARGET, now),
@@ -83,6 +89,14 @@ async def evict(
     await registry.update(PODS, key_of(pod), add_disruption_target_condition, status_write)
     # Admission has seen the eviction, and does not run again for the deletion.
     await registry.delete(PODS, metadata["namespace"], metadata["name"], options, is_admitted=True)
+
+
+def _can_ignore_pdb(pod: Pod) -> bool:
+    return pod.get("status", {}).get("phase") in _NOT_RUNNING or is_terminating(pod)
+
+
+def _is_healthy(pod: Pod) -> bool:
+    return is_ready(pod) and not _can_ignore_pdb(pod)
 
 
 def _can_evict_unhealthy_pod(pod: Pod, budget: PodDisruptionBudget) -> bool:

@@ -1,0 +1,32 @@
+"""An eviction never removes a healthy pod without checking its PodDisruptionBudget."""
+
+from __future__ import annotations
+
+import pytest
+from tests.support.store.backends import embedded
+
+from decube.kit.clock import SystemClock
+from decube.kit.ids import RandomIds
+from decube.parts.orchestrator.model.errors import StatusError
+from decube.parts.orchestrator.model.kinds import NAMESPACES, PODS
+from decube.parts.orchestrator.registry.eviction import evict
+from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
+from decube.parts.orchestrator.registry.service import Registry
+
+
+async def test_a_pod_that_becomes_ready_during_its_eviction_stays() -> None:
+    """It was deleted as a pending pod, for which no budget is checked."""
+    async with embedded() as store:
+        registry, key = Registry(store, SystemClock(), RandomIds()), ("default", "web")
+        await registry.create(NAMESPACES, {"metadata": {"name": "default"}}, WriteOptions())
+        spec = {"containers": [{"name": "web", "image": "web"}]}
+        pod = {"metadata": {"name": "web", "namespace": "default"}, "spec": spec}
+        await registry.create(PODS, pod, WriteOptions())
+        pending = await registry.get(PODS, *key)
+        status = {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}
+        options = WriteOptions(subresource="status")
+        await registry.update(PODS, key, lambda item: {**item, "status": status}, options)
+        with pytest.raises(StatusError, match="became ready"):
+            await evict(store, registry, SystemClock(), pending, DeleteOptions())
+        ready = await registry.get(PODS, *key)
+        await evict(store, registry, SystemClock(), ready, DeleteOptions())
