@@ -3,11 +3,12 @@
 A bound claim restricts the pod to the `nodeAffinity` of its volume. A claim whose class has
 `WaitForFirstConsumer` is bound after the scheduler has picked a node: to an existing volume there,
 or to a new one from a provisioner. Until then the pod counts on that node, but is not bound to it.
+The zone and region labels of a bound volume also restrict the pod, as in the `VolumeZone` plugin.
 """
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 
@@ -33,6 +34,13 @@ if TYPE_CHECKING:
         PersistentVolumeClaim,
         TopologySelectorTerm,
     )
+
+_TOPOLOGY_LABELS: Final = {
+    f"{prefix}.kubernetes.io/{level}": f"topology.kubernetes.io/{level}"
+    for prefix in ("topology", "failure-domain.beta")
+    for level in ("zone", "region")
+}
+"""The labels for zones and regions, each with its current name."""
 
 
 class ClaimBinding(NamedTuple):
@@ -126,13 +134,14 @@ class VolumeBindingPlugin:
 
     def _compute_filter_rejections(self, pod: PodInfo) -> Rejections:
         conflict = self._nodes.new_node_mask(value=False)
-        no_volume, no_capacity = conflict.copy(), conflict.copy()
+        no_volume, no_capacity, other_zone = conflict.copy(), conflict.copy(), conflict.copy()
         chosen = self._find_matching_volumes_per_node(pod)
         for name in pod.claims:
             claim = self._storage.claims[pod.namespace, name]
             if _is_claim_bound(claim):
                 volume = self._storage.volumes.get(claim.spec.volume_name)
                 conflict |= ~self._nodes_matching_volume_affinity(volume)
+                other_zone |= ~self._nodes_in_volume_zone(volume)
             else:
                 bindable, has_capacity = self._nodes_where_claim_can_bind(claim, chosen[name])
                 no_volume |= ~bindable
@@ -145,7 +154,23 @@ class VolumeBindingPlugin:
                 "node(s) didn't find available persistent volumes to bind", no_volume
             ),
             new_unresolvable_rejection("node(s) did not have enough free storage", no_capacity),
+            new_unresolvable_rejection("node(s) had no available volume zone", other_zone),
         )
+
+    def _nodes_in_volume_zone(self, volume: PersistentVolume | None) -> NodeMask:
+        """Return the nodes that match a volume's zone and region labels, or have no such label."""
+        labels = {} if volume is None else volume.metadata.labels
+        allowed = {key: labels[key].split("__") for key in _TOPOLOGY_LABELS if labels.get(key)}
+        if not allowed:
+            return self._nodes.new_node_mask(value=True)
+
+        def matches(node_labels: Mapping[str, str]) -> bool:
+            return node_labels.keys().isdisjoint(_TOPOLOGY_LABELS) or all(
+                node_labels.get(key, node_labels.get(_TOPOLOGY_LABELS[key])) in values
+                for key, values in allowed.items()
+            )
+
+        return self._nodes.mask_of_matching_nodes(lambda node: matches(node.metadata.labels))
 
     def _nodes_matching_volume_affinity(self, volume: PersistentVolume | None) -> NodeMask:
         """Return the nodes that match a volume's `nodeAffinity`. A missing volume matches none."""

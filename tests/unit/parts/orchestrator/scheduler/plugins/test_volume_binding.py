@@ -167,3 +167,24 @@ def test_a_volume_must_have_the_mode_and_the_labels_of_the_claim(
     claim = {"metadata": {"name": "data"}, "spec": {"storageClassName": "local", **spec}}
     cache.storage.claims["default", "data"] = msgspec.convert(claim, PersistentVolumeClaim)
     assert not Framework(cache).find_best_node(pod_info()).node
+
+
+@pytest.mark.parametrize("prefix", ["topology", "failure-domain.beta"])
+def test_the_zone_label_of_a_volume_restricts_its_pod(cache: SchedulerCache, prefix: str) -> None:
+    """The label was ignored, so the pod went to a node that could not attach the volume."""
+
+    def label_node(name: str, labels: dict[str, str]) -> None:
+        metadata = {"name": name, "labels": labels}
+        node = {"metadata": metadata, "status": {"allocatable": {"pods": "10"}}}
+        cache.nodes.add_or_update_node(msgspec.convert(node, Node))
+
+    volume = {"metadata": {"labels": {f"{prefix}.kubernetes.io/zone": "b__c"}}}
+    cache.storage.volumes["disk"] = msgspec.convert(volume, PersistentVolume)
+    add_claim(cache, "local", volume="disk")
+    framework = Framework(cache)
+    for name in ("node-0", "node-1", "node-2"):
+        label_node(name, {"topology.kubernetes.io/zone": "a"})
+    assert not framework.find_best_node(pod_info()).node
+    for labels in ({"topology.kubernetes.io/zone": "c"}, {}):
+        label_node("node-1", labels)
+        assert framework.find_best_node(pod_info()).node == "node-1"
