@@ -85,8 +85,10 @@ def test_containers_keep_to_the_limits_of_their_namespace(server: Orchestrator) 
         }
         text = rejection(server, pod("nobody", {"cpu": "3"}, serviceAccountName="nobody"))
         assert "error looking up service account" in text
-        text = rejection(server, pod("large", {"cpu": "3"}))
-        assert "maximum cpu usage per Container is 2, but request is 3" in text
+        large = pod("large", {"cpu": "3"})
+        assert "must be less than or equal to cpu limit of 1" in rejection(server, large)
+        large["spec"]["containers"][0]["resources"]["limits"] = {"cpu": "3"}
+        assert "maximum cpu usage per Container is 2, but limit is 3" in rejection(server, large)
     finally:
         server.kubectl("config", "set-context", "--current", "--namespace=default")
 

@@ -37,8 +37,8 @@ from decube.parts.orchestrator.registry.admission.plugins.default_classes import
     set_default_storage_class,
 )
 from decube.parts.orchestrator.registry.admission.plugins.limit_ranger import (
+    enforce_limit_ranges,
     enforce_limit_ranges_on_pod,
-    enforce_limit_ranges_on_pvc,
     set_default_container_resources,
 )
 from decube.parts.orchestrator.registry.admission.plugins.node_restriction import (
@@ -130,10 +130,8 @@ _CREATE_PLUGINS: Final[Mapping[str, tuple[tuple[AdmissionPluginName, Plugin], ..
         ("ServiceAccount", admit_service_account),
         ("Priority", admit_priority),
         ("RuntimeClass", admit_runtime_class),
-        ("LimitRanger", enforce_limit_ranges_on_pod),
     ),
     "persistentvolumeclaims": (
-        ("LimitRanger", enforce_limit_ranges_on_pvc),
         ("DefaultStorageClass", set_default_storage_class),
         ("StorageObjectInUseProtection", add_pvc_protection_finalizer),
     ),
@@ -275,6 +273,8 @@ class AdmissionChain:
             await validate_pod_certificate_request(attributes, self._listers)
         if options.authorize_grant is not None and attributes.new is not None:
             await options.authorize_grant(attributes.new, attributes.old)
+        if "LimitRanger" not in self._disabled:
+            await enforce_limit_ranges(attributes, self._listers)
         if options.subresource == RESIZE_SUBRESOURCE and (
             pod := _new_pod_if_spec_changed(attributes)
         ):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from itertools import islice
-from typing import TYPE_CHECKING, Final, Literal
+from typing import TYPE_CHECKING, Final, Literal, cast
 
 from decube.kit.offload import offload
 from decube.parts.orchestrator.model.errors import forbidden
@@ -27,6 +27,7 @@ if TYPE_CHECKING:
         Pod,
     )
     from decube.parts.orchestrator.model.quantities import Quantity
+    from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
     from decube.parts.orchestrator.registry.cache.listers import ObjectLister
 
 _LIMIT_RANGE_KINDS: Final = (LIMIT_RANGES,)
@@ -44,6 +45,21 @@ async def set_default_container_resources(pod: Pod, listers: ObjectLister | None
             pod,
             limits,
         )
+
+
+async def enforce_limit_ranges(
+    attributes: AdmissionAttributes, listers: ObjectLister | None
+) -> None:
+    """Validate a new pod, or a new or resized claim, after all mutations. Raises `StatusError`."""
+    new, old = attributes.new, attributes.old
+    if new is None or attributes.options.subresource:
+        return
+    if attributes.kind is PODS and old is None:
+        await enforce_limit_ranges_on_pod(cast("Pod", new), listers)
+    elif attributes.kind is PERSISTENT_VOLUME_CLAIMS and (
+        old is None or new["spec"].get("resources") != old["spec"].get("resources")
+    ):
+        await _enforce_limit_ranges_on_pvc(cast("PersistentVolumeClaim", new), listers)
 
 
 async def enforce_limit_ranges_on_pod(pod: Pod, listers: ObjectLister | None) -> None:
@@ -64,7 +80,7 @@ async def enforce_limit_ranges_on_pod(pod: Pod, listers: ObjectLister | None) ->
             )
 
 
-async def enforce_limit_ranges_on_pvc(
+async def _enforce_limit_ranges_on_pvc(
     claim: PersistentVolumeClaim, listers: ObjectLister | None
 ) -> None:
     """Validate a claim's storage request against the LimitRanges. Raises `StatusError`."""

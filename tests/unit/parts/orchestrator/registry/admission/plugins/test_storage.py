@@ -13,6 +13,7 @@ from decube.kit.clock import SystemClock
 from decube.kit.ids import RandomIds
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import (
+    LIMIT_RANGES,
     NAMESPACES,
     PERSISTENT_VOLUME_CLAIMS,
     STORAGE_CLASSES,
@@ -101,3 +102,14 @@ async def test_a_class_deletes_volumes_with_their_claims(registry: Registry) -> 
     """Drivers made volumes that stayed, because the default policy was missing."""
     result = await registry.get(STORAGE_CLASSES, "", "fixed")
     assert (result["reclaimPolicy"], result["volumeBindingMode"]) == ("Delete", "Immediate")
+
+
+async def test_a_claim_cannot_grow_beyond_its_limit_range(registry: Registry) -> None:
+    """Only new claims were checked."""
+    limits = [{"type": "PersistentVolumeClaim", "max": {"storage": "1Gi"}}]
+    item = {"metadata": {"name": "small", "namespace": "default"}, "spec": {"limits": limits}}
+    await registry.create(LIMIT_RANGES, item, WriteOptions())
+    await add_claim(registry, "growing")
+    await change(registry, "growing", {"phase": "Bound"})
+    with pytest.raises(StatusError, match="maximum storage usage"):
+        await change(registry, "growing")

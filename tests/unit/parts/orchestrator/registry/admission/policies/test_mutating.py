@@ -146,3 +146,19 @@ async def test_expressions_of_another_type_are_rejected(
     async with registry_with_admission() as registry:
         with pytest.raises(StatusError, match=reason):
             await configure(registry, mutation)
+
+
+async def test_a_limit_range_checks_the_mutated_pod() -> None:
+    """It rejected a pod for lacking the limit that a policy or webhook was about to set."""
+    patch = """[JSONPatch{op: 'add', path: '/spec/containers/0/resources',
+                          value: {'limits': {'cpu': '1'}}}]"""
+    async with registry_with_admission() as registry:
+        await configure(registry, patched(patch))
+        for kind, fields in (
+            ("ServiceAccount", {}),
+            ("LimitRange", {"spec": {"limits": [{"type": "Pod", "max": {"cpu": "2"}}]}}),
+            ("Pod", {"spec": {"containers": [{"name": "web", "image": "nginx"}]}}),
+        ):
+            item = {"metadata": {"name": "default", "namespace": "default"}, **fields}
+            stored = await registry.create(built_in_kind("v1", kind), item, WriteOptions())
+    assert stored["spec"]["containers"][0]["resources"]["limits"] == {"cpu": "1"}
