@@ -24,6 +24,7 @@ from decube.parts.orchestrator.model.resource_lists import (
     parse_resources,
     qos_class,
 )
+from decube.parts.orchestrator.model.volumes import storage_class_of
 from decube.parts.orchestrator.validation.scheduling import PREFERRED, REQUIRED
 
 if TYPE_CHECKING:
@@ -118,7 +119,7 @@ def _pvc_quota_usage(claim: PersistentVolumeClaim) -> ResourceList:
     )
     size = max(sizes, key=lambda quantity: quantity.nano)
     usage = {"persistentvolumeclaims": _ONE, "requests.storage": size}
-    if class_name := spec.get("storageClassName"):
+    if class_name := storage_class_of(claim):
         prefix = f"{class_name}.storageclass.storage.k8s.io/"
         usage |= {prefix + name: amount for name, amount in usage.items()}
     return usage

@@ -32,6 +32,7 @@ def test_a_claim_counts_for_both_classes_while_its_volume_is_modified() -> None:
 
 def test_a_lowered_request_does_not_free_allocated_storage() -> None:
     claim: Any = {
+        "metadata": {},
         "spec": {"resources": {"requests": {"storage": "2Gi"}}},
         "status": {"allocatedResources": {"storage": "5Gi"}},
     }
@@ -52,3 +53,11 @@ def test_devices_count_by_the_largest_alternative_of_each_request() -> None:
         "gpu.deviceclass.resource.k8s.io/devices": "5",
         "tpu.deviceclass.resource.k8s.io/devices": "32",
     }
+
+
+def test_a_class_in_the_beta_annotation_counts() -> None:
+    """Such a claim got a volume of the class without using its quota."""
+    annotations = {"volume.beta.kubernetes.io/storage-class": "gold"}
+    claim: Any = {"metadata": {"annotations": annotations}, "spec": {}}
+    usage = quota_usage_of_object(PERSISTENT_VOLUME_CLAIMS, claim, NOW)
+    assert "gold.storageclass.storage.k8s.io/requests.storage" in usage
