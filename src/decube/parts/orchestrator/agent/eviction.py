@@ -22,6 +22,7 @@ from decube.parts.orchestrator.agent.host_stats import (
     read_host_memory_usage,
 )
 from decube.parts.orchestrator.agent.pods.termination import PodKillRequest
+from decube.parts.orchestrator.agent.pods.worker import wait_until_pods_stop
 from decube.parts.orchestrator.agent.runtime.cri_config import (
     CONTAINER_NAME_LABEL,
     POD_NAME_LABEL,
@@ -34,7 +35,7 @@ from decube.parts.orchestrator.model.nodes import DISK_PRESSURE, MEMORY_PRESSURE
 from decube.parts.orchestrator.model.pods import (
     disk_backed_empty_dir_names,
     has_critical_priority,
-    is_active,
+    is_terminal,
     phase_of,
 )
 from decube.parts.orchestrator.model.quantities import parse_quantity
@@ -66,6 +67,7 @@ _SIGNALS: Final = {
     PID_PRESSURE: "pid.available",
 }
 _LIMIT_CHECK_INTERVAL_S: Final = 30.0
+_CLEANUP_WAIT_S_MAX: Final = 30.0
 _EVICTION: Final = PodKillRequest("Evicted", "", grace_s_max=1.0, is_eviction=True)
 _log = structlog.get_logger("decube.agent")
 
@@ -116,7 +118,13 @@ async def _evict_pod_to_relieve_pressure(
     for stats in await node.runtime.list_stats():
         key = (stats.labels.get(POD_NAMESPACE_LABEL, ""), stats.labels.get(POD_NAME_LABEL, ""))
         used[key] = used.get(key, 0) + _container_usage_of_starved_resource(stats, condition)
-    pods = manager.list_non_static_pods()
+    # A stopped pod has nothing more to free, but keeps its phase while the API server is down.
+    workers = {
+        uid_of(worker.pod): worker
+        for worker in manager.workers()
+        if not worker.has_stopped.is_set()
+    }
+    pods = [pod for pod in manager.list_non_static_pods() if uid_of(pod) in workers]
     for candidate in pods if condition == DISK_PRESSURE else ():
         key = key_of(candidate)
         directories = [
@@ -129,19 +137,21 @@ async def _evict_pod_to_relieve_pressure(
         message = f"The node was low on resource: {_RESOURCE_NAMES[condition]}."
         manager.kill_pod(pod, _EVICTION._replace(message=message, is_disruption=True))
         node.metrics.increment_counter("evictions", eviction_signal=_SIGNALS[condition])
+        # The pressure lasts until its volumes are deleted, which must not cost another pod.
+        await wait_until_pods_stop([workers[uid_of(pod)]], _CLEANUP_WAIT_S_MAX)
 
 
 def first_pod_to_evict(
     pods: Iterable[Pod], used: Mapping[ObjectKey, int], condition: str
 ) -> Pod | None:
-    """Return the pod to evict first, None if all active pods are critical."""
+    """Return the pod to evict first, which may be terminating. None if all are critical."""
 
     def eviction_sort_key(pod: Pod) -> tuple[bool, int, int]:
         requests = resource_list_to_integers(pod_requests(pod["spec"]))
         above_request = used.get(key_of(pod), 0) - requests.get(_RESOURCE_NAMES[condition], 0)
         return (above_request <= 0, pod["spec"].get("priority", 0), -above_request)
 
-    candidates = [pod for pod in pods if is_active(pod) and not has_critical_priority(pod)]
+    candidates = [pod for pod in pods if not is_terminal(pod) and not has_critical_priority(pod)]
     return min(candidates, key=eviction_sort_key, default=None)
 
 
@@ -173,7 +183,7 @@ async def evict_pods_over_storage_limits(node: PodWorkerDependencies, manager: P
 
 
 def _needs_storage_limit_check(pod: Pod) -> bool:
-    if phase_of(pod) != "Running" or is_terminating(pod):
+    if phase_of(pod) != "Running" or is_terminating(pod) or has_critical_priority(pod):
         return False
     return bool(_empty_dir_size_limits(pod)) or any(_container_storage_limits(pod).values())
 

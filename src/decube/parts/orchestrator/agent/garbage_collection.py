@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+import sys
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 import structlog
 
 from decube.kit.errors import DecubeError
-from decube.parts.orchestrator.agent.host_stats import image_gc_bytes_to_free
+from decube.parts.orchestrator.agent.host_stats import image_gc_bytes_to_free, lacks_inodes
 from decube.parts.orchestrator.agent.runtime.cri_config import POD_UID_LABEL, NodeConfig
 
 if TYPE_CHECKING:
@@ -73,7 +74,9 @@ class ImageAndLogGarbageCollector:
 
     async def remove_images_under_disk_pressure(self) -> None:
         """Remove unused images under disk pressure, before any eviction. Raises `DecubeError`."""
-        missing = image_gc_bytes_to_free(await self._runtime.images.directory())
+        directory = await self._runtime.images.directory()
+        # The runtime does not report the inodes of an image, so all unused ones go.
+        missing = sys.maxsize if lacks_inodes(directory) else image_gc_bytes_to_free(directory)
         await self.remove_unused_images(missing, is_urgent=True)
 
     async def remove_unused_images(self, bytes_to_free: int, *, is_urgent: bool = False) -> None:

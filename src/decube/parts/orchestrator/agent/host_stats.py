@@ -27,11 +27,14 @@ _HUGE_PAGES: Final = Path("/sys/kernel/mm/hugepages")
 def has_disk_pressure(directory: Path) -> bool:
     """Return whether a filesystem is below the eviction threshold for space or inodes."""
     disk = os.statvfs(directory)
-    lacks_inodes = disk.f_files and disk.f_favail < _FREE_INODES_FRACTION_MIN * disk.f_files
-    return bool(
-        _free_disk_bytes(disk) < _free_space_threshold_bytes(disk, _EVICTION_THRESHOLD)
-        or lacks_inodes
-    )
+    lacks_space = _free_disk_bytes(disk) < _free_space_threshold_bytes(disk, _EVICTION_THRESHOLD)
+    return lacks_space or lacks_inodes(directory)
+
+
+def lacks_inodes(directory: Path) -> bool:
+    """Return whether a filesystem is below the eviction threshold for inodes."""
+    disk = os.statvfs(directory if directory.exists() else "/")
+    return disk.f_favail < _FREE_INODES_FRACTION_MIN * disk.f_files
 
 
 def image_gc_bytes_to_free(directory: Path) -> int:
@@ -48,13 +51,18 @@ def image_gc_bytes_to_free(directory: Path) -> int:
 def disk_usage_bytes(*directories: Path) -> int:
     """Return the disk usage of directories, like `du`. Symbolic links are not followed."""
     total, pending = 0, [str(directory) for directory in directories]
+    hard_linked: set[tuple[int, int]] = set()
     while pending:
         with suppress(OSError), os.scandir(pending.pop()) as entries:  # Files can vanish meanwhile.
             for entry in entries:
                 with suppress(OSError):
-                    total += entry.stat(follow_symlinks=False).st_blocks * _BLOCK_BYTES
+                    stat = entry.stat(follow_symlinks=False)
+                    if (inode := (stat.st_dev, stat.st_ino)) not in hard_linked:
+                        total += stat.st_blocks * _BLOCK_BYTES
                     if entry.is_dir(follow_symlinks=False):
                         pending.append(entry.path)
+                    elif stat.st_nlink > 1:
+                        hard_linked.add(inode)
     return total
 
 

@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+import asyncio
 from typing import TYPE_CHECKING
+from unittest.mock import AsyncMock, Mock
 
 from decube.parts.orchestrator.agent.eviction import (
+    _evict_pod_to_relieve_pressure,
+    _needs_storage_limit_check,
     first_pod_to_evict,
     storage_limit_eviction_message,
 )
@@ -20,7 +24,7 @@ if TYPE_CHECKING:
 def pod(name: str, requested: str = "0", priority: int = 0, phase: str = "Running") -> Pod:
     resources: ResourceRequirements = {"requests": {"memory": requested}}
     return {
-        "metadata": {"namespace": "default", "name": name},
+        "metadata": {"namespace": "default", "name": name, "uid": name},
         "spec": {"priority": priority, "containers": [{"name": "a", "resources": resources}]},
         "status": {"phase": phase},
     }
@@ -76,3 +80,35 @@ def test_the_use_of_a_directory_has_no_files_of_others(tmp_path: Path) -> None:
     (tmp_path / "other" / "link").symlink_to(tmp_path / "own")
     assert disk_usage_bytes(tmp_path / "own", tmp_path / "missing") >= 100_000
     assert disk_usage_bytes(tmp_path / "other") < 100_000
+
+
+def test_hard_links_count_once(tmp_path: Path) -> None:
+    (tmp_path / "file").write_bytes(b"x" * 100_000)
+    (tmp_path / "link").hardlink_to(tmp_path / "file")
+    assert 100_000 <= disk_usage_bytes(tmp_path) < 200_000
+
+
+def test_a_terminating_pod_that_causes_the_pressure_goes_first() -> None:
+    greedy = pod("greedy")
+    greedy["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z"
+    used = {("default", "greedy"): 10**9}
+    assert first_pod_to_evict([pod("modest", "1Ki"), greedy], used, MEMORY_PRESSURE) is greedy
+
+
+def test_critical_pods_are_not_evicted_for_storage_limits() -> None:
+    pods = [pod("ordinary"), pod("system", priority=2_000_001_000)]
+    for limited in pods:
+        limited["spec"]["volumes"] = [{"name": "cache", "emptyDir": {"sizeLimit": "50"}}]
+    assert list(map(_needs_storage_limit_check, pods)) == [True, False]
+
+
+async def test_an_eviction_waits_for_its_pod_and_the_next_takes_another() -> None:
+    pods = [pod("first"), pod("second", priority=1)]
+    workers = [Mock(pod=victim, has_stopped=asyncio.Event()) for victim in pods]
+    manager = Mock(workers=lambda: workers, list_non_static_pods=lambda: pods)
+    node = Mock(runtime=Mock(list_stats=AsyncMock(return_value=[])))
+    for worker in workers:
+        asyncio.get_running_loop().call_soon(worker.has_stopped.set)
+        await _evict_pod_to_relieve_pressure(node, PID_PRESSURE, manager)
+        assert worker.has_stopped.is_set()
+        assert manager.kill_pod.call_args.args[0] is worker.pod
