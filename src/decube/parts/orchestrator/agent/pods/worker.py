@@ -17,7 +17,13 @@ import structlog
 from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.errors import DecubeError
 from decube.kit.net.ip_families import IP_FAMILIES, first_of_family
-from decube.kit.tasks import cancel_and_wait, is_being_cancelled, run_all, wait_at_most
+from decube.kit.tasks import (
+    cancel_and_wait,
+    is_being_cancelled,
+    run_all,
+    wait_at_most,
+    wait_for_any,
+)
 from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.agent.pods.resize import PodResizer
 from decube.parts.orchestrator.agent.pods.sync import PodSyncer
@@ -299,10 +305,7 @@ class PodWorker:
             await self._report_status(state)
             if is_terminal(self.pod) and not self.is_static:
                 await node.volumes.tear_down(self.pod)
-            await self._syncer.prefetch_for_restarts(
-                self.allocated_pod, state, self._cached_pod_ips()
-            )
-            return plan.requeue_after_s
+            return await self._prefetch_until_next_sync(state, plan.requeue_after_s)
         # Actions are slow, so the status that the previous sync produced is written meanwhile.
         retry_after_s, reported = await asyncio.gather(
             self._execute_sync_plan(plan.actions, state),
@@ -317,6 +320,20 @@ class PodWorker:
             return 0.0
         await self._report_status(await self._read_runtime_state())
         return min(retry_after_s, plan.requeue_after_s or retry_after_s)
+
+    async def _prefetch_until_next_sync(
+        self, state: PodRuntimeState, requeue_after_s: float | None
+    ) -> float | None:
+        """Prefetch only while idle, since the API server may hang. Return the rest of the delay."""
+        clock = self._node.clock
+        started_s = clock.monotonic_s()
+        await wait_for_any(
+            self._syncer.prefetch_for_restarts(self.allocated_pod, state, self._cached_pod_ips()),
+            self._wait_for_next_sync(requeue_after_s),
+        )
+        if requeue_after_s is None:
+            return None
+        return max(0.0, started_s + requeue_after_s - clock.monotonic_s())
 
     def _record_crash_loop_backoff(self, instance: ContainerInstance) -> None:
         name, reason = instance.name, crash_loop_backoff_reason(instance, self.pod)
