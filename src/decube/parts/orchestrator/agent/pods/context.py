@@ -110,7 +110,7 @@ class PodWorkerDependencies:
             cluster_domain=config.networks.cluster_domain,
         )
         self.isolation = PodCgroupAndUsernsManager(runtime, directory / "pods")
-        self.prober = Prober(runtime, self.events, self._wake_pod_worker)
+        self.prober = Prober(runtime, self.events, self._wake_pod_worker, clock)
         self.hooks = LifecycleHookRunner(runtime, self.events)
         self.waiting_reasons: dict[str, dict[str, WaitingReason]] = {}
         """Why containers are waiting, by pod uid and container name."""

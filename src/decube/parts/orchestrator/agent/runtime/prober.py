@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
 
     from decube.containers.client import ContainerRuntime
+    from decube.kit.clock import Clock
     from decube.parts.orchestrator.agent.events import NodeEventRecorder
     from decube.parts.orchestrator.agent.runtime.state import PodRuntimeState
     from decube.parts.orchestrator.model.api import Container, ContainerStatus, Pod, Probe
@@ -40,6 +41,7 @@ class _ContainerProbeState:
         self.pod_uid = pod_uid
         self.container_name = container["name"]
         self.result_counts: Counter[tuple[str, str]] = Counter()
+        self.started_ns = 0
         self.pod_ip = ""
         """The current one: on the host network, it changes with the node's address."""
         self.started = asyncio.Event()
@@ -59,8 +61,13 @@ class Prober:
     """Probes all containers of a node, and calls `on_change` with a pod's uid on a new result."""
 
     def __init__(
-        self, runtime: ContainerRuntime, events: NodeEventRecorder, on_change: Callable[[str], None]
+        self,
+        runtime: ContainerRuntime,
+        events: NodeEventRecorder,
+        on_change: Callable[[str], None],
+        clock: Clock,
     ) -> None:
+        self._clock = clock
         self._runtime = runtime
         self._events = events
         self._on_change = on_change
@@ -82,20 +89,21 @@ class Prober:
         only its readiness probes continue.
         """
         uid, spec = uid_of(pod), pod["spec"]
-        running: dict[str, Container] = {}
+        running: dict[str, tuple[Container, int]] = {}
         for container in (*spec.get("initContainers", ()), *spec["containers"]):
             instance = state.latest_container_instance(container["name"])
             if instance is not None and instance.state == "running":
-                running[instance.id] = container
+                running[instance.id] = (container, instance.started_ns)
         for container_id, probed in list(self._containers.items()):
             if probed.pod_uid == uid and container_id not in running:
                 self._stop_probes(container_id)
-        for container_id, container in running.items():
+        for container_id, (container, started_ns) in running.items():
             if container_id not in self._containers:
                 self._start_probes(
                     pod, ProbeOrHookTarget(self._runtime, container_id, pod_ip, container)
                 )
             self._containers[container_id].pod_ip = pod_ip
+            self._containers[container_id].started_ns = started_ns
             for probe_type, task in self._containers[container_id].tasks.items():
                 if is_stopping and probe_type != _READINESS:
                     task.cancel()
@@ -155,7 +163,9 @@ class Prober:
     ) -> None:
         """Probe every `periodSeconds` until cancelled. A startup probe returns on success."""
         period_s = probe.get("periodSeconds", 10)
-        await asyncio.sleep(probe.get("initialDelaySeconds", 0))
+        # The delay counts from the container's start, which may precede that of the agent.
+        age_s = self._clock.unix_s() - probed.started_ns / 1e9 if probed.started_ns else 0.0
+        await asyncio.sleep(probe.get("initialDelaySeconds", 0) - max(0.0, age_s))
         if probe_type != _STARTUP:
             await probed.started.wait()
         successes = failures = 0

@@ -1,11 +1,14 @@
-"""Probes go to the current IP of their pod."""
+"""Probes go to the current IP of their pod, and their delay counts from the container's start."""
 
 from __future__ import annotations
 
 import asyncio
 from typing import TYPE_CHECKING, cast
 
+import pytest
+
 from decube.containers.types import ContainerInstance
+from decube.kit.clock import SystemClock
 from decube.parts.orchestrator.agent.runtime.prober import Prober
 from decube.parts.orchestrator.agent.runtime.state import PodRuntimeState
 
@@ -15,20 +18,25 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import Container, Pod
 
 
-async def test_probes_follow_the_address_of_the_node() -> None:
+@pytest.mark.parametrize("elapsed_delay_s", [0, 600])
+async def test_probes_follow_the_address_of_the_node(elapsed_delay_s: int) -> None:
     """After a change by DHCP, liveness probes killed the containers on the host network."""
     is_ready = asyncio.Event()
     runtime, events = cast("ContainerRuntime", None), cast("NodeEventRecorder", None)
-    prober = Prober(runtime, events, lambda _: is_ready.set())
+    prober = Prober(runtime, events, lambda _: is_ready.set(), SystemClock())
     running = ContainerInstance(
-        id="a0", sandbox_id="p", name="a", attempt=0, state="running", annotations={}
+        id="a0", sandbox_id="p", name="a", attempt=0, state="running", annotations={}, started_ns=1
     )
     state = PodRuntimeState([], [running])
     async with await asyncio.start_server(lambda _, writer: writer.close(), "127.0.0.1") as server:
         port = server.sockets[0].getsockname()[1]
         container: Container = {
             "name": "a",
-            "readinessProbe": {"tcpSocket": {"port": port}, "timeoutSeconds": 30},
+            "readinessProbe": {
+                "tcpSocket": {"port": port},
+                "timeoutSeconds": 30,
+                "initialDelaySeconds": elapsed_delay_s,
+            },
         }
         pod: Pod = {"metadata": {"uid": "uid"}, "spec": {"containers": [container]}}
         prober.sync_probes_of_pod(pod, state, "127.0.0.2")
