@@ -169,10 +169,12 @@ def _node_names_using_volume(volume: PersistentVolume, snapshot: CacheSnapshot) 
     reference = volume["spec"].get("claimRef", {})
     claim_key = (reference.get("namespace", ""), reference.get("name", ""))
     claim = snapshot.get(PERSISTENT_VOLUME_CLAIMS, *claim_key) if all(claim_key) else None
-    # The `claimRef` of a released volume can have the name of a newer claim.
-    if claim is None or not is_volume_bound_to_claim(volume, claim):
-        return set()
-    if claim["spec"].get("volumeName") != name_of(volume):
+    # The `claimRef` of a released volume can have the name of a newer claim. Without any claim, as
+    # after a forced deletion, running pods keep their volume.
+    if claim is not None and not (
+        is_volume_bound_to_claim(volume, claim)
+        and claim["spec"].get("volumeName") == name_of(volume)
+    ):
         return set()
     pods = scheduled_pods_using_claim(claim_key, snapshot)
     return {pod.node_name for pod in pods if not is_terminal(snapshot.decode_full_object(pod))}

@@ -110,3 +110,8 @@ def test_only_the_volume_that_is_bound_to_a_claim_is_attached() -> None:
     assert steps(released, pod("web", "a")) == []
     assert steps(released, pod("web", "a"), attachment("a")) == ["-to-a"]
     assert steps(spare, pod("web", "a")) == []
+
+
+def test_a_running_pod_keeps_its_volume_without_the_claim() -> None:
+    snapshot = snapshot_of(NOW, pod("web", "a"), attachment("a"))
+    assert not AttachDetachController().plan(volume(), snapshot).steps
