@@ -181,10 +181,10 @@ def _limit_range_item_violations(
             maximum, request, upper, "request" if limits is None else "limit"
         ):
             yield f"maximum {name} usage per {limit_type} is {maximum}{violation}"
+    if limits is None:  # a claim
+        return
     for name, ratio in parse_resources(limit.get("maxLimitRequestRatio")).items():
-        if violation := _describe_ratio_violation(
-            ratio, requests.get(name), (limits or {}).get(name)
-        ):
+        if violation := _describe_ratio_violation(ratio, requests.get(name), limits.get(name)):
             yield f"{name} max limit to request ratio per {limit_type} is {ratio}, but {violation}"
 
 

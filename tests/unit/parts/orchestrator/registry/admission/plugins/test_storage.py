@@ -105,8 +105,9 @@ async def test_a_class_deletes_volumes_with_their_claims(registry: Registry) -> 
 
 
 async def test_a_claim_cannot_grow_beyond_its_limit_range(registry: Registry) -> None:
-    """Only new claims were checked."""
-    limits = [{"type": "PersistentVolumeClaim", "max": {"storage": "1Gi"}}]
+    """Only new claims were checked, and a ratio rejected them all for having no limit."""
+    ratio = {"maxLimitRequestRatio": {"storage": "2"}}
+    limits = [{"type": "PersistentVolumeClaim", "max": {"storage": "1Gi"}, **ratio}]
     item = {"metadata": {"name": "small", "namespace": "default"}, "spec": {"limits": limits}}
     await registry.create(LIMIT_RANGES, item, WriteOptions())
     await add_claim(registry, "growing")
