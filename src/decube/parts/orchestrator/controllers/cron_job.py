@@ -86,8 +86,9 @@ class CronJobController(Controller[CronJob]):
             status.get("lastScheduleTime") or cron_job["metadata"]["creationTimestamp"]
         )
         window_start = last_time
-        if (deadline_s := spec.get("startingDeadlineSeconds")) is not None:
-            window_start = max(last_time, now - timedelta(seconds=deadline_s))
+        deadline_s = spec.get("startingDeadlineSeconds")
+        if deadline_s is not None and deadline_s < (now - last_time).total_seconds():
+            window_start = now - timedelta(seconds=deadline_s)
         if (scheduled_time := schedule.most_recent_schedule_time(window_start, now)) is not None:
             steps += _plan_scheduled_job_create(cron_job, jobs, scheduled_time, snapshot)
         next_time = schedule.next_schedule_time(last_time, now)

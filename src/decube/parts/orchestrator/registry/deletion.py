@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol
 
 import msgspec
 
@@ -53,6 +53,9 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.registry.storage.conflicts import ConflictRetrier
     from decube.parts.orchestrator.registry.webhooks.conversion import CustomResourceConverter
     from decube.store.protocol import Store
+
+_GRACE_S_MAX: Final = 2**63 // 10**9
+"""The longest duration in Go, 292 years. A timestamp cannot hold the end of every longer one."""
 
 
 class DeleteAdmissionCallback(Protocol):
@@ -267,6 +270,7 @@ def _deletion_timestamp_and_grace_s(
     """Return the new `deletionTimestamp` and `deletionGracePeriodSeconds`, like `BeforeDelete`."""
     old_grace_s = metadata.get("deletionGracePeriodSeconds")
     if old_grace_s is None or not metadata.get("deletionTimestamp"):
+        grace_s = min(grace_s, _GRACE_S_MAX)
         return now + timedelta(seconds=grace_s), grace_s
     deadline = datetime.fromisoformat(metadata["deletionTimestamp"])
     deadline -= timedelta(seconds=old_grace_s - grace_s)

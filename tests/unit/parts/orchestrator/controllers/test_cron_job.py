@@ -93,6 +93,7 @@ def test_a_job_that_still_runs(policy: str, created: int, removed: int) -> None:
 
 def test_a_job_does_not_start_after_its_deadline() -> None:
     assert names(plan(cron_job(startingDeadlineSeconds=40)), CreateStep)
+    assert names(plan(cron_job(startingDeadlineSeconds=2**63 - 1)), CreateStep)
     assert not plan(cron_job(startingDeadlineSeconds=20)).steps
 
 

@@ -145,6 +145,7 @@ def test_a_job_fails_at_its_deadline() -> None:
     item = job(activeDeadlineSeconds=90)
     runs = [pod(item, f"p{number}", "Running") for number in range(3)]
     assert plan(item, *runs).requeue_after_s == 30
+    assert plan(job(activeDeadlineSeconds=2**63 - 1)).steps
     late = job(activeDeadlineSeconds=60)
     (condition,) = next_status(plan(late, *runs), late)["conditions"]
     assert (condition["type"], condition["reason"]) == ("FailureTarget", "DeadlineExceeded")

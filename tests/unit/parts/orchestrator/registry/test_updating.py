@@ -147,3 +147,11 @@ async def test_a_shortened_grace_period_counts_from_the_first_deletion(
     pod, _ = await registry.delete(PODS, *KEY, DeleteOptions(grace_period_seconds=requested_s))
     assert pod["metadata"]["deletionTimestamp"].endswith(deadline)
     assert pod["metadata"]["deletionGracePeriodSeconds"] == grace_s
+
+
+async def test_a_pod_with_an_endless_grace_period_can_be_deleted(registry: Registry) -> None:
+    """Its `deletionTimestamp` overflowed."""
+    spec = pod_spec(nodeName="one", terminationGracePeriodSeconds=2**63 - 1)
+    await registry.create(PODS, item(spec), WriteOptions())
+    pod, _ = await registry.delete(PODS, *KEY, DeleteOptions())
+    assert pod["metadata"]["deletionTimestamp"] > "2250"

@@ -6,7 +6,7 @@ The Job first gets an interim condition, `SuccessCriteriaMet` or `FailureTarget`
 
 from __future__ import annotations
 
-from datetime import datetime, timedelta
+from datetime import datetime
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.parts.orchestrator.controllers.job.failure_policy import (
@@ -72,7 +72,7 @@ def seconds_until_active_deadline(tracker: JobPodTracker, now: datetime) -> floa
         return None
     start_time = tracker.status.get("startTime")
     started = datetime.fromisoformat(start_time) if start_time else now
-    return (started + timedelta(seconds=timeout_s) - now).total_seconds()
+    return timeout_s - (now - started).total_seconds()
 
 
 def _job_failure_outcome(tracker: JobPodTracker, now: datetime) -> JobOutcome | None:
