@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 import pytest
-from tests.support.jobs.executors import FakeExecutor, dispatching, no_environment
+from tests.support.jobs.executors import FakeExecutor, dispatching, no_environment, outdated
 from tests.support.jobs.queued_runs import queue
 from tests.support.jobs.workflows import PlannedRun, step, workflow
 from tests.support.store.backends import embedded
@@ -121,6 +121,20 @@ async def test_a_run_that_no_executor_knows_is_lost_and_not_retried() -> None:
         await dispatcher.handle_lost_executors()
         status = (await rows.get(run_id)).status
         assert (status.state, bool(status.finished_at)) == ("LOST", True)
+
+
+async def test_a_run_is_not_lost_while_its_cache_lacks_the_rollback() -> None:
+    """It was lost at once if the cache of sessions saw a promotion before that of runs."""
+    async with embedded() as store, dispatching(store) as dispatcher:
+        (run_id,) = await queue(store)
+        await (await FakeExecutor.connect(dispatcher)).work(wait_s=20)
+        lagging = await outdated(store)
+        lagging.queue, lagging.sessions = dispatcher.queue, dispatcher.sessions
+        await roll_back(store)
+        await dispatcher.runs.wait_until((await store.status()).revision)
+        await dispatcher.sessions.cache.wait_until((await store.status()).revision)
+        await lagging.handle_lost_executors()
+        assert (await RunStorage(store, UnreadableRows()).get(run_id)).status.state == "ASSIGNED"
 
 
 async def test_an_executor_has_time_to_return_and_its_run_counts_for_limits() -> None:

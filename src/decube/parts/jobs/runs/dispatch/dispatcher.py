@@ -315,14 +315,15 @@ class Dispatcher:
             name = entries[0].view.status.executor
             if not await self.sessions.is_lost(name, session):
                 continue
-            transition = partial(
-                apply_executor_lost,
-                session=session,
-                now=self._clock.now(),
-                reason=f"executor {name} was lost",
-            )
-            await self._update_runs(entries, transition)
+            await self._update_runs(entries, partial(self._apply_executor_lost, session=session))
             _log.warning("an executor was lost", executor=name, runs=len(entries))
+
+    def _apply_executor_lost(self, run: Run, session: str) -> Run:
+        # The cache of sessions can see a rollback before the cache of runs does.
+        if run.status.is_restored and self._may_reconnect(session):
+            return run
+        reason = f"executor {run.status.executor} was lost"
+        return apply_executor_lost(run, session, self._clock.now(), reason)
 
     def _may_reconnect(self, session: str) -> bool:
         """Return whether an executor still has time to reconnect after a store rollback."""
