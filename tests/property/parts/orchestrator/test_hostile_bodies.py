@@ -126,7 +126,8 @@ WRITES = {
         ),
         status=422,
     ),
-    "label keys": Write(label_keys),
+    # Both sizes exceed the cache of valid keys, which would favour the small one.
+    "label keys": Write(lambda size: label_keys(3 * size)),
     "owners": Write(
         lambda size: template({"name": "a", "ownerReferences": named(size, controller=True)}),
         status=422,
