@@ -57,8 +57,7 @@ if TYPE_CHECKING:
 _OK, _INTERNAL = 200, 500
 _SLICE_BYTES: Final = 128 * 1024
 _PROTOBUF_BYTES_PER_UNIT: Final = 200
-"""The conversion releases the GIL, so a thread pays from about a millisecond on."""
-"""For `kit.offload`: the Rust core converts much faster than Python decodes."""
+"""For `kit.offload`: the conversion releases the GIL, so a thread pays from about 1 ms on."""
 _START: Final = "http.response.start"
 _BODY: Final = "http.response.body"
 _CHUNKED: Final = ((b"content-type", b"application/json"), (b"transfer-encoding", b"chunked"))

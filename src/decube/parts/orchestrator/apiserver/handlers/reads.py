@@ -401,7 +401,7 @@ async def list_response(
     rows = await listing.next_chunk()
     head, items = encoder.list_envelope_fields(), [await encoder.encode_items(rows)]
     if request.responds_in_protobuf:
-        items += await _buffer_protobuf_list_items(listing, encoder)
+        items = await _buffer_protobuf_list_items(listing, encoder, items[0])
     warnings = _unreadable_object_warnings(kind, listing.unreadable_object_reasons())
     if not listing.is_complete:
         return ChunkedResponse(
@@ -412,9 +412,11 @@ async def list_response(
     return add_warning_headers(Response(200, body), warnings)
 
 
-async def _buffer_protobuf_list_items(listing: ListIterator, encoder: _ListEncoder) -> list[bytes]:
-    """Buffer further items up to a size limit, because a protobuf list cannot be streamed."""
-    parts, size = [], 0
+async def _buffer_protobuf_list_items(
+    listing: ListIterator, encoder: _ListEncoder, first: bytes
+) -> list[bytes]:
+    """Buffer a list's items up to a size limit, because a protobuf list cannot be streamed."""
+    parts, size = [first], len(first)
     while not listing.is_complete and size < _PROTOBUF_LIST_BYTES_MAX:
         if items := await encoder.encode_items(await listing.next_chunk()):
             parts += [b",", items]
