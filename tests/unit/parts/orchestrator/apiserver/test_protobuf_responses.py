@@ -10,7 +10,7 @@ import pytest
 from tests.support.orchestrator.api_servers import OwnApi, Request
 from tests.support.store.backends import embedded
 
-from decube.parts.orchestrator.apiserver.handlers import reads
+from decube.parts.orchestrator.apiserver.handlers import lists
 from decube.parts.orchestrator.model.schema.protobuf import MEDIA_TYPE, protobuf_to_json
 
 if TYPE_CHECKING:
@@ -63,7 +63,7 @@ async def test_other_preferences_get_json(api: OwnApi, accept: str) -> None:
 async def test_a_list_of_many_chunks_is_complete(
     api: OwnApi, monkeypatch: pytest.MonkeyPatch, limit: int, expected: str
 ) -> None:
-    monkeypatch.setattr(reads, "_PROTOBUF_LIST_BYTES_MAX", limit)
+    monkeypatch.setattr(lists, "_PROTOBUF_LIST_BYTES_MAX", limit)
     for name in "abcdef":
         await create(api, name, "x" * 900_000)
     media_type, listed = await get(api, MAPS)
@@ -111,7 +111,7 @@ def metadata_accept(kind: str) -> str:
 async def test_a_list_of_metadata_is_the_same_in_both_encodings(
     api: OwnApi, monkeypatch: pytest.MonkeyPatch, limit: int, expected: str
 ) -> None:
-    monkeypatch.setattr(reads, "_PROTOBUF_LIST_BYTES_MAX", limit)
+    monkeypatch.setattr(lists, "_PROTOBUF_LIST_BYTES_MAX", limit)
     for name in "abc":
         await create(api, name, "x" * 200_000)
     _, whole = await get(api, MAPS, "application/json")

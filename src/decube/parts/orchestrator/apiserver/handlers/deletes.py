@@ -6,7 +6,8 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from decube.parts.orchestrator.apiserver.handlers.reads import list_response, parse_list_query
+from decube.parts.orchestrator.apiserver.handlers.lists import list_response
+from decube.parts.orchestrator.apiserver.handlers.reads import parse_list_query
 from decube.parts.orchestrator.apiserver.http.options import validate_delete_options
 from decube.parts.orchestrator.apiserver.http.responses import (
     ChunkedResponse,
