@@ -22,6 +22,7 @@ from decube.parts.orchestrator.model.kinds import (
     MUTATING_WEBHOOK_CONFIGURATIONS,
     PERSISTENT_VOLUME_CLAIMS,
     POD_CERTIFICATE_REQUESTS,
+    PRIORITY_CLASSES,
     VALIDATING_ADMISSION_POLICY_BINDINGS,
     VALIDATING_WEBHOOK_CONFIGURATIONS,
 )
@@ -137,9 +138,9 @@ _CREATE_PLUGINS: Final[Mapping[str, tuple[tuple[AdmissionPluginName, Plugin], ..
     ),
     "persistentvolumes": (("StorageObjectInUseProtection", add_pv_protection_finalizer),),
     "ingresses.networking.k8s.io": (("DefaultIngressClass", set_default_ingress_class),),
-    "priorityclasses.scheduling.k8s.io": (("Priority", validate_single_global_default),),
 }
 """The built-in plugins for new objects, in order. Without listers they see no other objects."""
+_POD_SPEC_SUBRESOURCES: Final = (RESIZE_SUBRESOURCE, "ephemeralcontainers")
 _SCALE: Final = "scale"
 
 
@@ -275,13 +276,10 @@ class AdmissionChain:
             await options.authorize_grant(attributes.new, attributes.old)
         if "LimitRanger" not in self._disabled:
             await enforce_limit_ranges(attributes, self._listers)
-        if options.subresource == RESIZE_SUBRESOURCE and (
-            pod := _new_pod_if_spec_changed(attributes)
-        ):
-            if "LimitRanger" not in self._disabled:
-                await enforce_limit_ranges_on_pod(pod, self._listers)
-            if "PodResizeValidator" not in self._disabled:
-                await validate_resize_fits_node(pod, self._listers)
+        if options.subresource in _POD_SPEC_SUBRESOURCES:
+            await self._validate_pod_spec_subresource(attributes)
+        if kind is PRIORITY_CLASSES and "Priority" not in self._disabled:
+            await validate_single_global_default(attributes, self._listers)
         if kind is PERSISTENT_VOLUME_CLAIMS and "PersistentVolumeClaimResize" not in self._disabled:
             await validate_claim_resize(attributes, self._listers)
         if (
@@ -295,9 +293,19 @@ class AdmissionChain:
         if self._dynamic is not None and self._dynamic.may_apply_to_write(kind, options.user):
             await self._dynamic.validate(attributes)
 
+    async def _validate_pod_spec_subresource(self, attributes: AdmissionAttributes) -> None:
+        """Validate a resize or new ephemeral containers. Raises `StatusError`."""
+        if self._listers is None or not (pod := _new_pod_if_spec_changed(attributes)):
+            return
+        if attributes.options.subresource == RESIZE_SUBRESOURCE:
+            if "LimitRanger" not in self._disabled:
+                await enforce_limit_ranges_on_pod(pod, self._listers)
+            if "PodResizeValidator" not in self._disabled:
+                await validate_resize_fits_node(pod, self._listers)
+
 
 def _new_pod_if_spec_changed(attributes: AdmissionAttributes) -> Pod | None:
-    """Return the new pod of a `pods/resize` request if it changes the spec, else None."""
+    """Return the new pod of an update if it changes the spec, else None."""
     new, old = attributes.new, attributes.old
     if new is None or old is None or new["spec"] == old["spec"]:
         return None

@@ -11,6 +11,7 @@ from decube.parts.orchestrator.registry.strategies.scheduling import SYSTEM_PRIO
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import Pod, PriorityClass
+    from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
     from decube.parts.orchestrator.registry.cache.listers import ObjectLister
 
 _NODE_CRITICAL: Final = (
@@ -79,10 +80,11 @@ async def _resolve_priority_class(name: str, listers: ObjectLister | None) -> Pr
 
 
 async def validate_single_global_default(
-    priority_class: PriorityClass, listers: ObjectLister | None
+    attributes: AdmissionAttributes, listers: ObjectLister | None
 ) -> None:
     """Reject a second PriorityClass with `globalDefault`. Raises `StatusError`."""
-    if listers is None or not priority_class.get("globalDefault"):
+    new, old = attributes.new or {}, attributes.old or {}
+    if listers is None or not new.get("globalDefault") or old.get("globalDefault"):
         return
     for existing in await listers.list_objects(PRIORITY_CLASSES):
         if existing.get("globalDefault"):
@@ -90,4 +92,4 @@ async def validate_single_global_default(
                 f"PriorityClass {name_of(existing)} is already marked as default. Only one "
                 "default can exist"
             )
-            raise forbidden(PRIORITY_CLASSES, name_of(priority_class), message)
+            raise forbidden(PRIORITY_CLASSES, attributes.name, message)
