@@ -1,14 +1,16 @@
 """Authenticates service account tokens.
 
-A token is valid while its ServiceAccount and its bound pod, Secret or node exist. A legacy token
-never expires, but is valid only while its Secret holds it. Restoring a backup that contains a
-deleted object does not make that object's tokens valid again: see `revocations`.
+A token is valid while its ServiceAccount and its bound pod, Secret or node exist, but at most a
+minute past their `deletionTimestamp`. A legacy token never expires, but is valid only while its
+Secret holds it. Restoring a backup that contains a deleted object does not make that object's
+tokens valid again: see `revocations`.
 """
 
 from __future__ import annotations
 
 import base64
 import hmac
+import math
 from datetime import datetime
 from functools import cached_property
 from hashlib import sha256
@@ -46,6 +48,7 @@ _LEGACY_PREFIX: Final = f"{_LEGACY_ISSUER}/"
 """The prefix of the claims in a legacy token."""
 _EXTRA_PREFIX: Final = "authentication.kubernetes.io/"
 _LEEWAY_S: Final = 10.0
+_DELETION_LEEWAY_S: Final = 60.0
 _VERIFIED_MAX: Final = 4096
 
 
@@ -56,8 +59,9 @@ class TokenUserAndAudiences(NamedTuple):
     audiences: tuple[str, ...]
 
 
-class _PartialObjectMeta(msgspec.Struct):
+class _PartialObjectMeta(msgspec.Struct, rename="camel"):
     uid: str = ""
+    deletion_timestamp: datetime | None = None
 
 
 class _PartialObjectMetadata(msgspec.Struct):
@@ -77,6 +81,8 @@ class _TokenBoundObject:
         self.uid: str = reference["uid"]
         self.checked_row: KeyValue | None = None
         """The last stored version that had the uid. It need not be decoded again."""
+        self.deletion_s = math.inf
+        """The `deletionTimestamp` of `checked_row`."""
 
 
 class _VerifiedToken:
@@ -212,11 +218,15 @@ class ServiceAccountAuthenticator:
         """Reject a token if its ServiceAccount or bound object is gone, or it was revoked."""
         kind = bound.kind
         row = await self._listers.get_raw_from_cache_or_store(kind, bound.namespace, bound.name)
-        if row is None or (
-            row is not bound.checked_row and _DECODER.decode(row.value).metadata.uid != bound.uid
-        ):
+        if row is not None and row is not bound.checked_row:
+            metadata = _DECODER.decode(row.value).metadata
+            if metadata.uid == bound.uid:
+                deletion, bound.checked_row = metadata.deletion_timestamp, row
+                bound.deletion_s = deletion.timestamp() if deletion else math.inf
+        if row is None or row is not bound.checked_row:
             raise token_error(f"its {kind.singular} {bound.name} does not exist any more")
-        bound.checked_row = row
+        if bound.deletion_s + _DELETION_LEEWAY_S < self._clock.unix_s():
+            raise token_error(f"its {kind.singular} {bound.name} has been deleted")
         if issued_s < await self._revocations.revocation_cutoff_time_s(row):
             raise token_error(f"it was revoked before a restore brought its {kind.singular} back")
 

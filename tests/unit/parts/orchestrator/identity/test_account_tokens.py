@@ -64,3 +64,18 @@ async def test_an_accepted_token_is_not_for_a_new_account_of_its_name(accepted: 
     for _ in range(2):
         with pytest.raises(Unauthenticated, match="does not exist any more"):
             await accounts.authenticate_token(token)
+
+
+async def test_a_finalizer_does_not_keep_a_token_valid(accepted: Accepted) -> None:
+    """Tokens of a deleted account or pod worked for as long as it was terminating."""
+    api, accounts, token = accepted
+    held = {"metadata": {"name": "a", "finalizers": ["example.com/hold"]}}
+    await api.send(Request("PUT", f"{ACCOUNTS}/a", held))
+    deleted = await api.send(Request("DELETE", f"{ACCOUNTS}/a"))
+    revision = int(deleted.item["metadata"]["resourceVersion"])
+    await api.watch_caches.for_kind(SERVICE_ACCOUNTS).cache.wait_until(revision)
+    await api.clock.advance(59)
+    assert await accounts.authenticate_token(token)
+    await api.clock.advance(2)
+    with pytest.raises(Unauthenticated, match="has been deleted"):
+        await accounts.authenticate_token(token)
