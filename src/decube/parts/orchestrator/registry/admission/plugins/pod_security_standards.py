@@ -49,6 +49,7 @@ class _PodSecurityInspector:
         self.version = version
         self.containers = all_containers(self.spec)
         self.is_windows = version >= 25 and _value_at_field_path(self.spec, "os.name") == "windows"  # noqa: PLR2004
+        self.has_user_namespace = version >= 35 and self.spec.get("hostUsers") is False  # noqa: PLR2004
 
     def find_forbidden_security_settings(
         self, path: str, is_forbidden: Callable[[Any], bool]
@@ -233,6 +234,11 @@ def _check_proc_mount(pod: _PodSecurityInspector) -> Iterator[PodSecurityViolati
     return _violation_if_any_offenders("procMount", setters, action)
 
 
+def _check_baseline_proc_mount(pod: _PodSecurityInspector) -> Iterator[PodSecurityViolation]:
+    if not pod.has_user_namespace:
+        yield from _check_proc_mount(pod)
+
+
 def _check_selinux(pod: _PodSecurityInspector) -> Iterator[PodSecurityViolation]:
     allowed = {"", *(name for name, since in _SELINUX_TYPES_SINCE.items() if pod.version >= since)}
     setters, options = pod.find_forbidden_security_settings(
@@ -316,6 +322,8 @@ def _check_restricted_volumes(pod: _PodSecurityInspector) -> Iterator[PodSecurit
 
 
 def _check_run_as_non_root(pod: _PodSecurityInspector) -> Iterator[PodSecurityViolation]:
+    if pod.has_user_namespace:
+        return
     reason, field = "runAsNonRoot != true", "securityContext.runAsNonRoot"
     setters, _ = pod.find_forbidden_security_settings("runAsNonRoot", lambda value: not value)
     yield from _violation_if_any_offenders(reason, setters, f"set {field}=false")
@@ -324,8 +332,10 @@ def _check_run_as_non_root(pod: _PodSecurityInspector) -> Iterator[PodSecurityVi
 
 
 def _check_run_as_user(pod: _PodSecurityInspector) -> Iterator[PodSecurityViolation]:
+    if pod.has_user_namespace:
+        return
     setters, _ = pod.find_forbidden_security_settings("runAsUser", lambda uid: uid == 0)
-    return _violation_if_any_offenders("runAsUser=0", setters, "set runAsUser=0")
+    yield from _violation_if_any_offenders("runAsUser=0", setters, "set runAsUser=0")
 
 
 def _check_restricted_seccomp(pod: _PodSecurityInspector) -> Iterator[PodSecurityViolation]:
@@ -346,7 +356,7 @@ _BASELINE: Final = (
     (_check_host_ports, 0),
     (_check_probe_and_lifecycle_hosts, 34),
     (_check_privileged, 0),
-    (_check_proc_mount, 0),
+    (_check_baseline_proc_mount, 0),
     (_check_selinux, 0),
     (_check_baseline_seccomp, 0),
     (_check_sysctls, 0),
@@ -356,6 +366,7 @@ _BASELINE: Final = (
 _RESTRICTED: Final = (
     (_check_privilege_escalation, 8),
     (_check_restricted_capabilities, 22),
+    (_check_proc_mount, 35),
     (_check_restricted_volumes, 0),
     (_check_run_as_non_root, 0),
     (_check_run_as_user, 23),
@@ -363,6 +374,7 @@ _RESTRICTED: Final = (
 )
 _OVERRIDES: Final = {
     _check_restricted_capabilities: _check_baseline_capabilities,
+    _check_proc_mount: _check_baseline_proc_mount,
     _check_restricted_volumes: _check_host_path_volumes,
     _check_restricted_seccomp: _check_baseline_seccomp,
 }
