@@ -48,7 +48,11 @@ from decube.parts.orchestrator.registry.storage.versioned_store import (
     store_with_version_conversion,
 )
 from decube.parts.orchestrator.registry.strategies.lookup import strategy_of
-from decube.parts.orchestrator.validation.metadata import generate_name, init_system_metadata
+from decube.parts.orchestrator.validation.metadata import (
+    generate_name,
+    init_system_metadata,
+    wipe_system_metadata,
+)
 from decube.store.types import KeyRange, KeyValue, Put, RangeRequest, Txn, is_absent
 
 if TYPE_CHECKING:
@@ -99,9 +103,8 @@ class ObjectCreator:
 
     async def create(self, kind: ResourceKind, body: Object, options: WriteOptions) -> Object:
         """Create an object whose `metadata.namespace` is set. Raises `StatusError`."""
-        item = await self._default_admit_and_validate(kind, body, options)
+        item, is_generated = await self._default_admit_and_validate(kind, body, options)
         metadata = item["metadata"]
-        is_generated = bool(metadata.get("generateName")) and not body["metadata"].get("name")
         store = store_with_version_conversion(self._store, kind, self._converter)
         deadline_s = self._clock.monotonic_s() + RETRY_S_MAX
         is_retry, generated_count = False, 1
@@ -184,7 +187,7 @@ class ObjectCreator:
         Returns the last revision and the names, fewer than `count` if some copies fail. Raises
         `StatusError` if none could be created.
         """
-        item = await self._default_admit_and_validate(kind, body, options)
+        item, _ = await self._default_admit_and_validate(kind, body, options)
         size = len(require_size_within_limit(encode_for_storage(kind, item)))
         batch_size = max(1, min(BATCH_SIZE_MAX, _COPIED_BYTES_MAX // size))
         revisions: dict[str, int] = {}
@@ -240,18 +243,21 @@ class ObjectCreator:
 
     async def _default_admit_and_validate(
         self, kind: ResourceKind, body: Object, options: WriteOptions
-    ) -> Object:
-        """Default, admit and validate a new object. Raises `StatusError`."""
+    ) -> tuple[Object, bool]:
+        """Return an admitted object, and whether its name is generated. Raises `StatusError`."""
         await next_stage()
         _reject_if_crd_terminating(kind, body)
         weight = await estimate_validation_cpu_cost(kind, body, options.body_weight)
-        uid, now = self._ids.uid(), rfc3339(self._clock.now())
-        item = await offload(weight, _decode_and_default, kind, body, options, (uid, now), weight)
+        now = rfc3339(self._clock.now())
+        item = await offload(weight, _decode_and_default, kind, body, options, now, weight)
         await next_stage()
         attributes = AdmissionAttributes(
             kind=kind, operation="CREATE", new=item, old=None, options=options
         )
         item = await self._admission.mutate(attributes)
+        # Only now: mutating webhooks recognize a new or unnamed object by the lack of these fields.
+        is_generated = not item["metadata"].get("name")
+        init_system_metadata(item["metadata"], self._ids.uid(), now)
         errors = await offload(
             weight, _prepare_and_validate_new_object, kind, item, options, self._networks
         )
@@ -264,7 +270,7 @@ class ObjectCreator:
             raise StatusError(
                 "InternalError", "resourceVersion should not be set on objects to be created"
             )
-        return item
+        return item, is_generated
 
 
 def _name_in_use_error(kind: ResourceKind, row: KeyValue) -> StatusError:
@@ -278,19 +284,15 @@ def _name_in_use_error(kind: ResourceKind, row: KeyValue) -> StatusError:
 
 
 def _decode_and_default(
-    kind: ResourceKind,
-    body: Object,
-    options: WriteOptions,
-    uid_and_time: tuple[str, str],
-    weight: int,
+    kind: ResourceKind, body: Object, options: WriteOptions, now: str, weight: int
 ) -> Object:
     """Decode and default a new object before mutating admission. Raises `StatusError`."""
     item = decode_request_object(kind, body, options)
-    init_system_metadata(item["metadata"], *uid_and_time)
+    wipe_system_metadata(item["metadata"])
     _reject_oversized_object(item, weight)
     strategy_of(kind).set_defaults(item)
     _reject_oversized_object(item, weight)
-    record_managed_fields_of_create(kind, item, options)
+    record_managed_fields_of_create(kind, item, options, now)
     return item
 
 

@@ -42,11 +42,10 @@ _STATUS_RESET_FIELDS: Final[dict[str, FieldSet]] = {
 
 
 def record_managed_fields_of_create(
-    kind: ResourceKind, item: Object, options: WriteOptions
+    kind: ResourceKind, item: Object, options: WriteOptions, now: str
 ) -> None:
     """Set `managedFields` of a new object, unless a server-side apply has done so."""
     if not options.is_applied:
-        now = item["metadata"]["creationTimestamp"]
         set_managed_fields_on_create(
             item, merge_schema_of_kind(kind), field_manager_of_request(kind, options, now)
         )

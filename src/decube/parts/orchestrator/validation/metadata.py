@@ -74,6 +74,12 @@ def ensure_name_and_namespace_match_url(
         )
 
 
+def wipe_system_metadata(metadata: dict[str, Any]) -> None:
+    """Drop the server-managed fields of a new object, like `WipeObjectMetaSystemFields`."""
+    for name in ("uid", "creationTimestamp", *_SYSTEM_FIELDS):
+        metadata.pop(name, None)
+
+
 def init_system_metadata(metadata: dict[str, Any], uid: str, now: str) -> None:
     """Set a new object's `uid` and `creationTimestamp`, and its name from `generateName`.
 

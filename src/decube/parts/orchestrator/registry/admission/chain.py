@@ -22,6 +22,7 @@ from decube.parts.orchestrator.model.kinds import (
     MUTATING_WEBHOOK_CONFIGURATIONS,
     PERSISTENT_VOLUME_CLAIMS,
     POD_CERTIFICATE_REQUESTS,
+    PODS,
     PRIORITY_CLASSES,
     VALIDATING_ADMISSION_POLICY_BINDINGS,
     VALIDATING_WEBHOOK_CONFIGURATIONS,
@@ -77,6 +78,7 @@ from decube.parts.orchestrator.registry.decoding import decode_request_object
 from decube.parts.orchestrator.registry.options import WriteOptions
 from decube.parts.orchestrator.registry.scale import scale_of, with_replicas
 from decube.parts.orchestrator.registry.strategies.lookup import strategy_of
+from decube.parts.orchestrator.validation.pods import add_default_tolerations
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping
@@ -195,6 +197,9 @@ class _PolicyAndWebhookChain:
         """Run the mutating policies and webhooks, and reinvoke them if the object changed."""
         if not await self.applies_to_write(attributes.kind, attributes.options.user):
             return
+        if attributes.kind is PODS and attributes.new and attributes.operation == "CREATE":
+            # Patches append to this list. Without dynamic admission, the strategy adds it later.
+            add_default_tolerations(attributes.new["spec"])
         exposed = _with_scale_objects_if_scaling(attributes)
         plugins: dict[AdmissionPluginName, MutatingAdmissionPlugin] = {
             "MutatingAdmissionPolicy": self._mutating_policies,

@@ -72,7 +72,8 @@ class RequestMatcher:
     async def _matches_namespace_selector(
         self, attributes: AdmissionAttributes, listers: ObjectLister
     ) -> bool:
-        if not self._namespace_selector.requirements or not attributes.namespace:
+        has_namespace = attributes.kind.is_namespaced or attributes.kind is NAMESPACES
+        if not self._namespace_selector.requirements or not has_namespace:
             return True
         namespace = await get_namespace_object(attributes, listers)
         return self._namespace_selector.matches(labels_of(namespace))

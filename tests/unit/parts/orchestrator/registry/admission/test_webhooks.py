@@ -14,11 +14,18 @@ from tests.support.orchestrator.webhook_server import WebhookServer, patch
 from tests.support.store.backends import embedded
 from tools.ports import free_port
 
+from decube.access.users import OWNER
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Unavailable
 from decube.kit.ids import RandomIds
 from decube.parts.orchestrator.model.errors import StatusError
-from decube.parts.orchestrator.model.kinds import CONFIG_MAPS, NAMESPACES, built_in_kind
+from decube.parts.orchestrator.model.kinds import (
+    CONFIG_MAPS,
+    NAMESPACES,
+    PODS,
+    SERVICE_ACCOUNTS,
+    built_in_kind,
+)
 from decube.parts.orchestrator.registry.cache.listers import ObjectLister
 from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
 from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
@@ -177,3 +184,55 @@ async def test_the_path_of_a_url_is_cleaned(webhooks: WebhookServer) -> None:
     hook["clientConfig"] = webhooks.client_config("//mutate//all/")
     async with registry_with("Mutating", hook) as registry:
         assert (await create(registry))["data"] == {"a": "1", "b": "2"}
+
+
+def create_rules(resource: str) -> list[Object]:
+    return [
+        {
+            "apiGroups": [""],
+            "apiVersions": ["v1"],
+            "resources": [resource],
+            "operations": ["CREATE"],
+        }
+    ]
+
+
+async def test_a_webhook_appends_to_the_default_tolerations(webhooks: WebhookServer) -> None:
+    """The list did not exist yet, so the patch failed, and no pod could be created."""
+    toleration = {"key": "spot", "operator": "Exists"}
+    response = patch({"op": "add", "path": "/spec/tolerations/-", "value": toleration})
+    hook = webhooks.hook("/tolerate", lambda _: response, rules=create_rules("pods"))
+    named = {"metadata": {"name": "default", "namespace": "default"}}
+    async with registry_with("Mutating", hook) as registry:
+        await registry.create(SERVICE_ACCOUNTS, named, WriteOptions())
+        spec = {"containers": [{"name": "a", "image": "a"}]}
+        pod = await registry.create(PODS, {**named, "spec": spec}, WriteOptions())
+    assert pod["spec"]["tolerations"][2:] == [toleration]
+
+
+async def test_a_mutating_webhook_runs_before_metadata_is_generated(
+    webhooks: WebhookServer,
+) -> None:
+    """Webhooks took new objects for existing ones, and a name that they chose could be replaced."""
+    response = patch({"op": "add", "path": "/metadata/name", "value": "chosen"})
+    item = {"metadata": {"generateName": "a-", "namespace": "default", "uid": "sent"}}
+    async with registry_with("Mutating", webhooks.hook("/name", lambda _: response)) as registry:
+        created = await registry.create(CONFIG_MAPS, item, WriteOptions())
+        with pytest.raises(StatusError, match='"chosen" already exists'):
+            await registry.create(CONFIG_MAPS, item, WriteOptions())
+    generated = {"name", "uid", "creationTimestamp"}
+    assert generated.isdisjoint(webhooks.received[-1][1]["object"]["metadata"])
+    assert generated.issubset(created["metadata"])
+
+
+async def test_an_unnamed_namespace_is_selected_by_its_labels(webhooks: WebhookServer) -> None:
+    hook = webhooks.hook(
+        "/team",
+        lambda _: {"allowed": False},
+        rules=create_rules("namespaces"),
+        namespaceSelector={"matchLabels": {"team": "a"}},
+    )
+    async with registry_with("Mutating", hook) as registry:
+        item = {"metadata": {"generateName": "a-"}}
+        metadata = (await registry.create(NAMESPACES, item, WriteOptions(user=OWNER)))["metadata"]
+    assert metadata["labels"] == {"kubernetes.io/metadata.name": metadata["name"]}

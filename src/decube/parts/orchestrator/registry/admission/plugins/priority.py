@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 from decube.parts.orchestrator.model.errors import forbidden
 from decube.parts.orchestrator.model.kinds import PODS, PRIORITY_CLASSES
 from decube.parts.orchestrator.model.metadata import name_of
+from decube.parts.orchestrator.registry.admission.attributes import name_or_generate_name
 from decube.parts.orchestrator.registry.strategies.scheduling import SYSTEM_PRIORITIES
 
 if TYPE_CHECKING:
@@ -39,7 +40,7 @@ _NO_CLASS: Final[PriorityClass] = {"value": 0, "preemptionPolicy": "PreemptLower
 
 async def admit_priority(pod: Pod, listers: ObjectLister | None) -> None:
     """Set `priority` and `preemptionPolicy` from the pod's PriorityClass. Raises `StatusError`."""
-    spec, name = pod["spec"], pod["metadata"].get("name", "")
+    spec, name = pod["spec"], name_or_generate_name(pod)
     class_name = spec.get("priorityClassName", "")
     priority_class = await _resolve_priority_class(class_name, listers)
     if priority_class is None:

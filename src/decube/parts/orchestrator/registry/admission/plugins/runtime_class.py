@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from decube.parts.orchestrator.model.errors import forbidden
 from decube.parts.orchestrator.model.kinds import PODS, RUNTIME_CLASSES
+from decube.parts.orchestrator.registry.admission.attributes import name_or_generate_name
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import Pod
@@ -17,7 +18,7 @@ async def admit_runtime_class(pod: Pod, listers: ObjectLister | None) -> None:
     spec = pod["spec"]
     if listers is None or ("runtimeClassName" not in spec and "overhead" not in spec):
         return
-    pod_name = pod["metadata"].get("name", "")
+    pod_name = name_or_generate_name(pod)
     name, runtime_class = spec.get("runtimeClassName"), None
     if name is not None:
         runtime_class = await listers.get_from_cache_or_store(RUNTIME_CLASSES, "", name)

@@ -11,6 +11,7 @@ from decube.parts.orchestrator.model.errors import forbidden
 from decube.parts.orchestrator.model.kinds import PODS, SERVICE_ACCOUNTS
 from decube.parts.orchestrator.model.pods import MIRROR_ANNOTATION
 from decube.parts.orchestrator.model.service_accounts import build_token_volume
+from decube.parts.orchestrator.registry.admission.attributes import name_or_generate_name
 from decube.parts.orchestrator.validation.metadata import generate_name
 
 if TYPE_CHECKING:
@@ -42,7 +43,7 @@ async def admit_service_account(pod: Pod, listers: ObjectLister | None) -> None:
     if MIRROR_ANNOTATION in metadata.get("annotations", {}):
         if spec.get("serviceAccountName"):
             message = "a mirror pod may not reference service accounts"
-            raise forbidden(PODS, metadata.get("name", ""), message)
+            raise forbidden(PODS, name_or_generate_name(pod), message)
         return
     if not spec.get("serviceAccountName"):
         spec["serviceAccountName"] = spec["serviceAccount"] = _DEFAULT_ACCOUNT
@@ -78,7 +79,7 @@ async def _wait_for_service_account(pod: Pod, listers: ObjectLister) -> ServiceA
             f"error looking up service account {namespace}/{name}: "
             f'serviceaccount "{name}" not found'
         )
-        raise forbidden(PODS, metadata.get("name", ""), message)
+        raise forbidden(PODS, name_or_generate_name(pod), message)
     return account
 
 

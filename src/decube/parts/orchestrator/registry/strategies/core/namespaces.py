@@ -34,7 +34,8 @@ class NamespaceStrategy(CoreV1BaseStrategy[Namespace]):
 
     def prepare_for_create(self, namespace: Namespace) -> None:
         """Reset the phase to `Active`, and add the finalizer of the namespace controller."""
-        namespace["status"] = {"phase": "Active"}
+        namespace["status"] = {}
+        self.set_defaults(namespace)  # A generated name is known only now.
         finalizers = namespace["spec"].setdefault("finalizers", [])
         if NAMESPACE_FINALIZER not in finalizers:
             finalizers.append(NAMESPACE_FINALIZER)
