@@ -114,7 +114,7 @@ class RestApiPodWriter:
                 },
                 "target": {"apiVersion": "v1", "kind": "Node", "name": patch.node_name},
             }
-            await self._registry.admit_eviction_or_binding(PODS, binding, options)
+            binding = await self._registry.admit_subresource_create(PODS, binding, options)
             await self._registry.bind_pod_to_node(target.key, cast(Binding, binding), options)
             return
 

@@ -155,7 +155,7 @@ class Router:
             token_key, listers, TokenRevocationCache(store, clock), clock
         )
         self._token_key = token_key
-        self._token_requests = TokenRequestHandler(token_key, listers, clock, RandomIds())
+        self._token_requests = TokenRequestHandler(token_key, registry, listers, clock, RandomIds())
         self.access = ApiServerAccessControl(guard, accounts, NodeAuthorizer(watch_caches))
         self._escalation = RbacEscalationChecker(guard, registry, listers)
         self._node_join = NodeJoinHandler(

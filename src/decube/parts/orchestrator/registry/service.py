@@ -261,13 +261,18 @@ class Registry:
         kinds = built_in_kinds() if self._listers is None else self._listers.served_kinds()
         await delete_namespace_contents(self._store, kinds, namespace, delete)
 
-    async def admit_eviction_or_binding(
+    async def admit_subresource_create(
         self, kind: ResourceKind, body: Object, options: WriteOptions
-    ) -> None:
-        """Run validating admission for an Eviction or a Binding. Raises `StatusError`."""
-        await self._admission.validate(
-            AdmissionAttributes(kind=kind, operation="CREATE", new=body, old=None, options=options)
+    ) -> Object:
+        """Admit an Eviction, Binding or TokenRequest; return it mutated. Raises `StatusError`."""
+        body_type = kind.subresources.get(options.subresource) or kind
+        body = {**body, "apiVersion": body_type.api_version, "kind": body_type.kind}
+        attributes = AdmissionAttributes(
+            kind=kind, operation="CREATE", new=body, old=None, options=options
         )
+        mutated = await self._admission.mutate(attributes)
+        await self._admission.validate(attributes)
+        return mutated
 
     async def admit_connect(
         self, kind: ResourceKind, key: ObjectKey, body: Object, options: WriteOptions

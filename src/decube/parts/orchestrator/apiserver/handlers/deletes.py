@@ -153,18 +153,18 @@ class EvictionHandler:
         self, target: ResourceRequest, eviction: Object, write_options: WriteOptions
     ) -> Response:
         """Evict a pod if its PodDisruptionBudget allows it. Raises `StatusError`."""
-        options = _decode_delete_options(eviction.get("deleteOptions") or {})
-        if write_options.is_dry_run:
-            options.dry_run = ["All"]
-        validate_delete_options(options)
         sent = eviction.get("metadata") or {}
         if not isinstance(sent, dict) or sent.get("name", target.name) != target.name:
             raise bad_request("name in URL does not match name in Eviction object")
         pod = await self._registry.get(target.kind, *target.key)
         metadata = {**sent, "namespace": target.namespace, "name": target.name}
-        await self._registry.admit_eviction_or_binding(
+        eviction = await self._registry.admit_subresource_create(
             target.kind, {**eviction, "metadata": metadata}, write_options
         )
+        options = _decode_delete_options(eviction.get("deleteOptions") or {})
+        if write_options.is_dry_run:
+            options.dry_run = ["All"]
+        validate_delete_options(options)
         await evict(self._store, self._registry, self._clock, pod, options)
         return json_response({**success_status(), "code": _CREATED}, _CREATED)
 

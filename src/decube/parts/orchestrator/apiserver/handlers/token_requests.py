@@ -13,7 +13,6 @@ from decube.parts.orchestrator.identity.account_tokens import (
 from decube.parts.orchestrator.model.errors import (
     bad_request,
     conflict,
-    forbidden,
     invalid,
     not_found,
 )
@@ -21,6 +20,9 @@ from decube.parts.orchestrator.model.field_errors import FieldErrorList
 from decube.parts.orchestrator.model.kinds import ResourceKind
 from decube.parts.orchestrator.model.metadata import Object, uid_of
 from decube.parts.orchestrator.model.node_users import node_name_of_user
+from decube.parts.orchestrator.registry.admission.plugins.node_restriction import (
+    validate_node_token_request,
+)
 from decube.parts.orchestrator.registry.cpu_cost import estimate_validation_cpu_cost
 from decube.parts.orchestrator.registry.decoding import decode_request_object
 from decube.parts.orchestrator.registry.service_account_users import service_account_user_name
@@ -32,6 +34,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.identity.token_key import TokenSigningKey
     from decube.parts.orchestrator.registry.cache.listers import ObjectLister
     from decube.parts.orchestrator.registry.options import WriteOptions
+    from decube.parts.orchestrator.registry.service import Registry
 
 _TOKEN_REQUESTS: Final = ResourceKind(
     group="authentication.k8s.io",
@@ -52,8 +55,16 @@ _EXTENDED_EXPIRATION_S: Final = 365 * 24 * 3600
 class TokenRequestHandler:
     """Issues service account tokens."""
 
-    def __init__(self, key: TokenSigningKey, listers: ObjectLister, clock: Clock, ids: Ids) -> None:
+    def __init__(
+        self,
+        key: TokenSigningKey,
+        registry: Registry,
+        listers: ObjectLister,
+        clock: Clock,
+        ids: Ids,
+    ) -> None:
         self._key = key
+        self._registry = registry
         self._listers = listers
         self._clock = clock
         self._ids = ids
@@ -70,18 +81,21 @@ class TokenRequestHandler:
         account = await self._listers.get_from_cache_or_store(target.kind, *target.key)
         if account is None:
             raise not_found(target.kind, target.name)
-        now = self._clock.now()
-        metadata, spec = (
-            _complete_token_request_metadata(request["metadata"], account),
-            request["spec"],
+        metadata = request["metadata"] = _complete_token_request_metadata(
+            request["metadata"], account
         )
-        spec["audiences"] = spec.get("audiences") or list(self._key.audiences)
-        if spec.get("expirationSeconds") is None:
-            spec["expirationSeconds"] = _DEFAULT_EXPIRATION_S
+        audiences = request["spec"].get("audiences") or [""]
+        self._set_defaults(request["spec"])
+        request = await self._registry.admit_subresource_create(target.kind, request, options)
+        now, spec = self._clock.now(), request["spec"]
+        self._set_defaults(spec)  # A mutation can remove fields.
         duration_s = spec["expirationSeconds"]
         _validate_token_request(request)
         bound = await self._jwt_claims_for_bound_object(target, spec.get("boundObjectRef") or {})
-        _restrict_node_to_own_pod_tokens(target, options, bound)
+        if options.user is not None and (node := node_name_of_user(options.user)):
+            await validate_node_token_request(
+                node, target.key, bound.get("pod"), audiences, self._listers
+            )
         issued_s = int(now.timestamp())
         claims: dict[str, Any] = {
             "namespace": target.namespace,
@@ -113,6 +127,11 @@ class TokenRequestHandler:
             "metadata": {**metadata, "creationTimestamp": rfc3339(now)},
             "status": {"token": token, "expirationTimestamp": expiration},
         }
+
+    def _set_defaults(self, spec: Object) -> None:
+        spec["audiences"] = spec.get("audiences") or list(self._key.audiences)
+        if spec.get("expirationSeconds") is None:
+            spec["expirationSeconds"] = _DEFAULT_EXPIRATION_S
 
     async def _jwt_claims_for_bound_object(
         self, target: ResourceRequest, reference: dict[str, str]
@@ -158,16 +177,6 @@ class TokenRequestHandler:
                     else _name_and_uid_jwt_claim(node)
                 )
         return bound
-
-
-def _restrict_node_to_own_pod_tokens(
-    target: ResourceRequest, options: WriteOptions, bound: dict[str, Any]
-) -> None:
-    """Raise `StatusError` if a node agent requests a token not bound to a pod on its node."""
-    node = "" if options.user is None else node_name_of_user(options.user)
-    if node and ("pod" not in bound or bound.get("node", {}).get("name") != node):
-        message = f'node "{node}" can only request tokens that are bound to a pod on itself'
-        raise forbidden(target.kind, target.name, message)
 
 
 def _name_and_uid_jwt_claim(obj: Object) -> dict[str, str]:

@@ -134,7 +134,7 @@ class WriteHandler:
         pod = target.name or obj.get("metadata", {}).get("name", "")
         ensure_name_and_namespace_match_url(target.kind, obj, target.namespace, pod)
         options.created_name = pod
-        await self._registry.admit_eviction_or_binding(target.kind, obj, options)
+        obj = await self._registry.admit_subresource_create(target.kind, obj, options)
         await self._registry.bind_pod_to_node(
             (target.namespace, pod), cast("Binding", obj), options
         )

@@ -50,6 +50,11 @@ class AdmissionAttributes(msgspec.Struct, kw_only=True):
         return str(self._object_metadata.get("namespace", ""))
 
     @property
+    def creates_object(self) -> bool:
+        """Whether this is the CREATE of an object, not of a subresource such as an Eviction."""
+        return self.operation == "CREATE" and not self.options.subresource
+
+    @property
     def _object_metadata(self) -> Object:
         metadata: Object = (
             self.connect_metadata or (self.new or self.old or {"metadata": {}})["metadata"]

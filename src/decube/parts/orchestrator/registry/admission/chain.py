@@ -197,7 +197,7 @@ class _PolicyAndWebhookChain:
         """Run the mutating policies and webhooks, and reinvoke them if the object changed."""
         if not await self.applies_to_write(attributes.kind, attributes.options.user):
             return
-        if attributes.kind is PODS and attributes.new and attributes.operation == "CREATE":
+        if attributes.kind is PODS and attributes.new and attributes.creates_object:
             # Patches append to this list. Without dynamic admission, the strategy adds it later.
             add_default_tolerations(attributes.new["spec"])
         exposed = _with_scale_objects_if_scaling(attributes)
@@ -215,7 +215,7 @@ class _PolicyAndWebhookChain:
             is_mutated |= await mutator.mutate(exposed, reinvocation, is_first_pass=True)
         if not is_mutated:
             return
-        if attributes.new and attributes.operation == "CREATE":
+        if attributes.creates_object:
             await _run_built_in_plugins_on_create(attributes, self._listers, self._disabled)
         for mutator, reinvocation in mutators:
             await mutator.mutate(exposed, reinvocation, is_first_pass=False)
@@ -250,9 +250,8 @@ class AdmissionChain:
         Reinvokes plugins at most once. Raises `StatusError` if a plugin denies the request.
         """
         kind, options = attributes.kind, attributes.options
-        if attributes.operation == "CREATE":
-            if kind.group_resource in _CREATE_PLUGINS:
-                await _run_built_in_plugins_on_create(attributes, self._listers, self._disabled)
+        if kind.group_resource in _CREATE_PLUGINS and attributes.creates_object:
+            await _run_built_in_plugins_on_create(attributes, self._listers, self._disabled)
         elif (
             options.subresource == RESIZE_SUBRESOURCE
             and "LimitRanger" not in self._disabled

@@ -5,7 +5,14 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, Literal, cast
 
 from decube.parts.orchestrator.model.errors import forbidden
-from decube.parts.orchestrator.model.kinds import NODES, PODS, SERVICE_ACCOUNTS
+from decube.parts.orchestrator.model.kinds import (
+    CSI_DRIVERS,
+    NODES,
+    PERSISTENT_VOLUME_CLAIMS,
+    PERSISTENT_VOLUMES,
+    PODS,
+    SERVICE_ACCOUNTS,
+)
 from decube.parts.orchestrator.model.local_volumes import (
     GENERATION,
     STATE,
@@ -15,6 +22,7 @@ from decube.parts.orchestrator.model.local_volumes import (
 from decube.parts.orchestrator.model.metadata import (
     AnyObject,
     Object,
+    ObjectKey,
     annotations_of,
     labels_of,
     namespace_of,
@@ -22,14 +30,22 @@ from decube.parts.orchestrator.model.metadata import (
 )
 from decube.parts.orchestrator.model.node_users import node_name_of_user
 from decube.parts.orchestrator.model.nodes import LABEL_ARCH, LABEL_HOSTNAME, LABEL_OS
-from decube.parts.orchestrator.model.pods import MIRROR_ANNOTATION, objects_referenced_by_pod
+from decube.parts.orchestrator.model.pods import (
+    MIRROR_ANNOTATION,
+    objects_referenced_by_pod,
+    pvc_name_of_pod_volume,
+)
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
+
     from decube.parts.orchestrator.model.api import (
         Node,
         PersistentVolume,
         Pod,
         PodCertificateRequest,
+        Volume,
+        VolumeProjection,
     )
     from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
     from decube.parts.orchestrator.registry.cache.listers import ObjectLister
@@ -85,6 +101,69 @@ def admit_node_restriction(attributes: AdmissionAttributes) -> None:
         raise forbidden(attributes.kind, attributes.name, violation)
 
 
+async def validate_node_token_request(
+    node: str,
+    account: ObjectKey,
+    bound_pod: Object | None,
+    audiences: list[str],
+    listers: ObjectLister,
+) -> None:
+    """Deny a node's TokenRequest unless one of its pods uses that token. Raises `StatusError`.
+
+    `bound_pod` has the pod's name and uid. The default audience is "".
+    """
+    namespace, name = account
+    pod = (
+        await listers.get_from_cache_or_store(PODS, namespace, bound_pod["name"])
+        if bound_pod
+        else None
+    )
+    if not (pod and bound_pod) or (uid_of(pod), pod["spec"].get("nodeName")) != (
+        bound_pod["uid"],
+        node,
+    ):
+        reason = f'node "{node}" can only request tokens that are bound to a pod on itself'
+    elif len(audiences) > 1:
+        reason = "node may only request 0 or 1 audiences"
+    elif not await _pod_references_audience(pod, audiences[0], listers):
+        reason = (
+            f'system:node:{node} is not authorized to request tokens for audience "{audiences[0]}"'
+        )
+    else:
+        return
+    raise forbidden(SERVICE_ACCOUNTS, name, reason)
+
+
+async def _pod_references_audience(pod: Pod, audience: str, listers: ObjectLister) -> bool:
+    """Return whether a projected volume of a pod, or one of its CSI drivers, uses an audience."""
+    tokens = (source.get("serviceAccountToken") for source in _projected_sources(pod))
+    if any(token and token.get("audience", "") == audience for token in tokens):
+        return True
+    for volume in pod["spec"].get("volumes", ()):
+        name = await _csi_driver_name(pod, volume, listers)
+        driver = await listers.get_from_cache_or_store(CSI_DRIVERS, "", name) if name else None
+        requests = driver["spec"].get("tokenRequests", ()) if driver else ()
+        if any(request["audience"] == audience for request in requests):
+            return True
+    return False
+
+
+async def _csi_driver_name(pod: Pod, volume: Volume, listers: ObjectLister) -> str:
+    """Return the CSI driver of an inline volume or of a bound claim, or "" if there is none."""
+    if (name := pvc_name_of_pod_volume(pod, volume)) is None:
+        return volume.get("csi", {}).get("driver", "")
+    claim = await listers.get_from_cache_or_store(PERSISTENT_VOLUME_CLAIMS, namespace_of(pod), name)
+    if claim is None or not (name := claim["spec"].get("volumeName")):
+        return ""
+    bound = await listers.get_from_cache_or_store(PERSISTENT_VOLUMES, "", name)
+    return bound["spec"].get("csi", {}).get("driver", "") if bound else ""
+
+
+def _projected_sources(pod: Pod) -> Iterator[VolumeProjection]:
+    for volume in pod["spec"].get("volumes", ()):
+        yield from volume.get("projected", {}).get("sources") or ()
+
+
 async def validate_pod_certificate_request(
     attributes: AdmissionAttributes, listers: ObjectLister
 ) -> None:
@@ -124,11 +203,7 @@ async def _pod_certificate_denial_reason(
     for label, uid, owner in owners:
         if owner is None or uid_of(owner) != uid:
             return f'the {label} in the request for {subject} does not have the UID "{uid}"'
-    sources = (
-        source.get("podCertificate", {})
-        for volume in pod["spec"].get("volumes", ())
-        for source in volume.get("projected", {}).get("sources") or ()
-    )
+    sources = (source.get("podCertificate", {}) for source in _projected_sources(pod))
     signer = spec["signerName"]
     if all(source.get("signerName") != signer for source in sources):
         return f'{subject} does not mount a podCertificate projected volume for signer "{signer}"'
@@ -190,7 +265,7 @@ def _pod_write_denial_reason(node: str, attributes: AdmissionAttributes) -> str:
         return f'node "{node}" can only modify pods with spec.nodeName set to itself'
     if subresource == "status" and _is_metadata_field_changed("labels", new, old):
         return f'node "{node}" cannot update labels through pod status'
-    if attributes.operation == "CREATE" and not subresource:
+    if attributes.creates_object:
         return _pod_create_denial_reason(node, new)
     return ""
 
