@@ -62,6 +62,7 @@ from decube.parts.orchestrator.registry.admission.plugins.priority import (
 from decube.parts.orchestrator.registry.admission.plugins.runtime_class import admit_runtime_class
 from decube.parts.orchestrator.registry.admission.plugins.service_account import (
     admit_service_account,
+    validate_ephemeral_container_secrets,
 )
 from decube.parts.orchestrator.registry.admission.plugins.storage import (
     add_pv_protection_finalizer,
@@ -306,6 +307,8 @@ class AdmissionChain:
                 await enforce_limit_ranges_on_pod(pod, self._listers)
             if "PodResizeValidator" not in self._disabled:
                 await validate_resize_fits_node(pod, self._listers)
+        elif "ServiceAccount" not in self._disabled:
+            await validate_ephemeral_container_secrets(pod, self._listers)
 
 
 def _new_pod_if_spec_changed(attributes: AdmissionAttributes) -> Pod | None:

@@ -9,12 +9,14 @@ import msgspec
 
 from decube.parts.orchestrator.model.errors import forbidden
 from decube.parts.orchestrator.model.kinds import PODS, SERVICE_ACCOUNTS
-from decube.parts.orchestrator.model.pods import MIRROR_ANNOTATION
+from decube.parts.orchestrator.model.pods import MIRROR_ANNOTATION, objects_referenced_by_pod
 from decube.parts.orchestrator.model.service_accounts import build_token_volume
 from decube.parts.orchestrator.registry.admission.attributes import name_or_generate_name
 from decube.parts.orchestrator.validation.metadata import generate_name
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
+
     from decube.parts.orchestrator.model.api import Pod, PodSpec, ServiceAccount, VolumeMount
     from decube.parts.orchestrator.registry.cache.listers import ObjectLister
 
@@ -22,9 +24,15 @@ _DEFAULT_ACCOUNT: Final = "default"
 _DEFAULT_ACCOUNT_WAIT_S: Final = 2.0
 """How long a pod in a new namespace waits for the controller to create the default account."""
 
+_ENFORCE_ANNOTATION: Final = "kubernetes.io/enforce-mountable-secrets"
+_TRUE_VALUES: Final = ("1", "t", "T", "true", "True", "TRUE")
 _TOKEN_VOLUME: Final = "kube-api-access-"  # noqa: S105 - the start of a name
 _TOKEN_PATH: Final = "/var/run/secrets/kubernetes.io/serviceaccount"  # noqa: S105 - a directory
 _MOUNT_PATH: Final = itemgetter("mountPath")
+
+
+class _PartialObjectMeta(TypedDict, total=False):
+    annotations: Any
 
 
 class _PartialServiceAccount(TypedDict, total=False):
@@ -32,6 +40,8 @@ class _PartialServiceAccount(TypedDict, total=False):
 
     automountServiceAccountToken: Any
     imagePullSecrets: Any
+    metadata: _PartialObjectMeta
+    secrets: Any
 
 
 _ACCOUNT_DECODER: Final = msgspec.json.Decoder(_PartialServiceAccount)
@@ -43,6 +53,11 @@ async def admit_service_account(pod: Pod, listers: ObjectLister | None) -> None:
     if MIRROR_ANNOTATION in metadata.get("annotations", {}):
         if spec.get("serviceAccountName"):
             message = "a mirror pod may not reference service accounts"
+            raise forbidden(PODS, name_or_generate_name(pod), message)
+        # A mirror pod has no account that could limit its Secrets.
+        named: Pod = {"metadata": {"name": "", **metadata}, "spec": spec}
+        if any(resource == "secrets" for resource, _, _ in objects_referenced_by_pod(named)):
+            message = "a mirror pod may not reference secrets"
             raise forbidden(PODS, name_or_generate_name(pod), message)
         return
     if not spec.get("serviceAccountName"):
@@ -61,6 +76,59 @@ async def admit_service_account(pod: Pod, listers: ObjectLister | None) -> None:
         _mount_service_account_token(spec)
     if secrets := account.get("imagePullSecrets"):
         spec["imagePullSecrets"] = spec.get("imagePullSecrets") or [*secrets]
+    _limit_secret_references(pod, spec, account)
+
+
+async def validate_ephemeral_container_secrets(pod: Pod, listers: ObjectLister) -> None:
+    """Limit ephemeral containers to the account's mountable Secrets. Raises `StatusError`."""
+    if pod["spec"].get("serviceAccountName"):
+        added: PodSpec = {"ephemeralContainers": pod["spec"].get("ephemeralContainers", [])}
+        _limit_secret_references(pod, added, await _wait_for_service_account(pod, listers))
+
+
+def _limit_secret_references(
+    pod: Pod, spec: PodSpec, account: _PartialServiceAccount | ServiceAccount
+) -> None:
+    """Reject the Secrets in `spec` that an account with `enforce-mountable-secrets` lacks."""
+    annotations = account["metadata"].get("annotations") if "metadata" in account else None
+    if not annotations or annotations.get(_ENFORCE_ANNOTATION) not in _TRUE_VALUES:
+        return
+    pull_secrets = (
+        (f"imagePullSecrets[{index}].name", secret.get("name", ""))
+        for index, secret in enumerate(spec.get("imagePullSecrets", ()))
+    )
+    for noun, references, listed in (
+        ("secret", _secret_references(spec), account.get("secrets")),
+        ("imagePullSecret", pull_secrets, account.get("imagePullSecrets")),
+    ):
+        allowed = {secret.get("name", "") for secret in listed or ()}
+        for field, name in references:
+            if name not in allowed:
+                message = (
+                    f'{field}="{name}" is not allowed because service account '
+                    f"{pod['spec']['serviceAccountName']} does not reference that {noun}"
+                )
+                raise forbidden(PODS, name_or_generate_name(pod), message)
+
+
+def _secret_references(spec: PodSpec) -> Iterator[tuple[str, str]]:
+    """Yield a description and the Secret's name for each `secret` volume and variable."""
+    for volume in spec.get("volumes", ()):
+        if "secret" in volume:
+            yield "volume with secret.secretName", volume["secret"].get("secretName", "")
+    for noun, containers in (
+        ("init container", spec.get("initContainers")),
+        ("container", spec.get("containers")),
+        ("ephemeral container", spec.get("ephemeralContainers")),
+    ):
+        for container in containers or ():
+            prefix, suffix = f"{noun} {container['name']} with", "referencing secret.secretName"
+            for variable in container.get("env", ()):
+                if key := variable.get("valueFrom", {}).get("secretKeyRef"):
+                    yield f"{prefix} envVar {variable['name']} {suffix}", key.get("name", "")
+            for source in container.get("envFrom", ()):
+                if secret := source.get("secretRef"):
+                    yield f"{prefix} envFrom {suffix}", secret.get("name", "")
 
 
 async def _wait_for_service_account(pod: Pod, listers: ObjectLister) -> ServiceAccount:
