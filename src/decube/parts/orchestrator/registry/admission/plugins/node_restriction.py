@@ -29,7 +29,7 @@ from decube.parts.orchestrator.model.metadata import (
     uid_of,
 )
 from decube.parts.orchestrator.model.node_users import node_name_of_user
-from decube.parts.orchestrator.model.nodes import LABEL_ARCH, LABEL_HOSTNAME, LABEL_OS
+from decube.parts.orchestrator.model.nodes import LABEL_ARCH, LABEL_HOSTNAME, LABEL_OS, LABEL_ZONE
 from decube.parts.orchestrator.model.pods import (
     MIRROR_ANNOTATION,
     objects_referenced_by_pod,
@@ -51,8 +51,8 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.registry.cache.listers import ObjectLister
 
 
-_RESTRICTED_LABEL_DOMAIN: Final = "node-restriction.kubernetes.io/"
-_KUBERNETES_LABEL_DOMAINS: Final = ("kubernetes.io/", "k8s.io/")
+_KUBERNETES_LABEL_DOMAINS: Final = (".kubernetes.io", ".k8s.io")
+_KUBELET_LABEL_DOMAINS: Final = (".node.kubernetes.io", ".kubelet.kubernetes.io")
 _RESIZE_STATUS_FIELDS: Final = (
     "capacity",
     "conditions",
@@ -60,15 +60,17 @@ _RESIZE_STATUS_FIELDS: Final = (
     "allocatedResourceStatuses",
 )
 _SERVER_METADATA: Final = ("resourceVersion", "managedFields")
-_ALLOWED_LABELS: Final = (
+_KUBELET_LABELS: Final = (
     LABEL_HOSTNAME,
     LABEL_ARCH,
     LABEL_OS,
-    "node.kubernetes.io/",
-    "kubelet.kubernetes.io/",
-    "topology.kubernetes.io/",
-    "beta.kubernetes.io/",
-    "failure-domain.beta.kubernetes.io/",
+    LABEL_ZONE,
+    "topology.kubernetes.io/region",
+    "beta.kubernetes.io/arch",
+    "beta.kubernetes.io/instance-type",
+    "beta.kubernetes.io/os",
+    "failure-domain.beta.kubernetes.io/region",
+    "failure-domain.beta.kubernetes.io/zone",
 )
 
 
@@ -82,9 +84,9 @@ def admit_node_restriction(attributes: AdmissionAttributes) -> None:
     if resource in ("nodes", "csinodes.storage.k8s.io", "leases.coordination.k8s.io"):
         if attributes.name != node:
             violation = f'node "{node}" is not allowed to modify {resource} "{attributes.name}"'
-        elif resource == "nodes":
+        elif resource == "nodes" and attributes.new is not None:
             violation = _node_write_denial_reason(
-                node, cast("Node", attributes.new or {}), cast("Node | None", attributes.old)
+                node, cast("Node", attributes.new), cast("Node | None", attributes.old)
             )
     elif resource == "persistentvolumeclaims" and attributes.operation == "UPDATE":
         new, old = attributes.new or {}, attributes.old or {}
@@ -217,18 +219,16 @@ def _node_write_denial_reason(node: str, new: Node, old: Node | None) -> str:
     if _is_metadata_field_changed("ownerReferences", new, old):
         return f'node "{node}" is not allowed to modify ownerReferences'
     old_labels = {} if old is None else labels_of(old)
-    labels = new.get("metadata", {}).get("labels", {})
+    labels = labels_of(new)
     changed = {
         name
         for name in labels.keys() | old_labels.keys()
         if labels.get(name) != old_labels.get(name)
     }
     for name in sorted(changed):
-        domain = f"{name.partition('/')[0]}/"
-        is_reserved = domain.endswith(_KUBERNETES_LABEL_DOMAINS)
-        if domain.endswith(_RESTRICTED_LABEL_DOMAIN) or (
-            is_reserved and not name.startswith(_ALLOWED_LABELS)
-        ):
+        domain = f".{name.rpartition('/')[0]}"
+        is_kubelet_label = name in _KUBELET_LABELS or domain.endswith(_KUBELET_LABEL_DOMAINS)
+        if domain.endswith(_KUBERNETES_LABEL_DOMAINS) and not is_kubelet_label:
             return f'node "{node}" is not allowed to modify the label "{name}"'
     return ""
 
