@@ -236,3 +236,11 @@ async def test_an_unnamed_namespace_is_selected_by_its_labels(webhooks: WebhookS
         item = {"metadata": {"generateName": "a-"}}
         metadata = (await registry.create(NAMESPACES, item, WriteOptions(user=OWNER)))["metadata"]
     assert metadata["labels"] == {"kubernetes.io/metadata.name": metadata["name"]}
+
+
+async def test_a_denial_with_a_malformed_patch_is_not_ignored(webhooks: WebhookServer) -> None:
+    """It counted as a failed call, so the request was allowed."""
+    response = {"allowed": False, "patch": "ew==", "patchType": "JSONPatch"}
+    hook = webhooks.hook("/malformed", lambda _: response, failurePolicy="Ignore")
+    async with registry_with("Mutating", hook) as registry:
+        assert "denied the request" in await denial_message(registry)

@@ -153,7 +153,8 @@ class WebhookDispatcher:
             response = await self._client.call_webhook(
                 webhook.source, attributes, kind, is_mutating=is_mutating
             )
-            parse_patch(response)
+            if response.allowed:  # `failurePolicy: Ignore` must not drop a denial.
+                parse_patch(response)
         except WebhookFailed as error:
             if not webhook.fails_open:
                 raise internal_error(f'failed calling webhook "{webhook.name}": {error}') from error
