@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import gc
 import tracemalloc
 from contextlib import asynccontextmanager
@@ -10,14 +9,12 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 from tests.support.access.certificates import TestCa
+from tests.support.orchestrator.registries import registry_with_admission
 from tests.support.orchestrator.webhook_server import WebhookServer, patch
-from tests.support.store.backends import embedded
 from tools.ports import free_port
 
 from decube.access.users import OWNER
-from decube.kit.clock import SystemClock
 from decube.kit.errors import Unavailable
-from decube.kit.ids import RandomIds
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import (
     CONFIG_MAPS,
@@ -26,10 +23,7 @@ from decube.parts.orchestrator.model.kinds import (
     SERVICE_ACCOUNTS,
     built_in_kind,
 )
-from decube.parts.orchestrator.registry.cache.listers import ObjectLister
-from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
 from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
-from decube.parts.orchestrator.registry.service import Registry
 from decube.parts.orchestrator.registry.webhooks.service_resolver import (
     first_ssrf_safe_ip,
 )
@@ -38,6 +32,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterator
 
     from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.registry.service import Registry
 
 VERSION = "admissionregistration.k8s.io/v1"
 
@@ -51,19 +46,11 @@ def webhooks(tmp_path_factory: pytest.TempPathFactory) -> Iterator[WebhookServer
 @asynccontextmanager
 async def registry_with(kind: str, *hooks: dict[str, Any]) -> AsyncIterator[Registry]:
     """Open a store with a namespace and a configuration."""
-    async with embedded() as store, asyncio.TaskGroup() as tasks:
-        watch_caches, clock = WatchCacheManager(store), SystemClock()
-        running = tasks.create_task(watch_caches.run())
-        registry = Registry(
-            store, clock, RandomIds(), listers=ObjectLister(store, watch_caches, clock)
-        )
-        namespace = {"metadata": {"name": "default"}}
-        await registry.create(NAMESPACES, namespace, WriteOptions())
+    async with registry_with_admission() as registry:
         configuration = {"metadata": {"name": "tested"}, "webhooks": list(hooks)}
         kind_of_hooks = built_in_kind(VERSION, f"{kind}WebhookConfiguration")
         await registry.create(kind_of_hooks, configuration, WriteOptions())
         yield registry
-        running.cancel()
 
 
 async def create(registry: Registry, name: str = "a", **labels: str) -> Object:

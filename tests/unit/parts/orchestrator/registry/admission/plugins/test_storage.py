@@ -2,52 +2,38 @@
 
 from __future__ import annotations
 
-import asyncio
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from tests.support.store.backends import embedded
+from tests.support.orchestrator.registries import registry_with_admission
 
 from decube.access.users import User
-from decube.kit.clock import SystemClock
-from decube.kit.ids import RandomIds
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import (
     LIMIT_RANGES,
-    NAMESPACES,
     PERSISTENT_VOLUME_CLAIMS,
     STORAGE_CLASSES,
 )
-from decube.parts.orchestrator.registry.cache.listers import ObjectLister
-from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
 from decube.parts.orchestrator.registry.options import WriteOptions
-from decube.parts.orchestrator.registry.service import Registry
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
     from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.registry.service import Registry
 
 AGENT = User(name="system:node:one", groups=("system:nodes",), method="certificate")
 
 
 @pytest.fixture
 async def registry() -> AsyncIterator[Registry]:
-    async with embedded() as store, asyncio.TaskGroup() as tasks:
-        watch_caches, clock = WatchCacheManager(store), SystemClock()
-        running = tasks.create_task(watch_caches.run())
-        registry = Registry(
-            store, clock, RandomIds(), listers=ObjectLister(store, watch_caches, clock)
-        )
-        namespace = {"metadata": {"name": "default"}}
-        await registry.create(NAMESPACES, namespace, WriteOptions())
+    async with registry_with_admission() as registry:
         for name, grows in (("fixed", False), ("growing", True)):
             kind = {"provisioner": "example.com", "allowVolumeExpansion": grows}
             await registry.create(
                 STORAGE_CLASSES, {"metadata": {"name": name}, **kind}, WriteOptions()
             )
         yield registry
-        running.cancel()
 
 
 async def add_claim(registry: Registry, kind: str) -> None:
