@@ -47,6 +47,8 @@ if TYPE_CHECKING:
         VolumeAttachment,
     )
 
+CACHE_REFRESH_S_MAX: Final = 5.0
+"""A container restarts with the values of its last start if the API server takes longer."""
 _TOKEN_REFRESH_FRACTION: Final = 0.8
 """A token is replaced after this fraction of its lifetime."""
 _TOKEN_AGE_S_MAX: Final = 24 * 3600

@@ -12,7 +12,7 @@ from decube.containers.features import RuntimeFeatures
 from decube.kit.errors import DecubeError, Internal, Unavailable
 from decube.parts.orchestrator.agent.pods.sandbox_backoff import SandboxBackoff
 from decube.parts.orchestrator.agent.pods.termination import stop_container
-from decube.parts.orchestrator.agent.references import PodConfigError
+from decube.parts.orchestrator.agent.references import CACHE_REFRESH_S_MAX, PodConfigError
 from decube.parts.orchestrator.agent.runtime.cri_config import (
     ResolvedContainerEnvAndMounts,
     container_config,
@@ -44,7 +44,11 @@ from decube.parts.orchestrator.agent.runtime.state import (
 from decube.parts.orchestrator.agent.volumes.manager import ContainerMountContext
 from decube.parts.orchestrator.agent.volumes.sources import mounts_need_runtime_features
 from decube.parts.orchestrator.model.metadata import uid_of
-from decube.parts.orchestrator.model.pods import pvc_name_of_pod_volume, termination_grace_period_s
+from decube.parts.orchestrator.model.pods import (
+    init_and_regular_containers,
+    pvc_name_of_pod_volume,
+    termination_grace_period_s,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -101,15 +105,18 @@ class PodSyncer:
             await node.runtime.stop_sandbox(action.sandbox_id)
             PodCgroup(uid_of(pod)).remove()
 
-    async def prefetch_for_restarts(
-        self, pod: Pod, state: PodRuntimeState, pod_ips: list[str]
-    ) -> None:
-        """Cache what the containers of an earlier agent need to restart without the API server."""
-        node, spec = self._node, pod["spec"]
+    def containers_to_prefetch(self, pod: Pod, state: PodRuntimeState) -> list[Container]:
+        """Return the containers of an earlier agent that cannot restart without the API server."""
         running = {instance.name for instance in state.containers if instance.state == "running"}
-        for container in (*spec.get("initContainers", ()), *spec["containers"]):
-            if container["name"] not in running or container["name"] in self._variables:
-                continue
+        names = running - self._variables.keys()
+        return [item for item in init_and_regular_containers(pod["spec"]) if item["name"] in names]
+
+    async def prefetch_for_restarts(
+        self, pod: Pod, containers: list[Container], pod_ips: list[str]
+    ) -> None:
+        """Cache what containers need from the API server to restart."""
+        node, spec = self._node, pod["spec"]
+        for container in containers:
             with suppress(DecubeError):  # The next sync retries, and a restart reports the error.
                 await self._get_runtime_handler(pod)
                 for volume in spec.get("volumes", ()):
@@ -259,10 +266,15 @@ class PodSyncer:
         node, name = self._node, container["name"]
         service_links = service_env_vars(pod, node.references, node.config.networks.api_address)
         try:
-            self._variables[name] = await container_env_vars(
-                pod, container, node.references, service_links, node.volumes.pod_volume_directory
-            )
-        except Unavailable:
+            async with asyncio.timeout(CACHE_REFRESH_S_MAX if name in self._variables else None):
+                self._variables[name] = await container_env_vars(
+                    pod,
+                    container,
+                    node.references,
+                    service_links,
+                    node.volumes.pod_volume_directory,
+                )
+        except (Unavailable, TimeoutError):
             if name not in self._variables:
                 raise
         return service_links | self._variables[name]

@@ -1,6 +1,6 @@
 """The pod worker: one task that syncs a pod from its admission to its removal.
 
-Each sync reads the runtime state, plans, executes the actions and writes the status. A pod stops
+Each sync reads the runtime state, plans, executes the actions and reports the status. A pod stops
 when it is deleted, or when the node kills it. That cancels a sync in progress, such as a long image
 pull. The status is reported until the last container has exited; then the final one is written.
 """
@@ -16,7 +16,6 @@ import structlog
 
 from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.errors import DecubeError
-from decube.kit.net.ip_families import IP_FAMILIES, first_of_family
 from decube.kit.tasks import (
     cancel_and_wait,
     is_being_cancelled,
@@ -26,6 +25,7 @@ from decube.kit.tasks import (
 )
 from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.agent.pods.resize import PodResizer
+from decube.parts.orchestrator.agent.pods.status_manager import PodStatusManager
 from decube.parts.orchestrator.agent.pods.sync import PodSyncer
 from decube.parts.orchestrator.agent.pods.termination import (
     PodKillRequest,
@@ -45,11 +45,7 @@ from decube.parts.orchestrator.agent.runtime.state import (
     ContainerStartError,
     PodRuntimeState,
 )
-from decube.parts.orchestrator.agent.runtime.status import (
-    PodStatusInputs,
-    crash_loop_backoff_reason,
-    generate_pod_status,
-)
+from decube.parts.orchestrator.agent.runtime.status import crash_loop_backoff_reason
 from decube.parts.orchestrator.model.metadata import is_terminating, key_of, uid_of
 from decube.parts.orchestrator.model.pods import host_ports_of, is_scheduled, is_terminal
 
@@ -58,7 +54,7 @@ if TYPE_CHECKING:
 
     from decube.containers.types import ContainerInstance
     from decube.parts.orchestrator.agent.pods.context import PodWorkerDependencies
-    from decube.parts.orchestrator.model.api import Pod, PodStatus
+    from decube.parts.orchestrator.model.api import Pod
     from decube.parts.orchestrator.node_state.admission import PodRejection
 
 _ERROR_BACKOFF: Final = BackoffPolicy(initial_s=0.5, max_s=30.0)
@@ -107,7 +103,6 @@ class PodWorker:
         self.has_stopped = asyncio.Event()
         """Set when the containers of a deleted or killed pod have stopped."""
         self._node = node
-        self._first_seen_s = node.clock.monotonic_s()
         self._needs_sync = asyncio.Event()
         self._sync_task: asyncio.Task[float | None] | None = None
         self._waiting_reasons = node.waiting_reasons.setdefault(uid_of(pod), {})
@@ -115,16 +110,15 @@ class PodWorker:
         self._syncer = PodSyncer(
             node, self._waiting_reasons, self._resizer, require_released_claims
         )
-        self._ips_by_sandbox: dict[str, list[str]] = {}
+        self._status = PodStatusManager(node, self, self._waiting_reasons, self._resizer)
         self._backoff = Backoff(_ERROR_BACKOFF)
         self._admit = admit
         self._rejection: PodRejection | None = None
         self._is_admitted = "startTime" in pod.get("status", {})
-        self._kill_request: PodKillRequest | None = None
+        self.kill_request: PodKillRequest | None = None
         self._stop_started_s: float | None = None
         self._has_succeeded_before_stop = False
         """If so, a kill does not fail the pod, whose Job would otherwise run it again."""
-        self._final_status: PodStatus | None = None
         self._has_nothing_to_stop = False
 
     @property
@@ -152,7 +146,7 @@ class PodWorker:
     @property
     def is_stopping(self) -> bool:
         """Whether the pod is deleted, or the node has killed it."""
-        return self.is_deleted or self._kill_request is not None
+        return self.is_deleted or self.kill_request is not None
 
     @property
     def is_running_orphan(self) -> bool:
@@ -168,18 +162,18 @@ class PodWorker:
 
     def kill(self, request: PodKillRequest) -> None:
         """Stop the pod and fail it. A second request can only shorten the grace period."""
-        if self._kill_request is None and not request.is_temporary:
+        if self.kill_request is None and not request.is_temporary:
             self._node.events.record_pod_event(
                 self.pod, request.reason, request.message, is_warning=True
             )
-        old_grace_s, first = self._grace_period_s(), self._kill_request or request
-        self._kill_request = first._replace(grace_s_max=min(first.grace_s_max, request.grace_s_max))
+        old_grace_s, first = self._grace_period_s(), self.kill_request or request
+        self.kill_request = first._replace(grace_s_max=min(first.grace_s_max, request.grace_s_max))
         self._request_sync(is_urgent=self._grace_period_s() < old_grace_s)
 
     def cancel_temporary_kill(self) -> None:
         """Restart the pod after a temporary stop, such as for a node shutdown that was aborted."""
-        if self._kill_request is not None and self._kill_request.is_temporary:
-            self._kill_request = None
+        if self.kill_request is not None and self.kill_request.is_temporary:
+            self.kill_request = None
             self._request_sync(is_urgent=True)
 
     def wake(self) -> None:
@@ -195,11 +189,17 @@ class PodWorker:
         """Return the termination grace period in seconds; infinite if the pod is not stopping."""
         if not self.is_stopping:
             return math.inf
-        limit_s = math.inf if self._kill_request is None else self._kill_request.grace_s_max
+        limit_s = math.inf if self.kill_request is None else self.kill_request.grace_s_max
         return min(limit_s, deletion_grace_period_s(self.pod))
 
     async def run(self) -> None:
         """Sync until the pod is completely removed, like the kubelet's `podWorkerLoop`."""
+        try:
+            await self._sync_until_removed()
+        finally:
+            self._status.close()
+
+    async def _sync_until_removed(self) -> None:
         while True:
             if self._seconds_to_active_deadline() <= 0:
                 self.kill(_DEADLINE_EXCEEDED)
@@ -262,7 +262,7 @@ class PodWorker:
     async def _sync_host_ports(self, state: PodRuntimeState) -> None:
         """Keep the pod's host ports open for exactly as long as it has a ready sandbox."""
         has_ports = state.ready_sandbox is not None and host_ports_of(self.pod["spec"])
-        ips = await self._determine_pod_ips(state) if has_ports else []
+        ips = await self._status.determine_pod_ips(state) if has_ports else []
         self._node.host_ports.track_pod(self.pod, ips)
 
     async def _sync_pod(self) -> float | None:
@@ -273,7 +273,7 @@ class PodWorker:
         state = await self._read_runtime_state()
         if self.is_stopping:
             return await self._sync_stopping_pod(state)
-        self._stop_started_s = self._final_status = None
+        self._stop_started_s = self._status.final_status = None
         self._has_nothing_to_stop = False
         self.has_stopped.clear()
         if not await self._admit_or_fail_pod(state):
@@ -291,13 +291,13 @@ class PodWorker:
     async def _sync_admitted_pod(self, state: PodRuntimeState) -> float | None:
         """Start and stop the pod's containers, like the kubelet's `SyncPod`."""
         node = self._node
-        self._sync_probes(state)  # The plan waits for the startup probe of a new sidecar.
+        self._status.sync_probes(state)  # The plan waits for the startup probe of a new sidecar.
         plan = plan_pod_sync(
             self.allocated_pod,
             state,
             node.prober.startup_and_liveness_result,
             node.now_ns(),
-            has_outdated_ip=node.pod_cidrs.detect_outdated_pod_ips(self._cached_pod_ips()),
+            has_outdated_ip=node.pod_cidrs.detect_outdated_pod_ips(self._status.pod_ips),
         )
         for instance in plan.backing_off:
             self._record_crash_loop_backoff(instance)
@@ -307,15 +307,9 @@ class PodWorker:
                 await node.volumes.tear_down(self.pod)
             return await self._prefetch_until_next_sync(state, plan.requeue_after_s)
         # Actions are slow, so the status that the previous sync produced is written meanwhile.
-        retry_after_s, reported = await asyncio.gather(
-            self._execute_sync_plan(plan.actions, state),
-            self._report_status(state),
-            return_exceptions=True,
-        )
-        if isinstance(retry_after_s, BaseException):
-            raise retry_after_s
-        if isinstance(reported, BaseException):
-            raise reported
+        self._status.report(state)
+        retry_after_s = await self._execute_sync_plan(plan.actions, state)
+        await self._status.wait_for_write()
         if retry_after_s is None:
             return 0.0
         await self._report_status(await self._read_runtime_state())
@@ -325,10 +319,14 @@ class PodWorker:
         self, state: PodRuntimeState, requeue_after_s: float | None
     ) -> float | None:
         """Prefetch only while idle, since the API server may hang. Return the rest of the delay."""
+        if not (containers := self._syncer.containers_to_prefetch(self.pod, state)):
+            return requeue_after_s
         clock = self._node.clock
         started_s = clock.monotonic_s()
         await wait_for_any(
-            self._syncer.prefetch_for_restarts(self.allocated_pod, state, self._cached_pod_ips()),
+            self._syncer.prefetch_for_restarts(
+                self.allocated_pod, containers, self._status.pod_ips
+            ),
             self._wait_for_next_sync(requeue_after_s),
         )
         if requeue_after_s is None:
@@ -377,21 +375,14 @@ class PodWorker:
             self._has_nothing_to_stop = True
             return _UNREADABLE_REQUEUE_S  # Lists omit it only because it cannot be decoded.
         self._has_nothing_to_stop = all(item.state == "exited" for item in state.containers)
-        if self._final_status is None:
+        if self._status.final_status is None:
             await self._stop_containers(state)
             if not self.is_stopping:  # A restore has undone the deletion.
                 return 0.0
-            try:
-                await self._sync_terminated_pod()
-            finally:
-                self.has_stopped.set()
-        elif not self.is_gone and not is_terminal(self.pod):
-            # The informer is behind, or a restore has brought back an older status.
-            await node.patch_pod_status(self.pod, self._final_status)
-        if self.is_deleted or (self._kill_request is not None and self._kill_request.is_eviction):
-            for sandbox in state.sandboxes:
-                await node.runtime.remove_sandbox(sandbox.id)
-            node.remove_pod_logs_and_cached_state(self.pod)
+        try:
+            await self._sync_terminated_pod(state)
+        finally:
+            self.has_stopped.set()
         if self.is_gone:
             return _REMOVED
         # The worker remains while finalizers keep the pod, because it knows the final status.
@@ -425,9 +416,24 @@ class PodWorker:
                 retry_after_s = self._backoff.next_delay_s()
             await wait_at_most(self._needs_sync.wait(), retry_after_s)
 
-    async def _sync_terminated_pod(self) -> None:
-        """Tear down a stopped pod's volumes, and then report its terminal phase."""
-        node, request = self._node, self._kill_request
+    async def _sync_terminated_pod(self, state: PodRuntimeState) -> None:
+        """Free a stopped pod's resources, and report its terminal phase."""
+        if self._status.final_status is None:
+            await self._tear_down_and_set_final_status()
+        is_evicted = self.kill_request is not None and self.kill_request.is_eviction
+        if is_evicted:  # The API server may be on the same full disk.
+            await self._remove_containers_and_logs(state)
+        await self._status.write_final_status()
+        if self.is_deleted and not is_evicted:
+            await self._remove_containers_and_logs(state)
+
+    async def _remove_containers_and_logs(self, state: PodRuntimeState) -> None:
+        for sandbox in state.sandboxes:
+            await self._node.runtime.remove_sandbox(sandbox.id)
+        self._node.remove_pod_logs_and_cached_state(self.pod)
+
+    async def _tear_down_and_set_final_status(self) -> None:
+        node, request = self._node, self.kill_request
         state = await self._read_runtime_state()
         await self._report_status(state, is_forced=True)  # A CSI driver may take long, or fail.
         if request is not None and request.is_temporary and not self.is_deleted:
@@ -438,15 +444,13 @@ class PodWorker:
         has_result = is_terminal(pod) or self._has_succeeded_before_stop
         if request is not None and not request.is_temporary and not has_result:
             pod = request.pod_with_failed_status(pod, rfc3339(node.clock.now()))
-        status = self._generate_status(pod, state, is_final=True)
-        await self._write_status(status, is_forced=True)
-        self._final_status = status
+        self._status.set_final_status(pod, state)
 
     async def _adopt_running_pod(self, state: PodRuntimeState) -> None:
         """Track the IP and volumes of an already running pod, as after an agent restart."""
         if state.ready_sandbox is None:
             return
-        if ips := await self._determine_pod_ips(state):
+        if ips := await self._status.determine_pod_ips(state):
             self._node.track_pod_for_network_policies(self.pod, tuple(ips))
         await self._node.volumes.adopt_running_pod(self.allocated_pod)
 
@@ -458,7 +462,7 @@ class PodWorker:
         Returns the seconds until a failed start is retried, or None if no start failed.
         """
         retry_after_s: float | None = None
-        ips = await self._determine_pod_ips(state)
+        ips = await self._status.determine_pod_ips(state)
         for action in actions:
             try:
                 await self._syncer.execute_action(self.allocated_pod, action, state, ips)
@@ -467,60 +471,10 @@ class PodWorker:
                 retry_after_s = min(error.retry_after_s, retry_after_s or error.retry_after_s)
         return retry_after_s
 
-    async def _determine_pod_ips(self, state: PodRuntimeState) -> list[str]:
-        """Return the IPs of the ready sandbox, or else of the last sandbox that was ready."""
-        sandbox = state.ready_sandbox
-        if sandbox is not None and sandbox.id not in self._ips_by_sandbox:
-            ips = await self._node.runtime.sandbox_ips(sandbox.id)
-            # The runtime puts IPv4 first, and a CNI plugin may assign several of one family.
-            families = dict.fromkeys((*self._node.config.networks.families, *IP_FAMILIES))
-            ordered = (first_of_family(ips, family) for family in families)
-            self._ips_by_sandbox = {sandbox.id: list(filter(None, ordered))}
-        return self._cached_pod_ips()
-
-    def _cached_pod_ips(self) -> list[str]:
-        return next(iter(self._ips_by_sandbox.values()), [])
-
-    def _sync_probes(self, state: PodRuntimeState) -> tuple[frozenset[str], frozenset[str]]:
-        """Update the pod's probes. Return the ids of the started and of the ready containers."""
-        pod_ip = next(iter(self._cached_pod_ips()), self._node.primary_node_ip)
-        return self._node.prober.sync_probes_of_pod(
-            self.pod, state, pod_ip, is_stopping=self.is_stopping
-        )
-
     async def _report_status(self, state: PodRuntimeState, *, is_forced: bool = False) -> None:
-        """Update the pod's probes, and write its status if that has changed."""
-        await self._determine_pod_ips(state)
-        await self._write_status(self._generate_status(self.pod, state), is_forced=is_forced)
-
-    def _generate_status(
-        self, pod: Pod, state: PodRuntimeState, *, is_final: bool = False
-    ) -> PodStatus:
-        if is_terminal(self.pod) and not state.sandboxes and "startTime" not in self.pod["status"]:
-            return self.pod["status"]  # It was rejected.
-        node, ips = self._node, self._cached_pod_ips()
-        started, ready = self._sync_probes(state)
-        if self._kill_request is not None:
-            ready = frozenset()  # Only this takes a pod that is not deleted out of its Services.
-        inputs = PodStatusInputs(
-            node.addresses.addresses,
-            ips,
-            self._waiting_reasons,
-            started,
-            ready,
-            self.is_stopping,
-            is_final,
-            node.config.runtime_name,
-        )
-        status = generate_pod_status(pod, state, inputs, node.clock.now())
-        return self._resizer.add_resize_info_to_status(pod, status)
-
-    async def _write_status(self, status: PodStatus, *, is_forced: bool) -> None:
-        if not self.is_gone and status != (pod := self.pod).get("status"):
-            written = await self._node.patch_pod_status(pod, status, is_forced=is_forced)
-            self._node.metrics.record_pod_start_and_container_exits(pod, status, self._first_seen_s)
-            if self.pod is pod:  # Otherwise the informer has delivered a version that may be newer.
-                self.pod = written
+        await self._status.determine_pod_ips(state)
+        self._status.report(state, is_forced=is_forced)
+        await self._status.wait_for_write()
 
 
 async def wait_until_pods_stop(workers: Sequence[PodWorker], timeout_s: float) -> None:

@@ -1,33 +1,144 @@
-"""A pod's worker reacts to its containers while a prefetch from the API server hangs."""
+"""A pod's worker starts and stops containers whatever the API server does."""
 
 from __future__ import annotations
 
 import asyncio
+from dataclasses import replace
 from typing import TYPE_CHECKING
-from unittest.mock import AsyncMock, MagicMock, patch
+from unittest.mock import AsyncMock, MagicMock
 
-from tests.unit.parts.orchestrator.agent.runtime.test_plan import HEALTHY, instance, pod, sandbox
+import pytest
+from tests.unit.parts.orchestrator.agent.runtime.test_plan import HEALTHY, NOW_NS, instance, sandbox
 
+from decube.kit.clock import SystemClock
+from decube.kit.errors import Unavailable
+from decube.kit.tasks import cancel_and_wait
+from decube.parts.orchestrator.agent.pods.termination import PodKillRequest
 from decube.parts.orchestrator.agent.pods.worker import PodWorker
+from decube.parts.orchestrator.agent.runtime.cri_config import NodeConfig
 from decube.parts.orchestrator.agent.runtime.state import PodRuntimeState
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.api import Pod
+    from collections.abc import AsyncIterator, Callable
+    from pathlib import Path
+
+    from decube.parts.orchestrator.model.api import Container, Pod
+
+PODS = "decube.parts.orchestrator.agent.pods"
 
 
-async def test_a_hanging_prefetch_yields_to_the_next_sync() -> None:
-    async def wake_worker_and_hang(_: Pod) -> None:
-        worker.wake()
-        await asyncio.Event().wait()
+class Lab:
+    """A worker whose pod has one running container, on a node that fails on demand."""
 
-    node = MagicMock()
-    node.references.get_runtime_class_handler = AsyncMock(side_effect=wake_worker_and_hang)
-    node.prober.startup_and_liveness_result.return_value = HEALTHY
-    node.pod_cidrs.detect_outdated_pod_ips.return_value = False
-    target: Pod = {**pod("a"), "metadata": {"uid": "u"}}
-    with patch(f"{PodWorker.__module__}.PodResizer"):
-        worker = PodWorker(node, target, AsyncMock(), lambda _: "", AsyncMock())
-    with patch.object(worker, "_report_status"), patch.object(PodWorker, "allocated_pod", target):
+    def __init__(self, directory: Path) -> None:
+        self.instances = [instance("a")]
+        self.container: Container = {"name": "a", "image": "a"}
+        self.pod: Pod = {
+            "metadata": {"namespace": "default", "name": "a", "uid": "u"},
+            "spec": {"containers": [self.container]},
+        }
+        node = self.node = MagicMock(clock=SystemClock(), waiting_reasons={}, now_ns=lambda: NOW_NS)
+        for name in (
+            "runtime",
+            "volumes",
+            "images",
+            "hooks",
+            "references",
+            "isolation",
+            "apply_network_policies",
+        ):
+            setattr(node, name, AsyncMock())
+        node.config, node.addresses.addresses = NodeConfig(directory, 2**30, ()), ["127.0.0.1"]
+        node.volumes.pod_directory = lambda _: directory
+        node.references.list_services = lambda _: ()
+        node.isolation.ensure_cgroup_and_userns.side_effect = lambda _, config, __: config
+        node.pod_with_ips_in_status = lambda pod, _: pod
+        node.prober.startup_and_liveness_result.return_value = HEALTHY
+        node.prober.sync_probes_of_pod.return_value = (frozenset(), frozenset())
+        node.pod_cidrs.detect_outdated_pod_ips.return_value = False
+        node.read_pod_runtime_state = AsyncMock(
+            side_effect=lambda _: PodRuntimeState([sandbox()], [*self.instances])
+        )
+        node.runtime.create_container.side_effect = self.create
+        node.runtime.stop_container.side_effect = self.exit
+        node.patch_pod_status = AsyncMock()
+        self.accept_writes()
+        self.worker = PodWorker(node, self.pod, AsyncMock(), lambda _: "", AsyncMock())
+        self.task: asyncio.Task[None] | None = None
+
+    def accept_writes(self) -> None:
+        self.node.patch_pod_status.side_effect = lambda pod, status, **_: pod | {"status": status}
+
+    def create(self, *_: object) -> str:
+        self.instances.append(instance("a", attempt=len(self.instances)))
+        return self.instances[-1].id
+
+    def exit(self, *_: object) -> None:
+        self.instances[-1] = replace(self.instances[-1], state="exited")
+        self.worker.wake()
+
+    async def run_until(self, condition: Callable[[], object]) -> None:
+        self.task = self.task or asyncio.create_task(self.worker.run())
         async with asyncio.timeout(10):
-            await worker._sync_admitted_pod(PodRuntimeState([sandbox()], [instance("a")]))
-    node.references.get_runtime_class_handler.assert_awaited_once()
+            while not condition():  # noqa: ASYNC110 - any condition
+                await asyncio.sleep(0.001)
+
+
+@pytest.fixture
+async def lab(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Lab]:
+    monkeypatch.setattr(f"{PODS}.status_manager._WRITE_WAIT_S_MAX", 0.01)
+    monkeypatch.setattr(f"{PODS}.sync.CACHE_REFRESH_S_MAX", 0.01)
+    for module in ("sync", "termination"):
+        monkeypatch.setattr(f"{PODS}.{module}.PodCgroup", MagicMock())
+    created = Lab(tmp_path)
+    yield created
+    if created.task is not None:
+        await cancel_and_wait(created.task)
+
+
+async def hang(*_: object, **__: object) -> None:
+    await asyncio.Event().wait()
+
+
+async def test_a_hanging_prefetch_yields_to_the_next_sync(lab: Lab) -> None:
+    request = lab.node.references.get_runtime_class_handler
+    request.side_effect = hang
+    await lab.run_until(lambda: request.called)
+    lab.worker.wake()
+    await lab.run_until(lambda: request.call_count == 2)
+
+
+async def test_containers_restart_while_the_api_server_hangs(lab: Lab) -> None:
+    """Each restart waited for the timeouts of a status write and of its Secrets."""
+    lab.container["envFrom"] = [{"secretRef": {"name": "a"}}]
+    get_secret = lab.node.references.get_secret
+    get_secret.return_value = {"data": {"KEY": "YQ=="}}
+    await lab.run_until(lambda: get_secret.called)
+    lab.node.patch_pod_status.side_effect = get_secret.side_effect = hang
+    for _ in range(2):
+        lab.exit()
+        await lab.run_until(lambda: lab.instances[-1].state == "running")
+    assert lab.node.runtime.create_container.call_args.args[2].environment["KEY"] == "a"
+
+
+async def test_a_failed_status_write_is_retried(lab: Lab) -> None:
+    lab.node.patch_pod_status.side_effect = Unavailable("down")
+    await lab.run_until(lambda: lab.node.patch_pod_status.called)
+    lab.accept_writes()
+    await lab.run_until(lambda: "status" in lab.worker.pod)
+
+
+async def test_an_eviction_frees_the_disk_without_the_api_server(lab: Lab) -> None:
+    """Nothing was freed, so the node went on to evict all its other pods."""
+    lab.node.patch_pod_status.side_effect = Unavailable("down")
+    lab.worker.kill(PodKillRequest("Evicted", "", is_eviction=True))
+    await lab.run_until(lab.worker.has_stopped.is_set)
+    lab.node.volumes.tear_down.assert_awaited()
+    lab.node.runtime.remove_sandbox.assert_awaited()
+    lab.instances.clear()
+    lab.accept_writes()
+    lab.worker.wake()
+    await lab.run_until(lambda: "status" in lab.worker.pod)
+    status = lab.worker.pod["status"]
+    assert (status["phase"], status["reason"]) == ("Failed", "Evicted")
+    assert status["containerStatuses"][0]["state"]["terminated"]["exitCode"] == 0
