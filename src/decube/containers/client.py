@@ -356,6 +356,7 @@ class ContainerRuntime:
                 cpu_ns=stats.cpu.usage_core_nano_seconds.value,
                 memory_bytes=stats.memory.working_set_bytes.value,
                 disk_bytes=stats.writable_layer.used_bytes.value,
+                inodes=stats.writable_layer.inodes_used.value,
             )
             for stats in response.stats
         ]

@@ -248,3 +248,4 @@ class ContainerStats:
     cpu_ns: int
     memory_bytes: int
     disk_bytes: int
+    inodes: int = 0

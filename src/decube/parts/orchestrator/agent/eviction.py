@@ -10,33 +10,37 @@ writable layer, and the pod's `emptyDir` volumes.
 from __future__ import annotations
 
 import asyncio
+import shutil
+from collections import Counter
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 import structlog
 
+from decube.containers.cgroup_stats import CgroupReader
+from decube.containers.cgroups import PodCgroup
 from decube.kit.errors import DecubeError
 from decube.parts.orchestrator.agent.host_stats import (
+    count_inodes,
     disk_usage_bytes,
     has_disk_pressure,
+    lacks_inodes,
     read_host_memory_usage,
 )
 from decube.parts.orchestrator.agent.pods.termination import PodKillRequest
 from decube.parts.orchestrator.agent.pods.worker import wait_until_pods_stop
 from decube.parts.orchestrator.agent.runtime.cri_config import (
     CONTAINER_NAME_LABEL,
-    POD_NAME_LABEL,
-    POD_NAMESPACE_LABEL,
     POD_UID_LABEL,
 )
 from decube.parts.orchestrator.agent.runtime.logs import pod_log_directory
-from decube.parts.orchestrator.model.metadata import ObjectKey, is_terminating, key_of, uid_of
+from decube.parts.orchestrator.model.metadata import is_terminating, uid_of
 from decube.parts.orchestrator.model.nodes import DISK_PRESSURE, MEMORY_PRESSURE, PID_PRESSURE
 from decube.parts.orchestrator.model.pods import (
     disk_backed_empty_dir_names,
     has_critical_priority,
     is_terminal,
-    phase_of,
 )
 from decube.parts.orchestrator.model.quantities import parse_quantity
 from decube.parts.orchestrator.model.resource_lists import (
@@ -48,6 +52,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable, Mapping
 
     from decube.containers.types import ContainerStats
+    from decube.kit.clock import Clock
     from decube.parts.orchestrator.agent.pods.context import PodWorkerDependencies
     from decube.parts.orchestrator.agent.pods.manager import PodManager
     from decube.parts.orchestrator.model.api import Pod
@@ -55,6 +60,7 @@ if TYPE_CHECKING:
 _AVAILABLE_MEMORY_BYTES_MIN: Final = 100 * 2**20
 _FREE_PIDS_FRACTION_MIN: Final = 0.05
 _PRESSURE_CHECK_INTERVAL_S: Final = 10.0
+_PRESSURE_TRANSITION_PERIOD_S: Final = 300.0
 
 _RESOURCE_NAMES: Final = {
     MEMORY_PRESSURE: "memory",
@@ -62,9 +68,10 @@ _RESOURCE_NAMES: Final = {
     PID_PRESSURE: "pids",
 }
 _SIGNALS: Final = {
-    MEMORY_PRESSURE: "memory.available",
-    DISK_PRESSURE: "nodefs.available",
-    PID_PRESSURE: "pid.available",
+    "memory": "memory.available",
+    "ephemeral-storage": "nodefs.available",
+    "inodes": "nodefs.inodesFree",
+    "pids": "pid.available",
 }
 _LIMIT_CHECK_INTERVAL_S: Final = 30.0
 _CLEANUP_WAIT_S_MAX: Final = 30.0
@@ -72,52 +79,84 @@ _EVICTION: Final = PodKillRequest("Evicted", "", grace_s_max=1.0, is_eviction=Tr
 _log = structlog.get_logger("decube.agent")
 
 
-def detect_node_pressure_conditions(directory: Path) -> frozenset[str]:
-    """Return the node's current pressure conditions, such as `MemoryPressure`."""
-    conditions = set()
-    if read_host_memory_usage().available_bytes < _AVAILABLE_MEMORY_BYTES_MIN:
-        conditions.add(MEMORY_PRESSURE)
-    if has_disk_pressure(directory):
-        conditions.add(DISK_PRESSURE)
-    running = int(Path("/proc/loadavg").read_text().split()[3].partition("/")[2])
-    if running > (1 - _FREE_PIDS_FRACTION_MIN) * int(Path("/proc/sys/kernel/pid_max").read_text()):
-        conditions.add(PID_PRESSURE)
-    return frozenset(conditions)
+class NodePressureTracker:
+    """Measures the node's pressure conditions, such as `MemoryPressure`."""
+
+    def __init__(self, directory: Path, clock: Clock) -> None:
+        self.directory = directory
+        self._clock = clock
+        self._last_observed_s: dict[str, float] = {}
+
+    def observe(self) -> set[str]:
+        """Return the conditions whose threshold is met now."""
+        conditions = set()
+        if read_host_memory_usage().available_bytes < _AVAILABLE_MEMORY_BYTES_MIN:
+            conditions.add(MEMORY_PRESSURE)
+        if has_disk_pressure(self.directory):
+            conditions.add(DISK_PRESSURE)
+        running = int(Path("/proc/loadavg").read_text().split()[3].partition("/")[2])
+        pids_max = int(Path("/proc/sys/kernel/pid_max").read_text())
+        if running > (1 - _FREE_PIDS_FRACTION_MIN) * pids_max:
+            conditions.add(PID_PRESSURE)
+        self._last_observed_s |= dict.fromkeys(conditions, self._clock.monotonic_s())
+        return conditions
+
+    def node_conditions(self) -> frozenset[str]:
+        """Return the conditions of the last five minutes, like `evictionPressureTransitionPeriod`.
+
+        Otherwise the replacement of an evicted pod would come straight back.
+        """
+        self.observe()
+        since_s = self._clock.monotonic_s() - _PRESSURE_TRANSITION_PERIOD_S
+        return frozenset(name for name, at_s in self._last_observed_s.items() if at_s > since_s)
 
 
 async def evict_pods_under_node_pressure(
     node: PodWorkerDependencies,
-    directory: Path,
+    pressure: NodePressureTracker,
     manager: PodManager,
-    reclaim_disk: Callable[[], Awaitable[None]],
+    remove_images: Callable[[], Awaitable[None]],
 ) -> None:
-    """Evict a pod for each pressure condition every 10 seconds, until cancelled.
-
-    Under disk pressure, calls `reclaim_disk` to free space before evicting.
-    """
+    """Evict a pod for each pressure condition every 10 seconds, until cancelled."""
+    remove_containers = partial(_remove_containers_of_terminal_pods, node, manager)
     while True:
         await node.clock.sleep(_PRESSURE_CHECK_INTERVAL_S)
-        for condition in (MEMORY_PRESSURE, DISK_PRESSURE, PID_PRESSURE):
-            if condition not in detect_node_pressure_conditions(directory):
+        for condition, resource in _RESOURCE_NAMES.items():
+            is_disk = condition == DISK_PRESSURE
+            # Like `reclaimNodeLevelResources`. Removed containers leave more images unused.
+            for reclaim in (remove_images, remove_containers, remove_images) if is_disk else ():
+                if condition not in pressure.observe():
+                    break
+                try:
+                    await reclaim()
+                except DecubeError as error:
+                    _log.warning("cannot reclaim disk space", error=error.message)
+            if condition not in pressure.observe():
                 continue
+            starved = "inodes" if is_disk and lacks_inodes(pressure.directory) else resource
             try:
-                if condition == DISK_PRESSURE:
-                    await reclaim_disk()
-                    if DISK_PRESSURE not in detect_node_pressure_conditions(directory):
-                        continue
-                await _evict_pod_to_relieve_pressure(node, condition, manager)
+                await _evict_pod_to_relieve_pressure(node, starved, manager)
             except DecubeError as error:
                 _log.warning("cannot evict a pod", condition=condition, error=error.message)
 
 
-async def _evict_pod_to_relieve_pressure(
-    node: PodWorkerDependencies, condition: str, manager: PodManager
+async def _remove_containers_of_terminal_pods(
+    node: PodWorkerDependencies, manager: PodManager
 ) -> None:
-    """Measure the usage of the starved resource, and evict the first pod in eviction order."""
-    used: dict[ObjectKey, int] = {}
-    for stats in await node.runtime.list_stats():
-        key = (stats.labels.get(POD_NAMESPACE_LABEL, ""), stats.labels.get(POD_NAME_LABEL, ""))
-        used[key] = used.get(key, 0) + _container_usage_of_starved_resource(stats, condition)
+    """Free the writable layers and logs of finished pods, like `DeleteAllUnusedContainers`."""
+    pods = {uid_of(pod): pod for pod in manager.list_terminal_pods()}
+    for instance in await node.runtime.list_containers():
+        pod = pods.get(instance.labels.get(POD_UID_LABEL, ""))
+        if pod is not None and instance.state == "exited":
+            logs = pod_log_directory(pod, node.config.log_root) / instance.name
+            shutil.rmtree(logs, ignore_errors=True)
+            await node.runtime.remove_container(instance.id)
+
+
+async def _evict_pod_to_relieve_pressure(
+    node: PodWorkerDependencies, resource: str, manager: PodManager
+) -> None:
+    """Evict the first pod in eviction order for a starved resource."""
     # A stopped pod has nothing more to free, but keeps its phase while the API server is down.
     workers = {
         uid_of(worker.pod): worker
@@ -125,30 +164,45 @@ async def _evict_pod_to_relieve_pressure(
         if not worker.has_stopped.is_set()
     }
     pods = [pod for pod in manager.list_non_static_pods() if uid_of(pod) in workers]
-    for candidate in pods if condition == DISK_PRESSURE else ():
-        key = key_of(candidate)
-        directories = [
-            pod_log_directory(candidate, node.config.log_root),
-            *_disk_backed_empty_dir_paths(node, candidate).values(),
-        ]
-        used[key] = used.get(key, 0) + await asyncio.to_thread(disk_usage_bytes, *directories)
-    pod = first_pod_to_evict(pods, used, condition)
+    pod = first_pod_to_evict(pods, await _measure_usage(node, pods, resource), resource)
     if pod is not None:
-        message = f"The node was low on resource: {_RESOURCE_NAMES[condition]}."
+        message = f"The node was low on resource: {resource}."
         manager.kill_pod(pod, _EVICTION._replace(message=message, is_disruption=True))
-        node.metrics.increment_counter("evictions", eviction_signal=_SIGNALS[condition])
+        node.metrics.increment_counter("evictions", eviction_signal=_SIGNALS[resource])
         # The pressure lasts until its volumes are deleted, which must not cost another pod.
         await wait_until_pods_stop([workers[uid_of(pod)]], _CLEANUP_WAIT_S_MAX)
 
 
-def first_pod_to_evict(
-    pods: Iterable[Pod], used: Mapping[ObjectKey, int], condition: str
-) -> Pod | None:
+async def _measure_usage(
+    node: PodWorkerDependencies, pods: list[Pod], resource: str
+) -> Mapping[str, int]:
+    """Return the usage of a resource by pod uid."""
+    if resource == "pids":
+        return {uid: _count_threads(uid) for uid in map(uid_of, pods)}
+    used: Counter[str] = Counter()
+    for stats in await node.runtime.list_stats():
+        amounts = {"memory": stats.memory_bytes, "inodes": stats.inodes}
+        used[stats.labels.get(POD_UID_LABEL, "")] += amounts.get(resource, stats.disk_bytes)
+    for pod in pods if resource != "memory" else ():
+        used[uid_of(pod)] += await asyncio.to_thread(
+            count_inodes if resource == "inodes" else disk_usage_bytes,
+            pod_log_directory(pod, node.config.log_root),
+            *_disk_backed_empty_dir_paths(node, pod).values(),
+        )
+    return used
+
+
+def _count_threads(pod_uid: str) -> int:
+    by_driver = (CgroupReader(path).read_stats() for path in PodCgroup(pod_uid).paths())
+    return sum(stats.threads or 0 for stats in by_driver if stats is not None)
+
+
+def first_pod_to_evict(pods: Iterable[Pod], used: Mapping[str, int], resource: str) -> Pod | None:
     """Return the pod to evict first, which may be terminating. None if all are critical."""
 
     def eviction_sort_key(pod: Pod) -> tuple[bool, int, int]:
         requests = resource_list_to_integers(pod_requests(pod["spec"]))
-        above_request = used.get(key_of(pod), 0) - requests.get(_RESOURCE_NAMES[condition], 0)
+        above_request = used.get(uid_of(pod), 0) - requests.get(resource, 0)
         return (above_request <= 0, pod["spec"].get("priority", 0), -above_request)
 
     candidates = [pod for pod in pods if not is_terminal(pod) and not has_critical_priority(pod)]
@@ -159,11 +213,6 @@ def _disk_backed_empty_dir_paths(node: PodWorkerDependencies, pod: Pod) -> dict[
     """Return the paths of a pod's disk-backed `emptyDir` volumes, by name."""
     names = disk_backed_empty_dir_names(pod)
     return {name: node.volumes.pod_volume_directory(pod, name) for name in names}
-
-
-def _container_usage_of_starved_resource(stats: ContainerStats, condition: str) -> int:
-    """Return a container's usage of the resource under pressure; always 0 for `PIDPressure`."""
-    return {MEMORY_PRESSURE: stats.memory_bytes, DISK_PRESSURE: stats.disk_bytes}.get(condition, 0)
 
 
 async def evict_pods_over_storage_limits(node: PodWorkerDependencies, manager: PodManager) -> None:
@@ -183,7 +232,7 @@ async def evict_pods_over_storage_limits(node: PodWorkerDependencies, manager: P
 
 
 def _needs_storage_limit_check(pod: Pod) -> bool:
-    if phase_of(pod) != "Running" or is_terminating(pod) or has_critical_priority(pod):
+    if is_terminal(pod) or is_terminating(pod) or has_critical_priority(pod):
         return False
     return bool(_empty_dir_size_limits(pod)) or any(_container_storage_limits(pod).values())
 

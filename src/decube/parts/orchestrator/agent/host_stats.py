@@ -9,7 +9,10 @@ import os
 from contextlib import suppress
 from functools import cache
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator
 
 _GIB: Final = 2**30
 _EVICTION_THRESHOLD, _GC_START_THRESHOLD, _GC_STOP_THRESHOLD = (
@@ -50,7 +53,16 @@ def image_gc_bytes_to_free(directory: Path) -> int:
 
 def disk_usage_bytes(*directories: Path) -> int:
     """Return the disk usage of directories, like `du`. Symbolic links are not followed."""
-    total, pending = 0, [str(directory) for directory in directories]
+    return sum(stat.st_blocks for stat in _walk_inodes(directories)) * _BLOCK_BYTES
+
+
+def count_inodes(*directories: Path) -> int:
+    """Return the number of inodes in directories, like `du --inodes`."""
+    return sum(1 for _ in _walk_inodes(directories))
+
+
+def _walk_inodes(directories: Iterable[Path]) -> Iterator[os.stat_result]:
+    pending = [str(directory) for directory in directories]
     hard_linked: set[tuple[int, int]] = set()
     while pending:
         with suppress(OSError), os.scandir(pending.pop()) as entries:  # Files can vanish meanwhile.
@@ -58,12 +70,11 @@ def disk_usage_bytes(*directories: Path) -> int:
                 with suppress(OSError):
                     stat = entry.stat(follow_symlinks=False)
                     if (inode := (stat.st_dev, stat.st_ino)) not in hard_linked:
-                        total += stat.st_blocks * _BLOCK_BYTES
+                        yield stat
                     if entry.is_dir(follow_symlinks=False):
                         pending.append(entry.path)
                     elif stat.st_nlink > 1:
                         hard_linked.add(inode)
-    return total
 
 
 def _free_disk_bytes(disk: os.statvfs_result) -> int:

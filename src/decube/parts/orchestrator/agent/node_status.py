@@ -15,9 +15,6 @@ from decube.kit.errors import AlreadyExists, DecubeError, NotFound
 from decube.kit.tasks import run_all, wait_at_most
 from decube.kit.version import product_version
 from decube.model.timestamps import rfc3339
-from decube.parts.orchestrator.agent.eviction import (
-    detect_node_pressure_conditions,
-)
 from decube.parts.orchestrator.agent.host_stats import (
     read_host_memory_usage,
     read_huge_page_capacity,
@@ -54,6 +51,7 @@ if TYPE_CHECKING:
     from decube.containers.client import ContainerRuntime
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.agent.events import NodeEventRecorder
+    from decube.parts.orchestrator.agent.eviction import NodePressureTracker
     from decube.parts.orchestrator.agent.node_addresses import NodeAddressTracker
     from decube.parts.orchestrator.model.api import (
         Lease,
@@ -342,6 +340,7 @@ class NodeStatusBuilder(NamedTuple):
     runtime: str
     directory: Path
     kubelet_port: int
+    pressure: NodePressureTracker
 
     @property
     def memory_bytes(self) -> int:
@@ -403,7 +402,7 @@ class NodeStatusBuilder(NamedTuple):
         if problems:
             reason, message = "KubeletNotReady", "; ".join(problems)
         times = _new_condition_timestamps(now)
-        pressures = detect_node_pressure_conditions(self.directory)
+        pressures = self.pressure.node_conditions()
         status = "False" if problems else "True"
         return [
             *(condition | times for condition in pressure_conditions(pressures)),

@@ -30,6 +30,7 @@ from decube.parts.orchestrator.agent.certificate_rotation import ClientCertifica
 from decube.parts.orchestrator.agent.cluster_networks import ClusterNetworkConfigLoader
 from decube.parts.orchestrator.agent.csi.mounter import CsiVolumePlugin
 from decube.parts.orchestrator.agent.eviction import (
+    NodePressureTracker,
     evict_pods_over_storage_limits,
     evict_pods_under_node_pressure,
 )
@@ -181,8 +182,9 @@ class _NodeAgent:
             problems,
             clock,
         )
+        self._pressure = NodePressureTracker(options.data, clock)
         host = NodeStatusBuilder(
-            options.name, self.addresses, version, options.data, options.health[1]
+            options.name, self.addresses, version, options.data, options.health[1], self._pressure
         )
         dns, runtime_name = (networks.dns_address,), version.partition("://")[0]
         config = NodeConfig(options.logs, host.memory_bytes, dns, networks, runtime_name)
@@ -287,7 +289,7 @@ class _NodeAgent:
             "eviction": partial(
                 evict_pods_under_node_pressure,
                 node,
-                options.data,
+                self._pressure,
                 self._pods,
                 self._collector.remove_images_under_disk_pressure,
             ),

@@ -4,16 +4,23 @@ from __future__ import annotations
 
 import asyncio
 from typing import TYPE_CHECKING
-from unittest.mock import AsyncMock, Mock
+from unittest.mock import AsyncMock, Mock, patch
 
+import pytest
+from tests.unit.parts.orchestrator.agent.runtime.test_plan import instance
+
+from decube.kit.clock import ManualClock
+from decube.kit.errors import Unavailable
 from decube.parts.orchestrator.agent.eviction import (
+    NodePressureTracker,
     _evict_pod_to_relieve_pressure,
     _needs_storage_limit_check,
+    evict_pods_under_node_pressure,
     first_pod_to_evict,
     storage_limit_eviction_message,
 )
 from decube.parts.orchestrator.agent.host_stats import disk_usage_bytes
-from decube.parts.orchestrator.model.nodes import MEMORY_PRESSURE, PID_PRESSURE
+from decube.parts.orchestrator.agent.runtime.cri_config import POD_UID_LABEL
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -31,7 +38,7 @@ def pod(name: str, requested: str = "0", priority: int = 0, phase: str = "Runnin
 
 
 def test_pods_go_in_the_order_of_what_they_use_and_matter() -> None:
-    used = {("default", name): 100 for name in ("modest", "greedy", "important", "system")}
+    used = dict.fromkeys(("modest", "greedy", "important", "system"), 100)
     sandboxes = [
         pod("system", priority=2_000_001_000),
         pod("ended", phase="Failed"),
@@ -40,7 +47,7 @@ def test_pods_go_in_the_order_of_what_they_use_and_matter() -> None:
         pod("greedy", "10"),
     ]
     order = []
-    while (found := first_pod_to_evict(sandboxes, used, MEMORY_PRESSURE)) is not None:
+    while (found := first_pod_to_evict(sandboxes, used, "memory")) is not None:
         order.append(found["metadata"]["name"])
         sandboxes.remove(found)
     assert order == ["greedy", "important", "modest"]
@@ -53,13 +60,13 @@ def test_the_requests_of_sidecars_count() -> None:
         {"name": "proxy", "restartPolicy": "Always", "resources": {"requests": {"memory": "1Ki"}}}
     ]
     greedy = pod("greedy", "10")
-    used = {("default", "with-sidecar"): 100, ("default", "greedy"): 100}
-    assert first_pod_to_evict([with_sidecar, greedy], used, MEMORY_PRESSURE) is greedy
+    used = {"with-sidecar": 100, "greedy": 100}
+    assert first_pod_to_evict([with_sidecar, greedy], used, "memory") is greedy
 
 
 def test_without_processes_the_least_important_pod_goes() -> None:
     sandboxes = [pod("important", priority=10), pod("other")]
-    assert first_pod_to_evict(sandboxes, {}, PID_PRESSURE) is sandboxes[1]
+    assert first_pod_to_evict(sandboxes, {}, "pids") is sandboxes[1]
 
 
 def test_limits_of_storage_count_containers_and_volumes() -> None:
@@ -91,12 +98,12 @@ def test_hard_links_count_once(tmp_path: Path) -> None:
 def test_a_terminating_pod_that_causes_the_pressure_goes_first() -> None:
     greedy = pod("greedy")
     greedy["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z"
-    used = {("default", "greedy"): 10**9}
-    assert first_pod_to_evict([pod("modest", "1Ki"), greedy], used, MEMORY_PRESSURE) is greedy
+    used = {"greedy": 10**9}
+    assert first_pod_to_evict([pod("modest", "1Ki"), greedy], used, "memory") is greedy
 
 
 def test_critical_pods_are_not_evicted_for_storage_limits() -> None:
-    pods = [pod("ordinary"), pod("system", priority=2_000_001_000)]
+    pods = [pod("initializing", phase="Pending"), pod("system", priority=2_000_001_000)]
     for limited in pods:
         limited["spec"]["volumes"] = [{"name": "cache", "emptyDir": {"sizeLimit": "50"}}]
     assert list(map(_needs_storage_limit_check, pods)) == [True, False]
@@ -109,6 +116,80 @@ async def test_an_eviction_waits_for_its_pod_and_the_next_takes_another() -> Non
     node = Mock(runtime=Mock(list_stats=AsyncMock(return_value=[])))
     for worker in workers:
         asyncio.get_running_loop().call_soon(worker.has_stopped.set)
-        await _evict_pod_to_relieve_pressure(node, PID_PRESSURE, manager)
+        await _evict_pod_to_relieve_pressure(node, "pids", manager)
         assert worker.has_stopped.is_set()
         assert manager.kill_pod.call_args.args[0] is worker.pod
+
+
+def disk(*, free_blocks: int = 50, free_inodes: int = 50) -> Mock:
+    return Mock(
+        f_frsize=4096, f_blocks=100, f_bavail=free_blocks, f_files=100, f_favail=free_inodes
+    )
+
+
+async def test_a_condition_outlasts_its_cause_by_five_minutes(tmp_path: Path) -> None:
+    clock = ManualClock()
+    pressure = NodePressureTracker(tmp_path, clock)
+    with patch("os.statvfs", return_value=disk(free_blocks=1)):
+        pressure.observe()
+    with patch("os.statvfs", return_value=disk()):
+        await clock.advance(299)
+        assert "DiskPressure" in pressure.node_conditions() - pressure.observe()
+        await clock.advance(2)
+        assert "DiskPressure" not in pressure.node_conditions()
+
+
+def manager_of(*pods: Pod) -> Mock:
+    has_stopped = Mock(is_set=lambda: False, wait=AsyncMock())
+    workers = [Mock(pod=running, has_stopped=has_stopped) for running in pods]
+    return Mock(workers=lambda: workers, list_non_static_pods=lambda: pods, list_terminal_pods=list)
+
+
+async def check_once(directory: Path, runtime: Mock, manager: Mock, remove_images: Mock) -> None:
+    node = Mock(runtime=runtime, config=Mock(log_root=directory))
+    node.clock.sleep = AsyncMock(side_effect=[None, EOFError])
+    node.volumes.pod_volume_directory = lambda _, name: directory / name
+    pressure = NodePressureTracker(directory, ManualClock())
+    with pytest.raises(EOFError):
+        await evict_pods_under_node_pressure(node, pressure, manager, remove_images)
+
+
+@pytest.mark.parametrize("gc_error", [None, Unavailable("no space left on device")])
+async def test_the_pod_with_most_files_goes_when_inodes_are_low(
+    tmp_path: Path, gc_error: Exception | None
+) -> None:
+    """The pod with most bytes went, and none at all if image GC failed."""
+    large, many = pod("large"), pod("many")
+    for name, owner, sizes in (("large", large, [100_000]), ("many", many, [0, 0, 0])):
+        owner["spec"]["volumes"] = [{"name": name, "emptyDir": {}}]
+        (tmp_path / name).mkdir()
+        for number, size in enumerate(sizes):
+            (tmp_path / name / str(number)).write_bytes(b"x" * size)
+    manager = manager_of(large, many)
+    with patch("os.statvfs", return_value=disk(free_inodes=1)):
+        await check_once(tmp_path, AsyncMock(), manager, AsyncMock(side_effect=gc_error))
+    assert manager.kill_pod.call_args.args[0] is many
+
+
+async def test_the_pod_with_most_threads_goes_when_pids_are_low() -> None:
+    manager = manager_of(pod("modest"), greedy := pod("greedy"))
+    with patch(
+        "decube.containers.cgroup_stats.CgroupReader.read_stats",
+        lambda cgroup: Mock(threads=1000 if "greedy" in cgroup.path else 1),
+    ):
+        await _evict_pod_to_relieve_pressure(Mock(runtime=AsyncMock()), "pids", manager)
+    assert manager.kill_pod.call_args.args[0] is greedy
+
+
+async def test_containers_of_finished_pods_go_before_running_pods(tmp_path: Path) -> None:
+    """A completed Job that had filled the disk cost all running pods."""
+    manager, runtime, full = manager_of(pod("web")), AsyncMock(), disk(free_blocks=1)
+    manager.list_terminal_pods = lambda: [pod("job", phase="Succeeded")]
+    runtime.list_containers.return_value = [
+        instance(uid, "exited", labels={POD_UID_LABEL: uid}) for uid in ("web", "job")
+    ]
+    runtime.remove_container.side_effect = lambda _: full.configure_mock(f_bavail=50)
+    with patch("os.statvfs", return_value=full):
+        await check_once(tmp_path, runtime, manager, AsyncMock())
+    manager.kill_pod.assert_not_called()
+    runtime.remove_container.assert_awaited_once_with("job-0")

@@ -23,6 +23,7 @@ from decube.parts.orchestrator.model.pods import (
     has_critical_priority,
     has_no_containers,
     is_scheduled,
+    is_terminal,
     pvc_name_of_pod_volume,
 )
 from decube.parts.orchestrator.node_state.admission import (
@@ -104,6 +105,10 @@ class PodManager:
         uids = map(uid_of, self._informer.objects.values())
         workers = (self._workers[uid] for uid in uids if uid in self._workers)
         return [worker.allocated_pod for worker in workers if not worker.is_static]
+
+    def list_terminal_pods(self) -> list[Pod]:
+        """Return the node's pods whose result the API server has stored."""
+        return list(filter(is_terminal, self._informer.objects.values()))
 
     def workers(self) -> list[PodWorker]:
         """Return the workers of all pods on this node, including static pods."""
