@@ -9,7 +9,7 @@ from tests.support.nodes.containerd import IMAGE
 from tests.support.nodes.images import Image
 
 from decube.containers.client import ContainerRuntime
-from decube.kit.clock import SystemClock
+from decube.kit.clock import ManualClock
 from decube.parts.orchestrator.agent.garbage_collection import ImageAndLogGarbageCollector
 from decube.parts.orchestrator.agent.runtime.cri_config import NodeConfig
 
@@ -25,17 +25,18 @@ def test_unused_images_go_but_not_that_of_all_pods(containerd: Containerd, tmp_p
     containerd.add(Image(("ARCHIVED=1",)), "localhost/archived:1")
 
     async def free() -> list[str]:
-        runtime = ContainerRuntime(containerd.socket)
+        runtime, clock = ContainerRuntime(containerd.socket), ManualClock()
         cleaning = ImageAndLogGarbageCollector(
             runtime,
             NodeConfig(tmp_path, 2**30, cluster_dns=()),
-            SystemClock(),
+            clock,
             lambda: ["localhost/archived:1"],
         )
         try:
             await cleaning.remove_unused_images(2**40)
             names = [name for image in await runtime.images.all() for name in image.names]
             assert "localhost/other:1" in names, "a new image can stay for a while"
+            await clock.advance(120)
             await cleaning.remove_unused_images(2**40)
             return [name for image in await runtime.images.all() for name in image.names]
         finally:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import math
 import sys
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
@@ -22,6 +23,8 @@ if TYPE_CHECKING:
     from decube.kit.clock import Clock
 
 _INTERVAL_S: Final = 10.0
+_DETECT_INTERVAL_S: Final = 60.0
+_IMAGE_AGE_S_MIN: Final = 120.0
 _LOG_BYTES_MAX: Final = 10 * 2**20
 _LOG_FILES_MAX: Final = 5
 _log = structlog.get_logger("decube.agent")
@@ -42,6 +45,8 @@ class ImageAndLogGarbageCollector:
         self._runtime = runtime
         self._log_root = config.log_root
         self._clock = clock
+        self._detected_at_s = -math.inf
+        self._first_detected_s: dict[str, float] = {}
         self._last_used_s: dict[str, float] = {}
 
     async def run(self) -> None:
@@ -52,6 +57,8 @@ class ImageAndLogGarbageCollector:
                 await self._rotate_logs()
                 if missing := image_gc_bytes_to_free(await self._runtime.images.directory()):
                     await self.remove_unused_images(missing)
+                elif self._clock.monotonic_s() - self._detected_at_s >= _DETECT_INTERVAL_S:
+                    await self._detect_unused_images()
             except DecubeError as error:
                 _log.warning("log rotation or image GC failed", error=error.message)
 
@@ -69,8 +76,16 @@ class ImageAndLogGarbageCollector:
                     file.stem == str(instance.attempt) and file.parent.name == instance.name
                 )
                 if is_its_log and file.parent.parent.name.endswith(f"_{uid}"):
-                    _rotate_log_file(file)
-                    await self._runtime.reopen_log(instance.id)
+                    await self._rotate_log(file, instance.id)
+
+    async def _rotate_log(self, file: Path, container_id: str) -> None:
+        rotated = _rotate_log_file(file)
+        try:
+            await self._runtime.reopen_log(container_id)
+        except DecubeError:
+            if not file.exists():  # noqa: ASYNC240 - a local file
+                rotated.rename(file)  # It would grow without a limit under its new name.
+            raise
 
     async def remove_images_under_disk_pressure(self) -> None:
         """Remove unused images under disk pressure, before any eviction. Raises `DecubeError`."""
@@ -84,37 +99,38 @@ class ImageAndLogGarbageCollector:
 
         Unless `is_urgent`, keeps newly detected images, which a starting pod may need.
         """
-        images, now_s = await self._runtime.images.all(), self._clock.monotonic_s()
-        candidates = {image.id for image in images} if is_urgent else set(self._last_used_s)
+        unused = await self._detect_unused_images()
+        detected_s, used_s = self._first_detected_s, self._last_used_s
+        unused.sort(key=lambda image: (used_s.get(image.id, -math.inf), detected_s[image.id]))
+        for image in unused:
+            if bytes_to_free <= 0:
+                return
+            if not is_urgent and self._detected_at_s - detected_s[image.id] < _IMAGE_AGE_S_MIN:
+                continue
+            name = (*image.names, image.id)[0]
+            _log.info("removing an unused image", image=name)
+            try:
+                await self._runtime.images.remove(image.id)
+            except DecubeError as error:
+                _log.warning("cannot remove an image", image=name, error=error.message)
+            else:
+                bytes_to_free -= image.size_bytes
+
+    async def _detect_unused_images(self) -> list[Image]:
+        """Record which images are new or in use, like `detectImages`. Return the removable ones."""
+        images = await self._runtime.images.all()
         in_use = {instance.image_id for instance in await self._runtime.list_containers()}
         if sandbox_image := await self._runtime.sandbox_image():
             in_use.add(sandbox_image.id)
         for name in self._protected_images():
             if protected := await self._runtime.images.find(name):
                 in_use.add(protected.id)
-        for image in images:
-            if image.id in in_use or image.id not in self._last_used_s:
-                self._last_used_s[image.id] = now_s
-        unused = [
-            image for image in images if image.id in candidates - in_use and not image.is_pinned
-        ]
-        for image in images_to_remove(unused, self._last_used_s, bytes_to_free):
-            _log.info("removing an unused image", image=(*image.names, image.id)[0])
-            await self._runtime.images.remove(image.id)
-            self._last_used_s.pop(image.id, None)
-
-
-def images_to_remove(
-    images: list[Image], last_used_s: dict[str, float], bytes_to_free: int
-) -> list[Image]:
-    """Return the least recently used images whose sizes add up to `bytes_to_free`."""
-    selected = []
-    for image in sorted(images, key=lambda candidate: last_used_s.get(candidate.id, 0.0)):
-        if bytes_to_free <= 0:
-            break
-        selected.append(image)
-        bytes_to_free -= image.size_bytes
-    return selected
+        now_s = self._detected_at_s = self._clock.monotonic_s()
+        ids = {image.id for image in images}
+        used_s = self._last_used_s | dict.fromkeys(in_use, now_s)
+        self._first_detected_s = {id_: self._first_detected_s.get(id_, now_s) for id_ in ids}
+        self._last_used_s = {id_: used_s[id_] for id_ in ids & used_s.keys()}
+        return [image for image in images if image.id not in in_use and not image.is_pinned]
 
 
 def _find_oversized_logs(logs: Path) -> list[Path]:
@@ -125,10 +141,10 @@ def _find_oversized_logs(logs: Path) -> list[Path]:
     return large
 
 
-def _rotate_log_file(file: Path) -> None:
+def _rotate_log_file(file: Path) -> Path:
     """Rename a log to the next numbered suffix, and delete the oldest rotated files."""
     old = sorted(file.parent.glob(f"{file.name}.*"), key=lambda rotated: int(rotated.suffix[1:]))
     last = int(old[-1].suffix[1:]) if old else 0
-    file.rename(file.with_name(f"{file.name}.{last + 1}"))
     for rotated in old[: max(0, len(old) + 2 - _LOG_FILES_MAX)]:
         rotated.unlink(missing_ok=True)
+    return file.rename(file.with_name(f"{file.name}.{last + 1}"))

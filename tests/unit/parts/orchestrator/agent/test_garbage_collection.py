@@ -2,16 +2,21 @@
 
 from __future__ import annotations
 
+import os
 from typing import TYPE_CHECKING
 from unittest.mock import AsyncMock, Mock, patch
 
+import pytest
+from tests.unit.parts.orchestrator.agent.runtime.test_plan import instance
+
 from decube.containers.types import Image
 from decube.kit.clock import ManualClock
+from decube.kit.errors import Unavailable
 from decube.parts.orchestrator.agent.garbage_collection import (
     ImageAndLogGarbageCollector,
     _rotate_log_file,
-    images_to_remove,
 )
+from decube.parts.orchestrator.agent.runtime.cri_config import POD_UID_LABEL
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -25,11 +30,44 @@ def test_old_logs_are_removed(tmp_path: Path) -> None:
     assert {file.read_text() for file in tmp_path.iterdir()} == {"8", "9", "10", "11"}
 
 
-def test_images_go_in_the_order_of_their_last_use() -> None:
-    images = [Image(id=name, names=(), size_bytes=100, user="", is_pinned=False) for name in "abc"]
-    used = {"a": 3.0, "b": 1.0, "c": 2.0}
-    assert [image.id for image in images_to_remove(images, used, 150)] == ["b", "c"]
-    assert images_to_remove(images, used, 0) == []
+async def test_a_log_keeps_its_name_if_the_runtime_cannot_reopen_it(tmp_path: Path) -> None:
+    """It was never rotated again."""
+    log = tmp_path / "default_web_u/a/0.log"
+    log.parent.mkdir(parents=True)
+    log.touch()
+    os.truncate(log, 11 * 2**20)
+    runtime = AsyncMock()
+    runtime.list_containers.return_value = [instance("a", labels={POD_UID_LABEL: "u"})]
+    runtime.reopen_log.side_effect = Unavailable("restarting")
+    collector = ImageAndLogGarbageCollector(runtime, Mock(log_root=tmp_path), ManualClock())
+    with pytest.raises(Unavailable):
+        await collector._rotate_logs()
+    assert log.exists()
+
+
+async def test_images_go_in_the_order_of_their_last_use(tmp_path: Path) -> None:
+    """Use was only recorded while the disk was full, and one failed removal ended all."""
+    runtime, clock, used = AsyncMock(), ManualClock(), ["b", "c", "a"]
+    runtime.images.directory.return_value = tmp_path
+    runtime.images.all.return_value = [
+        Image(id=name, names=(), size_bytes=100, user="", is_pinned=False) for name in "abcd"
+    ]
+
+    async def use_next_image(_: float) -> None:
+        await clock.advance(60)
+        runtime.list_containers.return_value = [Mock(image_id=used.pop(0))]
+
+    collector = ImageAndLogGarbageCollector(runtime, Mock(log_root=tmp_path), clock)
+    with (
+        patch("os.statvfs", return_value=Mock(f_frsize=4096, f_blocks=100, f_bavail=50)),
+        patch.object(clock, "sleep", use_next_image),
+        pytest.raises(IndexError),
+    ):
+        await collector.run()
+    runtime.list_containers.return_value = []
+    runtime.images.remove.side_effect = [Unavailable("busy"), None, None]
+    await collector.remove_unused_images(150)
+    assert [call.args[0] for call in runtime.images.remove.call_args_list] == ["d", "b", "c"]
 
 
 async def test_unused_images_go_when_only_inodes_are_low(tmp_path: Path) -> None:
