@@ -20,6 +20,7 @@ if TYPE_CHECKING:
         SecurityContext,
     )
 
+_USER_ID_MAX: Final = 2**31 - 1
 _APP_ARMOR_NAMES_BY_ANNOTATION: Final = {"runtime/default": "default", "unconfined": "unconfined"}
 _APP_ARMOR_NAMES_BY_TYPE: Final = {"RuntimeDefault": "default", "Unconfined": "unconfined"}
 
@@ -107,6 +108,10 @@ def verify_run_as_non_root(pod: Pod, container: Container, image_user: str) -> N
     if not user.isdecimal():
         message = f'container {name} has runAsNonRoot, but the user "{user}" of its image'
         raise PodConfigError(f"{message} is not a number: set runAsUser")
+    if int(user) > _USER_ID_MAX:  # A runtime may truncate it to 32 bits, and so to root.
+        raise PodConfigError(
+            f"container {name} has runAsNonRoot and image has an invalid user id ({user})"
+        )
 
 
 def _merged_security_context(pod: Pod, container: Container) -> SecurityContext:

@@ -187,7 +187,7 @@ def test_only_a_number_shows_that_a_user_is_not_root() -> None:
     target = pod(securityContext={"runAsNonRoot": True})
     main = target["spec"]["containers"][0]
     verify_run_as_non_root(target, main, "101")
-    for user in ("", "0", "root", "admin"):
+    for user in ("", "0", "root", "admin", "4294967296"):
         with pytest.raises(PodConfigError, match="runAsNonRoot"):
             verify_run_as_non_root(target, main, user)
 
