@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, cast
 from urllib.parse import SplitResult, quote, urljoin, urlsplit
 
 from decube.client.tls import insecure_tls_context
-from decube.kit.errors import DecubeError
+from decube.kit.errors import DecubeError, Invalid
 from decube.kit.grpc.status import RpcError
 from decube.kit.grpc.transport import Call, ConnectOptions, Transport
 from decube.kit.http.messages import (
@@ -60,6 +60,8 @@ async def run_probe_or_hook(
     target: ProbeOrHookTarget,
     timeout_s: float,
     warn: Callable[[str], None] = lambda _: None,
+    *,
+    is_hook: bool = False,
 ) -> str:
     """Run a probe or hook. Return its failure message, "" on success. Raises `DecubeError`.
 
@@ -72,6 +74,9 @@ async def run_probe_or_hook(
         return "" if not code else output.decode(errors="replace")[:_OUTPUT_MAX] or f"exit {code}"
     try:
         async with asyncio.timeout(timeout_s):
+            if is_hook and (http_get := handler.get("httpGet")):
+                # Like `runHTTPHandler`: a hook only has to be delivered.
+                return await _run_http_get_action(http_get, target, warn, accepts_errors=True)
             return await _run_network_probe_action(handler, target, warn)
     except TimeoutError:
         return f"no response within {timeout_s:g} s"
@@ -92,13 +97,13 @@ async def _run_network_probe_action(
 
 
 def _resolve_container_port(port: int | str, container: Container) -> int:
-    """Resolve a port number or the name of a container port. Raises `ValueError`."""
+    """Resolve a port number or the name of a container port. Raises `Invalid`."""
     if isinstance(port, int) or port.isdecimal():
         return int(port)
     for named in container.get("ports", ()):
         if named.get("name") == port:
             return named["containerPort"]
-    raise ValueError(f"the container has no port named {port}")
+    raise Invalid(f"the container has no port named {port}")
 
 
 async def _run_tcp_socket_action(action: TCPSocketAction, target: ProbeOrHookTarget) -> str:
@@ -112,7 +117,11 @@ async def _run_tcp_socket_action(action: TCPSocketAction, target: ProbeOrHookTar
 
 
 async def _run_http_get_action(
-    action: HTTPGetAction, target: ProbeOrHookTarget, warn: Callable[[str], None]
+    action: HTTPGetAction,
+    target: ProbeOrHookTarget,
+    warn: Callable[[str], None],
+    *,
+    accepts_errors: bool = False,
 ) -> str:
     """Run an `httpGet` action. Like the kubelet, it follows redirects only to the same host."""
     port = _resolve_container_port(action["port"], target.container)
@@ -125,7 +134,7 @@ async def _run_http_get_action(
             status, location, body = await _send_http_get(url, headers)
         except (EOFError, MalformedMessage):
             return "the response is not HTTP"
-        if not _SUCCESS_MIN <= status < _ERROR_MIN:
+        if not accepts_errors and not _SUCCESS_MIN <= status < _ERROR_MIN:
             return f"HTTP probe failed with statuscode: {status}"
         if status not in _REDIRECT_STATUSES or not location:
             return ""
@@ -234,7 +243,7 @@ class LifecycleHookRunner:
                     return True
                 # The other actions of a hook are those of a probe.
                 failure = await run_probe_or_hook(
-                    cast("Probe", hook), target, timeout_s or _HOOK_S_MAX
+                    cast("Probe", hook), target, timeout_s or _HOOK_S_MAX, is_hook=True
                 )
         except TimeoutError:
             failure = "it takes longer than the grace period"

@@ -191,7 +191,7 @@ class Prober:
     async def _run_probe_once(
         self, pod: Pod, probe_type: str, probe: Probe, target: ProbeOrHookTarget
     ) -> str | None:
-        """Probe once. Return the failure message, "" on success, None if the runtime is down."""
+        """Probe once. Return the failure message, "" on success, None if it could not run."""
         name = target.container["name"]
 
         def record_warning(warning: str) -> None:
@@ -206,9 +206,11 @@ class Prober:
         except Unavailable:
             return None
         except DecubeError as error:
-            failure = error.message
-        if failure:
-            message = f"{probe_type} probe failed: {failure}"
+            failure, outcome = None, f"errored and resulted in unknown state: {error.message}"
+        else:
+            outcome = f"failed: {failure}" if failure else ""
+        if outcome:
+            message = f"{probe_type} probe {outcome}"
             self._events.record_pod_event(
                 pod, "Unhealthy", message, container=name, is_warning=True
             )

@@ -4,11 +4,16 @@ from __future__ import annotations
 
 import asyncio
 from typing import TYPE_CHECKING, cast
+from unittest.mock import Mock
 
 import pytest
 
 from decube.kit.http.messages import encode_response_head, read_request_head
-from decube.parts.orchestrator.agent.runtime.handlers import ProbeOrHookTarget, run_probe_or_hook
+from decube.parts.orchestrator.agent.runtime.handlers import (
+    LifecycleHookRunner,
+    ProbeOrHookTarget,
+    run_probe_or_hook,
+)
 
 if TYPE_CHECKING:
     from decube.containers.client import ContainerRuntime
@@ -50,3 +55,17 @@ async def test_the_last_response_counts(path: str, failure: str, warning_count: 
         )
     assert result == failure
     assert warnings == ["Probe terminated redirects, Response body: Found"] * warning_count
+
+
+async def test_any_response_completes_a_hook() -> None:
+    """The container was killed."""
+    async with await asyncio.start_server(respond, "127.0.0.1") as server:
+        port = server.sockets[0].getsockname()[1]
+        assert await LifecycleHookRunner(Mock(), Mock()).run_post_start_hook(
+            {"status": {"podIP": "127.0.0.1"}},
+            {
+                "name": "a",
+                "lifecycle": {"postStart": {"httpGet": {"port": port, "path": "broken"}}},
+            },
+            "a-0",
+        )

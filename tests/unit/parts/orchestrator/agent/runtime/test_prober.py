@@ -4,18 +4,21 @@ from __future__ import annotations
 
 import asyncio
 from typing import TYPE_CHECKING, cast
+from unittest.mock import AsyncMock, Mock
 
 import pytest
+from tests.unit.parts.orchestrator.agent.runtime.test_plan import instance
 
 from decube.containers.types import ContainerInstance
 from decube.kit.clock import SystemClock
+from decube.kit.errors import Internal
 from decube.parts.orchestrator.agent.runtime.prober import Prober
 from decube.parts.orchestrator.agent.runtime.state import PodRuntimeState
 
 if TYPE_CHECKING:
     from decube.containers.client import ContainerRuntime
     from decube.parts.orchestrator.agent.events import NodeEventRecorder
-    from decube.parts.orchestrator.model.api import Container, Pod
+    from decube.parts.orchestrator.model.api import Container, Pod, Probe
 
 
 @pytest.mark.parametrize("elapsed_delay_s", [0, 600])
@@ -45,3 +48,19 @@ async def test_probes_follow_the_address_of_the_node(elapsed_delay_s: int) -> No
             await asyncio.wait_for(is_ready.wait(), 30)
         finally:
             prober.close()
+
+
+@pytest.mark.parametrize("probe", [{"exec": {"command": ["curl"]}}, {"tcpSocket": {"port": "no"}}])
+async def test_a_probe_that_cannot_run_restarts_nothing(probe: Probe) -> None:
+    has_event = asyncio.Event()
+    runtime = Mock(exec_sync=AsyncMock(side_effect=Internal("executable file not found")))
+    events = Mock(record_pod_event=lambda *_, **__: has_event.set())
+    prober = Prober(runtime, events, Mock(), SystemClock())
+    container: Container = {"name": "a", "livenessProbe": probe | {"failureThreshold": 1}}
+    pod: Pod = {"metadata": {"uid": "uid"}, "spec": {"containers": [container]}}
+    prober.sync_probes_of_pod(pod, PodRuntimeState([], [instance("a")]), "127.0.0.1")
+    try:
+        await asyncio.wait_for(has_event.wait(), 30)
+        assert not prober.startup_and_liveness_result("a-0").failure
+    finally:
+        prober.close()
