@@ -240,7 +240,7 @@ class PodWorkerDependencies:
         self.prober.remove_pod(uid)
         self.host_ports.untrack_pod(uid)
         self.waiting_reasons.pop(uid, None)
-        self.images.clear_pull_backoff_of_pod(uid)
+        self.images.remove_pod(uid)
         if self._policies is not None:
             self._policies.untrack_pod(uid)
         shutil.rmtree(pod_log_directory(pod, self.config.log_root), ignore_errors=True)

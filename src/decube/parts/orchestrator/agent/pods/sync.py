@@ -119,6 +119,8 @@ class PodSyncer:
         for container in containers:
             with suppress(DecubeError):  # The next sync retries, and a restart reports the error.
                 await self._get_runtime_handler(pod)
+                if container.get("imagePullPolicy") == "Always":
+                    await node.images.get_pull_secrets(pod)
                 for volume in spec.get("volumes", ()):
                     if claim := pvc_name_of_pod_volume(pod, volume):
                         await node.volumes.get_bound_persistent_volume(pod, claim)

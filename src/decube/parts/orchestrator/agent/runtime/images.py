@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import base64
 import binascii
 from fnmatch import fnmatchcase
@@ -11,7 +12,8 @@ import msgspec
 
 from decube.containers.image_names import DOCKER_HUB, pull_failure_reason, registry_of
 from decube.containers.types import RegistryAuth
-from decube.kit.errors import DecubeError
+from decube.kit.errors import DecubeError, Unavailable
+from decube.parts.orchestrator.agent.references import CACHE_REFRESH_S_MAX
 from decube.parts.orchestrator.agent.runtime.state import ContainerStartError
 from decube.parts.orchestrator.model.metadata import namespace_of, uid_of
 
@@ -55,9 +57,12 @@ class ImageManager:
         self._clock = clock
         self._backoffs: dict[str, dict[str, _PullBackoff]] = {}
         """By pod uid and image: another pod may have valid credentials for the same image."""
+        self._pull_secrets: dict[str, dict[str, Mapping[str, str]]] = {}
+        """Their `data` by pod uid and name, for restarts while the API server is down."""
 
-    def clear_pull_backoff_of_pod(self, uid: str) -> None:
-        """Drop the pull backoff of a removed pod."""
+    def remove_pod(self, uid: str) -> None:
+        """Drop the pull backoff and the pull Secrets of a removed pod."""
+        self._pull_secrets.pop(uid, None)
         self._backoffs.pop(uid, None)
 
     def clear_all_pull_backoffs(self) -> list[str]:
@@ -121,13 +126,25 @@ class ImageManager:
         self._events.record_pod_event(pod, "Pulled", message, container=name)
 
     async def _read_pull_credentials(self, pod: Pod, image: str) -> list[RegistryAuth]:
-        auths: list[RegistryAuth] = []
+        secrets, registry = await self.get_pull_secrets(pod), registry_of(image)
+        return [auth for data in secrets for auth in _credentials_from_pull_secret(data, registry)]
+
+    async def get_pull_secrets(self, pod: Pod) -> list[Mapping[str, str]]:
+        """Return the pull Secrets' data, like `getPullSecretsForPod`. Raises `DecubeError`."""
+        cached = self._pull_secrets.setdefault(uid_of(pod), {})
         for reference in pod["spec"].get("imagePullSecrets", ()):
-            secret = await self._references.get_secret(
-                namespace_of(pod), {"name": reference["name"], "optional": True}
-            )
-            auths += _credentials_from_pull_secret(secret.get("data") or {}, registry_of(image))
-        return auths
+            if not (name := reference.get("name")):
+                continue  # Valid, and what Helm charts render for an unset value.
+            try:
+                async with asyncio.timeout(CACHE_REFRESH_S_MAX if name in cached else None):
+                    secret = await self._references.get_secret(
+                        namespace_of(pod), {"name": name, "optional": True}
+                    )
+                cached[name] = secret.get("data") or {}
+            except (Unavailable, TimeoutError):
+                if name not in cached:
+                    raise
+        return list(cached.values())
 
 
 def _credentials_from_pull_secret(data: Mapping[str, str], registry: str) -> list[RegistryAuth]:
