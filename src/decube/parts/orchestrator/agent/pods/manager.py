@@ -48,6 +48,8 @@ if TYPE_CHECKING:
 
 _POLL_INTERVAL_S: Final = 1.0
 _POLLS_PER_RELIST: Final = 5
+_ORPHAN_GRACE_PERIOD_S: Final = 2
+"""As short as the kubelet's: the pod's replacement may be running already."""
 _NODE_SHUTDOWN: Final = PodRejection("NodeShutdown", "the node is shutting down")
 _StatesByPod = dict[str, set[tuple[str, object]]]
 """The id and state of each sandbox and container, by pod uid."""
@@ -331,7 +333,7 @@ class PodManager:
         """Remove a pod that was deleted while no agent was running."""
         pod: Pod = {
             "metadata": {"namespace": namespace, "name": name, "uid": uid},
-            "spec": {"containers": [], "terminationGracePeriodSeconds": 0},
+            "spec": {"containers": [], "terminationGracePeriodSeconds": _ORPHAN_GRACE_PERIOD_S},
         }
         self._start_pod_worker(pod, is_gone=True)
 

@@ -98,7 +98,7 @@ class PodSyncer:
             message = f"Stopping container {name}: it {action.reason}"
             node.events.record_pod_event(pod, "Killing", message, container=name)
             grace_s = termination_grace_period_s(pod) if action.grace_s is None else action.grace_s
-            await stop_container(node, pod, action.instance, grace_s)
+            await stop_container(node, pod, name, action.instance.id, grace_s)
         else:
             # Unmount now, so that other pods can use the volumes of a finished pod.
             await node.volumes.unmount_volumes(pod)
@@ -234,7 +234,7 @@ class PodSyncer:
         node.events.record_pod_event(pod, "Started", f"Container started: {name}", container=name)
         self._waiting_reasons.pop(name, None)
         if not await node.hooks.run_post_start_hook(pod, container, container_id):
-            await node.runtime.stop_container(container_id, termination_grace_period_s(pod))
+            await stop_container(node, pod, name, container_id, termination_grace_period_s(pod))
         if action.previous is not None:
             await self._remove_old_container_instances(pod, name, container_id)
 

@@ -70,7 +70,9 @@ async def stop_pod(
     async def record_event_and_stop_container(instance: ContainerInstance) -> None:
         name = instance.name
         node.events.record_pod_event(pod, "Killing", f"Stopping container {name}", container=name)
-        await stop_container(node, pod, instance, deadline_s - asyncio.get_running_loop().time())
+        await stop_container(
+            node, pod, name, instance.id, deadline_s - asyncio.get_running_loop().time()
+        )
 
     containers, sidecars = containers_in_termination_order(pod, state)
     await asyncio.gather(*map(record_event_and_stop_container, containers))
@@ -82,17 +84,17 @@ async def stop_pod(
 
 
 async def stop_container(
-    node: PodWorkerDependencies, pod: Pod, instance: ContainerInstance, grace_s: float
+    node: PodWorkerDependencies, pod: Pod, name: str, container_id: str, grace_s: float
 ) -> None:
     """Run a container's `preStop` hook, and stop it within the rest of the grace period."""
     loop, spec = asyncio.get_running_loop(), pod["spec"]
     deadline_s, grace_s_min = loop.time() + grace_s, 0.0
     for container in (*spec["containers"], *spec.get("initContainers", ())):
         has_hook = bool(container.get("lifecycle", {}).get("preStop"))
-        if container["name"] == instance.name and has_hook and grace_s > 0:
-            await node.hooks.run_pre_stop_hook(pod, container, instance.id, grace_s)
+        if container["name"] == name and has_hook and grace_s > 0:
+            await node.hooks.run_pre_stop_hook(pod, container, container_id, grace_s)
             grace_s_min = _GRACE_AFTER_HOOK_S_MIN
-    await node.runtime.stop_container(instance.id, max(grace_s_min, deadline_s - loop.time()))
+    await node.runtime.stop_container(container_id, max(grace_s_min, deadline_s - loop.time()))
 
 
 def deletion_grace_period_s(pod: Pod) -> float:

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
+from unittest.mock import Mock, patch
 
+from decube.parts.orchestrator.agent.pods.manager import PodManager
 from decube.parts.orchestrator.agent.pods.termination import deletion_grace_period_s
 
 if TYPE_CHECKING:
@@ -19,3 +21,11 @@ def test_the_grace_period_does_not_depend_on_the_clock_of_the_server() -> None:
     spec: PodSpec = {"terminationGracePeriodSeconds": 60}
     assert deletion_grace_period_s({"metadata": metadata, "spec": spec}) == 5
     assert deletion_grace_period_s({"metadata": {}, "spec": spec}) == 60
+
+
+def test_an_orphaned_pod_gets_its_stop_signal() -> None:
+    """Without a grace period, the runtime sent only SIGKILL."""
+    manager = PodManager(Mock(), Mock(), (), dict)
+    with patch.object(manager, "_start_pod_worker") as start:
+        manager._remove_orphaned_pod("u")
+    assert deletion_grace_period_s(start.call_args.args[0]) == 2

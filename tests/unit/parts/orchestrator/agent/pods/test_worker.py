@@ -142,3 +142,11 @@ async def test_an_eviction_frees_the_disk_without_the_api_server(lab: Lab) -> No
     status = lab.worker.pod["status"]
     assert (status["phase"], status["reason"]) == ("Failed", "Evicted")
     assert status["containerStatuses"][0]["state"]["terminated"]["exitCode"] == 0
+
+
+async def test_pre_stop_runs_after_a_failed_post_start(lab: Lab) -> None:
+    lab.container["lifecycle"] = {"preStop": {"sleep": {"seconds": 1}}}
+    lab.node.hooks.run_post_start_hook.side_effect = [False, True]
+    lab.instances.clear()
+    await lab.run_until(lambda: lab.node.runtime.stop_container.called)
+    lab.node.hooks.run_pre_stop_hook.assert_awaited_once()
