@@ -72,6 +72,8 @@ class PodSyncer:
         resizer: PodResizer,
         require_released_claims: Callable[[Pod], Awaitable[None]],
     ) -> None:
+        self.unhealthy_ids: dict[str, str] = {}
+        """The last instance of each container that was stopped for a failed probe."""
         self._require_released_claims = require_released_claims
         self._resizer = resizer
         self._node = node
@@ -95,6 +97,8 @@ class PodSyncer:
             await self._start_sandbox(pod, action.attempt, state)
         elif isinstance(action, StopContainerAction):
             name = action.instance.name
+            if node.prober.startup_and_liveness_result(action.instance.id).failure:
+                self.unhealthy_ids[name] = action.instance.id
             message = f"Stopping container {name}: it {action.reason}"
             node.events.record_pod_event(pod, "Killing", message, container=name)
             grace_s = termination_grace_period_s(pod) if action.grace_s is None else action.grace_s

@@ -209,7 +209,7 @@ class _ContainerActionPlanner:
             or instance.state == "created"
             or self._state.restart_reason_for_spec_change(container, instance)
             or (
-                should_restart_container(container, policy, instance.exit_code)
+                _should_restart(container, policy, instance, self._state)
                 and not self._check_crash_backoff_and_requeue(instance)
             )
         ):
@@ -235,13 +235,22 @@ class _ContainerActionPlanner:
         )
 
 
+def _should_restart(
+    container: Container, policy: str, exited: ContainerInstance, state: PodRuntimeState
+) -> bool:
+    """Apply the restart policy. A failed probe is a failure even if SIGTERM led to exit code 0."""
+    if exited.id in state.unhealthy_ids and container.get("restartPolicy", policy) != "Never":
+        return True
+    return should_restart_container(container, policy, exited.exit_code)
+
+
 def _has_exited_permanently(container: Container, policy: str, state: PodRuntimeState) -> bool:
     """Return whether a container has exited and will not restart."""
     instance = state.latest_container_instance(container["name"])
     if instance is None or instance.state != "exited":
         return False
     return not (
-        should_restart_container(container, policy, instance.exit_code)
+        _should_restart(container, policy, instance, state)
         or state.restart_reason_for_spec_change(container, instance)
     )
 

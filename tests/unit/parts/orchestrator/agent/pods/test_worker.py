@@ -150,3 +150,17 @@ async def test_pre_stop_runs_after_a_failed_post_start(lab: Lab) -> None:
     lab.instances.clear()
     await lab.run_until(lambda: lab.node.runtime.stop_container.called)
     lab.node.hooks.run_pre_stop_hook.assert_awaited_once()
+
+
+@pytest.mark.parametrize(("policy", "phase"), [("OnFailure", "Running"), ("Never", "Succeeded")])
+async def test_a_failed_probe_restarts_a_container_that_exits_with_zero(
+    lab: Lab, policy: str, phase: str
+) -> None:
+    """A hanging Job that handled SIGTERM counted as complete."""
+    lab.pod["spec"]["restartPolicy"] = policy
+    results = {"a-0": HEALTHY._replace(failure="failed liveness probe"), "a-1": HEALTHY}
+    lab.node.prober.startup_and_liveness_result = results.get
+    runtime = lab.node.runtime
+    await lab.run_until(lambda: runtime.start_container.called or runtime.stop_sandbox.called)
+    await lab.run_until(lambda: lab.worker.pod["status"]["phase"] == phase)
+    assert runtime.start_container.called is (phase == "Running")
