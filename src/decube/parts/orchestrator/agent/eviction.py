@@ -40,6 +40,7 @@ from decube.parts.orchestrator.model.nodes import DISK_PRESSURE, MEMORY_PRESSURE
 from decube.parts.orchestrator.model.pods import (
     disk_backed_empty_dir_names,
     has_critical_priority,
+    is_sidecar,
     is_terminal,
 )
 from decube.parts.orchestrator.model.quantities import parse_quantity
@@ -262,7 +263,9 @@ def storage_limit_eviction_message(
         if 0 < _parse_limit_bytes(limit) < volumes.get(name, 0):
             return f'Usage of EmptyDir volume "{name}" exceeds the limit "{limit}".'
     limits = _container_storage_limits(pod)
-    for name, limit in limits.items():
+    sidecars = filter(is_sidecar, pod["spec"].get("initContainers", ()))
+    for container in (*pod["spec"]["containers"], *sidecars):
+        name, limit = container["name"], limits[container["name"]]
         if 0 < _parse_limit_bytes(limit) < containers.get(name, 0):
             return f'Container {name} exceeded its local ephemeral storage limit "{limit}".'
     total = sum(map(_parse_limit_bytes, limits.values()))

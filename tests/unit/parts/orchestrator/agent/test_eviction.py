@@ -78,6 +78,10 @@ def test_limits_of_storage_count_containers_and_volumes() -> None:
     assert "Container a" in storage_limit_eviction_message(target, {"a": 101}, {})
     assert "total limit" in storage_limit_eviction_message(target, {"a": 60}, {"cache": 50})
     assert storage_limit_eviction_message(pod("free"), {"a": 10**12}, {}) == ""
+    target["spec"]["initContainers"] = [
+        {"name": "init", "resources": {"limits": {"ephemeral-storage": "10"}}}
+    ]
+    assert storage_limit_eviction_message(target, {"init": 50}, {}) == ""
 
 
 def test_the_use_of_a_directory_has_no_files_of_others(tmp_path: Path) -> None:
