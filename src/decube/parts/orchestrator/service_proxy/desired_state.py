@@ -149,12 +149,12 @@ class DesiredProxyState:
         for address in self._claimed_addresses.pop(key, ()):
             if address in frontends:
                 continue
-            if self._owners[address] == key:
+            if self._owners.get(address) == key:
                 del self._owners[address], self.frontends[address]
                 self._dirty.update(dict.fromkeys(self._contenders.pop(address, ())))
                 changed[address] = None
             else:
-                self._contenders[address].discard(key)
+                self._contenders.get(address, set()).discard(key)
         if frontends:
             self._claimed_addresses[key] = tuple(frontends)
         for address, frontend in frontends.items():

@@ -164,3 +164,13 @@ def test_a_slice_that_is_labelled_as_headless_is_ignored(desired: DesiredProxySt
     desired.update_endpoint_slices(changes(headless))
     desired.process_next_dirty_services()
     assert desired.frontends[WEB] == ServiceFrontend(())
+
+
+def test_two_services_can_give_up_an_address_at_once(desired: DesiredProxyState) -> None:
+    """The proxy crashed if the owner was processed first."""
+    ips = {"a": "10.96.0.11", "b": "10.96.0.12"}
+    desired.update_services(changes(*(service(*item, type="LoadBalancer") for item in ips.items())))
+    desired.process_next_dirty_services()
+    desired.update_services([Change(("default", name), None) for name in ips])
+    desired.process_next_dirty_services()
+    assert not desired.frontends
