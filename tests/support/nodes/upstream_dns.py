@@ -30,6 +30,7 @@ class UpstreamDns(asyncio.DatagramProtocol):
         self.address = NameServer("127.0.0.1", 0)
         self.records: dict[str, list[str]] = {}
         self.negative_ttl_s = 60
+        self.soa_ttl_s = 3600
         self.is_silent = False
         self.unanswered = ""
         """A name that this server searches for without end."""
@@ -84,7 +85,9 @@ class UpstreamDns(asyncio.DatagramProtocol):
                     name = record[0].target.to_text().rstrip(".")
         if not any(record.rdtype == asked.rdtype for record in answer.answer):
             start = f"{_START} {self.negative_ttl_s}"
-            answer.authority.append(dns.rrset.from_text("test.", 3600, "IN", "SOA", start))
+            answer.authority.append(
+                dns.rrset.from_text("test.", self.soa_ttl_s, "IN", "SOA", start)
+            )
         return answer
 
 

@@ -262,11 +262,11 @@ def _cache_ttl_s(response: DnsResponse) -> int:
     """Return how long to cache a DNS response; negative responses use the SOA (RFC 2308)."""
     if response.rcode not in (NOERROR, NXDOMAIN):
         return 0
-    ttls = [record.ttl_s for record in response.answers]
+    ttls = [record.ttl_s for record in response.answers + response.authority]
     if response.rcode == NOERROR and response.answers:
         return min(*ttls, _TTL_S_MAX)
     soas = [record for record in response.authority if record.rtype == SOA]
     if not soas:
         return 0
-    ttls += [min(soa.ttl_s, int.from_bytes(soa.data[-4:], "big")) for soa in soas]
+    ttls += [int.from_bytes(soa.data[-4:], "big") for soa in soas]
     return min(*ttls, _NEGATIVE_TTL_S_MAX)

@@ -138,3 +138,13 @@ async def test_many_queries_wait_for_their_turn(two: Two) -> None:
 async def test_without_servers_names_fail(two: Two) -> None:
     two.servers.clear()
     assert await two.ask("www.test") is SERVFAIL_RESPONSE
+
+
+async def test_a_response_expires_with_its_authority_section(two: Two) -> None:
+    """Its TTL became negative, which cannot be encoded, so clients got no response."""
+    two.first.records["alias.test"] = ["300 IN CNAME www.test."]
+    two.first.soa_ttl_s = 30
+    for _ in range(2):
+        response = await two.ask("alias.test", "AAAA")
+        assert [record.ttl_s for record in response.authority] == [30]
+        await two.clock.advance(31)
