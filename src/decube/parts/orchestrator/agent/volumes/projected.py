@@ -267,44 +267,37 @@ class ProjectedFile(NamedTuple):
 
 def write_volume_files_atomically(
     directory: Path, files: Mapping[str, ProjectedFile], now: datetime, group: int
-) -> bool:
-    """Atomically replace the files of a volume, and return whether they have changed.
+) -> None:
+    """Atomically replace the files of a volume, and complete an interrupted write.
 
-    The files become readable for `group`, unless that is -1. Raises `PodConfigError`.
+    The files become readable for `group`, unless that is -1. Raises `PodConfigError`, `OSError`.
     """
-    for name in files:
-        _verify_path_is_in_volume(name)
-    directory.mkdir(parents=True, exist_ok=True)
-    if _read_volume_files(directory) == {name: content.data for name, content in files.items()}:
-        return False
-    new_directory = directory / now.strftime("..%Y_%m_%d_%H_%M_%S.%f")
-    for name, content in files.items():
-        path = new_directory / name
-        path.parent.mkdir(parents=True, exist_ok=True)
-        path.write_bytes(content.data)
-        os.chown(path, content.owner, group)
-        path.chmod(content.mode | (_GROUP_READABLE if group >= 0 else 0))
-    new_directory.mkdir(exist_ok=True)
-    for subdirectory in (directory, *new_directory.glob("**/")):
-        subdirectory.chmod(_DIRECTORY_MODE)  # regardless of the agent's umask
-    old_directory = (
-        (directory / _DATA_LINK).readlink() if (directory / _DATA_LINK).is_symlink() else None
-    )
-    link = directory / "..data_tmp"
-    link.unlink(missing_ok=True)
-    link.symlink_to(new_directory.name)
-    link.replace(directory / _DATA_LINK)
+    files = {_clean_path_in_volume(name): content for name, content in files.items()}
+    if _read_volume_files(directory) != {name: content.data for name, content in files.items()}:
+        new_directory = directory / now.strftime("..%Y_%m_%d_%H_%M_%S.%f")
+        new_directory.mkdir(parents=True, exist_ok=True)
+        for name, content in files.items():
+            path = new_directory / name
+            path.parent.mkdir(parents=True, exist_ok=True)
+            path.write_bytes(content.data)
+            os.chown(path, content.owner, group)
+            path.chmod(content.mode | (_GROUP_READABLE if group >= 0 else 0))
+        for subdirectory in (directory, *new_directory.glob("**/")):
+            subdirectory.chmod(_DIRECTORY_MODE)  # regardless of the agent's umask
+        link = directory / "..data_tmp"
+        link.unlink(missing_ok=True)
+        link.symlink_to(new_directory.name)
+        link.replace(directory / _DATA_LINK)
     visible = {name.partition("/")[0] for name in files}
     for name in visible:
         if not os.path.lexists(directory / name):
             (directory / name).symlink_to(f"{_DATA_LINK}/{name}")
-    for entry in directory.iterdir():
-        # An entry that is not a link is a nested mount point.
-        if entry.is_symlink() and not entry.name.startswith("..") and entry.name not in visible:
+    current = {*visible, _DATA_LINK, (directory / _DATA_LINK).readlink().name}
+    for entry in (entry for entry in directory.iterdir() if entry.name not in current):
+        if entry.is_symlink():
             entry.unlink()
-    if old_directory is not None:
-        shutil.rmtree(directory / old_directory, ignore_errors=True)
-    return True
+        elif entry.name.startswith(".."):  # Any other entry is a nested mount point.
+            shutil.rmtree(entry, ignore_errors=True)
 
 
 def is_volume_populated(directory: Path) -> bool:
@@ -314,17 +307,18 @@ def is_volume_populated(directory: Path) -> bool:
 
 def read_volume_file(directory: Path, name: str) -> bytes:
     """Return the current content of one file of a volume. Raises `OSError`, `PodConfigError`."""
-    _verify_path_is_in_volume(name)
-    return (directory / _DATA_LINK / name).read_bytes()
+    return (directory / _DATA_LINK / _clean_path_in_volume(name)).read_bytes()
 
 
-def _verify_path_is_in_volume(name: str) -> None:
-    """Raise `PodConfigError` unless a path names a file in a volume, like `validatePath`.
+def _clean_path_in_volume(name: str) -> str:
+    """Normalize the path of a file in a volume, like `validatePayload`. Raises `PodConfigError`.
 
     Earlier releases stored pods without validating the paths of certificates and trust bundles.
     """
-    if not name or name.startswith(("/", "..")) or ".." in name.split("/") or "\0" in name:
+    path = os.path.normpath(name)
+    if path == "." or path.startswith(("/", "..")) or ".." in name.split("/") or "\0" in name:
         raise PodConfigError(f"{name!r} is not a valid path for a file in a volume")
+    return path
 
 
 def _read_volume_files(directory: Path) -> dict[str, bytes] | None:

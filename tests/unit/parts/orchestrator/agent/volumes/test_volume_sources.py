@@ -128,3 +128,24 @@ def test_a_volume_is_used_only_on_the_nodes_of_its_affinity() -> None:
     verify_node_affinity(persistent, {"metadata": {"name": "one", "labels": {"zone": "east"}}})
     with pytest.raises(PodConfigError, match="volume data: its nodeAffinity excludes the node two"):
         verify_node_affinity(persistent, {"metadata": {"name": "two", "labels": {"zone": "west"}}})
+
+
+def test_the_paths_of_files_are_normalized(tmp_path: Path) -> None:
+    """A container did not see `./config`, and each resync rewrote the volume."""
+    files = dict.fromkeys(("./config", "a//b"), ProjectedFile(b"1", 0o644))
+    for year in (2026, 2027):
+        write_volume_files_atomically(tmp_path, files, datetime(year, 1, 1, tzinfo=UTC), -1)
+    assert (tmp_path / "config").read_bytes() == (tmp_path / "a/b").read_bytes() == b"1"
+    assert (tmp_path / "..data").readlink().name.startswith("..2026")
+
+
+def test_an_interrupted_write_is_completed(tmp_path: Path) -> None:
+    """The link to a file stayed missing until the content changed."""
+    files, now = {"config": ProjectedFile(b"1", 0o644)}, datetime(2026, 1, 1, tzinfo=UTC)
+    write_volume_files_atomically(tmp_path, files, now, -1)
+    (tmp_path / "mount-point").mkdir()
+    complete = set(tmp_path.iterdir())
+    (tmp_path / "config").unlink()
+    (tmp_path / "..2025").mkdir()
+    write_volume_files_atomically(tmp_path, files, now, -1)
+    assert set(tmp_path.iterdir()) == complete
