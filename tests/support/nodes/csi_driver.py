@@ -172,7 +172,8 @@ def _is_mounted(target: Path) -> bool:
     return f" {target} " in Path("/proc/self/mountinfo").read_text()
 
 
-def _serve(kubelet: Path, name: str) -> list[grpc.Server]:
+def serve(kubelet: Path, name: str) -> list[grpc.Server]:
+    """Start a driver and its registrar."""
     directory = kubelet / "plugins" / name
     endpoint = directory / "csi.sock"
     driver, registrar = (grpc.server(ThreadPoolExecutor(2)) for _ in range(2))
@@ -189,7 +190,7 @@ def _serve(kubelet: Path, name: str) -> list[grpc.Server]:
 
 if __name__ == "__main__":
     signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
-    running = [server for name in sys.argv[2:] for server in _serve(Path(sys.argv[1]), name)]
+    running = [server for name in sys.argv[2:] for server in serve(Path(sys.argv[1]), name)]
     signal.sigwait([signal.SIGTERM])
     for server in running:
         server.stop(None).wait()

@@ -7,13 +7,17 @@ import stat
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
+import structlog
+
 if TYPE_CHECKING:
+    from collections.abc import Iterator
     from pathlib import Path
 
     from decube.parts.orchestrator.model.api import Pod
 
 _FILE_MODE: Final = 0o660
 _DIRECTORY_MODE: Final = _FILE_MODE | 0o110 | stat.S_ISGID
+_log = structlog.get_logger("decube.agent")
 
 
 def pod_fs_group(pod: Pod) -> int:
@@ -21,21 +25,32 @@ def pod_fs_group(pod: Pod) -> int:
     return pod["spec"].get("securityContext", {}).get("fsGroup", -1)
 
 
-def apply_fs_group(volume: Path, group: int, *, on_root_mismatch: bool) -> None:
-    """Give a group ownership of and write access to all files of a volume. Raises `OSError`.
+def apply_fs_group(volume: Path, pod: Pod) -> None:
+    """Give a pod's `fsGroup` ownership of and write access to a volume. Raises `OSError`.
 
-    With `on_root_mismatch`, nothing is changed if the root already has that group and mode.
+    Files that cannot be changed are skipped, as on NFS with `root_squash` or in `.snapshot`.
     """
-    root = volume.stat()
+    root, group = volume.stat(), pod_fs_group(pod)
+    policy = pod["spec"].get("securityContext", {}).get("fsGroupChangePolicy")
     root_matches = root.st_gid == group and root.st_mode & _DIRECTORY_MODE == _DIRECTORY_MODE
-    if on_root_mismatch and root_matches:
+    if policy == "OnRootMismatch" and root_matches:
         return
-    # By descriptors: a running pod that shares the volume can swap in links to the host's files.
-    for _, directories, files, parent in os.fwalk(volume.resolve(), topdown=False):
-        for name in (*files, *directories):
+    last_error = ""
+    for name, parent in _walk_bottom_up(volume.resolve()):
+        try:
             with suppress(FileNotFoundError):
                 _set_file_group_and_mode(name, parent, group)
-    _set_file_group_and_mode(str(volume.resolve()), None, group)
+        except OSError as error:
+            last_error = str(error)
+    if last_error:
+        _log.warning("cannot apply fsGroup to all files", volume=str(volume), error=last_error)
+
+
+def _walk_bottom_up(root: Path) -> Iterator[tuple[str, int | None]]:
+    # By descriptors: a running pod that shares the volume can swap in links to the host's files.
+    for _, directories, files, parent in os.fwalk(root, topdown=False):
+        yield from ((name, parent) for name in (*files, *directories))
+    yield str(root), None
 
 
 def _set_file_group_and_mode(name: str, parent: int | None, group: int) -> None:

@@ -138,8 +138,7 @@ class CsiMounter:
             self._paths.write_volume_data_file(uid, record)
             context = await self._mark_in_use_and_get_publish_context(record)
             capabilities = await driver.node_get_capabilities()
-            security = pod["spec"].get("securityContext", {})
-            fs_group = security.get("fsGroup")
+            fs_group = pod["spec"].get("securityContext", {}).get("fsGroup")
             capability = volume_capability(spec, capabilities, fs_group)
             staging_path = ""
             if STAGE_UNSTAGE_VOLUME in capabilities and not spec.is_ephemeral:
@@ -166,8 +165,7 @@ class CsiMounter:
                 and VOLUME_MOUNT_GROUP not in capabilities
                 and supports_fs_group(spec, csi_driver)
             ):
-                on_root_mismatch = security.get("fsGroupChangePolicy") == "OnRootMismatch"
-                await _apply_fs_group(target_path, fs_group, on_root_mismatch=on_root_mismatch)
+                await _apply_fs_group(target_path, pod)
 
     async def _service_account_tokens_for_driver(
         self, pod: Pod, driver: CSIDriver | None
@@ -303,11 +301,11 @@ def _remove_empty_mount_point(path: Path) -> None:
             path.unlink()
 
 
-async def _apply_fs_group(path: Path, group: int, *, on_root_mismatch: bool) -> None:
+async def _apply_fs_group(path: Path, pod: Pod) -> None:
     try:
-        await asyncio.to_thread(apply_fs_group, path, group, on_root_mismatch=on_root_mismatch)
+        await asyncio.to_thread(apply_fs_group, path, pod)
     except OSError as error:
-        message = f"the files of a volume cannot get the group {group}: {error.strerror}"
+        message = f"the files of a volume cannot get the pod's fsGroup: {error.strerror}"
         raise Internal(message) from error
 
 

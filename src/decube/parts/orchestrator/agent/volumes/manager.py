@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from decube.containers.types import Mount
 from decube.kit.errors import DecubeError, Internal, system_reason
 from decube.parts.orchestrator.agent.csi.volume_spec import pending_node_expansion_size
-from decube.parts.orchestrator.agent.fs_group import apply_fs_group
+from decube.parts.orchestrator.agent.fs_group import apply_fs_group, pod_fs_group
 from decube.parts.orchestrator.agent.mounts import is_selinux_enabled, supports_selinux_labels
 from decube.parts.orchestrator.agent.references import PodConfigError, PodReferencedObjectReader
 from decube.parts.orchestrator.agent.runtime.dns import pod_etc_hosts_content
@@ -221,20 +221,26 @@ class VolumeManager:
     async def _set_up_node_local_pv(
         self, pod: Pod, volume: Volume, persistent: PersistentVolume
     ) -> None:
-        """Prepare a `local` or `hostPath` persistent volume, and apply `fsGroup`."""
+        """Prepare a `local` or `hostPath` PV, and apply its first pod's `fsGroup`."""
         if is_local_path_volume(persistent):
             await self._local.prepare_volume_for_pod(name_of(persistent), uid_of(pod))
         containers = [container["name"] for container in all_containers(pod["spec"])]
         if volume["name"] not in _volume_names_mounted_by_containers(pod, containers):
             return  # A raw or unused device must not be formatted.
         path = await self._mount_if_block_device(pod, volume, persistent)
-        security = pod["spec"].get("securityContext", {})
         is_owned = "local" in persistent["spec"] or is_local_path_volume(persistent)
-        if "fsGroup" in security and is_owned and not is_volume_read_only(volume):
-            on_root_mismatch = security.get("fsGroupChangePolicy") == "OnRootMismatch"
-            await asyncio.to_thread(
-                apply_fs_group, path, security["fsGroup"], on_root_mismatch=on_root_mismatch
-            )
+        needs_group = pod_fs_group(pod) >= 0 and is_owned and not is_volume_read_only(volume)
+        if needs_group and not self._is_claim_used_by_other_pod(pod, volume):
+            await asyncio.to_thread(apply_fs_group, path, pod)
+
+    def _is_claim_used_by_other_pod(self, pod: Pod, volume: Volume) -> bool:
+        claim = pvc_name_of_pod_volume(pod, volume)
+        return any(
+            pvc_name_of_pod_volume(other, used) == claim
+            for uid, other in self._pods.items()
+            if uid != uid_of(pod) and namespace_of(other) == namespace_of(pod)
+            for used in other["spec"].get("volumes", ())
+        )
 
     async def _mount_if_block_device(
         self, pod: Pod, volume: Volume, persistent: PersistentVolume

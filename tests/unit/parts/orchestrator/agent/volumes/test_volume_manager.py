@@ -1,0 +1,157 @@
+"""The volumes of claims are set up and torn down, with a CSI driver that mounts nothing."""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import json
+import os
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from types import SimpleNamespace
+from typing import TYPE_CHECKING, Any
+
+import pytest
+from tests.support.nodes import csi_driver
+from tests.support.waiting import WAIT_S_MAX
+
+from decube.kit.clock import ManualClock
+from decube.kit.errors import NotFound
+from decube.kit.tasks import cancel_and_wait
+from decube.parts.orchestrator.agent.csi.mounter import CsiMounter
+from decube.parts.orchestrator.agent.csi.paths import CsiDirectoryLayout
+from decube.parts.orchestrator.agent.csi.registration import CsiDriverRegistry, CsiNodeWriter
+from decube.parts.orchestrator.agent.references import PodReferencedObjectReader
+from decube.parts.orchestrator.agent.volumes.manager import VolumeManager
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator
+
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+
+Object = dict[str, Any]
+
+
+class Node:
+    """A volume manager, and the API server as far as it needs one."""
+
+    def __init__(self, root: Path) -> None:
+        self.objects: dict[tuple[str, str], Object] = {
+            ("CSIDriver", "disks"): {"spec": {"attachRequired": False}},
+            ("Node", "one"): {"metadata": {"name": "one", "uid": "1"}},
+        }
+        self.patches: list[Object] = []
+        self.events: list[str] = []
+        self.has_driver = asyncio.Event()
+        self.driver = root / "plugins" / "disks"
+        api: Any = self
+        unused: Any = SimpleNamespace()
+        self.clock = clock = ManualClock()
+        paths, writer = CsiDirectoryLayout(root), CsiNodeWriter(api, "one")
+        paths.create_directories()
+        self.registry = CsiDriverRegistry(paths.registry, writer, clock)
+        references = PodReferencedObjectReader(api, unused, {}, clock)
+        csi = CsiMounter(paths, self.registry, writer, references, clock)
+        self.volumes = VolumeManager(
+            root / "agent",
+            references,
+            csi,
+            api,
+            clock,
+            api=api,
+            images=unused,
+            local=unused,
+            node_name="one",
+            cluster_domain="test",
+        )
+
+    async def get(self, kind: ResourceKind[Any], _: str, name: str) -> Object:
+        if (kind.kind, name) not in self.objects:
+            raise NotFound(name)
+        return self.objects[kind.kind, name]
+
+    async def create(self, *_: object) -> None:
+        self.has_driver.set()
+
+    async def patch(
+        self, _kind: object, _namespace: str, _name: str, patch: Object, *_: str
+    ) -> None:
+        self.patches.append(patch)
+
+    def record_pod_event(self, _pod: Object, reason: str, _message: str, **_: bool) -> None:
+        self.events.append(reason)
+
+    def add_claim(self, name: str, handle: str = "", **source: object) -> Object:
+        metadata = {"namespace": "shop", "name": name, "uid": name, "resourceVersion": "1"}
+        source = source or {"csi": {"driver": "disks", "volumeHandle": handle or name}}
+        spec = {"claimRef": metadata, "capacity": {"storage": "2Gi"}, **source}
+        self.objects["PersistentVolume", name] = {"metadata": {"name": name}, "spec": spec}
+        claim = {"metadata": metadata, "spec": {"volumeName": name}, "status": {}}
+        self.objects["PersistentVolumeClaim", name] = claim
+        return claim
+
+    def fault(self, call: str) -> Path:
+        return self.driver / "faults" / f"Node{call}Volume"
+
+    def requests(self) -> list[Object]:
+        (self.driver / "calls").touch()
+        return [json.loads(line) for line in (self.driver / "calls").read_text().splitlines()]
+
+    def calls(self) -> str:
+        names = (request["call"] for request in self.requests())
+        return " ".join(name.removeprefix("Node").removesuffix("Volume") for name in names)
+
+
+@pytest.fixture
+async def node(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Node]:
+    monkeypatch.setattr(csi_driver, "_mount", lambda *_, **__: None)
+    with TemporaryDirectory() as root:  # The path of a socket must be short.
+        made = Node(Path(root))
+        servers = csi_driver.serve(Path(root), "disks")
+        registration = asyncio.create_task(made.registry.run())
+        await asyncio.wait_for(made.has_driver.wait(), WAIT_S_MAX)
+        yield made
+        await cancel_and_wait(registration)
+        for server in servers:
+            server.stop(None).wait()
+
+
+def pod_with(*claims: str, name: str = "web", **security: int) -> Any:  # noqa: ANN401
+    volumes = [
+        {"name": f"v{index}", "persistentVolumeClaim": {"claimName": claim}}
+        for index, claim in enumerate(claims)
+    ]
+    containers = [{"name": "main", "volumeMounts": [{"name": "v0"}]}]
+    spec = {"nodeName": "one", "volumes": volumes, "containers": containers}
+    metadata = {"namespace": "shop", "name": name, "uid": name}
+    return {"metadata": metadata, "spec": {**spec, "securityContext": security}}
+
+
+async def test_fs_group_leaves_the_files_of_a_running_pod_alone(node: Node, tmp_path: Path) -> None:
+    """A backup pod made a database's private files writable for its own group."""
+    node.add_claim("data", local={"path": str(tmp_path)})
+    database, backup = pod_with("data"), pod_with("data", name="backup", fsGroup=os.getgid())
+    await node.volumes.set_up(database)
+    (key := tmp_path / "key").touch(0o600)
+    await node.volumes.set_up(backup)
+    assert key.stat().st_mode & 0o777 == 0o600
+    await node.volumes.tear_down(database)
+    await node.volumes.set_up(backup)
+    assert key.stat().st_mode & 0o777 == 0o660
+
+
+async def test_fs_group_skips_files_that_cannot_be_changed(
+    node: Node, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """One such file kept the pod from starting."""
+
+    def chown(name: str, *_: int, **__: object) -> None:
+        if name != "file":
+            raise OSError(errno.EPERM, "Operation not permitted")
+
+    monkeypatch.setattr(os, "chown", chown)
+    node.add_claim("data", local={"path": str(tmp_path)})
+    (tmp_path / ".snapshot" / "daily").mkdir(parents=True)
+    (tmp_path / "file").touch(0o600)
+    await node.volumes.set_up(pod_with("data", fsGroup=2000))
+    assert (tmp_path / "file").stat().st_mode & 0o777 == 0o660
