@@ -83,7 +83,8 @@ class ClusterDnsZone:
 
     def replace_service_records(self, service: ObjectKey, new: RecordsByName) -> None:
         """Replace all records of a Service."""
-        for name, old in self.records_by_service.pop(service, {}).items():
+        for name, records in self.records_by_service.pop(service, {}).items():
+            old = set(records)
             # Two Services can each have a PTR record for the same pod IP.
             remaining = tuple(record for record in self._records.pop(name) if record not in old)
             if remaining:
@@ -112,10 +113,10 @@ class ClusterDnsZone:
                 return SERVFAIL_RESPONSE
             rcode = NOERROR if name in self._descendant_counts else NXDOMAIN
             return DnsResponse(rcode, (), self._soa, is_authoritative=True)
-        answers = tuple(
-            [record for record in records if record.rtype in (qtype, CNAME) or qtype == ANY]
-        )
-        return DnsResponse(NOERROR, answers, () if answers else self._soa, is_authoritative=True)
+        if qtype != ANY:
+            rtypes = qtype, CNAME
+            records = tuple([record for record in records if record.rtype in rtypes])
+        return DnsResponse(NOERROR, records, () if records else self._soa, is_authoritative=True)
 
     def _update_subdomain_counts(self, name: bytes, delta: int) -> None:
         """Update the number of DNS names below each parent domain of an added or removed name."""
@@ -169,8 +170,7 @@ def _build_service_records(
         endpoints = [endpoint for endpoint in endpoints if endpoint.has_hostname]
     for endpoint in endpoints:
         records.append((endpoint.name, _a_or_aaaa_record(endpoint.ip)))
-        if endpoint.has_hostname:
-            records.append(_ptr_record_for_ip(endpoint.ip, endpoint.name))
+        records.append(_ptr_record_for_ip(endpoint.ip, endpoint.name))
     return records
 
 
@@ -216,17 +216,19 @@ def _external_name_cname_records(name: bytes, external_name: str) -> list[_Named
 def _srv_records_for_ports(
     name: bytes, target: bytes, ports: Iterable[ServicePort | DiscoveryV1EndpointPort]
 ) -> list[_NamedRecord]:
-    """Return an SRV record for each named port."""
-    return [
-        (
-            encode_subdomain_name(f"_{port['name']}._{port.get('protocol', 'TCP')}", name),
-            DnsRecord(
-                b"", SRV, TTL_S, _SRV_HEADER.pack(_SRV_PRIORITY, _SRV_WEIGHT, number) + target
-            ),
-        )
-        for port in ports
-        if port.get("name") and (number := port.get("port"))
-    ]
+    """Return an SRV record for each port, at the Service's name and at the port's, if it has one.
+
+    The specification has only the latter, but CoreDNS has both, and peer discovery relies on that.
+    """
+    records = []
+    for port in ports:
+        if number := port.get("port"):
+            data = _SRV_HEADER.pack(_SRV_PRIORITY, _SRV_WEIGHT, number) + target
+            records.append((name, record := DnsRecord(b"", SRV, TTL_S, data)))
+            if port.get("name"):
+                labels = f"_{port['name']}._{port.get('protocol', 'TCP')}"
+                records.append((encode_subdomain_name(labels, name), record))
+    return records
 
 
 def _resolve_ip_based_pod_name(labels: bytes) -> tuple[DnsRecord, ...] | None:

@@ -74,6 +74,18 @@ def test_addresses_have_names() -> None:
 
     assert name_of("7.0.96.10") == ["web.default.svc.cluster.local."]
     assert name_of("2.1.244.10") == ["cat.pets.default.svc.cluster.local."]
+    assert name_of("3.1.244.10") == ["10-244-1-3.pets.default.svc.cluster.local."]
+
+
+def test_the_name_of_a_service_has_srv_records_for_all_ports() -> None:
+    """It had none, so the members of a StatefulSet did not find their peers."""
+    zone, suffix = zone_of(WEB, PETS), "default.svc.cluster.local"
+    for name, targets in (
+        ("web", ["80 web", "81 web"]),
+        ("pets", ["8080 10-244-1-3.pets", "8080 cat.pets"]),
+    ):
+        expected = [f"0 100 {target}.{suffix}." for target in targets]
+        assert texts(ask(zone, f"{name}.{suffix}", "SRV")) == expected
 
 
 def test_pods_that_are_not_ready_have_names_if_the_service_wants_it() -> None:

@@ -76,4 +76,4 @@ def test_large_responses_are_truncated_to_the_size_of_the_client() -> None:
         answer = ask(zone, "many.default.svc.cluster.local", "A", payload)
         assert answer.flags & dns.flags.TC
         assert len(answer.answer[0]) == count
-    assert len(service_dns_records_by_name(item, slices, zone.domain)) == 201
+    assert len(service_dns_records_by_name(item, slices, zone.domain)) == 401
