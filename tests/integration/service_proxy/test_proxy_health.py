@@ -9,9 +9,12 @@ from typing import TYPE_CHECKING
 
 import pytest
 from tests.support.network.loopback_only import LoopbackOnly
+from tests.support.orchestrator.services import changes, endpoint, service, slice_of
 
 from decube.kit.clock import SystemClock
 from decube.kit.net.ip_families import IPV4
+from decube.parts.orchestrator.service_proxy.desired_state import DesiredProxyState
+from decube.parts.orchestrator.service_proxy.health_checks import HealthCheckNodePortServer
 from decube.parts.orchestrator.service_proxy.proxy_health import ProxyHealthServer
 
 if TYPE_CHECKING:
@@ -49,3 +52,15 @@ async def test_livez_follows_the_rules_but_not_the_node(health: ProxyHealthServe
 @pytest.mark.usefixtures("health")
 async def test_proxy_mode_names_the_mode() -> None:
     assert await get(10249, "/proxyMode") == (200, b"nftables")
+
+
+async def test_a_health_check_node_port_fails_with_the_rules(health: ProxyHealthServer) -> None:
+    """It attracted traffic for an endpoint that the rules did not have."""
+    desired = DesiredProxyState("one")
+    desired.update_services(changes(service(healthCheckNodePort=30000)))
+    desired.update_endpoint_slices(changes(slice_of("web", endpoint("10.244.1.2", "one"))))
+    with closing(HealthCheckNodePortServer(desired, health.is_healthy)) as server:
+        await server.sync()
+        for has_succeeded, status in ((True, 200), (False, 503)):
+            health.record_sync_result(IPV4, has_succeeded=has_succeeded)
+            assert (await get(30000, "/healthz"))[0] == status

@@ -1,7 +1,7 @@
 """Serves the `healthCheckNodePort` of Services, like kube-proxy's `ServiceHealthServer`.
 
 With `externalTrafficPolicy: Local`, a load balancer uses only the nodes that respond with 200,
-which means that they have a ready endpoint. The other nodes respond with 503.
+which means that they have a ready endpoint and up-to-date rules. The other nodes respond with 503.
 """
 
 from __future__ import annotations
@@ -19,13 +19,16 @@ from decube.kit.net.addresses import ALL_INTERFACES
 from decube.kit.net.ip_families import IPV6
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from decube.parts.orchestrator.service_proxy.desired_state import DesiredProxyState
 
 
 class HealthCheckNodePortServer:
     """Listens on the `healthCheckNodePort` of every Service, in one IP family."""
 
-    def __init__(self, desired: DesiredProxyState) -> None:
+    def __init__(self, desired: DesiredProxyState, is_proxy_healthy: Callable[[], bool]) -> None:
+        self._is_proxy_healthy = is_proxy_healthy
         self._desired = desired
         self._listeners: dict[int, asyncio.Server] = {}
         self.errors: dict[int, str] = {}
@@ -54,9 +57,10 @@ class HealthCheckNodePortServer:
         ports = self._desired.health_ports
         key = next((key for key in ports if ports[key] == port), ("", ""))
         count = self._desired.count_local_ready_endpoints(key)
+        is_healthy = self._is_proxy_healthy()
         service = {"namespace": key[0], "name": key[1]}
         body = msgspec.json.encode(
-            {"service": service, "localEndpoints": count, "serviceProxyHealthy": True}
+            {"service": service, "localEndpoints": count, "serviceProxyHealthy": is_healthy}
         )
-        status = HTTPStatus.OK if count else HTTPStatus.SERVICE_UNAVAILABLE
+        status = HTTPStatus.OK if count and is_healthy else HTTPStatus.SERVICE_UNAVAILABLE
         return Response(status, body, headers=(("x-load-balancing-endpoint-weight", str(count)),))

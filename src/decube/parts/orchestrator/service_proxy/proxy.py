@@ -73,9 +73,9 @@ class ServiceProxy:
         self._informers = informers
         self._clock = clock
         self._problems = problems
-        self._proxies = [_SingleStackProxy(node, family) for family in families]
         mode = "nftables" if is_nft_installed() else "userspace"
         self._health = ProxyHealthServer(node, families, mode, clock)
+        self._proxies = [_SingleStackProxy(node, family, self._health) for family in families]
         self._unsynced: set[object] = {nodes, informers.services, informers.slices}
         self._has_synced = asyncio.Event()
         self._saved = NftablesRulesFile(data_directory, TABLE_NAME, problems, clock)
@@ -202,7 +202,7 @@ class ServiceProxy:
 class _SingleStackProxy:
     """The Service proxy for one IP family. Its failures do not affect the other family."""
 
-    def __init__(self, node: str, family: IpFamily) -> None:
+    def __init__(self, node: str, family: IpFamily, health: ProxyHealthServer) -> None:
         self.desired = DesiredProxyState(node, family)
         self.needs_sync = asyncio.Event()
         self.needs_full_sync = False
@@ -211,7 +211,7 @@ class _SingleStackProxy:
         self.errors_by_service: dict[ObjectKey, str] = {}
         """An error message for each Service that is not fully proxied."""
         self._proxier = NftablesProxier() if is_nft_installed() else UserspaceProxier()
-        self._health_checks = HealthCheckNodePortServer(self.desired)
+        self._health_checks = HealthCheckNodePortServer(self.desired, health.is_healthy)
 
     async def sync(self) -> None:
         """Sync the proxy rules and health check ports with the Services, and record errors."""

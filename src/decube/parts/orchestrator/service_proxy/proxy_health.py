@@ -83,6 +83,10 @@ class ProxyHealthServer:
         if has_succeeded:
             self._last_updated = rfc3339(self._clock.now())
 
+    def is_healthy(self) -> bool:
+        """Return whether the rules of all IP families are up to date."""
+        return all(self._is_synced_by_family.values())
+
     def update_node(self, changes: Iterable[Change[Node]]) -> None:
         """Record whether this node is being removed."""
         for (_, name), node in changes:
@@ -94,7 +98,7 @@ class ProxyHealthServer:
             return Response(body=self._mode.encode(), media_type=_TEXT)
         if request.path not in ("/healthz", "/livez"):
             return Response(HTTPStatus.NOT_FOUND, b"404 page not found\n", _TEXT)
-        is_available = all(self._is_synced_by_family.values())
+        is_available = self.is_healthy()
         health = {
             "lastUpdated": self._last_updated,
             "currentTime": rfc3339(self._clock.now()),
