@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 from contextlib import suppress
 from pathlib import Path
@@ -19,8 +20,9 @@ if TYPE_CHECKING:
 _ENTRY: Final = re.compile(
     r" dst=(\S+) sport=\d+ dport=(\d+) .*?\bsrc=(\S+) dst=\S+ sport=(\d+) dport=\d+"
 )
-_CLOSE_WAIT_TIMEOUT: Final = Path("/proc/sys/net/netfilter/nf_conntrack_tcp_timeout_close_wait")
+_SYSCTLS: Final = Path("/proc/sys/net/netfilter")
 _CLOSE_WAIT_S_KERNEL_DEFAULT, _CLOSE_WAIT_S = "60", "3600"
+_ENTRIES_PER_CPU, _ENTRIES_MIN, _ENTRIES_MAX = 32_768, 131_072, 1_048_576
 
 
 class ConntrackEntry(NamedTuple):
@@ -30,14 +32,23 @@ class ConntrackEntry(NamedTuple):
     endpoint: str
 
 
-def increase_tcp_close_wait_timeout() -> None:
-    """Keep the NAT of half-closed TCP connections for an hour, as kube-proxy does.
+def set_conntrack_sysctls() -> None:
+    """Enlarge the table, and keep half-closed connections for an hour, as kube-proxy does.
 
-    Leaves the sysctl unchanged if an administrator has set it, or if it is not writable.
+    A larger table, a timeout that an administrator has set, and read-only sysctls stay unchanged.
     """
+    entries = min(max(_ENTRIES_PER_CPU * (os.cpu_count() or 1), _ENTRIES_MIN), _ENTRIES_MAX)
     with suppress(OSError):
-        if _CLOSE_WAIT_TIMEOUT.read_text().strip() == _CLOSE_WAIT_S_KERNEL_DEFAULT:
-            _CLOSE_WAIT_TIMEOUT.write_text(_CLOSE_WAIT_S)
+        for name, minimum in (
+            ("nf_conntrack_max", entries),
+            ("nf_conntrack_buckets", entries // 4),
+        ):
+            if 0 < int((_SYSCTLS / name).read_text()) < minimum:  # 0 means no limit
+                (_SYSCTLS / name).write_text(str(minimum))
+    with suppress(OSError):
+        close_wait = _SYSCTLS / "nf_conntrack_tcp_timeout_close_wait"
+        if close_wait.read_text().strip() == _CLOSE_WAIT_S_KERNEL_DEFAULT:
+            close_wait.write_text(_CLOSE_WAIT_S)
 
 
 async def clean_stale_conntrack_entries(

@@ -18,7 +18,7 @@ from decube.kit.errors import Unavailable
 from decube.parts.orchestrator.service_proxy.change_set import NftablesChangeSet
 from decube.parts.orchestrator.service_proxy.conntrack import (
     clean_stale_conntrack_entries,
-    increase_tcp_close_wait_timeout,
+    set_conntrack_sysctls,
 )
 from decube.parts.orchestrator.service_proxy.netlink import (
     can_send_elements_by_netlink,
@@ -145,7 +145,7 @@ class NftablesProxier:
             await _commit_transactions_pipelined(deltas, asyncio.ensure_future(creation))
         if is_full_sync:
             # Only now has the kernel loaded conntrack for certain.
-            increase_tcp_close_wait_timeout()
+            set_conntrack_sysctls()
         self.is_synced = True
 
     def _render_full_sync_scripts(
