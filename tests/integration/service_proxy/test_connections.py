@@ -140,6 +140,8 @@ def test_a_load_balancer_serves_its_port_on_nodes_and_its_address(cluster: Clust
     assert responses(cluster.pods[1], "192.0.2.1", 80).keys() == every
     with pytest.raises(TimeoutError):
         ask(second, first.address, 80)
+    with pytest.raises(TimeoutError):  # The node's own connections bypassed the ranges.
+        ask(first, first.address, 80)
 
 
 def test_external_ips_reach_pods(cluster: Cluster) -> None:

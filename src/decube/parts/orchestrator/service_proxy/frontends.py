@@ -8,10 +8,11 @@ concatenation syntax of nftables: `10.96.0.10 . 6 . 80` (IP, protocol, port) for
 from __future__ import annotations
 
 import re
-from ipaddress import ip_network
+from ipaddress import ip_address, ip_network
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.kit.net.ip_families import IPV4, IPV6, first_of_family, ip_family_of
+from decube.parts.orchestrator.model.metadata import annotations_of
 from decube.parts.orchestrator.model.protocols import PROTOCOLS
 from decube.parts.orchestrator.service_proxy.endpoint_selection import (
     canonical_ip,
@@ -25,6 +26,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import EndpointSlice, Service, ServicePort, ServiceSpec
 
 _AFFINITY_TIMEOUT_S_DEFAULT: Final = 10_800
+_SOURCE_RANGES_ANNOTATION: Final = "service.beta.kubernetes.io/load-balancer-source-ranges"
 _OCTET: Final = r"(?:25[0-5]|2[0-4]\d|1\d\d|[1-9]?\d)"
 _PORT: Final = r"(?:[1-9]\d{0,3}|[1-5]\d{4}|6[0-4]\d{3}|65[0-4]\d\d|655[0-2]\d|6553[0-5])"
 _ADDRESS: Final = {
@@ -72,7 +74,7 @@ def build_service_frontends(
 ) -> tuple[dict[str, ServiceFrontend], set[str]]:
     """Return the endpoints for each address of a Service, and its endpoint IPs on this node.
 
-    Raises `ValueError` for an invalid IPv6 address.
+    Raises `ValueError` for an invalid IPv6 address or source range.
     """
     frontends: dict[str, ServiceFrontend] = {}
     local_ips: set[str] = set()
@@ -100,15 +102,13 @@ def build_service_frontends(
 
 
 def validate_frontends(frontends: Mapping[str, ServiceFrontend], family: IpFamily) -> None:
-    """Raise `ValueError` for an IP, port or CIDR that would be invalid in an nftables rule."""
+    """Raise `ValueError` for an IP or port that would be invalid in an nftables rule."""
     is_valid = _ADDRESS[family].fullmatch
     for address, frontend in frontends.items():
         for target in (address, *frontend.endpoints, *(frontend.external_endpoints or ())):
             if not is_valid(target):
                 host, *_, port = target.split(" . ")
                 raise ValueError(f"{host} with port {port} is not a valid {family} address")
-        for cidr in frontend.source_ranges:
-            ip_network(cidr, strict=False)
 
 
 def canonical_ips_of_family(ips: Iterable[str], family: IpFamily) -> tuple[str, ...]:
@@ -148,12 +148,27 @@ def _external_frontends(
             yield f"{ip} . {protocol} . {port['nodePort']}", frontend
     if spec.get("type") != "LoadBalancer":
         return
-    if cidrs := spec.get("loadBalancerSourceRanges"):
-        ranges = tuple(cidr.strip() for cidr in cidrs if ip_family_of(cidr) == node.family)
+    ips = _load_balancer_frontend_ips(service, node)
+    if not (cidrs := _load_balancer_source_ranges(service)):
+        yield from ((ip + suffix, frontend) for ip in ips)
+        return
+    ranges = tuple(cidr.strip() for cidr in cidrs if ip_family_of(cidr) == node.family)
+    networks = [ip_network(cidr, strict=False) for cidr in ranges]
+    allows_node = any(ip_address(ip) in network for ip in node.addresses for network in networks)
+    for ip in ips:
+        # A node that holds the IP also uses it as the source of its own connections to it.
+        allowed = frontend._replace(source_ranges=(*ranges, ip) if allows_node else ranges)
         # kube-proxy leaves a family without ranges open, and relies on the cloud's firewall.
-        frontend = frontend._replace(source_ranges=ranges) if ranges else DROPPING_FRONTEND
-    for ip in _load_balancer_frontend_ips(service, node):
-        yield ip + suffix, frontend
+        yield ip + suffix, allowed if ranges else DROPPING_FRONTEND
+
+
+def _load_balancer_source_ranges(service: Service) -> list[str]:
+    """Return the allowed CIDRs, like `GetLoadBalancerSourceRanges`; none if all are allowed."""
+    spec = service["spec"]
+    # The annotation is for the load balancer, which may be another program.
+    annotations = {} if spec.get("loadBalancerClass") else annotations_of(service)
+    annotated = annotations.get(_SOURCE_RANGES_ANNOTATION, "").replace(",", " ").split()
+    return spec.get("loadBalancerSourceRanges") or annotated
 
 
 def _load_balancer_frontend_ips(service: Service, node: ProxyNodeConfig) -> tuple[str, ...]:

@@ -197,6 +197,7 @@ def _nft_scripts_for_optional_features(family: IpFamily) -> dict[OptionalService
     syntax, table = NFTABLES_SYNTAX[family], service_table_name(family)
     ip, frontend = syntax.ip, syntax.ip_protocol_port_set_type
     frontend_and_client = f"{ip} daddr . {syntax.header_protocol} . th dport . {ip} saddr"
+    firewall = f"{syntax.destination_expression} @restricted {frontend_and_client} != @sources drop"
     return {
         OptionalServiceFeature.AFFINITY: (
             f"add map {table} endpoint_ids {{ type {frontend} . classid : classid; }}\n"
@@ -210,8 +211,8 @@ def _nft_scripts_for_optional_features(family: IpFamily) -> dict[OptionalService
             f"add set {table} restricted {{ type {frontend}; }}\n"
             f"add set {table} sources"
             f" {{ type {frontend} . {syntax.address_type}; flags interval; }}\n"
-            f"insert rule {table} arriving {syntax.destination_expression} @restricted"
-            f" {frontend_and_client} != @sources drop\n"
+            f"insert rule {table} arriving {firewall}\n"
+            f"insert rule {table} own {firewall}\n"
         ),
         OptionalServiceFeature.REJECTION: f"insert rule {table} refuse reject\n",
     }

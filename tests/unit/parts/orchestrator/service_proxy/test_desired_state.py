@@ -174,3 +174,16 @@ def test_two_services_can_give_up_an_address_at_once(desired: DesiredProxyState)
     desired.update_services([Change(("default", name), None) for name in ips])
     desired.process_next_dirty_services()
     assert not desired.frontends
+
+
+def test_source_ranges_can_be_an_annotation(desired: DesiredProxyState) -> None:
+    """It was ignored, so the load balancer was open. An allowed node may use its IP as a source."""
+    made = service(type="LoadBalancer")
+    made["status"]["loadBalancer"] = {"ingress": [{"ip": "192.0.2.1"}]}
+    made["metadata"]["annotations"] = {
+        "service.beta.kubernetes.io/load-balancer-source-ranges": "10.1.0.0/16, 10.99.0.0/24"
+    }
+    desired.update_services(changes(made))
+    desired.process_next_dirty_services()
+    ranges = desired.frontends["192.0.2.1 . 6 . 80"].source_ranges
+    assert ranges == ("10.1.0.0/16", "10.99.0.0/24", "192.0.2.1")
