@@ -6,6 +6,7 @@ kubelet's plugin manager, the agent asks it for the driver's name and endpoint, 
 
 from __future__ import annotations
 
+import asyncio
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final, NamedTuple
 
@@ -164,6 +165,7 @@ class CsiNodeWriter:
         self._name = name
         self._drivers: list[CSINodeDriver] | None = None
         self._in_use: list[str] | None = None
+        self._in_use_lock = asyncio.Lock()
 
     def force_next_write(self) -> None:
         """Force the next write of the CSINode and `volumesInUse`, as after a Node is recreated."""
@@ -210,10 +212,12 @@ class CsiNodeWriter:
 
     async def write_volumes_in_use(self, volumes: list[str]) -> None:
         """Write `status.volumesInUse`, which keeps volumes attached. Raises `DecubeError`."""
-        if volumes != self._in_use:
-            patch = {"status": {"volumesInUse": volumes or None}}
-            await self._api.patch(NODES, "", self._name, patch, "status")
-            self._in_use = volumes
+        async with self._in_use_lock:  # An older list must not overtake a newer one.
+            if volumes != self._in_use:
+                self._in_use = None  # A failed or cancelled request may still take effect.
+                patch = {"status": {"volumesInUse": volumes or None}}
+                await self._api.patch(NODES, "", self._name, patch, "status")
+                self._in_use = volumes
 
 
 def _build_csi_node_driver_entry(name: str, node_info: NodeGetInfoResponse) -> CSINodeDriver:

@@ -77,6 +77,7 @@ class Node:
         self, _kind: object, _namespace: str, _name: str, patch: Object, *_: str
     ) -> None:
         self.patches.append(patch)
+        await asyncio.sleep(0)  # the response
 
     def record_pod_event(self, _pod: Object, reason: str, _message: str, **_: bool) -> None:
         self.events.append(reason)
@@ -155,3 +156,15 @@ async def test_fs_group_skips_files_that_cannot_be_changed(
     (tmp_path / "file").touch(0o600)
     await node.volumes.set_up(pod_with("data", fsGroup=2000))
     assert (tmp_path / "file").stat().st_mode & 0o777 == 0o660
+
+
+async def test_volumes_in_use_are_written_again_after_a_cancelled_write(tmp_path: Path) -> None:
+    """The volume of a pod that was deleted during that write was never detached."""
+    api: Any = Node(tmp_path)
+    writer = CsiNodeWriter(api, "one")
+    await writer.write_volumes_in_use([])
+    write = asyncio.create_task(writer.write_volumes_in_use(["disk"]))
+    await asyncio.sleep(0)
+    await cancel_and_wait(write)
+    await writer.write_volumes_in_use([])
+    assert [patch["status"]["volumesInUse"] for patch in api.patches] == [None, ["disk"], None]
