@@ -3,7 +3,8 @@
     python -m tests.support.nodes.csi_driver KUBELET NAME...
 
 It registers under each name. Below `KUBELET/plugins/NAME`, `data` has the volumes, and `calls` a
-line for each request. A call fails while `faults` has a file with its name.
+line for each request. A call fails while `faults` has a file with its name, which may
+contain the name of a status code.
 """
 
 from __future__ import annotations
@@ -41,8 +42,8 @@ class Driver(csi_pb2_grpc.NodeServicer):
         name = type(request).__name__.removesuffix("Request")
         with (self._directory / "calls").open("a") as file:
             print(json.dumps({"call": name, **MessageToDict(request)}), file=file)
-        if (self._directory / "faults" / name).exists():
-            context.abort(grpc.StatusCode.INTERNAL, f"{name} has a fault")
+        if (fault := self._directory / "faults" / name).exists():
+            context.abort(grpc.StatusCode[fault.read_text() or "INTERNAL"], f"{name} has a fault")
 
     def NodeGetInfo(  # noqa: N802
         self,

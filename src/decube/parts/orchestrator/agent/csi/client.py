@@ -5,15 +5,30 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from decube.containers.rpc import CALL_S_MAX, SocketClient
+from decube.kit.grpc.status import RpcError, StatusCode
 from decube.pb.csi import csi_pb2 as pb
 
 if TYPE_CHECKING:
     from pathlib import Path
 
+    from decube.kit.errors import DecubeError
+
 STAGE_UNSTAGE_VOLUME: Final = pb.NodeServiceCapability.RPC.STAGE_UNSTAGE_VOLUME
 VOLUME_MOUNT_GROUP: Final = pb.NodeServiceCapability.RPC.VOLUME_MOUNT_GROUP
 EXPAND_VOLUME: Final = pb.NodeServiceCapability.RPC.EXPAND_VOLUME
 SINGLE_NODE_MULTI_WRITER: Final = pb.NodeServiceCapability.RPC.SINGLE_NODE_MULTI_WRITER
+_UNCERTAIN_CODES: Final = (
+    StatusCode.CANCELLED,
+    StatusCode.DEADLINE_EXCEEDED,
+    StatusCode.UNAVAILABLE,
+    StatusCode.RESOURCE_EXHAUSTED,
+    StatusCode.ABORTED,
+)
+
+
+def is_final_error(error: DecubeError) -> bool:
+    """Return whether a failed call is certainly not in progress any more, like `isFinalError`."""
+    return isinstance(error.__cause__, RpcError) and error.__cause__.code not in _UNCERTAIN_CODES
 
 
 class CsiDriverClient:

@@ -3,6 +3,9 @@
 A volume is staged once on the node, and published for each pod. The only state is in the
 `vol_data.json` files, so a restarted agent can resume at any point. A missing or failing driver
 delays the start or the termination of a pod.
+
+Only calls that may have had an effect are undone: a driver that rejects a volume, for example
+because it does not exist, would also reject its unmount for ever.
 """
 
 from __future__ import annotations
@@ -20,6 +23,7 @@ from decube.parts.orchestrator.agent.csi.client import (
     EXPAND_VOLUME,
     STAGE_UNSTAGE_VOLUME,
     VOLUME_MOUNT_GROUP,
+    is_final_error,
 )
 from decube.parts.orchestrator.agent.csi.paths import CsiDirectoryLayout, CsiVolumeData
 from decube.parts.orchestrator.agent.csi.registration import CsiDriverRegistry, CsiNodeWriter
@@ -35,7 +39,7 @@ from decube.parts.orchestrator.agent.csi.volume_spec import (
     volume_capability,
 )
 from decube.parts.orchestrator.agent.fs_group import apply_fs_group
-from decube.parts.orchestrator.agent.mounts import make_mount_shared
+from decube.parts.orchestrator.agent.mounts import is_mount_point, make_mount_shared
 from decube.parts.orchestrator.model.metadata import is_terminating, uid_of
 from decube.parts.orchestrator.model.quantities import parse_quantity
 from decube.parts.orchestrator.model.volumes import csi_volume_name_in_node_status
@@ -117,9 +121,8 @@ class CsiMounter:
 
     def mounted_target_path(self, uid: str, name: str) -> Path:
         """Return the target path of a pod's volume. Raises `Unavailable` if it is not mounted."""
-        for _, record in self._paths.read_volume_data_files(uid):
-            if record.spec_vol_id == name:
-                return self._paths.target_path(uid, record)
+        if record := self._paths.read_volume_data_file(uid, name):
+            return self._paths.target_path(uid, record)
         raise Unavailable(f"the volume {name} is not mounted")
 
     async def _stage_and_publish_volume(
@@ -132,10 +135,13 @@ class CsiMounter:
     ) -> None:
         uid, record = uid_of(pod), spec.record
         async with self._volume_lock(record):
-            if is_remount and not self._paths.has_volume_data_file(uid, record):
+            saved = self._paths.read_volume_data_file(uid, record.spec_vol_id)
+            if is_remount and saved is None:
                 return  # The pod has terminated.
             driver = self._drivers.get_client_or_raise(record.driver_name)
-            self._paths.write_volume_data_file(uid, record)
+            if saved is None:
+                saved = msgspec.structs.replace(record, is_unpublished=True)
+                self._paths.write_volume_data_file(uid, saved)
             context = await self._mark_in_use_and_get_publish_context(record)
             capabilities = await driver.node_get_capabilities()
             fs_group = pod["spec"].get("securityContext", {}).get("fsGroup")
@@ -159,7 +165,14 @@ class CsiMounter:
                 | await self._references.get_decoded_secret_data(spec.publish_secret),
                 volume_context=attributes,
             )
-            await driver.node_publish_volume(request)
+            if saved.is_unpublished:
+                self._paths.write_volume_data_file(uid, record)
+            try:
+                await driver.node_publish_volume(request)
+            except DecubeError as error:
+                if saved.is_unpublished and _has_left_nothing_to_undo(error, target_path):
+                    self._paths.write_volume_data_file(uid, saved)
+                raise
             if (
                 fs_group is not None
                 and VOLUME_MOUNT_GROUP not in capabilities
@@ -210,9 +223,6 @@ class CsiMounter:
     ) -> Path:
         """Mount a volume once for the node with `NodeStageVolume`, and return the staging path."""
         staging_path = self._paths.staging_path(spec.record)
-        staging_path.parent.mkdir(mode=0o750, parents=True, exist_ok=True)
-        with suppress(FileExistsError):  # No `stat`: it hangs on a dead network filesystem.
-            staging_path.mkdir(mode=0o750)
         request = pb.NodeStageVolumeRequest(
             volume_id=spec.record.volume_handle,
             publish_context=context,
@@ -221,7 +231,16 @@ class CsiMounter:
             secrets=await self._references.get_decoded_secret_data(spec.stage_secret),
             volume_context=spec.source.get("volumeAttributes", {}),
         )
-        await driver.node_stage_volume(request)
+        was_staged = self._may_be_staged(spec.record)
+        staging_path.parent.mkdir(mode=0o750, parents=True, exist_ok=True)
+        with suppress(FileExistsError):  # No `stat`: it hangs on a dead network filesystem.
+            staging_path.mkdir(mode=0o750)
+        try:
+            await driver.node_stage_volume(request)
+        except DecubeError as error:
+            if not was_staged and _has_left_nothing_to_undo(error, staging_path):
+                _remove_staging_directories(staging_path)
+            raise
         return staging_path
 
     async def _expand_filesystem(self, uid: str, spec: CsiVolumeSpec, size: str) -> None:
@@ -247,28 +266,38 @@ class CsiMounter:
 
     async def unmount_pod_volumes(self, uid: str) -> None:
         """Unpublish a pod's volumes, and unstage the unused ones. Raises `DecubeError`."""
+        errors = []
         for _, record in list(self._paths.read_volume_data_files(uid)):
-            async with self._volume_lock(record):
-                driver = self._drivers.get_client_or_raise(record.driver_name)
-                target_path = self._paths.target_path(uid, record)
-                await driver.node_unpublish_volume(record.volume_handle, target_path)
-                _remove_empty_mount_point(target_path)
-                is_last = not any(
-                    user_uid != uid and _is_same_volume(used, record)
-                    for user_uid, used in self._paths.read_volume_data_files()
-                )
-                if is_last and STAGE_UNSTAGE_VOLUME in await driver.node_get_capabilities():
-                    await self._unstage_volume(driver, record)
-                self._paths.remove_volume_data_file(uid, record)
-            if record.attachment_id:
-                await self._report_volumes_in_use()
+            try:
+                await self._unpublish_and_unstage_volume(uid, record)
+            except DecubeError as error:  # Other nodes may be waiting for the other volumes.
+                errors.append(error)
+        if errors:
+            raise errors[0]
 
-    async def _unstage_volume(self, driver: CsiDriverClient, record: CsiVolumeData) -> None:
-        staging_path = self._paths.staging_path(record)
-        if staging_path.parent.exists():
-            await driver.node_unstage_volume(record.volume_handle, staging_path)
-            _remove_empty_mount_point(staging_path)
-            _remove_empty_mount_point(staging_path.parent)
+    async def _unpublish_and_unstage_volume(self, uid: str, record: CsiVolumeData) -> None:
+        async with self._volume_lock(record):
+            target_path = self._paths.target_path(uid, record)
+            if not record.is_unpublished:
+                driver = self._drivers.get_client_or_raise(record.driver_name)
+                await driver.node_unpublish_volume(record.volume_handle, target_path)
+            _remove_empty_mount_point(target_path)
+            is_last = not any(
+                (user_uid, used) != (uid, record) and _is_same_volume(used, record)
+                for user_uid, used in self._paths.read_volume_data_files()
+            )
+            if is_last and self._may_be_staged(record):
+                driver = self._drivers.get_client_or_raise(record.driver_name)
+                staging_path = self._paths.staging_path(record)
+                if STAGE_UNSTAGE_VOLUME in await driver.node_get_capabilities():
+                    await driver.node_unstage_volume(record.volume_handle, staging_path)
+                _remove_staging_directories(staging_path)
+            self._paths.remove_volume_data_file(uid, record)
+        if record.attachment_id:
+            await self._report_volumes_in_use()
+
+    def _may_be_staged(self, record: CsiVolumeData) -> bool:
+        return self._paths.staging_path(record).parent.exists()
 
     def uids_of_pods_with_volumes(self) -> set[str]:
         """Return the uids of the pods that have CSI volumes."""
@@ -290,6 +319,15 @@ class CsiMounter:
 
 def _is_same_volume(left: CsiVolumeData, right: CsiVolumeData) -> bool:
     return (left.driver_name, left.volume_handle) == (right.driver_name, right.volume_handle)
+
+
+def _has_left_nothing_to_undo(error: DecubeError, path: Path) -> bool:
+    return is_final_error(error) and not is_mount_point(path)
+
+
+def _remove_staging_directories(staging_path: Path) -> None:
+    _remove_empty_mount_point(staging_path)
+    _remove_empty_mount_point(staging_path.parent)
 
 
 def _remove_empty_mount_point(path: Path) -> None:

@@ -43,6 +43,8 @@ class CsiVolumeData(msgspec.Struct, frozen=True, rename="camel", kw_only=True, o
     attachment_id: str = msgspec.field(name="attachmentID", default="")
     volume_lifecycle_mode: str = "Persistent"
     is_block: bool = False
+    is_unpublished: bool = False
+    """Whether the volume has certainly never been published for this pod."""
     agent: str = ""
     """Marks DeCube's records: a kubelet on the same host may share the directory."""
 
@@ -89,9 +91,10 @@ class CsiDirectoryLayout:
         marked = msgspec.structs.replace(record, agent=_AGENT_NAME)
         replace_file(directory / _RECORD_FILE, msgspec.json.encode(marked))
 
-    def has_volume_data_file(self, uid: str, record: CsiVolumeData) -> bool:
-        """Return whether a `vol_data.json` file records that a pod uses a CSI volume."""
-        return (self._pod_volume_directory(uid, record) / _RECORD_FILE).exists()
+    def read_volume_data_file(self, uid: str, name: str) -> CsiVolumeData | None:
+        """Return the `vol_data.json` of a pod's volume, None if it has none."""
+        records = (record for _, record in self.read_volume_data_files(uid))
+        return next((record for record in records if record.spec_vol_id == name), None)
 
     def remove_volume_data_file(self, uid: str, record: CsiVolumeData) -> None:
         """Delete the `vol_data.json` of a pod's volume, and the directories that become empty."""

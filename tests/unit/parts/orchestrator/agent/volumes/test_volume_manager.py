@@ -16,7 +16,7 @@ from tests.support.nodes import csi_driver
 from tests.support.waiting import WAIT_S_MAX
 
 from decube.kit.clock import ManualClock
-from decube.kit.errors import NotFound
+from decube.kit.errors import DecubeError, NotFound
 from decube.kit.tasks import cancel_and_wait
 from decube.parts.orchestrator.agent.csi.mounter import CsiMounter
 from decube.parts.orchestrator.agent.csi.paths import CsiDirectoryLayout
@@ -168,3 +168,46 @@ async def test_volumes_in_use_are_written_again_after_a_cancelled_write(tmp_path
     await cancel_and_wait(write)
     await writer.write_volumes_in_use([])
     assert [patch["status"]["volumesInUse"] for patch in api.patches] == [None, ["disk"], None]
+
+
+@pytest.mark.parametrize(
+    ("call", "codes", "expected"),
+    [
+        ("Stage", ["NOT_FOUND"], "Stage"),
+        ("Stage", ["ABORTED", "NOT_FOUND"], "Stage Stage Unstage"),
+        ("Publish", ["NOT_FOUND"], "Stage Publish Unstage"),
+        ("Publish", ["ABORTED", "NOT_FOUND"], "Stage Publish Stage Publish Unpublish Unstage"),
+    ],
+)
+async def test_only_calls_that_may_have_had_an_effect_are_undone(
+    node: Node, call: str, codes: list[str], expected: str
+) -> None:
+    """A pod whose volume the driver did not know stayed Terminating."""
+    node.add_claim("data")
+    for code in codes:
+        node.fault(call).write_text(code)
+        with pytest.raises(DecubeError, match="has a fault"):
+            await node.volumes.set_up(pod_with("data"))
+    await node.volumes.tear_down(pod_with("data"))
+    assert node.calls() == expected
+    assert not node.volumes.uids_of_pods_with_volumes()
+
+
+async def test_a_failed_unmount_does_not_hold_the_other_volumes(node: Node) -> None:
+    """The first error ended the teardown."""
+    for name in "ab":
+        node.add_claim(name)
+    await node.volumes.set_up(pod_with("a", "b"))
+    node.fault("Unpublish").touch()
+    with pytest.raises(DecubeError, match="has a fault"):
+        await node.volumes.tear_down(pod_with("a", "b"))
+    assert node.calls().endswith("Unpublish Unpublish")
+
+
+async def test_a_handle_of_two_volumes_is_unstaged_last(node: Node) -> None:
+    """It was unstaged while it was still published for the same pod."""
+    for name in "ab":
+        node.add_claim(name, "share")
+    await node.volumes.set_up(pod_with("a", "b"))
+    await node.volumes.tear_down(pod_with("a", "b"))
+    assert node.calls().endswith("Unpublish Unpublish Unstage")
