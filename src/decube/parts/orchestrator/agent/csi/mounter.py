@@ -32,7 +32,6 @@ from decube.parts.orchestrator.agent.csi.volume_spec import (
     csi_spec_from_pv,
     driver_token_requests,
     passes_tokens_in_csi_secrets,
-    pending_node_expansion_size,
     pod_info_volume_attributes,
     requires_republish,
     supports_fs_group,
@@ -53,11 +52,8 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.agent.csi.client import CsiDriverClient
     from decube.parts.orchestrator.agent.csi.volume_spec import CsiVolumeSpec
     from decube.parts.orchestrator.agent.options import AgentOptions
-    from decube.parts.orchestrator.agent.references import (
-        ClaimWithBoundVolume,
-        PodReferencedObjectReader,
-    )
-    from decube.parts.orchestrator.model.api import CSIDriver, Pod, Volume
+    from decube.parts.orchestrator.agent.references import PodReferencedObjectReader
+    from decube.parts.orchestrator.model.api import CSIDriver, PersistentVolume, Pod, Volume
 
 _RESYNC_INTERVAL_S: Final = 10.0
 _TOKENS_KEY: Final = "csi.storage.k8s.io/serviceAccount.tokens"
@@ -106,18 +102,14 @@ class CsiMounter:
             await self._stage_and_publish_volume(pod, spec, driver, is_remount=is_remount)
 
     async def mount_persistent_volume(
-        self, pod: Pod, bound: ClaimWithBoundVolume, *, is_read_only: bool, is_remount: bool = False
+        self, pod: Pod, volume: PersistentVolume, *, is_read_only: bool, is_remount: bool = False
     ) -> None:
-        """Mount a PersistentVolume, and expand it if a resize is pending. Raises `DecubeError`."""
-        volume = bound.volume
+        """Mount a PersistentVolume. Raises `DecubeError`."""
         driver = await self._references.get_csi_driver(volume["spec"]["csi"]["driver"])
         node = pod["spec"]["nodeName"]
         spec = csi_spec_from_pv(volume, driver, node, is_read_only=is_read_only)
         if not is_remount or requires_republish(driver):
             await self._stage_and_publish_volume(pod, spec, driver, is_remount=is_remount)
-        if not is_read_only and (size := pending_node_expansion_size(bound)):
-            await self._expand_filesystem(uid_of(pod), spec, size)
-            await self._references.mark_claim_resize_finished(bound.claim, size)
 
     def mounted_target_path(self, uid: str, name: str) -> Path:
         """Return the target path of a pod's volume. Raises `Unavailable` if it is not mounted."""
@@ -243,9 +235,10 @@ class CsiMounter:
             raise
         return staging_path
 
-    async def _expand_filesystem(self, uid: str, spec: CsiVolumeSpec, size: str) -> None:
-        """Expand the filesystem of a mounted volume."""
-        record = spec.record
+    async def expand_volume(self, pod: Pod, volume: PersistentVolume, size: str) -> None:
+        """Expand the filesystem of a mounted volume. Raises `DecubeError`."""
+        spec = csi_spec_from_pv(volume, None, pod["spec"]["nodeName"], is_read_only=False)
+        uid, record = uid_of(pod), spec.record
         async with self._volume_lock(record):
             driver = self._drivers.get_client_or_raise(record.driver_name)
             capabilities = await driver.node_get_capabilities()

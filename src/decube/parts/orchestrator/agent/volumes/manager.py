@@ -49,6 +49,7 @@ if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.agent.csi.mounter import CsiMounter
     from decube.parts.orchestrator.agent.events import NodeEventRecorder
+    from decube.parts.orchestrator.agent.references import ClaimWithBoundVolume
     from decube.parts.orchestrator.agent.runtime.images import ImageManager
     from decube.parts.orchestrator.agent.volumes.local import LocalPathVolumeManager
     from decube.parts.orchestrator.model.api import Container, PersistentVolume, Pod, Volume
@@ -138,25 +139,31 @@ class VolumeManager:
             if is_local_path_volume(persistent) or not {"csi", "local"} & persistent["spec"].keys():
                 return
             bound = await self._references.get_bound_claim_and_volume(namespace_of(pod), claim)
-            is_read_only = is_volume_read_only(volume)
             if "csi" in persistent["spec"]:
                 await self._csi.mount_persistent_volume(
-                    pod, bound, is_read_only=is_read_only, is_remount=True
+                    pod, bound.volume, is_read_only=is_volume_read_only(volume), is_remount=True
                 )
-            elif not is_read_only and (size := pending_node_expansion_size(bound)):
-                await self._grow_filesystem_if_block_device(pod, volume, persistent)
-                await self._references.mark_claim_resize_finished(bound.claim, size)
+            await self._expand_volume_if_pending(pod, volume, bound)
 
-    async def _grow_filesystem_if_block_device(
-        self, pod: Pod, volume: Volume, persistent: PersistentVolume
+    async def _expand_volume_if_pending(
+        self, pod: Pod, volume: Volume, bound: ClaimWithBoundVolume
     ) -> None:
-        if device := block_device_of_local_volume(
-            persistent, self._ensure_node_local_pv_path(persistent)
-        ):
-            path = self.pod_volume_directory(pod, volume["name"])
-            await self._directories.run_file_operation_in_thread(
-                uid_of(pod), partial(grow_filesystem, device, path)
-            )
+        """Expand a mounted CSI or `local` volume. A failure leaves it usable, and is an event."""
+        if is_volume_read_only(volume) or not (size := pending_node_expansion_size(bound)):
+            return
+        try:
+            if "csi" in bound.volume["spec"]:
+                await self._csi.expand_volume(pod, bound.volume, size)
+            elif device := block_device_of_local_volume(
+                bound.volume, self._ensure_node_local_pv_path(bound.volume)
+            ):
+                path = self.pod_volume_directory(pod, volume["name"])
+                grow = partial(grow_filesystem, device, path)
+                await self._directories.run_file_operation_in_thread(uid_of(pod), grow)
+            await self._references.mark_claim_resize_finished(bound.claim, size)
+        except DecubeError as error:
+            message = f'volume "{volume["name"]}" cannot be expanded: {error.message}'
+            self._events.record_pod_event(pod, "VolumeResizeFailed", message, is_warning=True)
 
     async def adopt_running_pod(self, pod: Pod) -> None:
         """Start refreshing the volumes of an already running pod, as after an agent restart."""
@@ -204,7 +211,10 @@ class VolumeManager:
             self._claims.setdefault(uid_of(pod), {})[claim] = bound.volume
             if "csi" in bound.volume["spec"]:
                 is_read_only = is_volume_read_only(volume)
-                await self._csi.mount_persistent_volume(pod, bound, is_read_only=is_read_only)
+                await self._csi.mount_persistent_volume(
+                    pod, bound.volume, is_read_only=is_read_only
+                )
+                await self._expand_volume_if_pending(pod, volume, bound)
             elif "nfs" in bound.volume["spec"]:
                 await self._mount_nfs(pod, volume, _nfs_export_of_claim(volume, bound.volume))
             else:

@@ -211,3 +211,15 @@ async def test_a_handle_of_two_volumes_is_unstaged_last(node: Node) -> None:
     await node.volumes.set_up(pod_with("a", "b"))
     await node.volumes.tear_down(pod_with("a", "b"))
     assert node.calls().endswith("Unpublish Unpublish Unstage")
+
+
+async def test_a_pod_starts_although_its_volume_cannot_be_expanded(node: Node) -> None:
+    """The data was out of reach for as long as the driver rejected the new size."""
+    status = node.add_claim("data")["status"]
+    status["allocatedResourceStatuses"] = {"storage": "NodeResizePending"}
+    node.fault("Expand").write_text("FAILED_PRECONDITION")
+    await node.volumes.set_up(pod_with("data"))
+    assert node.events == ["VolumeResizeFailed"]
+    node.fault("Expand").unlink()
+    await node.volumes.set_up(pod_with("data"))
+    assert node.patches[-1]["status"]["capacity"] == {"storage": "2Gi"}
