@@ -32,8 +32,10 @@ from decube.parts.orchestrator.agent.volumes.sources import (
     ensure_host_path,
     is_recursive_read_only,
     is_volume_read_only,
+    verify_claim_owner,
     verify_node_affinity,
     verify_volume_mode,
+    volumes_of_claim,
 )
 from decube.parts.orchestrator.agent.volumes.sub_paths import bind_sub_path, volume_mount_sub_path
 from decube.parts.orchestrator.model.kinds import NODES
@@ -140,8 +142,9 @@ class VolumeManager:
                 return
             bound = await self._references.get_bound_claim_and_volume(namespace_of(pod), claim)
             if "csi" in persistent["spec"]:
+                is_read_only = all(map(is_volume_read_only, volumes_of_claim(pod, claim)))
                 await self._csi.mount_persistent_volume(
-                    pod, bound.volume, is_read_only=is_volume_read_only(volume), is_remount=True
+                    pod, bound.volume, is_read_only=is_read_only, is_remount=True
                 )
             await self._expand_volume_if_pending(pod, volume, bound)
 
@@ -204,13 +207,14 @@ class VolumeManager:
             await self._csi.mount_inline_volume(pod, volume)
         elif claim := pvc_name_of_pod_volume(pod, volume):
             bound = await self._references.get_bound_claim_and_volume(namespace_of(pod), claim)
+            verify_claim_owner(pod, volume, bound.claim)
             verify_volume_mode(pod, volume, bound.volume)
             # A volume of the built-in provisioner has a directory only on its own node.
             if "nodeAffinity" in bound.volume["spec"] and not is_local_path_volume(bound.volume):
                 verify_node_affinity(bound.volume, await self._api.get(NODES, "", self._node_name))
             self._claims.setdefault(uid_of(pod), {})[claim] = bound.volume
             if "csi" in bound.volume["spec"]:
-                is_read_only = is_volume_read_only(volume)
+                is_read_only = all(map(is_volume_read_only, volumes_of_claim(pod, claim)))
                 await self._csi.mount_persistent_volume(
                     pod, bound.volume, is_read_only=is_read_only
                 )
@@ -246,10 +250,9 @@ class VolumeManager:
     def _is_claim_used_by_other_pod(self, pod: Pod, volume: Volume) -> bool:
         claim = pvc_name_of_pod_volume(pod, volume)
         return any(
-            pvc_name_of_pod_volume(other, used) == claim
+            volumes_of_claim(other, claim)
             for uid, other in self._pods.items()
             if uid != uid_of(pod) and namespace_of(other) == namespace_of(pod)
-            for used in other["spec"].get("volumes", ())
         )
 
     async def _mount_if_block_device(

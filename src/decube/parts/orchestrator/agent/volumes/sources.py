@@ -13,9 +13,15 @@ from decube.parts.orchestrator.agent.mounts import mount_hugetlbfs, mount_tmpfs
 from decube.parts.orchestrator.agent.references import PodConfigError
 from decube.parts.orchestrator.agent.volumes.projected import is_atomic_writer_volume
 from decube.parts.orchestrator.model.local_volumes import is_local_path_volume
-from decube.parts.orchestrator.model.metadata import labels_of, name_of
+from decube.parts.orchestrator.model.metadata import (
+    controller_of,
+    labels_of,
+    name_of,
+    namespace_of,
+    uid_of,
+)
 from decube.parts.orchestrator.model.node_affinity import NodeSelectorMatcher
-from decube.parts.orchestrator.model.pods import all_containers
+from decube.parts.orchestrator.model.pods import all_containers, pvc_name_of_pod_volume
 from decube.parts.orchestrator.model.quantities import parse_quantity
 from decube.parts.orchestrator.model.resource_lists import (
     huge_page_bytes_by_page_size,
@@ -32,6 +38,7 @@ if TYPE_CHECKING:
         HostPathVolumeSource,
         Node,
         PersistentVolume,
+        PersistentVolumeClaim,
         Pod,
         Volume,
         VolumeMount,
@@ -52,6 +59,22 @@ def is_volume_read_only(volume: Volume) -> bool:
     source = volume.get("persistentVolumeClaim") or volume.get("csi") or volume.get("nfs")
     is_never_writable = "image" in volume or is_atomic_writer_volume(volume)
     return bool(source and source.get("readOnly")) or is_never_writable
+
+
+def volumes_of_claim(pod: Pod, claim: str | None) -> list[Volume]:
+    """Return the volumes of a pod that use a claim."""
+    volumes = pod["spec"].get("volumes", ())
+    return [volume for volume in volumes if pvc_name_of_pod_volume(pod, volume) == claim]
+
+
+def verify_claim_owner(pod: Pod, volume: Volume, claim: PersistentVolumeClaim) -> None:
+    """Raise `PodConfigError` for an `ephemeral` volume's foreign claim, like `VolumeIsForPod`."""
+    owner, namespace = controller_of(claim), namespace_of(pod)
+    if "ephemeral" in volume and (owner is None or owner["uid"] != uid_of(pod)):
+        raise PodConfigError(
+            f"PVC {namespace}/{name_of(claim)} was not created for pod "
+            f"{namespace}/{name_of(pod)} (pod is not owner)"
+        )
 
 
 def verify_volume_mode(pod: Pod, volume: Volume, persistent: PersistentVolume) -> None:

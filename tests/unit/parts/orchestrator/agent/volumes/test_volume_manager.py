@@ -223,3 +223,22 @@ async def test_a_pod_starts_although_its_volume_cannot_be_expanded(node: Node) -
     node.fault("Expand").unlink()
     await node.volumes.set_up(pod_with("data"))
     assert node.patches[-1]["status"]["capacity"] == {"storage": "2Gi"}
+
+
+async def test_an_ephemeral_volume_needs_the_claim_of_its_own_pod(node: Node) -> None:
+    """A pod wrote its scratch files to any claim that had the right name."""
+    claim, pod = node.add_claim("web-v0"), pod_with()
+    pod["spec"]["volumes"] = [{"name": "v0", "ephemeral": {}}]
+    with pytest.raises(DecubeError, match="PVC shop/web-v0 was not created for pod shop/web"):
+        await node.volumes.set_up(pod)
+    claim["metadata"]["ownerReferences"] = [{"uid": "web", "controller": True}]
+    await node.volumes.set_up(pod)
+
+
+async def test_a_claim_is_published_writable_if_any_of_its_volumes_is(node: Node) -> None:
+    """Both have one target path, which the first made read-only."""
+    node.add_claim("data")
+    pod = pod_with("data", "data")
+    pod["spec"]["volumes"][0]["persistentVolumeClaim"]["readOnly"] = True
+    await node.volumes.set_up(pod)
+    assert not any(request.get("readonly") for request in node.requests())
