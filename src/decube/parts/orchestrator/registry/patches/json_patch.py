@@ -1,4 +1,7 @@
-"""JSON patch (RFC 6902), with limits on the size of the result."""
+"""JSON patch (RFC 6902), with limits on the size of the result.
+
+As in Kubernetes, a missing field or `value` reads as null, and an index can be negative.
+"""
 
 from __future__ import annotations
 
@@ -77,29 +80,25 @@ class _CopyOperationSizeLimiter:
 def _apply_operation(
     document: list[Any], operation: dict[str, Any], budget: _CopyOperationSizeLimiter
 ) -> None:
-    path = _parse_pointer(operation["path"])
+    path, value = _parse_pointer(operation["path"]), operation.get("value")
     match operation["op"]:
         case "add":
-            _add_value_at_path(document, path, operation["value"])
+            _add_value_at_path(document, path, value)
         case "remove":
             _pop_value_at_path(document, path)
         case "replace":
             parent, name = _resolve_parent_and_key(document, path)
-            if not isinstance(parent, dict):  # Kubernetes also replaces a missing field
+            if not isinstance(parent, dict):
                 _get_child_value(parent, name)
-            parent[name] = operation["value"]
+            parent[name] = value
         case "move":
-            _add_value_at_path(
-                document, path, _pop_value_at_path(document, _parse_pointer(operation["from"]))
-            )
+            moved = _pop_value_at_path(document, _parse_pointer(operation["from"]))
+            _add_value_at_path(document, path, moved)
         case "copy":
-            parent, name = _resolve_parent_and_key(document, _parse_pointer(operation["from"]))
-            _add_value_at_path(
-                document, path, budget.copy_within_limit(_get_child_value(parent, name))
-            )
+            source = _get_value_at_path(document, _parse_pointer(operation["from"]))
+            _add_value_at_path(document, path, budget.copy_within_limit(source))
         case "test":
-            parent, name = _resolve_parent_and_key(document, path)
-            if _get_child_value(parent, name) != operation["value"]:
+            if _get_value_at_path(document, path) != value:
                 raise PatchTestFailed(f"testing path {operation['path']} value failed")
         case other:
             raise ValueError(f"Unexpected kind: {other}")
@@ -127,7 +126,7 @@ def _parse_pointer_segment(value: JsonValue, step: str) -> JsonValue:
     if isinstance(value, list):
         if step == "-":
             return len(value)
-        if not step.isdecimal() or not step.isascii():
+        if not step.removeprefix("-").isdecimal() or not step.isascii():
             raise ValueError(f"{step} is not an index of a list")
         return int(step)
     return step
@@ -140,12 +139,18 @@ def _get_child_value(value: JsonValue, key: JsonValue) -> JsonValue:
         raise ValueError(f"missing value: unable to find key {key}") from None
 
 
+def _get_value_at_path(document: list[Any], path: list[str]) -> JsonValue:
+    parent, key = _resolve_parent_and_key(document, path)
+    return parent.get(key) if isinstance(parent, dict) else _get_child_value(parent, key)
+
+
 def _add_value_at_path(document: list[Any], path: list[str], value: JsonValue) -> None:
     parent, key = _resolve_parent_and_key(document, path)
     if isinstance(parent, list) and parent is not document:
-        if key > len(parent):
+        index = key + len(parent) + 1 if key < 0 else key
+        if not 0 <= index <= len(parent):
             raise ValueError(f"unable to access invalid index: {key}")
-        parent.insert(key, value)
+        parent.insert(index, value)
     else:
         parent[key] = value
 
