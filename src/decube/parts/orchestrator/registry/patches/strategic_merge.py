@@ -11,7 +11,7 @@ The directives are `$setElementOrder/FIELD` for the order of a list,
 
 from __future__ import annotations
 
-from collections import Counter, defaultdict, deque
+from collections import Counter, deque
 from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
@@ -28,6 +28,7 @@ _DIRECTIVE: Final = "$patch"
 _RETAIN_KEYS: Final = "$retainKeys"
 _SET_ORDER: Final = "$setElementOrder/"
 _DELETE_FROM_LIST: Final = "$deleteFromPrimitiveList/"
+_DIRECTIVES: Final = (_DIRECTIVE, _RETAIN_KEYS, _SET_ORDER, _DELETE_FROM_LIST)
 _FREE_REPEATS: Final = 3
 """A patch may repeat a merge key legitimately: a port number occurs once per protocol."""
 _REPEATED_BYTES_MAX: Final = 512 * 1024
@@ -57,9 +58,9 @@ def apply_strategic_merge_patch(
             items = _list_or_empty(merged.get(field))
             merged[field] = [item for item in items if _hashable_json(item) not in gone]
     for name, change in patch.items():
-        if name.startswith("$"):
+        if name.startswith(_DIRECTIVES):
             continue
-        if change is None:
+        if change is None or (name not in merged and _directive_of(change) == "delete"):
             merged.pop(name, None)
         else:
             # Without `$setElementOrder`, the order in the patch applies.
@@ -88,6 +89,9 @@ def _go_struct_fields_by_json_name(struct: str) -> dict[str, GoStructField]:
 def _patch_field(
     value: JsonValue, change: JsonValue, field: GoStructField | None, order: JsonValue
 ) -> JsonValue:
+    # A new list is not merged with itself: ports can have the same number.
+    if value is None or (field is not None and field.patch_strategy == "replace"):
+        return _strip_patch_directives(change)
     field_type = field.type if field is not None else ""
     if isinstance(change, dict):
         return apply_strategic_merge_patch(value, change, field_type.removeprefix("map "))
@@ -95,8 +99,7 @@ def _patch_field(
         return change
     present = _list_or_empty(value)
     if not field.patch_merge_key:
-        existing = set(map(_hashable_json, present))
-        merged = [*present, *(item for item in change if _hashable_json(item) not in existing)]
+        merged = list({_hashable_json(item): item for item in (*present, *change)}.values())
         return _apply_set_element_order(merged, present, order, "")
     merged = _merge_lists_by_merge_key(
         present, change, field.patch_merge_key, field_type.removeprefix("[]")
@@ -108,27 +111,31 @@ def _merge_lists_by_merge_key(
     present: list[Any], change: list[Any], key: str, struct: str
 ) -> list[Any]:
     """Merge two lists of objects by their merge key."""
-    if any(item == {_DIRECTIVE: "replace"} for item in change):
-        return [_strip_patch_directives(item) for item in change if item != {_DIRECTIVE: "replace"}]
-    merged = dict(enumerate(present))
-    positions: defaultdict[Hashable, list[int]] = defaultdict(list)
-    for position, item in merged.items():
-        positions[_merge_key_value_of_item(item, key)].append(position)
-    repeats = _DuplicateMergeKeyLimiter()
-    for position, item in enumerate(change, len(present)):
+    if "replace" in map(_directive_of, change):
+        return list(_strip_patch_directives(change))
+    for item in change:
         if not isinstance(item, dict) or key not in item:
             raise bad_request(f"map: {item} does not contain declared merge key: {key}")
-        identity = _hashable_json(item[key])
+        if item.get(_DIRECTIVE, "merge") not in ("merge", "delete"):
+            raise bad_request(f"Unknown patch type found: {item[_DIRECTIVE]}")
+    deleted = {_hashable_json(item[key]) for item in change if item.get(_DIRECTIVE) == "delete"}
+    merged = [
+        item
+        for item in present
+        if not deleted or _merge_key_value_of_item(item, key) not in deleted
+    ]
+    positions, repeats = _list_positions_by_merge_key(merged, key), _DuplicateMergeKeyLimiter()
+    for item in change:
         if item.get(_DIRECTIVE) == "delete":
-            for deleted in positions.pop(identity, ()):
-                del merged[deleted]
-        elif same := positions[identity]:
-            repeats.record_merge_and_check_limit(identity, merged[same[0]])
-            merged[same[0]] = apply_strategic_merge_patch(merged[same[0]], item, struct)
+            continue
+        identity = _hashable_json(item[key])
+        position = positions.setdefault(identity, len(merged))
+        if position == len(merged):
+            merged.append(_strip_patch_directives(item))
         else:
-            same.append(position)
-            merged[position] = apply_strategic_merge_patch({}, item, struct)
-    return list(merged.values())
+            repeats.record_merge_and_check_limit(identity, merged[position])
+            merged[position] = apply_strategic_merge_patch(merged[position], item, struct)
+    return merged
 
 
 class _DuplicateMergeKeyLimiter:
@@ -201,11 +208,22 @@ def _list_or_empty(value: object) -> list[Any]:
     return value if isinstance(value, list) else []
 
 
+def _directive_of(value: JsonValue) -> JsonValue:
+    return value.get(_DIRECTIVE) if isinstance(value, dict) else None
+
+
 def _strip_patch_directives(value: JsonValue) -> JsonValue:
+    """Return the value that a patch adds: without directives, nulls and what it deletes."""
     if isinstance(value, dict):
         return {
             name: _strip_patch_directives(item)
             for name, item in value.items()
-            if not name.startswith("$") and item is not None
+            if not (name.startswith(_DIRECTIVES) or item is None or _directive_of(item) == "delete")
         }
-    return [_strip_patch_directives(item) for item in value] if isinstance(value, list) else value
+    if isinstance(value, list):
+        return [
+            _strip_patch_directives(item)
+            for item in value
+            if _directive_of(item) in (None, "merge")
+        ]
+    return value

@@ -29,6 +29,7 @@ def patched(patch: dict[str, Any]) -> list[str]:
     [
         ({"containers": [{"name": "b", "image": "2"}]}, ["a1", "b2", "c1"]),
         ({"containers": [{"name": "b", "$patch": "delete"}]}, ["a1", "c1"]),
+        ({"containers": [{"name": "a"}, {"name": "a", "$patch": "delete"}]}, ["a", "b1", "c1"]),
         ({"containers": [{"name": "d"}]}, ["d", "a1", "b1", "c1"]),
         ({"containers": [{"name": "c"}, {"name": "d"}, {"name": "a"}]}, ["b1", "c1", "d", "a1"]),
         ({"containers": [{"name": "d"}, {"$patch": "replace"}]}, ["d"]),
@@ -68,3 +69,23 @@ def test_other_fields_of_a_union_are_removed() -> None:
 def test_an_item_without_its_key_is_rejected() -> None:
     with pytest.raises(StatusError, match="merge key: name"):
         patched({"containers": [{"image": "2"}]})
+
+
+@pytest.mark.parametrize("name", ["a", "new"])
+def test_a_new_list_keeps_items_with_the_same_key(name: str) -> None:
+    """A DNS server lost its TCP port."""
+    ports = [{"containerPort": 53, "protocol": protocol} for protocol in ("TCP", "UDP")]
+    patch = {"containers": [{"name": name, "ports": ports}]}
+    result = apply_strategic_merge_patch({"containers": containers("a")}, patch, SPEC)
+    assert result["containers"][0]["ports"] == ports
+
+
+def test_directives_for_missing_fields_add_no_empty_objects() -> None:
+    patch = {"os": {"$patch": "delete"}, "tolerations": [{"$patch": "replace"}, {"key": "a"}]}
+    assert apply_strategic_merge_patch({}, patch, SPEC) == {"tolerations": [{"key": "a"}]}
+
+
+def test_the_selector_of_a_disruption_budget_is_replaced() -> None:
+    """It kept the old labels after `kubectl apply`, and so protected no pods."""
+    old, new = ({"selector": {"matchLabels": {name: "a"}}} for name in ("old", "new"))
+    assert apply_strategic_merge_patch(old, new, "policy/v1.PodDisruptionBudgetSpec") == new
