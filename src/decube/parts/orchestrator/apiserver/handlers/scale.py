@@ -103,8 +103,11 @@ class ScaleHandler:
         if (sent.get("apiVersion"), sent.get("kind")) != ("autoscaling/v1", "Scale"):
             message = f"invalid object type: {sent.get('apiVersion')}, Kind={sent.get('kind')}"
             raise bad_request(message)
-        names = {"namespace": target.namespace, "name": target.name}
-        metadata = {**(sent.get("metadata") or {}), **names}
+        scale = decode_request_object(_scale_subresource_kind(kind), sent, options)
+        metadata = {"namespace": target.namespace, "name": target.name}
+        # Permission to scale does not cover the parent's labels, finalizers or owners.
+        for precondition in scale["metadata"].keys() & {"uid", "resourceVersion"}:
+            metadata[precondition] = scale["metadata"][precondition]
         config = {"apiVersion": kind.api_version, "kind": kind.kind, "metadata": metadata}
         if "replicas" in sent.get("spec", {}):
             config = with_replicas({**config, "spec": {}}, replicas, kind.custom)

@@ -8,10 +8,14 @@ import pytest
 from tests.support.orchestrator.api_servers import OwnApi, Request
 from tests.support.store.backends import embedded
 
+from decube.parts.orchestrator.model.metadata import LAST_APPLIED_ANNOTATION
+
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
 MAPS = "/api/v1/namespaces/default/configmaps"
+SETS = "/apis/apps/v1/namespaces/default/replicasets"
+SCALE = {"apiVersion": "autoscaling/v1", "kind": "Scale", "metadata": {"name": "s"}}
 APPLY, MERGE = "application/apply-patch+yaml", "application/merge-patch+json"
 
 
@@ -127,17 +131,30 @@ async def test_a_configuration_of_another_type_is_rejected(
         assert (await apply(api, "one", x="1", y="1"))[0] < 300
 
 
-async def test_an_applied_scale_without_replicas_is_zero(api: OwnApi) -> None:
-    """It was the default of a Deployment."""
-    labels, sets = {"a": "b"}, "/apis/apps/v1/namespaces/default/replicasets"
-    containers = [{"name": "c", "image": "i"}]
+async def create_replica_set(api: OwnApi, **metadata: object) -> None:
+    labels, containers = {"a": "b"}, [{"name": "c", "image": "i"}]
     template = {"metadata": {"labels": labels}, "spec": {"containers": containers}}
     spec = {"selector": {"matchLabels": labels}, "template": template, "replicas": 4}
-    await api.send(Request("POST", sets, {"metadata": {"name": "s"}, "spec": spec}))
-    scale = {"apiVersion": "autoscaling/v1", "kind": "Scale", "metadata": {"name": "s"}}
-    path = f"{sets}/s/scale?fieldManager=one&force=true"
+    await api.send(Request("POST", SETS, {"metadata": {"name": "s", **metadata}, "spec": spec}))
+
+
+async def test_an_applied_scale_changes_only_the_replicas(api: OwnApi) -> None:
+    """Its metadata was applied to the parent, and it became the last applied configuration."""
+    annotations = {LAST_APPLIED_ANNOTATION: "{}"}
+    await create_replica_set(api, annotations=annotations)
+    scale = {**SCALE, "metadata": {"name": "s", "finalizers": ["a/b"]}, "spec": {"replicas": 2}}
+    await api.send(Request("PATCH", f"{SETS}/s/scale?fieldManager=kubectl&force=1", scale, APPLY))
+    _, item = await api.send(Request("GET", f"{SETS}/s"))
+    assert "finalizers" not in item["metadata"]
+    assert (item["spec"]["replicas"], item["metadata"]["annotations"]) == (2, annotations)
+
+
+async def test_an_applied_scale_without_replicas_is_zero(api: OwnApi) -> None:
+    """It was the default of a Deployment."""
+    await create_replica_set(api)
+    path = f"{SETS}/s/scale?fieldManager=one&force=true"
     for body, count in (({"replicas": 3}, 3), ({}, 0)):
-        _, item = await api.send(Request("PATCH", path, {**scale, "spec": body}, APPLY))
+        _, item = await api.send(Request("PATCH", path, {**SCALE, "spec": body}, APPLY))
         assert item["spec"].get("replicas", 0) == count
 
 

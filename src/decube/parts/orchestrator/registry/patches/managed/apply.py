@@ -195,7 +195,7 @@ def apply_with_client_side_migration(
 
     Raises `ApplyConflict` and `InvalidApplyConfiguration`.
     """
-    if writer.manager not in (_KUBECTL, _DECUBE):
+    if writer.manager not in (_KUBECTL, _DECUBE) or writer.subresource == "scale":
         return apply_to_live_object(live, config, object_type, writer, is_forced=is_forced)
     own_managers: tuple[str, ...] = ()
     if writer.manager == _DECUBE:
