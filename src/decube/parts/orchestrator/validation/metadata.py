@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object
 
-_ANNOTATIONS_BYTES_MAX: Final = 256 * 1024
+ANNOTATIONS_BYTES_MAX: Final = 256 * 1024
 # No vowels and no digits that look like letters, so that no words appear.
 SUFFIX_LETTERS: Final = "bcdfghjklmnpqrstvwxz2456789"
 _SUFFIX_LENGTH: Final = 5
@@ -133,8 +133,8 @@ def _validate_annotations(annotations: dict[str, str], errors: FieldErrorList) -
         size += len(key.encode()) + len(value.encode())
         if problem := formats.qualified_name_error(key.lower()):
             errors.invalid("metadata.annotations", key, problem)
-    if size > _ANNOTATIONS_BYTES_MAX:
-        errors.too_long("metadata.annotations", _ANNOTATIONS_BYTES_MAX)
+    if size > ANNOTATIONS_BYTES_MAX:
+        errors.too_long("metadata.annotations", ANNOTATIONS_BYTES_MAX)
 
 
 def _validate_finalizers(finalizers: list[str], errors: FieldErrorList) -> None:

@@ -168,3 +168,11 @@ async def test_malformed_managed_fields_of_a_client_are_ignored(
     entry = {**first["metadata"]["managedFields"][0], "fieldsV1": fields}
     change = {"metadata": {"managedFields": [entry]}}
     assert await api.send(Request("PATCH", f"{MAPS}/a", change, MERGE)) == (200, first)
+
+
+async def test_an_object_can_outgrow_its_last_applied_annotation(api: OwnApi) -> None:
+    """The apply was rejected for the size of the annotation that the server had set."""
+    metadata = {"name": "a", "annotations": {LAST_APPLIED_ANNOTATION: "{}"}}
+    await api.send(Request("POST", MAPS, {"metadata": metadata}))
+    status, item = await apply(api, "kubectl", x="x" * 300_000)
+    assert (status, item["metadata"].get("annotations")) == (200, None)

@@ -46,6 +46,7 @@ from decube.parts.orchestrator.registry.patches.managed.typed_values import (
     without_unmanaged_fields,
     without_unmanaged_paths,
 )
+from decube.parts.orchestrator.validation.metadata import ANNOTATIONS_BYTES_MAX
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.registry.patches.managed.shapes import MergeSchema
@@ -216,6 +217,9 @@ def apply_with_client_side_migration(
     if not annotations.get(LAST_APPLIED_ANNOTATION):
         return result
     annotations = {**annotations, LAST_APPLIED_ANNOTATION: _encode_last_applied_annotation(config)}
+    size = sum(len(f"{name}{value}".encode()) for name, value in annotations.items())
+    if size > ANNOTATIONS_BYTES_MAX:
+        del annotations[LAST_APPLIED_ANNOTATION]
     metadata = {**result.item["metadata"], "annotations": annotations}
     return ApplyResult({**result.item, "metadata": metadata}, result.entries)
 
