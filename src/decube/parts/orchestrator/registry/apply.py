@@ -84,6 +84,7 @@ async def server_side_apply(  # noqa: PLR0913 - the parts of a request
         empty |= {"apiVersion": kind.api_version, "kind": kind.kind}
         new = await offload(options.patch_weight or 0, merge_into_live_object, empty)
         new["metadata"] |= {"namespace": key[0], "name": key[1]}
+        new["metadata"].pop("resourceVersion", None)
         if kind is NODES and "TaintNodesByCondition" not in registry.disabled_plugins:
             new = with_not_ready_taint(new)
         try:

@@ -176,3 +176,9 @@ async def test_an_object_can_outgrow_its_last_applied_annotation(api: OwnApi) ->
     await api.send(Request("POST", MAPS, {"metadata": metadata}))
     status, item = await apply(api, "kubectl", x="x" * 300_000)
     assert (status, item["metadata"].get("annotations")) == (200, None)
+
+
+async def test_an_apply_that_creates_ignores_the_resource_version(api: OwnApi) -> None:
+    """An exported manifest got an internal error."""
+    item = {**config_map(), "metadata": {"name": "a", "resourceVersion": "5"}}
+    assert (await api.send(Request("PATCH", f"{MAPS}/a?fieldManager=a", item, APPLY))).status == 201
