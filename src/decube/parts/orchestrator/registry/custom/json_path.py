@@ -2,6 +2,9 @@ r"""The subset of JSONPath that CRDs use for printer columns and the `scale` sub
 
 .spec.replicas      .metadata.annotations.example\.com/owner      .spec.ports[0].name
 .status.conditions[?(@.type=="Ready")].status                      .spec.hosts[*]
+.status.conditions[-1:].type
+
+Other syntax selects nothing: Kubernetes does not reject a CRD for it.
 """
 
 from __future__ import annotations
@@ -25,7 +28,8 @@ _TOKEN: Final = re.compile(
     r"""\.(?P<name>(?:\\.|[^.\[\]\\(){}\s"'])+)"""
     r"""|\[(?P<quote>['"])(?P<quoted>(?:\\.|(?!(?P=quote))[^\\])+)(?P=quote)\]"""
     r"""|\[(?P<number>-?\d{1,9}|\*)\]"""
-    r"""|\[\?\(\s*@(?P<field>(?:\.(?:\\.|[^.\[\]\\(){}\s"'=!<>])+)+)"""
+    r"""|\[(?P<slice>(?:-?\d{1,9})?:(?:-?\d{1,9})?)\]"""
+    r"""|\[\?\(\s*@?(?P<field>(?:\.(?:\\.|[^.\[\]\\(){}\s"'=!<>])+)+)"""
     r"""(?:\s*(?P<operator>==|!=|<=|>=|<|>)\s*"""
     r"""(?P<value>"(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*'|-?[\d.]+|true|false))?\s*\)\]"""
 )
@@ -49,7 +53,7 @@ def parse_path(path: str) -> tuple[Step, ...]:
     while position < len(path):
         match = _TOKEN.match(path, position)
         if match is None:
-            raise ValueError(f"unrecognized characters at {position + 1}: {path[position:]}")
+            return (lambda _: (),)
         steps.append(_parse_path_segment(match))
         position = match.end()
     return tuple(steps)
@@ -66,8 +70,11 @@ def evaluate_json_path(item: JsonValue, path: str) -> list[Any]:
 def _parse_path_segment(match: re.Match[str]) -> Step:
     if match["field"]:
         return _parse_filter_expression(match)
+    if match["slice"]:
+        start, end = (int(bound) if bound else None for bound in match["slice"].split(":"))
+        return lambda value: _list_or_empty(value)[start:end]
     number = match["number"]
-    if number == "*":
+    if "*" in (number, match["name"]):
         return lambda value: value.values() if isinstance(value, dict) else _list_or_empty(value)
     if number is not None:
         index = int(number)
