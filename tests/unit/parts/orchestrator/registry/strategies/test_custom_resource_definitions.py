@@ -55,10 +55,7 @@ def validation_errors(schema: Any, **changes: Any) -> list[str]:  # noqa: ANN401
         ({"type": "string", "pattern": "("}, "[a].pattern: Invalid value"),
         ({"type": "string", "default": 1}, "[a].default: Invalid value"),
         ({**TEXT, "anyOf": [TEXT]}, "[a].anyOf[0].type: Forbidden: must be empty to be structural"),
-        (
-            {"type": "object", "anyOf": [{"properties": {"b": {}}}]},
-            "[a].properties[b]: Required value: because it is defined in [a].anyOf[0]",
-        ),
+        ({"type": "object", "anyOf": [{"properties": {"b": {}}}]}, ""),
         (
             {"x-kubernetes-int-or-string": True, "anyOf": [{"type": "integer"}, TEXT]},
             "",
@@ -79,6 +76,13 @@ def test_schemas_are_structural(schema: Any, expected: str) -> None:  # noqa: AN
     result = validation_errors(schema)
     assert len(result) == bool(expected)
     assert not expected or result[0].startswith(expected)
+
+
+def test_a_junctor_at_the_root_mentions_only_declared_fields() -> None:
+    schema = {"openAPIV3Schema": {"type": "object", "anyOf": [{"properties": {"b": {}}}]}}
+    version = {"name": "v1", "served": True, "storage": True, "schema": schema}
+    (error,) = validation_errors(TEXT, versions=[version])
+    assert error.startswith("[b]: Required value: because it is defined in")
 
 
 def test_a_conversion_names_its_webhook() -> None:

@@ -83,7 +83,10 @@ def _validate_schema_node(
     _validate_schema_type(schema, path, level, errors)
     _validate_map_schema(schema, path, level, errors)
     _validate_list_type(schema, path, errors)
-    _validate_pattern_and_combinators(schema, schema, path, path, errors)
+    _validate_pattern_and_combinators(schema, path, errors)
+    if level == "root":
+        for child_path, child in _combinator_subschemas(schema, path):
+            _validate_completeness(child, schema, child_path, path, errors)
     if level == "root" or schema.get("x-kubernetes-embedded-resource"):
         _validate_kind_and_metadata_schemas(schema, path, level, errors)
     if "default" in schema:
@@ -211,9 +214,7 @@ def _validate_default_value(schema: Object, path: str, level: str, errors: Field
     SchemaValidator(errors, field).validate(value, schema)
 
 
-def _validate_pattern_and_combinators(
-    schema: Object, structural: Object, path: str, structural_path: str, errors: FieldErrorList
-) -> None:
+def _validate_pattern_and_combinators(schema: Object, path: str, errors: FieldErrorList) -> None:
     """Validate the `pattern`, `allOf`, `anyOf`, `oneOf` and `not` of a CRD's schema."""
     if pattern := schema.get("pattern"):
         try:
@@ -222,7 +223,7 @@ def _validate_pattern_and_combinators(
             detail = f"must be a valid regular expression, but isn't: {error}"
             errors.invalid(f"{path}.pattern", pattern, detail)
     for child_path, child in _combinator_subschemas(schema, path):
-        _validate_combinator_subschema(child, structural, child_path, structural_path, errors)
+        _validate_combinator_subschema(child, child_path, errors)
 
 
 def _combinator_subschemas(schema: Object, path: str) -> Iterator[tuple[str, Object]]:
@@ -238,31 +239,36 @@ def _combinator_subschemas(schema: Object, path: str) -> Iterator[tuple[str, Obj
         yield f"{path}.not", schema["not"]
 
 
-def _validate_combinator_subschema(
-    schema: Object, structural: Object, path: str, structural_path: str, errors: FieldErrorList
-) -> None:
-    path, structural_path = shorten_for_message(path), shorten_for_message(structural_path)
+def _validate_combinator_subschema(schema: Object, path: str, errors: FieldErrorList) -> None:
+    path = shorten_for_message(path)
     for name, detail in _FORBIDDEN_IN_JUNCTORS.items():
         if schema.get(name):
             errors.forbidden(f"{path}.{name}", detail)
-    if isinstance(schema.get("items"), dict):
-        child, child_path = structural.get("items"), f"{structural_path}.items"
-        if isinstance(child, dict):
-            _validate_combinator_subschema(
-                schema["items"], child, f"{path}.items", child_path, errors
-            )
-        else:
-            errors.required(child_path, f"because it is defined in {path}.items")
-    for name, property_schema in schema.get("properties", {}).items():
-        field, child_path = f"{path}.properties[{name}]", f"{structural_path}.properties[{name}]"
-        if name == "metadata":
-            errors.forbidden(field, "must not be specified in a nested context")
-        child = structural.get("properties", {}).get(name)
-        if child is None:
-            errors.required(child_path, f"because it is defined in {field}")
-        else:
-            _validate_combinator_subschema(property_schema, child, field, child_path, errors)
-    _validate_pattern_and_combinators(schema, structural, path, structural_path, errors)
+    if "metadata" in schema.get("properties", {}):
+        errors.forbidden(
+            f"{path}.properties[metadata]", "must not be specified in a nested context"
+        )
+    for child_path, child, _ in _child_schemas_with_paths(schema, path):
+        _validate_combinator_subschema(child, child_path, errors)
+    _validate_pattern_and_combinators(schema, path, errors)
+
+
+def _validate_completeness(
+    schema: Object, structural: object, path: str, structural_path: str, errors: FieldErrorList
+) -> None:
+    """Require that what a junctor mentions is declared, like `validateStructuralCompleteness`."""
+    path, structural_path = shorten_for_message(path), shorten_for_message(structural_path)
+    if not isinstance(structural, dict):
+        errors.required(structural_path, f"because it is defined in {path}")
+        return
+    for name, child in schema.get("properties", {}).items():
+        step, declared = f".properties[{name}]", structural.get("properties", {}).get(name)
+        _validate_completeness(child, declared, path + step, structural_path + step, errors)
+    if isinstance(child := schema.get("items"), dict):
+        step, declared = ".items", structural.get("items")
+        _validate_completeness(child, declared, path + step, structural_path + step, errors)
+    for child_path, child in _combinator_subschemas(schema, path):
+        _validate_completeness(child, structural, child_path, structural_path, errors)
 
 
 def _validate_list_type(schema: Object, path: str, errors: FieldErrorList) -> None:
