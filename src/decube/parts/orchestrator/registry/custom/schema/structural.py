@@ -63,7 +63,11 @@ class StructuralSchema:
     def items(self) -> StructuralSchema | None:
         """The schema in `items`, for the elements of a list."""
         source = self.source.get("items")
-        return StructuralSchema(source) if isinstance(source, dict) else None
+        if not isinstance(source, dict):
+            return None
+        items = StructuralSchema(source)
+        items.preserves_unknown |= self.preserves_unknown
+        return items
 
     @property
     def child_schemas(self) -> Iterator[StructuralSchema]:
@@ -174,11 +178,11 @@ class _PrunerAndDefaulter:
         if "metadata" in implicit:
             unknown_count = len(self._unknown)
             implicit["metadata"] = normalize_json_as_go_struct(
-                implicit["metadata"], META, self._unknown
+                {} if value["metadata"] is None else value["metadata"], META, self._unknown
             )
             self._unknown.prefix_paths_with_parent(unknown_count, "metadata")
         rest = {name: item for name, item in value.items() if name not in IMPLICIT_FIELDS}
-        return implicit | self._prune_and_default_fields(rest, schema)
+        return self._prune_and_default_fields(rest, schema) | implicit
 
     def prune_and_default_value(
         self, value: JsonValue, schema: StructuralSchema | None
@@ -187,6 +191,8 @@ class _PrunerAndDefaulter:
             if schema is not None and schema.is_embedded_resource:
                 return self.prune_and_default_resource(value, schema)
             return self._prune_and_default_fields(value, schema)
+        if type(value) is float and schema is not None and schema.source.get("type") != "number":
+            return int(value) if value.is_integer() else value  # Go cannot decode 2.0 as an integer
         return self._prune_and_default_items(value, schema) if type(value) is list else value
 
     def _prune_and_default_items(

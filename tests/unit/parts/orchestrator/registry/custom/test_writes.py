@@ -1,0 +1,67 @@
+"""Writes of custom resources, also after their schema has changed."""
+
+from __future__ import annotations
+
+import json
+from typing import TYPE_CHECKING, Any
+
+import msgspec
+import pytest
+from tests.support.orchestrator.api_servers import OwnApi
+from tests.support.store.backends import embedded
+
+from decube.parts.orchestrator.model.custom_types import CustomResourceVersion
+from decube.parts.orchestrator.model.kinds import ResourceKind
+from decube.parts.orchestrator.registry.apply import server_side_apply
+from decube.parts.orchestrator.registry.options import WriteOptions
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator
+
+    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.registry.service import Registry
+
+TEXT = {"type": "string"}
+PRESERVE = {"x-kubernetes-preserve-unknown-fields": True}
+EMBEDDED = {"x-kubernetes-embedded-resource": True}
+
+
+@pytest.fixture
+async def registry() -> AsyncIterator[Registry]:
+    async with embedded() as store:
+        api = OwnApi(store)
+        await api.start()
+        yield api.registry
+
+
+def struct(**properties: Object) -> Object:
+    return {"type": "object", "properties": properties}
+
+
+async def apply(registry: Registry, schema: Object, fields: Object, **options: Any) -> Object:  # noqa: ANN401 - of WriteOptions
+    """Apply a widget whose `spec` and `status` have a schema."""
+    root = msgspec.Raw(msgspec.json.encode(struct(spec=schema, status=schema)))
+    custom = CustomResourceVersion("widgets.a.io", root, has_status=True)
+    kind = ResourceKind(
+        "a.io", "v1", "widgets", "Widget", is_namespaced=False, verbs=(), custom=custom
+    )
+    config = {"apiVersion": "a.io/v1", "kind": "Widget", "metadata": {"name": "w"}, **fields}
+    item, _ = await server_side_apply(registry, kind, ("", "w"), config, WriteOptions(**options))
+    return item
+
+
+@pytest.mark.parametrize(
+    ("schema", "spec"),
+    [
+        ({"type": "array", "items": struct(), **PRESERVE}, [{"a": 1}]),
+        (struct(kind={**TEXT, "default": "A"}) | EMBEDDED, {"apiVersion": "v1", "kind": "B"}),
+    ],
+)
+async def test_valid_values_are_kept(registry: Registry, schema: Object, spec: object) -> None:
+    """They were pruned, overwritten or rejected."""
+    assert (await apply(registry, schema, {"spec": spec}))["spec"] == spec
+
+
+async def test_an_integer_is_stored_without_a_fraction(registry: Registry) -> None:
+    """Go clients could not decode a list with such an object."""
+    assert json.dumps((await apply(registry, {"type": "integer"}, {"spec": 2.0}))["spec"]) == "2"
