@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
+import operator
 import re
 from collections import Counter
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from decube.parts.orchestrator.model.errors import invalid
 from decube.parts.orchestrator.model.field_errors import FieldError, FieldErrorList
 from decube.parts.orchestrator.model.kinds import CUSTOM_RESOURCE_DEFINITIONS
 from decube.parts.orchestrator.model.metadata import name_of
 from decube.parts.orchestrator.model.node_users import node_name_of_user
-from decube.parts.orchestrator.model.schema.json_values import deep_copy
+from decube.parts.orchestrator.model.schema.json_values import deep_copy, json_equal
 from decube.parts.orchestrator.registry.field_manager import (
     record_managed_fields_of_update,
 )
@@ -23,9 +24,9 @@ from decube.parts.orchestrator.validation.metadata import (
 
 if TYPE_CHECKING:
     from decube.model.cluster_networks import ClusterNetworks
+    from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
-    from decube.parts.orchestrator.registry.strategies.base import Strategy
 
 
 def set_defaults_and_managed_fields(attributes: AdmissionAttributes, now: str) -> None:
@@ -55,7 +56,7 @@ def prepare_and_validate_update(
             strategy.prepare_for_update(new, old)
         if errors := strategy.init_ip_families(new, old, networks):
             raise invalid(attributes.kind, name_of(old), errors)
-        if _should_increment_generation(strategy, new, old):
+        if _should_increment_generation(attributes.kind, new, old):
             new["metadata"]["generation"] = old["metadata"].get("generation", 0) + 1
     elif is_mutated:
         strategy.prepare_for_status_update(new, old)
@@ -117,8 +118,11 @@ def _error_key_for_ratcheting(error: FieldError) -> tuple[str, str]:
     return re.sub(r"\[\d+\]", "", error.field), error.message
 
 
-def _should_increment_generation(strategy: Strategy[Any], new: Object, old: Object) -> bool:
+def _should_increment_generation(kind: ResourceKind, new: Object, old: Object) -> bool:
+    strategy, equal = strategy_of(kind), operator.eq if kind.custom is None else json_equal
     ignored = ("metadata",) if strategy.status_bumps_generation else ("metadata", "status")
     return strategy.has_generation and any(
-        new.get(name) != old.get(name) for name in new.keys() | old.keys() if name not in ignored
+        not equal(new.get(name), old.get(name))
+        for name in new.keys() | old.keys()
+        if name not in ignored
     )

@@ -1,5 +1,22 @@
-"""Operations of the Rust core on JSON that need no schema."""
+"""Operations on JSON that need no schema."""
+
+import msgspec
 
 from decube._native import deep_copy, json_value_end
 
-__all__ = ["deep_copy", "json_value_end"]
+__all__ = ["deep_copy", "json_equal", "json_value_end"]
+
+_encode = msgspec.json.Encoder(order="sorted").encode
+
+
+def json_equal(left: object, right: object) -> bool:
+    """Return whether two JSON values are equal. Unlike with `==`, `true` differs from 1."""
+    if left is right or left != right:
+        return left is right
+    if isinstance(left, dict) and isinstance(right, dict):
+        return _encode(left) == _encode(right) or all(
+            map(json_equal, left.values(), map(right.get, left))
+        )
+    if isinstance(left, list) and isinstance(right, list):
+        return all(map(json_equal, left, right))
+    return isinstance(left, bool) == isinstance(right, bool)

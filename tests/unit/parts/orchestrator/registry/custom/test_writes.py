@@ -11,6 +11,7 @@ from tests.support.orchestrator.api_servers import OwnApi
 from tests.support.store.backends import embedded
 
 from decube.parts.orchestrator.model.custom_types import CustomResourceVersion
+from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import ResourceKind
 from decube.parts.orchestrator.registry.apply import server_side_apply
 from decube.parts.orchestrator.registry.options import WriteOptions
@@ -55,6 +56,7 @@ async def apply(registry: Registry, schema: Object, fields: Object, **options: A
     [
         ({"type": "array", "items": struct(), **PRESERVE}, [{"a": 1}]),
         (struct(kind={**TEXT, "default": "A"}) | EMBEDDED, {"apiVersion": "v1", "kind": "B"}),
+        ({**TEXT, "nullable": True, "oneOf": [{"minLength": 3}, {"maxLength": 1}]}, None),
     ],
 )
 async def test_valid_values_are_kept(registry: Registry, schema: Object, spec: object) -> None:
@@ -65,3 +67,28 @@ async def test_valid_values_are_kept(registry: Registry, schema: Object, spec: o
 async def test_an_integer_is_stored_without_a_fraction(registry: Registry) -> None:
     """Go clients could not decode a list with such an object."""
     assert json.dumps((await apply(registry, {"type": "integer"}, {"spec": 2.0}))["spec"]) == "2"
+
+
+@pytest.mark.parametrize(
+    ("schema", "valid", "invalid"),
+    [
+        ({"type": "boolean", "format": "boolean"}, True, "yes"),
+        ({"type": "integer"}, 2**63 - 1, 2**63),
+        (struct(a={"type": "boolean"}), {"a": True}, {"a": 1}),
+        (struct() | {"additionalProperties": False}, {}, {"a": 1}),
+    ],
+)
+async def test_invalid_values_are_rejected(
+    registry: Registry, schema: Object, valid: object, invalid: object
+) -> None:
+    """They were stored."""
+    await apply(registry, schema, {"spec": valid})
+    with pytest.raises(StatusError, match="in body"):
+        await apply(registry, schema, {"spec": invalid})
+
+
+async def test_a_change_from_a_number_to_a_boolean_is_stored(registry: Registry) -> None:
+    """Python's `0 == False` made it a no-op."""
+    for value, generation in ((0, 1), (0.0, 1), (False, 2)):
+        item = await apply(registry, PRESERVE, {"spec": {"a": [value]}})
+        assert item["metadata"]["generation"] == generation

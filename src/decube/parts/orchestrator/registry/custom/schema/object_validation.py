@@ -13,6 +13,8 @@ from typing import TYPE_CHECKING, Any, Final
 from decube.kit.documents.limits import shorten_for_message
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.field_errors import FieldError, FieldErrorList
+from decube.parts.orchestrator.model.schema.json_values import json_equal
+from decube.parts.orchestrator.registry.custom.schema.warnings import recognized_format
 from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.string_formats import (
     FORMAT_CHECKS,
@@ -41,6 +43,7 @@ _JSON_TYPES: Final = {
     list: "array",
 }
 _INT32: Final = 1 << 31
+_INT64: Final = 1 << 63
 _FLOAT_MAX: Final = 3.4028235677973366e38
 _EXPONENT_FORMAT_MIN: Final = 1e21
 
@@ -57,7 +60,7 @@ class SchemaValidator:
         self, value: JsonValue, schema: Object, path: str = "", old: JsonValue = NO_OLD_VALUE
     ) -> None:
         """Add a field error for each schema violation in a value, unless it equals `old`."""
-        if old is not NO_OLD_VALUE and old == value and type(old) is type(value):
+        if old is not NO_OLD_VALUE and json_equal(old, value):
             return
         path, enum = shorten_for_message(path), schema.get("enum") or ()
         self._count_steps_and_check_limit(
@@ -69,7 +72,8 @@ class SchemaValidator:
             self._errors.wrong_type(self._field_path_for_error(path), actual, detail)
             if value is None:
                 return
-        self._validate_schema_combinators(value, schema, path)
+        if value is not None:
+            self._validate_schema_combinators(value, schema, path)
         if isinstance(value, str):
             self._validate_string(value, schema, path)
         elif type(value) in (int, float):
@@ -152,6 +156,9 @@ class SchemaValidator:
             if isinstance(child, dict):
                 child_path = f"{path}.{name}" if path or name not in fields else name
                 self.validate(item, child, child_path, old_fields.get(name, NO_OLD_VALUE))
+            elif child is False:
+                detail = f"{path}.{name} in body is a forbidden property"
+                self._errors.invalid(self._field_path_for_error(path), name, detail)
         for name in schema.get("required", ()):
             if name not in value:
                 self._count_steps_and_check_limit(1)
@@ -207,16 +214,16 @@ def _find_type_mismatch(value: JsonValue, schema: Object) -> tuple[str, str] | N
     """Return the expected and the actual type if a value does not have its schema's `type`."""
     is_int_or_string = schema.get("x-kubernetes-int-or-string")
     expected = ("integer", "string") if is_int_or_string else (schema.get("type", ""),)
-    format_name = schema.get("format", "")
-    if not expected[0] and not format_name:
+    if not expected[0] and not recognized_format(schema):
         return None
     if value is None:
         return None if not expected[0] or schema.get("nullable") else (",".join(expected), "null")
     actual = _JSON_TYPES.get(type(value), "object")
+    if actual in ("integer", "number") and "integer" in expected:
+        actual = "integer" if -_INT64 <= value < _INT64 and value % 1 == 0 else "number"
     if actual in expected or (actual == "integer" and "number" in expected):
         return None
-    if actual == "number" and "integer" in expected and value.is_integer():
-        return None
+    format_name = recognized_format(schema)
     is_number = "number" in expected or "integer" in expected
     if isinstance(value, (str, list)) or not format_name:
         return None if format_name and not is_number else (",".join(expected), actual)

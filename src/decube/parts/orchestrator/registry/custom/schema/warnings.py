@@ -14,10 +14,7 @@ if TYPE_CHECKING:
 
     from decube.parts.orchestrator.model.metadata import Object
 
-_UNCHECKED_STRING_FORMATS: Final = (
-    "bsonobjectid", "creditcard", "isbn", "isbn10", "isbn13", "rgbcolor", "ssn"
-)  # fmt: skip
-_STRING_FORMATS: Final = frozenset({*FORMAT_CHECKS, *_UNCHECKED_STRING_FORMATS})
+_STRING_FORMATS: Final = frozenset(FORMAT_CHECKS)
 _FORMATS_BY_TYPE: Final = {
     "": _STRING_FORMATS,
     "string": _STRING_FORMATS,
@@ -26,10 +23,16 @@ _FORMATS_BY_TYPE: Final = {
 }
 
 
+def recognized_format(schema: Object) -> str:
+    """Return the `format` of a schema, or "" if Kubernetes ignores it for the schema's type."""
+    name: str = schema.get("format", "")
+    known = _FORMATS_BY_TYPE.get(schema.get("type", ""), ())
+    return name if normalize_format_name(name) in known else ""
+
+
 def schema_warnings(schema: Object) -> Iterator[str]:
     """Warn about a CRD schema's unknown `format`s, and `set` lists with non-scalar items."""
-    known_formats = _FORMATS_BY_TYPE.get(schema.get("type", ""), frozenset())
-    if "format" in schema and normalize_format_name(schema["format"]) not in known_formats:
+    if "format" in schema and not recognized_format(schema):
         yield f'unrecognized format "{schema["format"]}"'
     items = schema.get("items")
     item_type = items.get("type") if isinstance(items, dict) else None
