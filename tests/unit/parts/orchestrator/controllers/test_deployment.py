@@ -216,3 +216,11 @@ def test_recreate_waits_for_a_current_status(generation: int, *, starts: bool) -
     old["metadata"]["generation"] = generation
     steps = plan(deployment(strategy={"type": "Recreate"}), old).steps
     assert any(isinstance(step, CreateStep) for step in steps) == starts
+
+
+def test_old_pods_stay_until_the_new_replica_set_exists() -> None:
+    """Without a surge, the only pod was deleted although a quota rejected the new ReplicaSet."""
+    strategy = {"type": "RollingUpdate", "rollingUpdate": {"maxSurge": 0, "maxUnavailable": 1}}
+    item, old = deployment(1, strategy=strategy), replica_set(deployment(1, "web:1"), 1, 1, 1)
+    assert sizes(plan(item, old), old) == [1]
+    assert sizes(plan(item, old, replica_set(item, 0, 0, 2)), old) == [0]

@@ -76,7 +76,7 @@ def advance_rollout(
         replicas = min(desired, new.size + max(0, desired + max_surge(deployment) - total))
     if replicas != new.size:
         new.set_planned_replicas(deployment, replicas)
-    elif _is_rolling_update(deployment):
+    elif new.exists and _is_rolling_update(deployment):  # Admission may yet reject its creation.
         _scale_down_old_replica_sets(deployment, new, old, total)
 
 
