@@ -208,8 +208,9 @@ async def _write_target_replica_count(
 
     key = (namespace_of(autoscaler), autoscaler["spec"]["scaleTargetRef"]["name"])
     summary = f"New size: {desired}; reason: {decision.rescale_reason}"
+    options = WriteOptions(manager=FIELD_MANAGER, subresource="scale")
     try:
-        await context.registry.update(kind, key, mutate, WriteOptions(manager=FIELD_MANAGER))
+        await context.registry.update(kind, key, mutate, options)
     except StatusError as error:
         message = f"the HPA controller was unable to update the target scale: {error.message}"
         decision.set_condition("AbleToScale", "False", "FailedUpdateScale", message)

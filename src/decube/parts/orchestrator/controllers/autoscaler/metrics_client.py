@@ -22,6 +22,7 @@ from decube.parts.orchestrator.controllers.autoscaler.replica_calculator import 
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.metadata import key_of, name_of
 from decube.parts.orchestrator.model.quantities import parse_quantity
+from decube.parts.orchestrator.model.resource_lists import CPU, MEMORY
 from decube.parts.orchestrator.usage.kinds import (
     CUSTOM_METRICS_GROUP,
     EXTERNAL_METRICS_GROUP,
@@ -156,7 +157,7 @@ class MetricsClient:
             if usage is None:
                 continue
             containers = [sample for sample in usage.consumers if container in ("", sample.name)]
-            if containers:
+            if containers and resource in (CPU, MEMORY):
                 total = sum(sample.in_milli_units(resource) for sample in containers)
                 metrics[name_of(pod)] = PodMetric(total, usage.time, usage.window_s)
         return metrics

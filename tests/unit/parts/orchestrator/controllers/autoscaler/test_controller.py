@@ -6,7 +6,9 @@ import asyncio
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, Any
 
+import pytest
 from tests.support.orchestrator.controllers import new_aggregator
+from tests.support.orchestrator.sample_objects import kind_named, sample
 from tests.support.store.backends import embedded
 
 from decube.kit.clock import ManualClock
@@ -29,6 +31,7 @@ from decube.parts.orchestrator.model.kinds import (
     ResourceKind,
     built_in_kind,
 )
+from decube.parts.orchestrator.registry.cache.listers import ObjectLister
 from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
 from decube.parts.orchestrator.registry.options import WriteOptions
 from decube.parts.orchestrator.registry.service import Registry
@@ -71,7 +74,7 @@ class Scene:
         await self.registry.update(PODS, key, lambda pod: {**pod, "status": status}, options)
 
     def report(self, pod: str, cpu_milli: int) -> None:
-        used = {"name": "a", "cpuNanoCores": cpu_milli * 10**6, "memoryBytes": 0}
+        used = {"name": "a", "cpuNanoCores": cpu_milli * 10**6, "memoryBytes": 2**20}
         pods = [{"namespace": "default", "name": pod, "containers": [used]}]
         node = {**used, "name": "one", "windowSeconds": 1, "pods": pods}
         self.usage.store_reports(parse_usage_reports({"nodes": [node]}))
@@ -93,11 +96,14 @@ class Scene:
 async def scene(**spec: Any) -> AsyncIterator[Scene]:  # noqa: ANN401
     async with embedded() as store:
         clock = ManualClock()
-        registry, caches = Registry(store, clock, SequentialIds()), WatchCacheManager(store)
+        caches = WatchCacheManager(store)
+        listers = ObjectLister(store, caches, clock)
+        registry = Registry(store, clock, SequentialIds(), listers=listers)
+        running = asyncio.create_task(caches.run())
         namespaces = built_in_kind("v1", "Namespace")
         await registry.create(namespaces, {"metadata": {"name": "default"}}, WriteOptions())
         found = Scene(registry, caches, clock)
-        running = asyncio.create_task(caches.run())
+        await found.create(kind_named("ServiceAccount"), "default")
         template = {"metadata": {"labels": LABELS}, "spec": {"containers": [CONTAINER]}}
         desired = {"replicas": 1, "selector": {"matchLabels": LABELS}, "template": template}
         await found.create(DEPLOYMENTS, "web", spec=desired)
@@ -190,3 +196,31 @@ async def test_a_target_without_a_selector_does_not_stop_other_autoscalers() -> 
         await it.clock.advance(10)
         it.report("a", 2400)
         assert conditions(await it.reconcile())["ScalingActive"] == ("True", "ValidMetricFound")
+
+
+async def test_a_resource_without_measurements_does_not_scale() -> None:
+    """Bytes of memory counted as GPUs, which scaled the workload to its maximum."""
+    gpus = {"name": "nvidia.com/gpu", "target": {"type": "AverageValue", "averageValue": "1"}}
+    async with scene(metrics=[{"type": "Resource", "resource": gpus}]) as it:
+        await it.add_pod("a")
+        it.report("a", 10)
+        found = await it.reconcile()
+    assert conditions(found)["ScalingActive"] == ("False", "FailedGetResourceMetric")
+
+
+@pytest.mark.parametrize(("denied", "size"), [("deployments", 3), ("deployments/scale", 1)])
+async def test_admission_sees_the_scale_subresource(denied: str, size: int) -> None:
+    """A policy for Deployments stopped autoscaling, and one for their scale was bypassed."""
+    policy = sample("ValidatingAdmissionPolicy", "deny")
+    rule = {"apiGroups": ["*"], "apiVersions": ["*"], "operations": ["*"], "resources": [denied]}
+    policy["spec"] = {
+        "matchConstraints": {"resourceRules": [rule]},
+        "validations": [{"expression": "false"}],
+    }
+    binding = sample("ValidatingAdmissionPolicyBinding", "deny")
+    del binding["spec"]["matchResources"]
+    async with scene(minReplicas=3) as it:
+        for obj in (policy, binding):
+            await it.registry.create(kind_named(obj["kind"]), obj, WriteOptions())
+        await it.reconcile()
+        assert await it.size() == size
