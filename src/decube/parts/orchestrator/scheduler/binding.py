@@ -43,6 +43,7 @@ if TYPE_CHECKING:
         PodBinding,
         SchedulingFailure,
     )
+    from decube.parts.orchestrator.scheduler.queue import QueuedPod
 
 _log = structlog.get_logger("decube.scheduler")
 
@@ -75,8 +76,9 @@ class Binder:
                 self._recorder.record(PendingEvent(involved, "Scheduled", message, "Binding"))
         return revisions
 
-    async def bind_pod_volumes(self, delayed: Sequence[PodAwaitingVolumeBinding]) -> None:
-        """Start the binding or provisioning of pods' claims, like `BindPodVolumes`."""
+    async def bind_pod_volumes(self, delayed: Sequence[PodAwaitingVolumeBinding]) -> set[QueuedPod]:
+        """Start binding or provisioning claims, like `BindPodVolumes`. Return the pods to retry."""
+        to_retry = set()
         for pod, node, claims in delayed:
             for claim, volume in claims:
                 claim_key = pod.key[0], claim
@@ -89,10 +91,14 @@ class Binder:
                     _log.warning(
                         "failed to bind a claim", claim=claim, volume=volume, error=str(error)
                     )
+                    to_retry.add(pod)
+        return to_retry
 
-    async def handle_scheduling_failures(self, failures: Sequence[SchedulingFailure]) -> None:
-        """Record why pods are unschedulable, and delete their preemption victims."""
-        now, updates = rfc3339(self._clock.now()), []
+    async def handle_scheduling_failures(
+        self, failures: Sequence[SchedulingFailure]
+    ) -> set[QueuedPod]:
+        """Record why pods are unschedulable, and delete their victims. Return the pods to retry."""
+        now, updates, to_retry = rfc3339(self._clock.now()), [], set()
         for failure in failures:
             pod, message = failure.pod, failure.message
             involved = _pod_event_reference(pod.key, pod.uid)
@@ -100,16 +106,20 @@ class Binder:
                 PendingEvent(involved, "FailedScheduling", message, "Scheduling", "Warning")
             )
             if message != pod.message:
-                pod.message = message
                 updates.append(_new_unschedulable_status_update(failure, now))
         try:
             await self._registry.update_many(PODS, updates)
             for failure in failures:
+                failure.pod.message = failure.message
                 for key, victim in failure.victims:
-                    if not victim.info.is_terminating:
-                        await self._delete_preemption_victim(failure, key, victim.uid)
+                    if victim.info.is_terminating:
+                        continue
+                    if not await self._delete_preemption_victim(failure, key, victim.uid):
+                        to_retry.add(failure.pod)
         except (StatusError, DecubeError) as error:
             _log.warning("failed to update the status of unschedulable pods", error=str(error))
+            return {failure.pod for failure in failures}
+        return to_retry
 
     async def _set_selected_node_on_claim(self, claim_key: ObjectKey, node: str) -> None:
         """Annotate a claim with the selected node, for its provisioner."""
@@ -133,8 +143,8 @@ class Binder:
 
     async def _delete_preemption_victim(
         self, failure: SchedulingFailure, key: ObjectKey, uid: str
-    ) -> None:
-        """Give a preempted pod the `DisruptionTarget` condition, and delete it."""
+    ) -> bool:
+        """Give a pod the `DisruptionTarget` condition and delete it. Return False if rejected."""
         now = rfc3339(self._clock.now())
         condition: PodCondition = {
             "type": "DisruptionTarget",
@@ -152,11 +162,12 @@ class Binder:
             await self._registry.delete(PODS, *key, DeleteOptions(preconditions={"uid": uid}))
         except StatusError as error:
             _log.info("failed to preempt a pod", pod="/".join(key), error=error.message)
-            return
+            return False
         message = f"Preempted by pod {failure.pod.uid} on node {failure.nominated_node}"
         self._recorder.record(
             PendingEvent(_pod_event_reference(key, uid), "Preempted", message, "Preempting")
         )
+        return True
 
 
 def _new_pod_binding_update(binding: PodBinding, now: str) -> BatchUpdateItem:

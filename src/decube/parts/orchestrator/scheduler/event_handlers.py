@@ -182,7 +182,7 @@ class SchedulerEventHandler:
         labels = None
         if row is not None:
             labels = msgspec.json.decode(row.value, type=structs.Namespace).metadata.labels
-        self._cache.pod_counts.set_namespace_labels(name, labels)
+        self._cache.set_namespace_labels(name, labels)
 
     def _handle_storage_event(
         self, kind: ResourceKind, key: ObjectKey, row: KeyValue | None

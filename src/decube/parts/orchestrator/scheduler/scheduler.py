@@ -173,22 +173,24 @@ class Scheduler:
                 PODS, pod.row.key, None if entry is None else entry.row
             )
             self._queue.requeue_with_backoff(pod)
+        # No cluster event follows a failed write, so its pod must not wait for one.
+        to_retry = await self._binder.bind_pod_volumes(plan.delayed)
         for binding in plan.delayed:
-            self._queue.add_unschedulable(binding.pod)
+            if binding.pod in to_retry:
+                self._queue.requeue_with_backoff(binding.pod)
+            else:
+                self._queue.add_unschedulable(binding.pod)
         # Early retries would flood a pod with Events.
         reported = [
             failure for failure in plan.failures if not self._is_futile_early_retry(failure)
         ]
+        to_retry = await self._binder.handle_scheduling_failures(reported) if reported else set()
         for failure in plan.failures:
-            if failure.has_untried_nodes:
+            if failure.has_untried_nodes or failure.pod in to_retry:
                 self._queue.requeue_with_backoff(failure.pod)
                 continue
             # Until the cache shows its victims as terminating, a pod could preempt further ones.
             self._queue.add_unschedulable(failure.pod, may_retry_early=not failure.victims)
-        if plan.delayed:
-            await self._binder.bind_pod_volumes(plan.delayed)
-        if reported:
-            await self._binder.handle_scheduling_failures(reported)
 
     def _is_futile_early_retry(self, failure: SchedulingFailure) -> bool:
         is_unchanged = failure.message == failure.pod.message and not failure.victims

@@ -11,9 +11,12 @@ from tests.support.store.backends import embedded
 from tests.support.waiting import WAIT_S_MAX
 
 from decube.kit.clock import SystemClock
+from decube.kit.errors import Unavailable
 from decube.kit.ids import SequentialIds
+from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import (
     EVENTS,
+    NAMESPACES,
     PERSISTENT_VOLUME_CLAIMS,
     PERSISTENT_VOLUMES,
     PODS,
@@ -66,6 +69,13 @@ class Cluster:
         pod = {"metadata": metadata, "spec": {"containers": [container], **spec}}
         await self.registry.create(PODS, pod, WriteOptions())
 
+    def fail_once(self, method: str, error: Exception) -> None:
+        async def fail(*_: object) -> None:
+            delattr(self.registry, method)
+            raise error
+
+        setattr(self.registry, method, fail)
+
     async def when(self, kind: ResourceKind, holds: Callable[[Object], Any]) -> Object:
         """Return the first object for which a condition holds."""
         cache = self._watch_caches.for_kind(kind).cache
@@ -91,12 +101,12 @@ class Cluster:
 
 
 @pytest.fixture
-async def cluster() -> AsyncIterator[Cluster]:
+async def cluster(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Cluster]:
+    monkeypatch.setattr("decube.parts.orchestrator.scheduler.queue._INITIAL_BACKOFF_S", 0.05)
     async with embedded() as store:
         clock = SystemClock()
         registry, caches = Registry(store, clock, SequentialIds()), WatchCacheManager(store)
-        spaces = built_in_kind("v1", "Namespace")
-        await registry.create(spaces, {"metadata": {"name": "default"}}, WriteOptions())
+        await registry.create(NAMESPACES, {"metadata": {"name": "default"}}, WriteOptions())
         tasks = [
             asyncio.create_task(caches.run()),
             asyncio.create_task(run_scheduler_lazily(registry, caches, clock)),
@@ -191,7 +201,36 @@ async def test_an_important_pod_replaces_another(cluster: Cluster) -> None:
     assert event["involvedObject"]["name"] == "a"
 
 
+@pytest.mark.parametrize("error", [Unavailable("no leader"), StatusError("Forbidden", "not now")])
+async def test_a_failed_preemption_is_retried(cluster: Cluster, error: Exception) -> None:
+    """The pod waited five minutes."""
+    await cluster.node("node-1", cpu="1")
+    await cluster.pod("a", terminationGracePeriodSeconds=0)
+    await cluster.node_of("a")
+    cluster.fail_once("delete", error)
+    await cluster.pod("b", priorityClassName="system-node-critical", priority=2000001000)
+    assert await cluster.node_of("b") == "node-1"
+
+
+async def test_a_pod_follows_the_labels_of_namespaces(cluster: Cluster) -> None:
+    """It stayed unschedulable until some pod or node changed."""
+
+    def label(obj: Object) -> Object:
+        return {**obj, "metadata": {**obj["metadata"], "labels": {"team": "a"}}}
+
+    await cluster.node("node-1")
+    await cluster.registry.update(NODES, ("", "node-1"), label, WriteOptions())
+    await cluster.pod("a", nodeName="node-1")
+    team = {"matchLabels": {"team": "a"}}
+    term = {"labelSelector": {}, "namespaceSelector": team, "topologyKey": "team"}
+    await cluster.pod("b", affinity={"podAffinity": {REQUIRED: [term]}})
+    await cluster.when(EVENTS, lambda event: "pod affinity rules" in event["message"])
+    await cluster.registry.update(NAMESPACES, ("", "default"), label, WriteOptions())
+    assert await cluster.node_of("b") == "node-1"
+
+
 async def test_a_pod_waits_for_the_volume_of_its_node(cluster: Cluster) -> None:
+    """After a failed write to its claim, it waited five minutes."""
     await cluster.node("node-1")
     kind = {
         "metadata": {"name": "disks"},
@@ -207,6 +246,7 @@ async def test_a_pod_waits_for_the_volume_of_its_node(cluster: Cluster) -> None:
     claim = {"metadata": {"name": "data", "namespace": "default"}, "spec": spec}
     await cluster.registry.create(PERSISTENT_VOLUME_CLAIMS, claim, WriteOptions())
     volume = {"name": "data", "persistentVolumeClaim": {"claimName": "data"}}
+    cluster.fail_once("update", Unavailable("no leader"))
     await cluster.pod("a", volumes=[volume])
     claim = await cluster.when(
         PERSISTENT_VOLUME_CLAIMS, lambda claim: claim["metadata"].get("annotations")

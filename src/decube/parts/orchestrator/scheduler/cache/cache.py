@@ -15,7 +15,7 @@ from decube.parts.orchestrator.scheduler.cache.node_table import NodeTable
 from decube.parts.orchestrator.scheduler.cache.pod_counts import MatchingPodCounter
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterator, Mapping
 
     from decube.parts.orchestrator.model.metadata import ObjectKey
     from decube.parts.orchestrator.scheduler import structs
@@ -107,6 +107,13 @@ class SchedulerCache:
             self._account_for_pod_on_node(pod, -1)
             self.removals += 1
         return pod
+
+    def set_namespace_labels(self, name: str, labels: Mapping[str, str] | None) -> None:
+        """Update a namespace, None if deleted. To a `namespaceSelector`, its pods come or go."""
+        if self.pod_counts.namespace_labels.get(name) != labels:
+            self.pod_counts.set_namespace_labels(name, labels)
+            self.pods_version += 1
+            self.removals += 1
 
     def has_lower_priority_pod(self, priority: int) -> bool:
         """Return whether any pod on a node has a lower priority than the given one."""

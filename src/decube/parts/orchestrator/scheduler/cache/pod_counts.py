@@ -44,8 +44,6 @@ class MatchingPodCounter:
 
     def set_namespace_labels(self, name: str, labels: Mapping[str, str] | None) -> None:
         """Update the labels of a namespace. None means that it was deleted."""
-        if self.namespace_labels.get(name) == labels:
-            return
         if labels is None:
             del self.namespace_labels[name]
         else:
