@@ -126,7 +126,7 @@ def new_provisioned_volume(
         "spec": {
             "capacity": {"storage": spec["resources"]["requests"]["storage"]},
             "accessModes": spec["accessModes"],
-            "storageClassName": spec.get("storageClassName", ""),
+            "storageClassName": storage_class_of(claim),
             "persistentVolumeReclaimPolicy": "Delete",
             "claimRef": new_claim_ref(claim),
             **source,

@@ -14,6 +14,7 @@ import msgspec
 from decube.model.selector import LabelSelector
 from decube.parts.orchestrator.model.api import NodeAffinity, NodeSelector, Taint, Toleration
 from decube.parts.orchestrator.model.pods import DEFAULT_SCHEDULER
+from decube.parts.orchestrator.model.volumes import BETA_STORAGE_CLASS
 
 
 class _PartialObjectBase(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True, gc=False):
@@ -310,6 +311,11 @@ class PersistentVolume(_PartialObjectBase, frozen=True):
     metadata: VolumeOrClaimObjectMeta = VolumeOrClaimObjectMeta()
     spec: PersistentVolumeSpec = PersistentVolumeSpec()
     status: VolumeOrClaimStatus = VolumeOrClaimStatus()
+
+
+def storage_class_of(obj: PersistentVolume | PersistentVolumeClaim) -> str:
+    """Return the storage class of a volume or claim, like `GetPersistentVolumeClass`."""
+    return obj.metadata.annotations.get(BETA_STORAGE_CLASS, obj.spec.storage_class_name)
 
 
 class TopologySelectorLabelRequirement(_PartialObjectBase, frozen=True):

@@ -20,6 +20,7 @@ from decube.parts.orchestrator.scheduler.plugins.interface import (
     Rejections,
     new_unresolvable_rejection,
 )
+from decube.parts.orchestrator.scheduler.structs import storage_class_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -125,7 +126,7 @@ class VolumeBindingPlugin:
 
     def _is_binding_delayed(self, claim: PersistentVolumeClaim) -> bool:
         """Return whether a claim is unbound because its class has `WaitForFirstConsumer`."""
-        storage_class = self._storage.classes.get(claim.spec.storage_class_name)
+        storage_class = self._storage.classes.get(storage_class_of(claim))
         return (
             storage_class is not None
             and storage_class.volume_binding_mode == "WaitForFirstConsumer"
@@ -207,7 +208,7 @@ class VolumeBindingPlugin:
         self, claim: PersistentVolumeClaim
     ) -> tuple[NodeMask, NodeMask]:
         """Return the nodes where a PVC can be provisioned, and those of them with capacity."""
-        storage_class = self._storage.classes[claim.spec.storage_class_name]
+        storage_class = self._storage.classes[storage_class_of(claim)]
         if storage_class.provisioner == NO_PROVISIONER:
             nowhere = self._nodes.new_node_mask(value=False)
             return nowhere, nowhere
@@ -229,7 +230,7 @@ class VolumeBindingPlugin:
         selectors = [
             capacity.node_topology.selector()
             for capacity in self._storage.capacities.values()
-            if capacity.storage_class_name == claim.spec.storage_class_name
+            if capacity.storage_class_name == storage_class_of(claim)
             and capacity.node_topology is not None
             and parse_quantity(capacity.maximum_volume_size or capacity.capacity or "0").nano
             >= requested
@@ -284,10 +285,12 @@ class VolumeBindingPlugin:
 
 def _volume_satisfies_claim(volume: PersistentVolume, claim: PersistentVolumeClaim) -> bool:
     offered, requested = volume.spec, claim.spec
+    # A volume that is reserved for the claim becomes `Bound` before the claim does.
+    phases = ("", "Available") if offered.claim_ref is None else ("", "Available", "Bound")
     return (
-        volume.status.phase in ("", "Available")
+        volume.status.phase in phases
         and not volume.metadata.deletion_timestamp
-        and offered.storage_class_name == requested.storage_class_name
+        and storage_class_of(volume) == storage_class_of(claim)
         and offered.volume_attributes_class_name == requested.volume_attributes_class_name
         and offered.volume_mode == requested.volume_mode
         and set(requested.access_modes) <= set(offered.access_modes)

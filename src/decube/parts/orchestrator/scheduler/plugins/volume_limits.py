@@ -6,6 +6,7 @@ from collections import defaultdict
 from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.scheduler.plugins.interface import FilterRejection, Rejections
+from decube.parts.orchestrator.scheduler.structs import storage_class_of
 
 if TYPE_CHECKING:
     from collections.abc import Container
@@ -90,7 +91,7 @@ class NodeVolumeLimitsPlugin:
         if claim is None:
             return "", ""
         if not claim.spec.volume_name:
-            storage_class = self._storage.classes.get(claim.spec.storage_class_name)
+            storage_class = self._storage.classes.get(storage_class_of(claim))
             return (storage_class.provisioner if storage_class else ""), f"{namespace}/{name}"
         volume = self._storage.volumes.get(claim.spec.volume_name)
         source = None if volume is None else volume.spec.csi

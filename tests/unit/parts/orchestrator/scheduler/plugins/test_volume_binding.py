@@ -8,7 +8,7 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from decube.parts.orchestrator.model.volumes import SELECTED_NODE
+from decube.parts.orchestrator.model.volumes import BETA_STORAGE_CLASS, SELECTED_NODE
 from decube.parts.orchestrator.scheduler.cache.cache import SchedulerCache
 from decube.parts.orchestrator.scheduler.framework import Framework
 from decube.parts.orchestrator.scheduler.plugins.volume_binding import ClaimBinding
@@ -188,3 +188,21 @@ def test_the_zone_label_of_a_volume_restricts_its_pod(cache: SchedulerCache, pre
     for labels in ({"topology.kubernetes.io/zone": "c"}, {}):
         label_node("node-1", labels)
         assert framework.find_best_node(pod_info()).node == "node-1"
+
+
+def test_the_beta_annotation_names_the_class(cache: SchedulerCache) -> None:
+    """The scheduler and the volume controller each waited for the other."""
+    add_volume(cache, "disk", "node-1")
+    add_claim(cache, "", **{BETA_STORAGE_CLASS: "local"})
+    assert Framework(cache).find_best_node(pod_info()).node == "node-1"
+
+
+@pytest.mark.parametrize(("phase", "node"), [("Bound", "node-1"), ("Released", "")])
+def test_a_volume_is_bound_before_its_claim(cache: SchedulerCache, phase: str, node: str) -> None:
+    """In between, the pod lost its room on the only node that it could still use."""
+    add_volume(cache, "disk", "node-1")
+    add_claim(cache, "local")
+    volume = msgspec.to_builtins(cache.storage.volumes["disk"]) | {"status": {"phase": phase}}
+    volume["spec"]["claimRef"] = {"namespace": "default", "name": "data"}
+    cache.storage.volumes["disk"] = msgspec.convert(volume, PersistentVolume)
+    assert Framework(cache).find_best_node(pod_info()).node == node
