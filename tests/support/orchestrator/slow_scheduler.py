@@ -88,7 +88,9 @@ class SlowCluster:
 
     def matching(self, rule: Object, pod: Object, node: Object) -> int:
         return sum(
-            matches(rule["labelSelector"], other) and same_namespace(pod, other)
+            bool(rule["labelSelector"]["matchLabels"])
+            and matches(rule["labelSelector"], other)
+            and same_namespace(pod, other)
             for other in self.on(node)
         )
 

@@ -31,6 +31,11 @@ from decube.parts.orchestrator.model.resource_lists import (
     resource_list_to_integers,
 )
 from decube.parts.orchestrator.model.volumes import ephemeral_claim_name
+from decube.parts.orchestrator.model.workloads import (
+    POD_INDEX_LABEL,
+    POD_NAME_LABEL,
+    REVISION_HASH_LABEL,
+)
 from decube.parts.orchestrator.scheduler.structs import TopologySpreadConstraint
 
 if TYPE_CHECKING:
@@ -48,7 +53,8 @@ if TYPE_CHECKING:
 
 GROUP_LABEL: Final = "pod-group.scheduling.sigs.k8s.io/name"
 GROUP_SIZE_LABEL: Final = "pod-group.scheduling.sigs.k8s.io/min-available"
-_REPLICATING_KINDS: Final = ("ReplicaSet", "ReplicationController")
+_REPLICATING_KINDS: Final = ("ReplicaSet", "ReplicationController", "StatefulSet")
+_PER_REPLICA_LABELS: Final = (POD_NAME_LABEL, POD_INDEX_LABEL, REVISION_HASH_LABEL)
 _DEFAULT_SPREAD_CONSTRAINTS: Final = (
     TopologySpreadConstraint(3, LABEL_HOSTNAME, "ScheduleAnyway"),
     TopologySpreadConstraint(5, LABEL_ZONE, "ScheduleAnyway"),
@@ -158,7 +164,7 @@ class PodInfoCache:
                 metadata.namespace,
                 metadata.labels,
                 bool(metadata.deletion_timestamp),
-                _is_replica_set_pod(pod),
+                _is_replica(pod),
                 _pod_volume_claim_names(pod),
                 spec,
             )
@@ -250,8 +256,8 @@ def _pod_volume_claim_names(pod: Pod) -> tuple[list[str], list[tuple[str, str]]]
     return names, ephemeral
 
 
-def _is_replica_set_pod(pod: Pod) -> bool:
-    """Return whether a ReplicaSet or ReplicationController controls a pod."""
+def _is_replica(pod: Pod) -> bool:
+    """Return whether a ReplicaSet, ReplicationController or StatefulSet controls a pod."""
     owners = pod.metadata.owner_references
     return bool(owners) and any(
         owner.controller and owner.kind in _REPLICATING_KINDS for owner in owners
@@ -271,15 +277,23 @@ def _parse_affinity_term(term: PodAffinityTerm, pod: Pod, weight: int = 0) -> Af
 
 
 def _spread_constraints_or_defaults(pod: Pod) -> list[SpreadConstraint]:
-    """Return a pod's topology spread constraints, or the defaults for a ReplicaSet's pod."""
+    """Return a pod's topology spread constraints, or the defaults for a replica."""
 
     def constraint(labels: Selector, spec: TopologySpreadConstraint) -> SpreadConstraint:
+        if labels.is_everything:  # As in `countPodsMatchSelector`.
+            labels = _MATCHES_NOTHING
         namespaces = frozenset((pod.metadata.namespace,))
         return SpreadConstraint(PodSelector(labels, namespaces, includes_terminating=False), spec)
 
-    if not pod.spec.topology_spread_constraints and _is_replica_set_pod(pod):
-        # Kubernetes uses the selectors of the owner and of Services. Replicas have equal labels.
-        labels = Selector.equal_to(pod.metadata.labels)
+    if not pod.spec.topology_spread_constraints and _is_replica(pod):
+        # Kubernetes uses the selectors of the owner and of Services. Replicas share these labels.
+        labels = Selector.equal_to(
+            {
+                key: value
+                for key, value in pod.metadata.labels.items()
+                if key not in _PER_REPLICA_LABELS
+            }
+        )
         return [constraint(labels, spec) for spec in _DEFAULT_SPREAD_CONSTRAINTS]
     return [
         constraint(

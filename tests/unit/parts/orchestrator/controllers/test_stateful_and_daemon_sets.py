@@ -20,12 +20,12 @@ from decube.parts.orchestrator.controllers.runtime.plan import CreateStep, Delet
 from decube.parts.orchestrator.controllers.stateful_set.controller import StatefulSetController
 from decube.parts.orchestrator.controllers.stateful_set.pods import claims_from_templates
 from decube.parts.orchestrator.controllers.workloads.history import (
-    REVISION_HASH_LABEL,
     ControllerRevisionHistory,
 )
 from decube.parts.orchestrator.controllers.workloads.pod_summaries import PodSummary
 from decube.parts.orchestrator.model.kinds import NODES
 from decube.parts.orchestrator.model.metadata import new_controller_reference
+from decube.parts.orchestrator.model.workloads import REVISION_HASH_LABEL
 
 NOW = datetime(2026, 1, 1, 0, 1, tzinfo=UTC)
 READY = {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}

@@ -135,3 +135,21 @@ def test_decisions_are_those_of_the_slow_scheduler(seed: int) -> None:
         if random.random() < 0.2:
             gone = slow.pods.pop(random.randrange(len(slow.pods)))
             cache.remove_pod(("", gone["metadata"]["name"]))
+
+
+def test_the_pods_of_a_stateful_set_are_spread_by_default() -> None:
+    """All replicas went to the largest node."""
+    cache = SchedulerCache()
+    for name, cpu in (("small", "2"), ("large", "16")):
+        status = {"allocatable": {"cpu": cpu, "pods": "9"}}
+        node = {"metadata": {"name": name, "labels": {HOSTNAME: name}}, "status": status}
+        cache.nodes.add_or_update_node(msgspec.convert(node, Node))
+    for name in ("db-0", "db-1"):
+        metadata = {
+            "labels": {"app": "db", "statefulset.kubernetes.io/pod-name": name},
+            "ownerReferences": [{"kind": "StatefulSet", "controller": True}],
+        }
+        pod = msgspec.convert({"metadata": metadata, "spec": {"containers": [{}]}}, Pod)
+        info = PodInfoCache().get_or_create(pod)
+        cache.add_pod(("", name), AssignedPod(info, Framework(cache).find_best_node(info).node))
+    assert cache.pods_by_node.keys() == {"small", "large"}

@@ -31,7 +31,6 @@ from decube.parts.orchestrator.controllers.workloads.adoption import (
 )
 from decube.parts.orchestrator.controllers.workloads.counts import omit_empty_fields
 from decube.parts.orchestrator.controllers.workloads.history import (
-    REVISION_HASH_LABEL,
     ControllerRevisionHistory,
     controller_revision_hash_label,
 )
@@ -44,7 +43,7 @@ from decube.parts.orchestrator.controllers.workloads.pods import (
 from decube.parts.orchestrator.model.api import DaemonSet, DaemonSetStatus, Pod
 from decube.parts.orchestrator.model.kinds import CONTROLLER_REVISIONS, DAEMON_SETS, NODES, PODS
 from decube.parts.orchestrator.model.metadata import annotations_of, is_terminating
-from decube.parts.orchestrator.model.workloads import DAEMON_SET_GENERATION
+from decube.parts.orchestrator.model.workloads import DAEMON_SET_GENERATION, REVISION_HASH_LABEL
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.runtime.snapshot import CacheSnapshot

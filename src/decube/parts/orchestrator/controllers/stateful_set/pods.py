@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from decube.parts.orchestrator.controllers.workloads.counts import parse_non_negative_int
-from decube.parts.orchestrator.controllers.workloads.history import REVISION_HASH_LABEL
 from decube.parts.orchestrator.controllers.workloads.pods import pod_from_template
 from decube.parts.orchestrator.model.metadata import (
     annotations_of,
@@ -14,6 +13,11 @@ from decube.parts.orchestrator.model.metadata import (
     namespace_of,
 )
 from decube.parts.orchestrator.model.schema.json_values import deep_copy
+from decube.parts.orchestrator.model.workloads import (
+    POD_INDEX_LABEL,
+    POD_NAME_LABEL,
+    REVISION_HASH_LABEL,
+)
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import (
@@ -23,9 +27,6 @@ if TYPE_CHECKING:
         StatefulSet,
         Volume,
     )
-
-_POD_NAME_LABEL: Final = "statefulset.kubernetes.io/pod-name"
-_POD_INDEX_LABEL: Final = "apps.kubernetes.io/pod-index"
 
 
 def desired_ordinals(stateful_set: StatefulSet) -> range:
@@ -48,8 +49,8 @@ def new_stateful_pod(
     pod = pod_from_template(stateful_set, template, name)
     pod["metadata"]["labels"] |= {
         REVISION_HASH_LABEL: revision_name,
-        _POD_NAME_LABEL: name,
-        _POD_INDEX_LABEL: f"{ordinal}",
+        POD_NAME_LABEL: name,
+        POD_INDEX_LABEL: f"{ordinal}",
     }
     spec = pod["spec"]
     spec["hostname"] = name

@@ -37,6 +37,7 @@ from decube.parts.orchestrator.model.metadata import (
     namespace_of,
     new_controller_reference,
 )
+from decube.parts.orchestrator.model.workloads import REVISION_HASH_LABEL
 from decube.parts.orchestrator.validation.metadata import SUFFIX_LETTERS
 
 if TYPE_CHECKING:
@@ -44,7 +45,6 @@ if TYPE_CHECKING:
 
     from decube.parts.orchestrator.controllers.runtime.snapshot import CacheSnapshot
 
-REVISION_HASH_LABEL: Final = "controller-revision-hash"
 _NAME_PREFIX_LENGTH_MAX: Final = 223
 # kubectl compares the bytes of a revision with a template that Go has encoded, with sorted keys.
 _SORTED_ENCODER: Final = msgspec.json.Encoder(order="sorted")
