@@ -5,6 +5,7 @@ The classes parse a selector once, so that it can be matched against many nodes.
 
 from __future__ import annotations
 
+import re
 from typing import TYPE_CHECKING, Final
 
 from decube.model.selector import Operator, Requirement, Selector
@@ -90,13 +91,11 @@ class RequiredNodeAffinityMatcher:
 
 
 def _parse_node_selector_requirements(requirements: Iterable[NodeSelectorRequirement]) -> Selector:
-    return Selector(
-        tuple(
-            Requirement(
-                requirement.get("key", ""),
-                _OPERATORS[requirement["operator"]],
-                tuple(requirement.get("values") or ()),
-            )
-            for requirement in requirements
-        )
-    )
+    return Selector(tuple(map(_parse_node_selector_requirement, requirements)))
+
+
+def _parse_node_selector_requirement(requirement: NodeSelectorRequirement) -> Requirement:
+    operator, values = requirement["operator"], tuple(requirement.get("values") or ())
+    if operator in ("Gt", "Lt") and not re.fullmatch("[+-]?[0-9]{1,19}", values[0]):
+        operator, values = "In", ()  # The API accepts such a bound. Its term matches no node.
+    return Requirement(requirement.get("key", ""), _OPERATORS[operator], values)
