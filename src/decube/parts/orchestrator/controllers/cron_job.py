@@ -172,8 +172,10 @@ def _plan_scheduled_job_create(
     job = _job_from_template(cron_job, scheduled_time)
     if snapshot.get(JOBS, *key_of(job)) is not None:
         return []
-    create = CreateStep(JOBS, job, on_success=_CREATED, on_failure=_CREATE_FAILED)
-    return [*map(_plan_job_delete, active if policy == "Replace" else ()), create]
+    replaced = active if policy == "Replace" else []
+    names = frozenset(map(name_of, replaced))
+    create = CreateStep(JOBS, job, depends_on=names, on_success=_CREATED, on_failure=_CREATE_FAILED)
+    return [*map(_plan_job_delete, replaced), create]
 
 
 def _job_from_template(cron_job: CronJob, scheduled_time: datetime) -> Job:

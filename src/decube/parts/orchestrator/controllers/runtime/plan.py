@@ -66,7 +66,7 @@ def warning_event(reason: str, message: str) -> EventToRecord:
 class CreateStep(msgspec.Struct, Generic[AnyObjectT], frozen=True):
     """A planned API write that creates an object, or several `copies` with `generateName`.
 
-    The write is skipped unless its reconciliation has created all objects named in `depends_on`.
+    The write is skipped unless its plan has created or deleted all objects named in `depends_on`.
     """
 
     kind: ResourceKind[AnyObjectT]
@@ -311,8 +311,8 @@ async def send_api_writes(
     await run([*deletes, *independent[:1], *updates])
     await run(independent[1:])
     if dependent := [step for step in creates if step.depends_on]:
-        created = {name for step, name in result.succeeded if isinstance(step, CreateStep)}
-        await run([step for step in dependent if step.depends_on <= created])
+        done = {name for step, name in result.succeeded if not isinstance(step, UpdateStep)}
+        await run([step for step in dependent if step.depends_on <= done])
     return result
 
 

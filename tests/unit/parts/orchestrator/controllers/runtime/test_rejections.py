@@ -8,8 +8,10 @@ import pytest
 from tests.support.orchestrator.control_plane import new_control_plane
 from tests.support.orchestrator.sample_objects import kind_named, sample
 
+from decube.parts.orchestrator.controllers.cron_job import SCHEDULED_TIMESTAMP
 from decube.parts.orchestrator.controllers.runtime.plan import ApiWriteResults, CreateStep
 from decube.parts.orchestrator.model import conditions
+from decube.parts.orchestrator.model.metadata import name_of, new_controller_reference
 from decube.parts.orchestrator.registry.admission.webhooks.admission_review import WebhookDenial
 from decube.parts.orchestrator.registry.options import WriteOptions
 
@@ -152,3 +154,20 @@ async def test_steps_record_upstreams_events_under_upstreams_source() -> None:
             )
 
         await plane.until(lambda: all(is_recorded(*event) for event in expected), "the events")
+
+
+async def test_a_job_is_replaced_only_after_its_deletion() -> None:
+    """With `concurrencyPolicy: Replace`, both Jobs ran if the deletion was rejected."""
+    async with new_control_plane() as plane:
+        await deny(plane, "DELETE", "jobs")
+        cron_job, job = sample("CronJob", "web"), sample("Job", "old")
+        cron_job["spec"] |= {"concurrencyPolicy": "Replace", "schedule": "@yearly"}
+        job["metadata"] |= {
+            "annotations": {SCHEDULED_TIMESTAMP: "2020-01-01T00:00:00Z"},
+            "ownerReferences": [new_controller_reference(await plane.create(cron_job))],
+        }
+        await plane.create(job)
+        await until_event(plane, "CronJob", "FailedDelete", "not-here")
+        assert [*map(name_of, plane.all("Job"))] == ["old"]
+        await plane.delete("ValidatingAdmissionPolicyBinding", "deny")
+        await until_event(plane, "CronJob", "SuccessfulCreate")
