@@ -165,9 +165,9 @@ class ServiceAccountTokenController(Controller[Secret]):
             return ReconcilePlan()
         annotations, namespace = annotations_of(secret), namespace_of(secret)
         account_name = annotations.get(ACCOUNT_NAME_ANNOTATION, "")
-        account_uid = annotations.get(ACCOUNT_UID_ANNOTATION)
+        account_uid = annotations.get(ACCOUNT_UID_ANNOTATION, "")
         account = snapshot.get(SERVICE_ACCOUNTS, namespace, account_name)
-        if account is None or account_uid not in (None, uid_of(account)):
+        if account is None or account_uid not in ("", uid_of(account)):
             age = snapshot.now - datetime.fromisoformat(secret["metadata"]["creationTimestamp"])
             if age < _ACCOUNT_CACHE_GRACE:
                 return ReconcilePlan(requeue_after_s=_ACCOUNT_POLL_S)
@@ -179,7 +179,7 @@ class ServiceAccountTokenController(Controller[Secret]):
         if not stored.get("token"):
             values["token"] = issue_legacy_token(self._token_key, account, name_of(secret))
         data = {key: base64.b64encode(value.encode()).decode() for key, value in values.items()}
-        if data.items() <= stored.items() and account_uid is not None:
+        if data.items() <= stored.items() and account_uid:
             return ReconcilePlan()
 
         def mutate(current: Secret) -> Secret:
