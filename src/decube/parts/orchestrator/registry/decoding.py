@@ -26,6 +26,10 @@ def decode_request_object(
     decode_custom = None if custom is None else get_compiled_schema(custom).prune_and_default
     try:
         decoded, problems = decode_and_list_unknown_fields(kind, sent, stored, decode_custom)
+        if problems and custom is not None and stored is not None:
+            # The client is not to blame for stored fields that the CRD has dropped since.
+            outdated = set(decode_and_list_unknown_fields(kind, stored, None, decode_custom)[1])
+            problems = [problem for problem in problems if problem not in outdated]
         reject_or_warn_on_unknown_fields(kind, [*problems, *options.strict_errors], options)
     except StatusError as error:
         if not options.is_patch or error.reason != "BadRequest":

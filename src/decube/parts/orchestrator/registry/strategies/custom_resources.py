@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from decube.parts.orchestrator.model.custom_types import CustomResourceVersion
+    from decube.parts.orchestrator.registry.custom.schema.structural import StructuralSchema
 
 _GO_TYPES: Final = {str: "string", float: "float64", bool: "bool", list: "[]interface {}"}
 _REPLICAS_MAX: Final = 2**31 - 1
@@ -65,13 +66,11 @@ class CustomResourceStrategy(Strategy[Object]):
 
     def validate_update(self, obj: Object, old: Object, errors: FieldErrorList) -> None:
         """Validate a custom resource update against its schema, ignoring unchanged values."""
-        schema, old_errors = get_compiled_schema(self._custom).structural_schema, FieldErrorList()
+        schema = get_compiled_schema(self._custom).structural_schema
         SchemaValidator(errors).validate(obj, schema.source, old=old)
         self._validate_scale_fields(obj, errors)
         validate_embedded_resources(obj, schema, "", errors)
-        validate_list_item_uniqueness(old, schema, "", old_errors)
-        if not old_errors:
-            validate_list_item_uniqueness(obj, schema, "", errors)
+        _validate_uniqueness_with_ratcheting(obj, old, schema, "", errors)
 
     def validate_status_update(self, obj: Object, old: Object, errors: FieldErrorList) -> None:
         """Validate a custom resource's updated `status` against its CRD's schema."""
@@ -79,7 +78,9 @@ class CustomResourceStrategy(Strategy[Object]):
         if schema is not None and "status" in obj:
             old_status = old.get("status", NO_OLD_VALUE)
             SchemaValidator(errors, "status").validate(obj["status"], schema.source, old=old_status)
-            validate_list_item_uniqueness(obj["status"], schema, "status", errors)
+            _validate_uniqueness_with_ratcheting(
+                obj["status"], old_status, schema, "status", errors
+            )
         self._validate_scale_fields(obj, errors)
 
     def warnings_on_create(self, obj: Object) -> Iterator[str]:
@@ -114,3 +115,15 @@ class CustomResourceStrategy(Strategy[Object]):
                 elif replicas > _REPLICAS_MAX:
                     detail = f"should be less than or equal to {_REPLICAS_MAX}"
                     errors.invalid(path, replicas, detail)
+
+
+def _validate_uniqueness_with_ratcheting(
+    value: JsonValue, old: JsonValue, schema: StructuralSchema, path: str, errors: FieldErrorList
+) -> None:
+    """Reject duplicates in `set` and `map` lists, unless the old value had some too."""
+    new_errors, old_errors = FieldErrorList(), FieldErrorList()
+    validate_list_item_uniqueness(value, schema, path, new_errors)
+    if new_errors:
+        validate_list_item_uniqueness(old, schema, path, old_errors)
+        if not old_errors:
+            errors += new_errors

@@ -92,3 +92,21 @@ async def test_a_change_from_a_number_to_a_boolean_is_stored(registry: Registry)
     for value, generation in ((0, 1), (0.0, 1), (False, 2)):
         item = await apply(registry, PRESERVE, {"spec": {"a": [value]}})
         assert item["metadata"]["generation"] == generation
+
+
+async def test_a_field_that_the_schema_dropped_does_not_disturb_writes(registry: Registry) -> None:
+    """It failed strict validation, and an apply did not prune the fields after it."""
+    old, new = struct(gone=TEXT, a=TEXT, b=TEXT), struct(a=TEXT, b=TEXT)
+    await apply(registry, old, {"spec": {"gone": "1", "a": "1"}})
+    item = await apply(registry, new, {"spec": {"b": "1"}}, validation="Strict")
+    assert item["spec"] == {"b": "1"}
+    await apply(registry, old, {"spec": {"gone": "1"}}, manager="other")
+    await apply(registry, new, {"spec": {"b": "2"}}, validation="Strict")
+
+
+async def test_old_duplicates_do_not_block_status_updates(registry: Registry) -> None:
+    items = {"type": "array", "items": TEXT}
+    old, new = struct(a=items), struct(a={**items, "x-kubernetes-list-type": "set"}, b=TEXT)
+    await apply(registry, old, {})
+    await apply(registry, old, {"status": {"a": ["1", "1"]}}, subresource="status")
+    await apply(registry, new, {"status": {"b": "1"}}, subresource="status", manager="other")

@@ -118,7 +118,6 @@ class AppliedFieldCollector:
             field, child_path = shape.field_schemas.get(name), f"{path}.{name}"
             if field is None and shape.items is None:
                 self.errors.append(f"{child_path}: field not declared in schema")
-                break
             child = field or shape.item_schema
             child_fields = self.collect_fields(item, child, child_path)
             if child_fields:
