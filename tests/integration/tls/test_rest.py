@@ -302,7 +302,11 @@ def _read_slowly(plain: socket.socket, context: ssl.SSLContext) -> bytes:
 async def test_a_client_that_reads_nothing_is_disconnected(tmp_path: Path) -> None:
     options = replace(OPTIONS, timeout_s=0.3)
     async with served(tmp_path, options=options) as api, api.connected() as client:
-        await client.send(b"GET /health HTTP/1.1\r\nHost: localhost\r\n\r\n" * 20_000)
+        # Large responses fill the buffers quickly, also on a busy machine.
+        await client.send(
+            b"GET /docs/swagger-ui-bundle.js HTTP/1.1\r\nHost: localhost\r\n\r\n" * 50
+        )
+        assert b" 200 " in await client.reader.readline()
         client.reader._transport.pause_reading()  # type: ignore[attr-defined]
         async with asyncio.timeout(WAIT_S_MAX):
             while api.listener.connections:  # noqa: ASYNC110 - there is no event for it
