@@ -110,3 +110,12 @@ async def test_old_duplicates_do_not_block_status_updates(registry: Registry) ->
     await apply(registry, old, {})
     await apply(registry, old, {"status": {"a": ["1", "1"]}}, subresource="status")
     await apply(registry, new, {"status": {"b": "1"}}, subresource="status", manager="other")
+
+
+async def test_a_field_that_became_atomic_keeps_its_owner(registry: Registry) -> None:
+    """Another manager overwrote it without a conflict."""
+    schema = struct(a=TEXT, b=TEXT)
+    await apply(registry, schema, {"spec": {"a": "1"}})
+    schema["x-kubernetes-map-type"] = "atomic"
+    with pytest.raises(StatusError, match="1 conflict"):
+        await apply(registry, schema, {"spec": {"b": "1"}}, manager="other")

@@ -28,6 +28,7 @@ from decube.parts.orchestrator.registry.patches.managed.entries import (
     sorted_managed_fields,
 )
 from decube.parts.orchestrator.registry.patches.managed.field_sets import (
+    MEMBER,
     FieldSet,
     difference,
     encode_json_like_go,
@@ -113,6 +114,9 @@ def apply_to_live_object(
     diff = diff_fields(
         without_unmanaged_fields(live), without_unmanaged_fields(item), shape
     ).without_fields(writer.ignored)
+    if diff.modified:
+        for other in managers.values():
+            other["fieldsV1"] = _reconcile_with_schema(other["fieldsV1"], diff.modified, shape)
     if not is_forced:
         _raise_on_field_conflicts(managers, diff.added_or_modified, entry)
     revoke_ownership_of_changed_fields(managers, diff.added_or_modified, diff.removed, name)
@@ -153,6 +157,21 @@ def _field_managers_before_apply(
         )
         managers[manager_id(entry)] = entry
     return managers
+
+
+def _reconcile_with_schema(owned: FieldSet, modified: FieldSet, shape: MergeSchema) -> FieldSet:
+    """Make the owner of parts of a modified field own all of it, if its CRD has made it atomic.
+
+    Like `ReconcileFieldSetWithSchema`.
+    """
+    if shape.is_atomic:
+        return MEMBER
+    return owned | {
+        step: _reconcile_with_schema(
+            owned[step], modified[step], shape.field_schemas.get(step[2:]) or shape.item_schema
+        )
+        for step in owned.keys() & modified.keys()
+    }
 
 
 def _raise_on_field_conflicts(managers: Managers, written: FieldSet, applier: ManagedEntry) -> None:
