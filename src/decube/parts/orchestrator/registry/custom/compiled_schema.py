@@ -11,16 +11,10 @@ import msgspec
 
 from decube.kit.documents.limits import TooLarge
 from decube.kit.offload import HUGE
-from decube.parts.orchestrator.model.schema.types import META
 from decube.parts.orchestrator.model.schema.values import JsonUnmarshalError
 from decube.parts.orchestrator.registry.custom.schema.structural import (
     StructuralSchema,
     prune_and_default_object,
-)
-from decube.parts.orchestrator.registry.patches.managed.shapes import (
-    ATOMIC,
-    MergeSchema,
-    merge_schema_of_type,
 )
 from decube.parts.orchestrator.registry.patches.managed.typed_values import RootMergeSchema
 from decube.parts.orchestrator.validation.string_formats import compiled_regex_size
@@ -65,11 +59,7 @@ class CompiledSchema:
     @cached_property
     def server_side_apply_schema(self) -> RootMergeSchema:
         """The schema by which server-side apply merges this kind and tracks `managedFields`."""
-        implicit = {"apiVersion": ATOMIC, "kind": ATOMIC, "metadata": merge_schema_of_type(META)}
-        shape = self.structural_schema.server_side_apply_schema
-        return RootMergeSchema(
-            MergeSchema(lambda: {**shape.field_schemas, **implicit}, shape.items), {"metadata": {}}
-        )
+        return RootMergeSchema(self.structural_schema.merge_schema(is_root=True), {"metadata": {}})
 
     @property
     def are_derived_schemas_cached(self) -> bool:

@@ -56,6 +56,7 @@ async def apply(registry: Registry, schema: Object, fields: Object, **options: A
     [
         ({"type": "array", "items": struct(), **PRESERVE}, [{"a": 1}]),
         (struct(kind={**TEXT, "default": "A"}) | EMBEDDED, {"apiVersion": "v1", "kind": "B"}),
+        (struct(a=TEXT) | {"additionalProperties": True}, {"b": 1}),
         ({**TEXT, "nullable": True, "oneOf": [{"minLength": 3}, {"maxLength": 1}]}, None),
     ],
 )
@@ -119,3 +120,9 @@ async def test_a_field_that_became_atomic_keeps_its_owner(registry: Registry) ->
     schema["x-kubernetes-map-type"] = "atomic"
     with pytest.raises(StatusError, match="1 conflict"):
         await apply(registry, schema, {"spec": {"b": "1"}}, manager="other")
+
+
+async def test_unknown_fields_below_a_preserving_object_are_pruned(registry: Registry) -> None:
+    """The apply got an internal error."""
+    item = await apply(registry, struct(a=struct(b=TEXT)) | PRESERVE, {"spec": {"a": {"c": 1}}})
+    assert item["spec"] == {"a": {}}

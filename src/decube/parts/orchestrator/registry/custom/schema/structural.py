@@ -108,45 +108,32 @@ class StructuralSchema:
         """Return the schema of a property, falling back to `additionalProperties`."""
         return self.property_schemas.get(name) or self.additional_properties
 
-    @cached_property
-    def server_side_apply_schema(self) -> MergeSchema:
-        """How server-side apply merges this value, by its list type or map type."""
-        source = self.source
-        if source.get("x-kubernetes-map-type") == "atomic":
-            return ATOMIC
-        if source.get("type") == "array":
-            return self._server_side_apply_list_schema()
-        if self.property_schemas or self.is_embedded_resource:
-            implicit = {
-                "apiVersion": ATOMIC,
-                "kind": ATOMIC,
-                "metadata": merge_schema_of_type(META),
-            }
-            fields = {
-                name: child.server_side_apply_schema
-                for name, child in self.property_schemas.items()
-            }
-            if self.is_embedded_resource:
-                fields |= implicit
-            return MergeSchema(lambda: fields, items=SCHEMALESS if self.preserves_unknown else None)
-        if self.is_map:
-            return MergeSchema(
-                items=self.additional_properties.server_side_apply_schema
-                if self.additional_properties
-                else SCHEMALESS
-            )
-        return SCHEMALESS if self.preserves_unknown else ATOMIC
+    def merge_schema(self, *, is_root: bool = False, allows_unknown: bool = False) -> MergeSchema:
+        """Return how server-side apply merges this value, like `schemaconv.ToSchemaFromOpenAPI`.
 
-    def _server_side_apply_list_schema(self) -> MergeSchema:
-        list_type = self.source.get("x-kubernetes-list-type", "atomic")
-        if list_type == "atomic" or self.items is None:
+        `allows_unknown` says that an ancestor preserves unknown fields.
+        """
+        source, allows_unknown = self.source, allows_unknown or self.preserves_unknown
+        if self.items is not None and source.get("x-kubernetes-list-type") in ("map", "set"):
+            names = sorted(source.get("x-kubernetes-list-map-keys", ()))
+            declared = self.items.property_schemas
+            keys = {name: declared[name].default for name in names if name in declared}
+            return MergeSchema(
+                items=self.items.merge_schema(allows_unknown=allows_unknown), keys=keys
+            )
+        is_object = source.get("type", "object") == "object"
+        if not is_root and (not is_object or source.get("x-kubernetes-map-type") == "atomic"):
             return ATOMIC
-        names = sorted(self.source.get("x-kubernetes-list-map-keys", ()))
-        fields = self.items.property_schemas
-        keys = {name: fields[name].default for name in names if name in fields}
-        return MergeSchema(
-            items=self.items.server_side_apply_schema, keys=keys if list_type == "map" else {}
-        )
+        fields = {
+            name: child.merge_schema(allows_unknown=allows_unknown)
+            for name, child in self.property_schemas.items()
+        }
+        if is_root or self.is_embedded_resource:
+            fields |= {"apiVersion": ATOMIC, "kind": ATOMIC, "metadata": merge_schema_of_type(META)}
+        items = SCHEMALESS if allows_unknown or self.is_map or not fields else None
+        if self.additional_properties is not None:
+            items = self.additional_properties.merge_schema(allows_unknown=allows_unknown)
+        return MergeSchema(lambda: fields, items)
 
 
 def prune_and_default_object(
