@@ -146,6 +146,58 @@ groups:
         annotations:
           summary: "a certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
 
+      - alert: DecubeClientCaExpires
+        expr: min by (job, instance) (decube_tls_client_ca_not_after_timestamp_seconds) - time() < 30 * 86400
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "a client CA of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+
+  # `job` excludes the kube-apiservers of the same Prometheus. The errors and durations of streams
+  # and proxied requests are those of nodes and pods.
+  - name: decube-orchestrator
+    rules:
+      - alert: DecubeKubernetesApiErrors
+        expr: >-
+          sum by (instance) (rate(apiserver_request_total{job="decube", code=~"5..",
+          subresource!~"attach|exec|log|portforward|proxy"}[5m])) > 0.1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "the Kubernetes API of {{ $labels.instance }} fails {{ $value | humanize }} requests a second"
+
+      - alert: DecubeKubernetesApiSlow
+        # Kubernetes' objective for requests that concern one object.
+        expr: >-
+          histogram_quantile(0.99, sum by (instance, le)
+          (rate(apiserver_request_duration_seconds_bucket{job="decube", verb!~"LIST|WATCH|DELETECOLLECTION",
+          subresource!~"attach|exec|log|portforward|proxy"}[5m]))) > 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "1 % of the Kubernetes requests to {{ $labels.instance }} take longer than a second"
+
+      - alert: DecubeControllerFails
+        expr: decube_controller_failing_keys > 0 or increase(decube_controller_restarts_total[5m]) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.controller }} keeps failing on {{ $labels.instance }}"
+
+      - alert: DecubeControllerBacklog
+        expr: decube_controller_queue_depth > 100
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} objects wait for {{ $labels.controller }}"
+
+      - alert: DecubeUnreadableObjects
+        expr: decube_orchestrator_unreadable_objects > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot read {{ $value }} of its {{ $labels.resource }}"
+
   # Each server reports the queues and schedules of the whole cluster (max), and counts its own
   # events (sum). `job` keeps the clusters of one Prometheus apart.
   - name: decube-jobs
@@ -275,6 +327,13 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "a dead member of the etcd cluster of {{ $labels.instance }} was removed"
+
+      - alert: DecubeClusterQuotaNearlyUsed
+        expr: decube_cluster_member_db_size_bytes > 0.9 * decube_cluster_member_quota_bytes
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "the etcd member of {{ $labels.instance }} has used 90 % of its quota"
 
       - alert: DecubeClusterBackupsFail
         expr: decube_cluster_backup_failing == 1

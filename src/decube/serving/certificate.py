@@ -43,7 +43,7 @@ Signature = tuple[FileSignature, ...]
 class LoadedCertificate:
     """A validated certificate chain with its private key, and the CAs of clients.
 
-    `not_after` is when the first certificate of the chain expires.
+    `not_after` is when the first certificate of the chain expires, and `ca_not_after` the first CA.
     """
 
     certificate_pem: bytes
@@ -51,6 +51,7 @@ class LoadedCertificate:
     ca_pem: bytes | None
     leaf: CertificateInfo
     not_after: datetime
+    ca_not_after: datetime | None
 
 
 class ServerCertificate:
@@ -157,16 +158,17 @@ def load_certificate(tls: ListenerTls, now: datetime) -> LoadedCertificate:
         raise _invalid_file_error(
             tls.certificate, "the certificate is not for servers: clients would reject it"
         )
-    ca_pem = None
+    ca_pem = ca_not_after = None
     if tls.ca is not None:
         ca_pem = _read_pem(tls.ca)
-        _validate_ca_bundle(tls.ca, ca_pem, now)
+        ca_not_after = min(ca.not_after for ca in _parse_ca_bundle(tls.ca, ca_pem, now))
     return LoadedCertificate(
         certificate_pem=certificate_pem,
         private_key_pem=private_key_pem,
         ca_pem=ca_pem,
         leaf=chain_info[0],
         not_after=min(info.not_after for info in chain_info),
+        ca_not_after=ca_not_after,
     )
 
 
@@ -187,13 +189,14 @@ def _check_validity_period(file: ConfiguredFile, info: CertificateInfo, now: dat
         )
 
 
-def _validate_ca_bundle(file: ConfiguredFile, pem: bytes, now: datetime) -> None:
+def _parse_ca_bundle(file: ConfiguredFile, pem: bytes, now: datetime) -> list[CertificateInfo]:
     try:
         authorities = [certificate_info(certificate) for certificate in read_certificates(pem)]
     except ValueError as error:
         raise _invalid_file_error(file, str(error)) from error
     if all(info.time_left(now) <= _ZERO for info in authorities):
         raise _invalid_file_error(file, f"the CA {authorities[0].subject} has expired")
+    return authorities
 
 
 def _certificate_paths(tls: ListenerTls) -> tuple[ConfiguredFile, ...]:

@@ -146,12 +146,20 @@ class _ExpiryCollector(Collector):
         self._certificates = certificates
 
     def collect(self) -> Iterator[Metric]:
-        """Return the Prometheus gauge with the expiry time of each certificate."""
-        family = GaugeMetricFamily(
+        """Return the Prometheus gauges with the expiry times of certificates and client CAs."""
+        chains = GaugeMetricFamily(
             "decube_tls_certificate_not_after_timestamp_seconds",
             "First expiry of a certificate in a listener's chain",
             labels=["listener"],
         )
+        client_cas = GaugeMetricFamily(
+            "decube_tls_client_ca_not_after_timestamp_seconds",
+            "First expiry among the CAs of a listener's clients",
+            labels=["listener"],
+        )
         for name, certificate in self._certificates.items():
-            family.add_metric([name], certificate.material.not_after.timestamp())
-        yield family
+            material = certificate.material
+            chains.add_metric([name], material.not_after.timestamp())
+            if material.ca_not_after is not None:
+                client_cas.add_metric([name], material.ca_not_after.timestamp())
+        yield from (chains, client_cas)

@@ -10,8 +10,10 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import httpx2
+import pytest
 import yaml
 from tests.support.etcd_clusters.metrics import cluster_page
+from tests.support.node import DECUBE
 from tests.support.tools import require
 from tests.support.waiting import wait_until
 
@@ -24,8 +26,7 @@ if TYPE_CHECKING:
     from tests.support.node import NodeProcess
 
 MONITORING = Path(__file__).resolve().parents[3] / "deploy" / "monitoring"
-# Only servers with a certificate have these metrics.
-CONDITIONAL = {"decube_tls_certificate_not_after_timestamp_seconds"}
+ORCHESTRATOR = {"DECUBE_ORCHESTRATOR_ENABLED": "true", "DECUBE_ORCHESTRATOR_ADDRESS": "127.0.0.1:0"}
 REPLICATION = {
     "DECUBE_REPLICATION_ROLE": "primary",
     "DECUBE_REPLICATION_TOKEN": "a secret of a test",
@@ -33,7 +34,7 @@ REPLICATION = {
 }
 # Prometheus adds these labels: the source of a series.
 PROMETHEUS_LABELS = {"instance", "job"}
-_METRIC = re.compile(r"\b(decube_\w+|process_\w+|up)\b(?:\{([^}]*)\})?")
+_METRIC = re.compile(r"\b(apiserver_\w+|decube_\w+|process_\w+|up)\b(?:\{([^}]*)\})?")
 _LABEL = re.compile(r"(\w+)\s*(?:=~|!~|!=|=)")
 _GROUPED_BY = re.compile(r"\bby \(([^)]*)\)")
 
@@ -102,11 +103,13 @@ def use_jobs(node: NodeProcess) -> None:
 
 def test_alerts_and_dashboard_use_existing_metrics(node: NodeProcess, tmp_path: Path) -> None:
     log = {"DECUBE_LOGGING_OUTPUT": str(tmp_path / "node.log")}
-    node.environment = {**node.environment, **REPLICATION, **log}
+    node.environment = {**node.environment, **ORCHESTRATOR, **REPLICATION, **log}
     node.ensure_started()
     # A metric has series, and so labels, only after a call.
     assert httpx2.get(f"http://{node.rest_address}/health").status_code == 200
     use_jobs(node)
+    kubeconfig = node.directory / "data" / "kubernetes" / "kubeconfig"
+    subprocess.run([DECUBE, "get", "pods", "--kubeconfig", kubeconfig], check=True, timeout=60)
     reported = metrics_of(node)
     reported["decube_grpc_requests_total"] |= {"method", "code"}
     expressions = [*alert_expressions(), *dashboard_expressions()]
@@ -116,7 +119,7 @@ def test_alerts_and_dashboard_use_existing_metrics(node: NodeProcess, tmp_path: 
         metrics = _METRIC.findall(expression)
         assert metrics, f"{expression} uses no metric"
         for name, matchers in metrics:
-            if name in CONDITIONAL or name == "up":
+            if name == "up":
                 continue
             assert name in reported, f"{expression}: there is no metric {name}"
             labels |= reported[name]
@@ -139,12 +142,16 @@ def test_promtool_accepts_the_alerts() -> None:
     assert done.returncode == 0, done.stderr
 
 
-def test_the_alerts_of_jobs_fire_and_end_as_they_should(tmp_path: Path) -> None:
+@pytest.mark.parametrize(
+    ("name", "file"),
+    [("decube-jobs", "job_alerts.yaml"), ("decube-orchestrator", "orchestrator_alerts.yaml")],
+)
+def test_alerts_fire_and_end_as_they_should(tmp_path: Path, name: str, file: str) -> None:
     # Evaluating the other groups too would take several times as long.
     groups = yaml.safe_load((MONITORING / "alerts.yaml").read_text())["groups"]
-    rules = {"groups": [group for group in groups if group["name"] == "decube-jobs"]}
+    rules = {"groups": [group for group in groups if group["name"] == name]}
     (tmp_path / "alerts.yaml").write_text(json.dumps(rules))
-    cases = shutil.copy(Path(__file__).with_name("job_alerts.yaml"), tmp_path)
+    cases = shutil.copy(Path(__file__).with_name(file), tmp_path)
     command = [require("promtool"), "test", "rules", cases]
     done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=120)
     assert done.returncode == 0, done.stdout + done.stderr

@@ -27,6 +27,7 @@ def cluster_page() -> str:
     )
     gossip = GossipStatistics(frames_sent=1, frames_received=2, frames_rejected={'a "key"': 3})
     counters = ManagerCounters(
+        quota_bytes=2 << 30,
         etcd_restarts=4,
         backup_failing=False,
         gossip=gossip,

@@ -8,6 +8,7 @@ from datetime import timedelta
 from typing import TYPE_CHECKING, Any
 
 import pytest
+from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import ed25519
 from prometheus_client import CollectorRegistry
 from structlog.testing import capture_logs
@@ -157,3 +158,13 @@ async def test_a_certificate_that_grpcio_clients_do_not_support_is_reported(tmp_
         ["grpc"],
     )
     assert "grpcio clients cannot connect" in event["event"]
+
+
+def test_the_expiry_of_a_client_ca_is_a_metric(ca: TestCa) -> None:
+    clock, pair = ManualClock(SystemClock().now()), ca.issue("server", duration=timedelta(days=5))
+    etcd = ServerCertificate(listener_tls(pair, ca.ca_file, "require"), clock.now())
+    metrics = Watched(pair, clock, etcd=etcd).metrics
+    name = "decube_tls_client_ca_not_after_timestamp_seconds"
+    expiry = x509.load_pem_x509_certificate(ca.ca_file.read_bytes()).not_valid_after_utc
+    assert metrics.get_sample_value(name, {"listener": "etcd"}) == expiry.timestamp()
+    assert metrics.get_sample_value(name, {"listener": "rest"}) is None

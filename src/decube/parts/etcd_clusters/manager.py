@@ -193,6 +193,7 @@ class Manager:
             expiry["ca"] = expiry_of(ca.certificate)
             expiry["client"] = expiry_of(files_of(ca.certificate.parent, "client").certificate)
         return ManagerCounters(
+            quota_bytes=member.tuning.quota_bytes,
             etcd_restarts=self._lifecycle.failures,
             backup_failing=bool(self.schedule.problem),
             gossip=self._gossip.statistics(),

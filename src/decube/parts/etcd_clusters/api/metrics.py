@@ -33,6 +33,7 @@ class Metric(NamedTuple):
 class ManagerCounters(NamedTuple):
     """The manager's own counters and gauges, as opposed to the cluster's status."""
 
+    quota_bytes: int
     etcd_restarts: int
     backup_failing: bool
     gossip: GossipStatistics
@@ -115,6 +116,7 @@ def _member_metrics(own: MachineStatus) -> Iterator[Metric]:
 
 
 def _manager_metrics(counters: ManagerCounters) -> Iterator[Metric]:
+    yield _unlabeled("member_quota_bytes", "Limit of its database file.", counters.quota_bytes)
     yield _unlabeled(
         "etcd_restarts_total", "Unexpected ends of this machine's etcd.", counters.etcd_restarts
     )

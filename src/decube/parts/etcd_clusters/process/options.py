@@ -40,6 +40,12 @@ class Tuning(msgspec.Struct, frozen=True, kw_only=True):
     # Flags of etcd that have no setting here, without the leading dashes.
     flags: dict[str, str] = {}
 
+    @property
+    def quota_bytes(self) -> int:
+        """The configured quota, or etcd's default of 2 GiB."""
+        flag = self.flags.get("quota-backend-bytes", "")
+        return (int(flag) if flag.isdecimal() else self.quota_backend_bytes) or 2 << 30
+
 
 class MemberOptions(msgspec.Struct, frozen=True, kw_only=True):
     """The name, directories, URLs and TLS files of an etcd member."""
