@@ -111,5 +111,6 @@ def field_manager_of_request(
 def _read_only_fields_for_subresource(kind: ResourceKind, subresource: str) -> FieldSet:
     """Return the fields that a write to this subresource cannot change, and so never owns."""
     if subresource == "status":
-        return {"f:spec": MEMBER, **_STATUS_RESET_FIELDS.get(kind.group_resource, {})}
+        reset = _METADATA if kind.custom else _STATUS_RESET_FIELDS.get(kind.group_resource, {})
+        return {"f:spec": MEMBER, **reset}
     return {"f:status": MEMBER} if "status" in kind.subresources and not subresource else {}

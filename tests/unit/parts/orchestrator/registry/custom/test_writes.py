@@ -126,3 +126,11 @@ async def test_unknown_fields_below_a_preserving_object_are_pruned(registry: Reg
     """The apply got an internal error."""
     item = await apply(registry, struct(a=struct(b=TEXT)) | PRESERVE, {"spec": {"a": {"c": 1}}})
     assert item["spec"] == {"a": {}}
+
+
+async def test_an_applied_status_owns_no_metadata(registry: Registry) -> None:
+    """It kept the owner of a finalizer from removing it."""
+    fields = {"metadata": {"name": "w", "finalizers": ["a.io/b"]}}
+    await apply(registry, TEXT, fields)
+    await apply(registry, TEXT, {**fields, "status": "a"}, subresource="status")
+    assert "finalizers" not in (await apply(registry, TEXT, {}))["metadata"]

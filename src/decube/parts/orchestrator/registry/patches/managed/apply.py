@@ -109,8 +109,10 @@ def apply_to_live_object(
         owned = union_all(
             [mentioned, *(manager_entry["fieldsV1"] for manager_entry in managers.values())]
         )
-        if difference(last["fieldsV1"], owned):
-            item = _prune_fields_no_longer_applied(item, last["fieldsV1"], owned, shape)
+        # A stored entry can have fields that are ignored by now.
+        last_fields = recursive_difference(last["fieldsV1"], writer.ignored)
+        if difference(last_fields, owned):
+            item = _prune_fields_no_longer_applied(item, last_fields, owned, shape)
     diff = diff_fields(
         without_unmanaged_fields(live), without_unmanaged_fields(item), shape
     ).without_fields(writer.ignored)
