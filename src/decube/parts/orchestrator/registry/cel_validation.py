@@ -8,6 +8,7 @@ it may need a worker thread. The CEL package is imported on first use.
 
 from __future__ import annotations
 
+from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Final
 from weakref import WeakKeyDictionary
@@ -16,6 +17,8 @@ from decube.kit.offload import LARGE, offload
 from decube.parts.orchestrator.model.errors import invalid
 from decube.parts.orchestrator.model.field_errors import FieldErrorList
 from decube.parts.orchestrator.model.kinds import CUSTOM_RESOURCE_DEFINITIONS
+from decube.parts.orchestrator.model.schema.decoder import UnknownFieldCollector
+from decube.parts.orchestrator.model.schema.values import JsonUnmarshalError
 from decube.parts.orchestrator.registry.custom.compiled_schema import get_compiled_schema
 from decube.parts.orchestrator.registry.custom.schema.structural import StructuralSchema
 
@@ -78,6 +81,14 @@ async def _evaluate_crd_validation_rules(
         return validator
 
     validator = await run_with_cpu_budget(validate)
+    if validator.errors and old is not None:
+        # The stored object can have fields that the CRD has dropped since.
+        prune, dropped = get_compiled_schema(custom).prune_and_default, UnknownFieldCollector()
+        with suppress(JsonUnmarshalError):
+            old = await offload(LARGE, prune, old, dropped)
+            if dropped:
+                new = await offload(LARGE, prune, new, dropped)
+                validator = await run_with_cpu_budget(validate)
     errors += validator.errors
     attributes.options.add_warnings(validator.warnings)
 

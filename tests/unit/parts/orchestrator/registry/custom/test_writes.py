@@ -134,3 +134,12 @@ async def test_an_applied_status_owns_no_metadata(registry: Registry) -> None:
     await apply(registry, TEXT, fields)
     await apply(registry, TEXT, {**fields, "status": "a"}, subresource="status")
     assert "finalizers" not in (await apply(registry, TEXT, {}))["metadata"]
+
+
+async def test_dropping_a_field_from_the_schema_is_no_transition(registry: Registry) -> None:
+    """An object with an immutable spec rejected every update."""
+    new = struct(a=TEXT) | {"x-kubernetes-validations": [{"rule": "self == oldSelf"}]}
+    await apply(registry, struct(gone=TEXT, a=TEXT), {"spec": {"gone": "1", "a": "1"}})
+    with pytest.raises(StatusError, match="failed rule"):
+        await apply(registry, new, {"spec": {"a": "2"}})
+    await apply(registry, new, {"spec": {"a": "1"}})
