@@ -169,7 +169,8 @@ class _PrunerAndDefaulter:
             )
             self._unknown.prefix_paths_with_parent(unknown_count, "metadata")
         rest = {name: item for name, item in value.items() if name not in IMPLICIT_FIELDS}
-        return self._prune_and_default_fields(rest, schema) | implicit
+        # These come first, and their defaults do not replace them.
+        return {**implicit, **self._prune_and_default_fields(rest, schema), **implicit}
 
     def prune_and_default_value(
         self, value: JsonValue, schema: StructuralSchema | None
