@@ -7,7 +7,7 @@ Writes never overlap, and each is generated from the newest pod and the last rep
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, Protocol
 
 import structlog
 
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
     from decube.parts.orchestrator.agent.pods.context import PodWorkerDependencies
     from decube.parts.orchestrator.agent.pods.resize import PodResizer
-    from decube.parts.orchestrator.agent.pods.worker import PodWorker
+    from decube.parts.orchestrator.agent.pods.termination import PodKillRequest
     from decube.parts.orchestrator.agent.runtime.state import PodRuntimeState, WaitingReason
     from decube.parts.orchestrator.model.api import Pod, PodStatus
 
@@ -35,13 +35,25 @@ _WRITE_WAIT_S_MAX: Final = 1.0
 _log = structlog.get_logger("decube.agent")
 
 
+class PodStateProvider(Protocol):
+    """What the status depends on in a `PodWorker`. Each write replaces `pod`."""
+
+    pod: Pod
+    is_gone: bool
+    kill_request: PodKillRequest | None
+
+    @property
+    def is_stopping(self) -> bool:
+        """Whether the pod is deleted, or the node has killed it."""
+
+
 class PodStatusManager:
     """Generates the status of a worker's pod from its runtime state, IPs and probes."""
 
     def __init__(
         self,
         node: PodWorkerDependencies,
-        worker: PodWorker,
+        worker: PodStateProvider,
         waiting_reasons: Mapping[str, WaitingReason],
         resizer: PodResizer,
     ) -> None:
