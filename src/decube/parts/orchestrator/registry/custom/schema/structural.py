@@ -161,7 +161,7 @@ class _PrunerAndDefaulter:
         self._default_bytes = 0
 
     def prune_and_default_resource(self, value: Object, schema: StructuralSchema | None) -> Object:
-        implicit = {name: value[name] for name in IMPLICIT_FIELDS if name in value}
+        implicit: Object = {name: value[name] for name in IMPLICIT_FIELDS if name in value}
         if "metadata" in implicit:
             unknown_count = len(self._unknown)
             implicit["metadata"] = normalize_json_as_go_struct(
