@@ -275,13 +275,13 @@ class CsiMounter:
                 driver = self._drivers.get_client_or_raise(record.driver_name)
                 await driver.node_unpublish_volume(record.volume_handle, target_path)
             _remove_empty_mount_point(target_path)
+            staging_path = self._paths.staging_path(record)
             is_last = not any(
-                (user_uid, used) != (uid, record) and _is_same_volume(used, record)
+                (user_uid, used) != (uid, record) and self._paths.staging_path(used) == staging_path
                 for user_uid, used in self._paths.read_volume_data_files()
             )
             if is_last and self._may_be_staged(record):
                 driver = self._drivers.get_client_or_raise(record.driver_name)
-                staging_path = self._paths.staging_path(record)
                 if STAGE_UNSTAGE_VOLUME in await driver.node_get_capabilities():
                     await driver.node_unstage_volume(record.volume_handle, staging_path)
                 _remove_staging_directories(staging_path)
@@ -308,10 +308,6 @@ class CsiMounter:
         """Return the lock of a volume: drivers reject concurrent calls for the same volume."""
         name = f"{record.driver_name}/{record.volume_handle}"
         return self._locks.setdefault(name, asyncio.Lock())
-
-
-def _is_same_volume(left: CsiVolumeData, right: CsiVolumeData) -> bool:
-    return (left.driver_name, left.volume_handle) == (right.driver_name, right.volume_handle)
 
 
 def _has_left_nothing_to_undo(error: DecubeError, path: Path) -> bool:
