@@ -16,6 +16,7 @@ from decube.parts.orchestrator.service_proxy.frontends import (
     ProxyNodeConfig,
     build_service_frontends,
     canonical_ips_of_family,
+    find_source_range_error,
     proxied_cluster_ip,
     validate_frontends,
 )
@@ -49,7 +50,7 @@ class DesiredProxyState:
         self.health_ports: dict[ObjectKey, int] = {}
         """The `healthCheckNodePort` of each Service that has one."""
         self.invalid: dict[ObjectKey, str] = {}
-        """The Services that are skipped because they are invalid, with the errors."""
+        """The Services that are invalid, and so skipped in whole or in part, with the errors."""
         self._services: dict[ObjectKey, Service] = {}
         self._slices = EndpointSliceIndex()
         self._local_ips_by_service: dict[ObjectKey, set[str]] = {}
@@ -183,6 +184,8 @@ class DesiredProxyState:
         try:
             frontends, local_ips = build_service_frontends(service, slices, self.node)
             validate_frontends(frontends, self.family)
+            if service is not None and (message := find_source_range_error(service)):
+                self.invalid[key] = message
         except ValueError as error:
             self.invalid[key] = str(error)
         except (LookupError, TypeError, AttributeError) as error:

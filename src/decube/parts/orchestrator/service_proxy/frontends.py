@@ -74,7 +74,7 @@ def build_service_frontends(
 ) -> tuple[dict[str, ServiceFrontend], set[str]]:
     """Return the endpoints for each address of a Service, and its endpoint IPs on this node.
 
-    Raises `ValueError` for an invalid IPv6 address or source range.
+    Raises `ValueError` for an invalid IPv6 address.
     """
     frontends: dict[str, ServiceFrontend] = {}
     local_ips: set[str] = set()
@@ -109,6 +109,24 @@ def validate_frontends(frontends: Mapping[str, ServiceFrontend], family: IpFamil
             if not is_valid(target):
                 host, *_, port = target.split(" . ")
                 raise ValueError(f"{host} with port {port} is not a valid {family} address")
+
+
+def find_source_range_error(service: Service) -> str:
+    """Return why a load balancer's source ranges cannot be enforced, "" if they can."""
+    if service["spec"].get("type") != "LoadBalancer":
+        return ""
+    for cidr in _load_balancer_source_ranges(service):
+        if not _is_cidr(cidr.strip()):
+            return f"the load balancer is closed: its source range {cidr!r} is not a CIDR"
+    return ""
+
+
+def _is_cidr(text: str) -> bool:
+    try:
+        ip_network(text, strict=False)
+    except ValueError:
+        return False
+    return "%" not in text  # Python accepts any text as an IPv6 zone.
 
 
 def canonical_ips_of_family(ips: Iterable[str], family: IpFamily) -> tuple[str, ...]:
@@ -152,6 +170,8 @@ def _external_frontends(
     if not (cidrs := _load_balancer_source_ranges(service)):
         yield from ((ip + suffix, frontend) for ip in ips)
         return
+    if find_source_range_error(service):
+        cidrs = []
     ranges = tuple(cidr.strip() for cidr in cidrs if ip_family_of(cidr) == node.family)
     networks = [ip_network(cidr, strict=False) for cidr in ranges]
     allows_node = any(ip_address(ip) in network for ip in node.addresses for network in networks)

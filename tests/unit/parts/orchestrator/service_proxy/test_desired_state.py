@@ -187,3 +187,19 @@ def test_source_ranges_can_be_an_annotation(desired: DesiredProxyState) -> None:
     desired.process_next_dirty_services()
     ranges = desired.frontends["192.0.2.1 . 6 . 80"].source_ranges
     assert ranges == ("10.1.0.0/16", "10.99.0.0/24", "192.0.2.1")
+
+
+@pytest.mark.parametrize("invalid", ["10.0.0.0/33", "office", "fe80::%eth0/64"])
+def test_an_invalid_source_range_closes_only_the_load_balancer(
+    desired: DesiredProxyState, invalid: str
+) -> None:
+    """The Service lost its cluster IP too."""
+    made = service(type="LoadBalancer")
+    made["metadata"]["annotations"] = {
+        "service.beta.kubernetes.io/load-balancer-source-ranges": f"10.1.0.0/16,{invalid}"
+    }
+    desired.update_services(changes(made))
+    desired.process_next_dirty_services()
+    assert desired.frontends[WEB].endpoints
+    assert desired.frontends["10.99.0.1 . 6 . 80"] == DROPPING_FRONTEND
+    assert invalid in desired.invalid["default", "web"]
