@@ -15,6 +15,7 @@ from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.errors import DecubeError
 from decube.kit.net.ip_families import IP_FAMILIES, first_of_family
 from decube.kit.tasks import wait_at_most
+from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.agent.runtime.status import PodStatusInputs, generate_pod_status
 from decube.parts.orchestrator.model.metadata import key_of
 from decube.parts.orchestrator.model.pods import is_terminal
@@ -59,8 +60,9 @@ class PodStatusManager:
     ) -> None:
         self.pod_ips: list[str] = []
         """The IPs of the ready sandbox, or else of the last sandbox that was ready."""
-        self.final_status: PodStatus | None = None
-        self._is_final_status_written = False
+        self.final_state: PodRuntimeState | None = None
+        """The last runtime state of a stopped pod, which outlives the removal of its containers."""
+        self._written_final_status: PodStatus | None = None
         self._node = node
         self._worker = worker
         self._waiting_reasons = waiting_reasons
@@ -106,23 +108,29 @@ class PodStatusManager:
         if self._writer is not None and not self._writer.done():
             await asyncio.wait([self._writer], timeout=_WRITE_WAIT_S_MAX)
 
-    def set_final_status(self, pod: Pod, state: PodRuntimeState) -> None:
-        """Generate the status of a stopped pod, which outlives the removal of its containers."""
-        self.final_status = self._generate(pod, state, is_final=True)
-        self._is_final_status_written, self._pending = False, None
+    def set_final_state(self, state: PodRuntimeState) -> None:
+        """Record the state for `write_final_status`, and end the writes in the background."""
+        self.final_state, self._written_final_status, self._pending = state, None, None
         self._pending_changed.set()
 
-    async def write_final_status(self) -> None:
-        """Write the final status, again if a restore has undone it. Raises `DecubeError`."""
-        if self.final_status is None or self._worker.is_gone:
+    async def write_final_status(self, failure: PodKillRequest | None) -> None:
+        """Write the final status, again if a restore has undone it. Raises `DecubeError`.
+
+        `failure` fails a pod that has no terminal phase yet.
+        """
+        if (state := self.final_state) is None or self._worker.is_gone:
             return
-        if not self._is_final_status_written:
+        if self._written_final_status is None:
             if self._writer is not None:
                 await asyncio.wait([self._writer])
-            await self._write(self.final_status, is_forced=True)
-            self._is_final_status_written = True
+            pod = self._worker.pod
+            if failure is not None and not failure.is_temporary and not is_terminal(pod):
+                pod = failure.pod_with_failed_status(pod, rfc3339(self._node.clock.now()))
+            status = self._generate(pod, state, is_final=True)
+            await self._write(status, is_forced=True)
+            self._written_final_status = status
         elif not is_terminal(self._worker.pod):
-            await self._node.patch_pod_status(self._worker.pod, self.final_status)
+            await self._node.patch_pod_status(self._worker.pod, self._written_final_status)
 
     async def _write_pending(self) -> None:
         backoff, name = Backoff(_ERROR_BACKOFF), "/".join(key_of(self._worker.pod))

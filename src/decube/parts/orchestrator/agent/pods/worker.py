@@ -23,7 +23,6 @@ from decube.kit.tasks import (
     wait_at_most,
     wait_for_any,
 )
-from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.agent.pods.resize import PodResizer
 from decube.parts.orchestrator.agent.pods.status_manager import PodStatusManager
 from decube.parts.orchestrator.agent.pods.sync import PodSyncer
@@ -274,7 +273,7 @@ class PodWorker:
         state = await self._read_runtime_state()
         if self.is_stopping:
             return await self._sync_stopping_pod(state)
-        self._stop_started_s = self._status.final_status = None
+        self._stop_started_s = self._status.final_state = None
         self._has_nothing_to_stop = False
         self.has_stopped.clear()
         if not await self._admit_or_fail_pod(state):
@@ -376,7 +375,7 @@ class PodWorker:
             self._has_nothing_to_stop = True
             return _UNREADABLE_REQUEUE_S  # Lists omit it only because it cannot be decoded.
         self._has_nothing_to_stop = all(item.state == "exited" for item in state.containers)
-        if self._status.final_status is None:
+        if self._status.final_state is None:
             await self._stop_containers(state)
             if not self.is_stopping:  # A restore has undone the deletion.
                 return 0.0
@@ -419,12 +418,13 @@ class PodWorker:
 
     async def _sync_terminated_pod(self, state: PodRuntimeState) -> None:
         """Free a stopped pod's resources, and report its terminal phase."""
-        if self._status.final_status is None:
-            await self._tear_down_and_set_final_status()
+        if self._status.final_state is None:
+            await self._tear_down_and_set_final_state()
         is_evicted = self.kill_request is not None and self.kill_request.is_eviction
         if is_evicted:  # The API server may be on the same full disk.
             await self._remove_containers_and_logs(state)
-        await self._status.write_final_status()
+        failure = None if self._has_succeeded_before_stop else self.kill_request
+        await self._status.write_final_status(failure)
         if self.is_deleted and not is_evicted:
             await self._remove_containers_and_logs(state)
 
@@ -433,7 +433,7 @@ class PodWorker:
             await self._node.runtime.remove_sandbox(sandbox.id)
         self._node.remove_pod_logs_and_cached_state(self.pod)
 
-    async def _tear_down_and_set_final_status(self) -> None:
+    async def _tear_down_and_set_final_state(self) -> None:
         node, request = self._node, self.kill_request
         state = await self._read_runtime_state()
         await self._report_status(state, is_forced=True)  # A CSI driver may take long, or fail.
@@ -441,11 +441,7 @@ class PodWorker:
             await node.volumes.unmount_volumes(self.pod)
             return
         await node.volumes.tear_down(self.pod)
-        pod = self.pod
-        has_result = is_terminal(pod) or self._has_succeeded_before_stop
-        if request is not None and not request.is_temporary and not has_result:
-            pod = request.pod_with_failed_status(pod, rfc3339(node.clock.now()))
-        self._status.set_final_status(pod, state)
+        self._status.set_final_state(state)
 
     async def _adopt_running_pod(self, state: PodRuntimeState) -> None:
         """Track the IP and volumes of an already running pod, as after an agent restart."""

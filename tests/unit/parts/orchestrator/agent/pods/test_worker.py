@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
     from pathlib import Path
 
-    from decube.parts.orchestrator.model.api import Container, Pod
+    from decube.parts.orchestrator.model.api import Container, Pod, PodCondition
 
 PODS = "decube.parts.orchestrator.agent.pods"
 
@@ -164,3 +164,17 @@ async def test_a_failed_probe_restarts_a_container_that_exits_with_zero(
     await lab.run_until(lambda: runtime.start_container.called or runtime.stop_sandbox.called)
     await lab.run_until(lambda: lab.worker.pod["status"]["phase"] == phase)
     assert runtime.start_container.called is (phase == "Running")
+
+
+async def test_a_retried_final_status_keeps_what_controllers_wrote_meanwhile(lab: Lab) -> None:
+    """It removed `DisruptionTarget`, and turned a failed pod into a succeeded one."""
+    lab.node.patch_pod_status.side_effect = Unavailable("down")
+    lab.node.delete_pod_from_api_server = AsyncMock()
+    lab.pod["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z"
+    await lab.run_until(lab.worker.has_stopped.is_set)
+    disrupted: PodCondition = {"type": "DisruptionTarget", "status": "True"}
+    lab.accept_writes()
+    lab.worker.update({**lab.pod, "status": {"phase": "Failed", "conditions": [disrupted]}})
+    await lab.run_until(lambda: lab.node.delete_pod_from_api_server.called)
+    status = lab.worker.pod["status"]
+    assert (status["phase"], disrupted in status["conditions"]) == ("Failed", True)
