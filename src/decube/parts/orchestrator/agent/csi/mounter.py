@@ -144,7 +144,6 @@ class CsiMounter:
             target_path = self._paths.target_path(uid, record)
             target_path.parent.mkdir(mode=0o750, parents=True, exist_ok=True)
             attributes, secrets = await self._service_account_tokens_for_driver(pod, csi_driver)
-            attributes |= spec.source.get("volumeAttributes", {})
             attributes |= pod_info_volume_attributes(pod, spec, csi_driver)
             request = pb.NodePublishVolumeRequest(
                 volume_id=record.volume_handle,
@@ -153,9 +152,9 @@ class CsiMounter:
                 target_path=str(target_path),
                 volume_capability=capability,
                 readonly=spec.is_read_only,
-                secrets=secrets
-                | await self._references.get_decoded_secret_data(spec.publish_secret),
-                volume_context=attributes,
+                secrets=await self._references.get_decoded_secret_data(spec.publish_secret)
+                | secrets,
+                volume_context=spec.source.get("volumeAttributes", {}) | attributes,
             )
             if saved.is_unpublished:
                 self._paths.write_volume_data_file(uid, record)
@@ -290,7 +289,9 @@ class CsiMounter:
             await self._report_volumes_in_use()
 
     def _may_be_staged(self, record: CsiVolumeData) -> bool:
-        return self._paths.staging_path(record).parent.exists()
+        path = self._paths.staging_path(record)
+        # Block volumes share the parent. `stat` of a dead network filesystem would hang.
+        return path.parent.exists() and (not record.is_block or path in path.parent.iterdir())
 
     def uids_of_pods_with_volumes(self) -> set[str]:
         """Return the uids of the pods that have CSI volumes."""

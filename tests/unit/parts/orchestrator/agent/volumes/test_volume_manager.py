@@ -10,6 +10,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
+from unittest.mock import AsyncMock
 
 import pytest
 from tests.support.nodes import csi_driver
@@ -242,3 +243,39 @@ async def test_a_claim_is_published_writable_if_any_of_its_volumes_is(node: Node
     pod["spec"]["volumes"][0]["persistentVolumeClaim"]["readOnly"] = True
     await node.volumes.set_up(pod)
     assert not any(request.get("readonly") for request in node.requests())
+
+
+async def test_a_rejected_block_volume_is_not_unstaged_beside_another(node: Node) -> None:
+    """The other's staging directory counted as its own, so its pod stayed Terminating."""
+    pods = {name: pod_with(name, name=name) for name in "ab"}
+    for name, pod in pods.items():
+        node.add_claim(name, volumeMode="Block", csi={"driver": "disks", "volumeHandle": name})
+        pod["spec"]["containers"] = [{"name": "main", "volumeDevices": [{"name": "v0"}]}]
+    await node.volumes.set_up(pods["a"])
+    node.fault("Stage").write_text("NOT_FOUND")
+    with pytest.raises(DecubeError, match="has a fault"):
+        await node.volumes.set_up(pods["b"])
+    for name in "ba":
+        await node.volumes.tear_down(pods[name])
+    assert node.calls() == "Stage Publish Stage Unpublish Unstage"
+
+
+@pytest.mark.parametrize("field", ["volumeContext", "secrets"])
+async def test_a_volume_cannot_replace_the_tokens_of_its_pod(
+    node: Node, field: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The volume's attributes and Secret took precedence."""
+    key = "csi.storage.k8s.io/serviceAccount.tokens"
+    for name, result in (
+        ("get_service_account_token", SimpleNamespace(token="own", expiration_timestamp="")),  # noqa: S106
+        ("get_decoded_secret_data", {key: "other"}),
+    ):
+        monkeypatch.setattr(PodReferencedObjectReader, name, AsyncMock(return_value=result))
+    node.objects["CSIDriver", "disks"]["spec"] |= {
+        "tokenRequests": [{"audience": "vault"}],
+        "serviceAccountTokenInSecrets": field == "secrets",
+    }
+    source = {"driver": "disks", "volumeHandle": "data", "volumeAttributes": {key: "other"}}
+    node.add_claim("data", csi=source)
+    await node.volumes.set_up(pod_with("data"))
+    assert '"own"' in node.requests()[-1][field][key]
