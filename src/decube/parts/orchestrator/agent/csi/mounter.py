@@ -31,6 +31,7 @@ from decube.parts.orchestrator.agent.csi.volume_spec import (
     csi_spec_from_inline_volume,
     csi_spec_from_pv,
     driver_token_requests,
+    needs_expansion_on_each_node,
     passes_tokens_in_csi_secrets,
     pod_info_volume_attributes,
     requires_republish,
@@ -39,7 +40,7 @@ from decube.parts.orchestrator.agent.csi.volume_spec import (
 )
 from decube.parts.orchestrator.agent.fs_group import apply_fs_group
 from decube.parts.orchestrator.agent.mounts import is_mount_point, make_mount_shared
-from decube.parts.orchestrator.model.metadata import is_terminating, uid_of
+from decube.parts.orchestrator.model.metadata import is_terminating, name_of, uid_of
 from decube.parts.orchestrator.model.quantities import parse_quantity
 from decube.parts.orchestrator.model.volumes import csi_volume_name_in_node_status
 from decube.pb.csi import csi_pb2 as pb
@@ -52,7 +53,10 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.agent.csi.client import CsiDriverClient
     from decube.parts.orchestrator.agent.csi.volume_spec import CsiVolumeSpec
     from decube.parts.orchestrator.agent.options import AgentOptions
-    from decube.parts.orchestrator.agent.references import PodReferencedObjectReader
+    from decube.parts.orchestrator.agent.references import (
+        ClaimWithBoundVolume,
+        PodReferencedObjectReader,
+    )
     from decube.parts.orchestrator.model.api import CSIDriver, PersistentVolume, Pod, Volume
 
 _RESYNC_INTERVAL_S: Final = 10.0
@@ -75,8 +79,9 @@ class CsiMounter:
         self._drivers = drivers
         self._node_writer = node_writer
         self._references = references
-
         self._clock = clock
+        self._mounted_sizes: dict[tuple[str, str], str] = {}
+        """The size that this node has last seen or set, by pod uid and PersistentVolume."""
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
 
     async def run(self) -> None:
@@ -255,6 +260,19 @@ class CsiMounter:
                     secrets=await self._references.get_decoded_secret_data(spec.expand_secret),
                 )
             )
+            self._mounted_sizes[uid, record.spec_vol_id] = size
+
+    async def expand_shared_volume(self, pod: Pod, bound: ClaimWithBoundVolume) -> None:
+        """Repeat another node's expansion of a `ReadWriteMany` volume. Raises `DecubeError`."""
+        size = bound.claim["status"].get("capacity", {}).get("storage")
+        if not size or not needs_expansion_on_each_node(bound.claim):
+            return
+        key = (uid_of(pod), name_of(bound.volume))
+        mounted_size = self._mounted_sizes.setdefault(key, size)
+        if parse_quantity(size).nano > parse_quantity(mounted_size).nano:
+            with suppress(Unimplemented):  # The driver's controller has done it all.
+                await self.expand_volume(pod, bound.volume, size)
+            self._mounted_sizes[key] = size
 
     async def unmount_pod_volumes(self, uid: str) -> None:
         """Unpublish a pod's volumes, and unstage the unused ones. Raises `DecubeError`."""
@@ -285,6 +303,7 @@ class CsiMounter:
                     await driver.node_unstage_volume(record.volume_handle, staging_path)
                 _remove_staging_directories(staging_path)
             self._paths.remove_volume_data_file(uid, record)
+            self._mounted_sizes.pop((uid, record.spec_vol_id), None)
         if record.attachment_id:
             await self._report_volumes_in_use()
 

@@ -9,7 +9,13 @@ from decube.parts.orchestrator.agent.csi.client import SINGLE_NODE_MULTI_WRITER,
 from decube.parts.orchestrator.agent.csi.paths import CsiVolumeData
 from decube.parts.orchestrator.agent.references import ClaimWithBoundVolume, PodConfigError
 from decube.parts.orchestrator.model import conditions
-from decube.parts.orchestrator.model.metadata import ObjectKey, name_of, namespace_of, uid_of
+from decube.parts.orchestrator.model.metadata import (
+    ObjectKey,
+    annotations_of,
+    name_of,
+    namespace_of,
+    uid_of,
+)
 from decube.parts.orchestrator.model.quantities import parse_quantity
 from decube.parts.orchestrator.model.volumes import (
     csi_driver_requires_attach,
@@ -26,6 +32,7 @@ if TYPE_CHECKING:
         CSIPersistentVolumeSource,
         CSIVolumeSource,
         PersistentVolume,
+        PersistentVolumeClaim,
         Pod,
         SecretReference,
         Volume,
@@ -46,6 +53,7 @@ _SINGLE_NODE_MULTI_WRITER_MODES: Final[Mapping[str, _MODE.Mode.ValueType]] = {
 """For drivers with the capability `SINGLE_NODE_MULTI_WRITER`."""
 _DEFAULT_TOKEN_EXPIRATION_S: Final = 3600
 _NODE_RESIZE_STATUSES: Final = ("NodeResizePending", "NodeResizeInProgress")
+_NO_NODE_EXPANSION_ANNOTATION: Final = "volume.kubernetes.io/node-expansion-not-required"
 
 
 class CsiVolumeSpec(NamedTuple):
@@ -195,3 +203,9 @@ def pending_node_expansion_size(bound: ClaimWithBoundVolume) -> str:
     size = bound.volume["spec"]["capacity"]["storage"]
     current = status.get("capacity", {}).get("storage", "0")
     return size if parse_quantity(size).nano > parse_quantity(current).nano else ""
+
+
+def needs_expansion_on_each_node(claim: PersistentVolumeClaim) -> bool:
+    """Return whether a node expands a volume even after another has, like `runPreCheck`."""
+    is_shared = "ReadWriteMany" in claim["spec"].get("accessModes", ())
+    return is_shared and _NO_NODE_EXPANSION_ANNOTATION not in annotations_of(claim)

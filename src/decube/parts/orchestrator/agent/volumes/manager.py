@@ -152,9 +152,13 @@ class VolumeManager:
         self, pod: Pod, volume: Volume, bound: ClaimWithBoundVolume
     ) -> None:
         """Expand a mounted CSI or `local` volume. A failure leaves it usable, and is an event."""
-        if is_volume_read_only(volume) or not (size := pending_node_expansion_size(bound)):
+        if is_volume_read_only(volume):
             return
         try:
+            if not (size := pending_node_expansion_size(bound)):
+                if "csi" in bound.volume["spec"]:
+                    await self._csi.expand_shared_volume(pod, bound)
+                return
             if "csi" in bound.volume["spec"]:
                 await self._csi.expand_volume(pod, bound.volume, size)
             elif device := block_device_of_local_volume(
@@ -246,6 +250,12 @@ class VolumeManager:
         needs_group = pod_fs_group(pod) >= 0 and is_owned and not is_volume_read_only(volume)
         if needs_group and not self._is_claim_used_by_other_pod(pod, volume):
             await asyncio.to_thread(apply_fs_group, path, pod)
+        elif needs_group and (group := path.stat().st_gid) != pod_fs_group(pod):
+            message = (
+                f"The requested fsGroup is {pod_fs_group(pod)}, but the volume "
+                f"{name_of(persistent)} has GID {group}. The volume may not be shareable."
+            )
+            self._events.record_pod_event(pod, "AlreadyMountedVolume", message, is_warning=True)
 
     def _is_claim_used_by_other_pod(self, pod: Pod, volume: Volume) -> bool:
         claim = pvc_name_of_pod_volume(pod, volume)

@@ -137,6 +137,9 @@ async def test_fs_group_leaves_the_files_of_a_running_pod_alone(node: Node, tmp_
     (key := tmp_path / "key").touch(0o600)
     await node.volumes.set_up(backup)
     assert key.stat().st_mode & 0o777 == 0o600
+    await node.volumes.set_up(other := pod_with("data", name="other", fsGroup=os.getgid() + 1))
+    assert node.events == ["AlreadyMountedVolume"]
+    await node.volumes.tear_down(other)
     await node.volumes.tear_down(database)
     await node.volumes.set_up(backup)
     assert key.stat().st_mode & 0o777 == 0o660
@@ -279,3 +282,26 @@ async def test_a_volume_cannot_replace_the_tokens_of_its_pod(
     node.add_claim("data", csi=source)
     await node.volumes.set_up(pod_with("data"))
     assert '"own"' in node.requests()[-1][field][key]
+
+
+@pytest.mark.parametrize(
+    ("mode", "fault", "calls", "events"),
+    [
+        ("ReadWriteOnce", "", 0, 0),
+        ("ReadWriteMany", "", 1, 0),
+        ("ReadWriteMany", "UNIMPLEMENTED", 1, 0),
+        ("ReadWriteMany", "INTERNAL", 2, 2),
+    ],
+)
+async def test_each_node_expands_a_shared_volume(
+    node: Node, mode: str, fault: str, calls: int, events: int
+) -> None:
+    """The first node marked the claim as resized, and the others kept the old size."""
+    claim = node.add_claim("data")
+    claim["spec"]["accessModes"] = [mode]
+    if fault:
+        node.fault("Expand").write_text(fault)
+    for size in ("1Gi", "2Gi", "2Gi"):
+        claim["status"]["capacity"] = {"storage": size}
+        await node.volumes.set_up(pod_with("data"))
+    assert (node.calls().count("Expand"), len(node.events)) == (calls, events)
