@@ -14,6 +14,7 @@ from tests.support.tools import require
 from tests.support.waiting import wait_until
 
 from decube.kit.net.ip_families import IPV4
+from decube.model.cluster_networks import ClusterNetworks
 from decube.parts.orchestrator.model.nftables_syntax import nft_delete_table_script
 from decube.parts.orchestrator.service_proxy.netlink import (
     list_session_affinity_entries,
@@ -65,6 +66,22 @@ def test_pods_see_the_address_of_other_pods(cluster: Cluster) -> None:
     cluster.apply(service(), slices=(slice_of("web", *cluster.endpoints(2)),))
     for pod in (cluster.pods[0], cluster.pods[3]):
         assert ask(pod, ADDRESS, 80) == (cluster.pods[2].address, pod.address)
+
+
+def test_pods_outside_of_the_pod_cidr_keep_their_address(cluster: Cluster) -> None:
+    """With a CNI plugin's own IPAM they were masqueraded, which defeats network policies."""
+    client, server, first = cluster.pods[0], cluster.pods[2], cluster.network.machines[0]
+    desired, part = cluster.proxies[0].desired, slice_of("web", *cluster.endpoints(2))
+    desired.node = desired.node._replace(pod_cidrs=("10.244.9.0/24",))
+    ports = [{"port": 80, "protocol": "TCP", "nodePort": 30080}]
+    made = service(type="NodePort", ports=ports, externalTrafficPolicy="Local")
+    cluster.apply(made, slices=(part,))
+    assert ask(client, ADDRESS, 80) == (server.address, first.address)
+    desired.detect_pods_by_cluster_network(ClusterNetworks(service_network="10.96.0.0/16"))
+    cluster.apply()
+    assert ask(client, ADDRESS, 80) == (server.address, client.address)
+    for pod in (client, cluster.pods[3]):
+        assert ask(pod, first.address, 30080) == (server.address, first.address)
 
 
 def test_a_pod_reaches_itself(cluster: Cluster) -> None:

@@ -26,6 +26,7 @@ if TYPE_CHECKING:
 
     from decube.client.kubernetes.informer import Change
     from decube.kit.net.ip_families import IpFamily
+    from decube.model.cluster_networks import ClusterNetworks
     from decube.parts.orchestrator.model.api import EndpointSlice, Node, Service
     from decube.parts.orchestrator.model.metadata import ObjectKey
     from decube.parts.orchestrator.service_proxy.frontends import ServiceFrontend
@@ -59,6 +60,13 @@ class DesiredProxyState:
         self._contenders: defaultdict[str, set[ObjectKey]] = defaultdict(set)
         """The Services that claim an address which an older Service owns."""
         self._dirty: dict[ObjectKey, None] = {}
+
+    def detect_pods_by_cluster_network(self, networks: ClusterNetworks) -> None:
+        """Treat all clients in the pod network as pods, like kube-proxy's mode `ClusterCIDR`."""
+        self.node = self.node._replace(
+            pod_network=(networks.pod_cidr_of(self.family),),
+            service_network=(networks.service_cidr_of(self.family),),
+        )
 
     def update_services(self, changes: Iterable[Change[Service]]) -> None:
         """Record added, updated and deleted Services."""

@@ -44,6 +44,10 @@ class ProxyNodeConfig(NamedTuple):
     addresses: tuple[str, ...] = ()
     pod_cidrs: tuple[str, ...] = ()
     zone: str = ""
+    pod_network: tuple[str, ...] = ()
+    """The cluster's, if pods can have IPs outside of `pod_cidrs`."""
+    service_network: tuple[str, ...] = ()
+    """Set together with `pod_network`."""
 
 
 class ServiceFrontend(NamedTuple):

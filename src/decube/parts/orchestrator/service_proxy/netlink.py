@@ -59,7 +59,7 @@ _FIELD_BYTES: Final = 4
 """The size of `nfgenmsg`, and of a protocol, port or slot index in a set element."""
 _BATCH_HEADER: Final = b"\0\0\0\x0a"
 """`nfgenmsg` for the subsystem nftables."""
-_INTERVAL_SETS: Final = frozenset({"pod_ranges", "sources"})
+_INTERVAL_SETS: Final = frozenset({"pod_ranges", "pod_network", "service_network", "sources"})
 _ELEMENTS_PER_MESSAGE: Final = 600
 """An attribute holds at most 64 KB, and an element has less than 100 bytes."""
 _TIMEOUT_S: Final = 30.0

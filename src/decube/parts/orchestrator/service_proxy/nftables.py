@@ -139,7 +139,7 @@ class NftablesProxier:
             # One transaction, so that the old rules apply until all new ones are loaded.
             await commit_transaction(self._render_full_sync_scripts(family, deltas, clients))
         else:
-            # The first delta has the pod CIDRs, an interval set that needs `nft`.
+            # The first delta has the networks, in interval sets that need `nft`.
             empty_table = nft_script_for_empty_table(family, self._missing_features)
             creation = commit_transaction((empty_table, next(deltas).to_nft_script()))
             await _commit_transactions_pipelined(deltas, asyncio.ensure_future(creation))
@@ -170,21 +170,28 @@ class NftablesProxier:
             addresses = {*self._frontends, *desired.frontends}
             self._stale_udp.update(address for address in addresses if _UDP in address)
             self._frontends, self._sets, self._chains = {}, {}, set(INITIAL_CHAINS)
-        yield self._diff_and_cache_nft_set(desired.family, "pod_ranges", desired.node.pod_cidrs)
+        node = desired.node
+        yield self._diff_and_cache_nft_sets(
+            desired.family,
+            pod_ranges=node.pod_cidrs,
+            pod_network=node.pod_network,
+            service_network=node.service_network,
+        )
         if is_full_sync:
             yield self._diff_and_cache_frontends(desired.frontends, desired)
         while desired.is_dirty:
             yield self._diff_and_cache_frontends(desired.process_next_dirty_services(), desired)
         hairpins = (f"{ip} . {ip}" for ip in +desired.local_ips)
-        yield self._diff_and_cache_nft_set(desired.family, "local_endpoints", hairpins)
+        yield self._diff_and_cache_nft_sets(desired.family, local_endpoints=hairpins)
 
-    def _diff_and_cache_nft_set(
-        self, family: IpFamily, name: str, elements: Iterable[str]
+    def _diff_and_cache_nft_sets(
+        self, family: IpFamily, **sets: Iterable[str]
     ) -> NftablesChangeSet:
-        """Diff an nftables set against its last synced elements, and remember the new ones."""
+        """Diff nftables sets against their last synced elements, and remember the new ones."""
         delta = NftablesChangeSet(family, self._chains)
-        old, self._sets[name] = self._sets.get(name, ()), frozenset(elements)
-        delta.update_set(name, old, self._sets[name])
+        for name, elements in sets.items():
+            old, self._sets[name] = self._sets.get(name, ()), frozenset(elements)
+            delta.update_set(name, old, self._sets[name])
         return delta
 
     def _diff_and_cache_frontends(

@@ -16,7 +16,7 @@ import structlog
 from decube.client.kubernetes.informer import Change, SharedInformer
 from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.errors import Unavailable
-from decube.kit.net.ip_families import IPV4
+from decube.model.cluster_networks import ClusterNetworks
 from decube.parts.orchestrator.model.metadata import KubernetesObject, ObjectKey, labels_of
 from decube.parts.orchestrator.node_state.problems import (
     PROXY_DEGRADED,
@@ -34,7 +34,7 @@ from decube.parts.orchestrator.service_proxy.table import TABLE_NAME
 from decube.parts.orchestrator.service_proxy.userspace import UserspaceProxier
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Sequence
+    from collections.abc import Callable, Iterable
     from pathlib import Path
 
     from decube.kit.clock import Clock
@@ -66,16 +66,20 @@ class ServiceProxy:
         clock: Clock,
         *,
         data_directory: Path,
-        families: Sequence[IpFamily] = (IPV4,),
+        networks: ClusterNetworks = ClusterNetworks(),  # noqa: B008 - immutable
     ) -> None:
-        """`nodes` must include the Node named `node`. `families` are those of the cluster."""
+        """`nodes` must include the Node named `node`."""
         self._nodes = nodes
         self._informers = informers
         self._clock = clock
         self._problems = problems
         mode = "nftables" if is_nft_installed() else "userspace"
+        families = networks.families
         self._health = ProxyHealthServer(node, families, mode, clock)
         self._proxies = [_SingleStackProxy(node, family, self._health) for family in families]
+        if not problems.owns_network:
+            for proxy in self._proxies:
+                proxy.desired.detect_pods_by_cluster_network(networks)
         self._unsynced: set[object] = {nodes, informers.services, informers.slices}
         self._has_synced = asyncio.Event()
         self._saved = NftablesRulesFile(data_directory, TABLE_NAME, problems, clock)

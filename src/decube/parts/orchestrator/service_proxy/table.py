@@ -12,6 +12,10 @@ id of each client in a map whose elements expire, such as `clients_10800`.
 The packet mark 0x4000 means "masquerade", as in kube-proxy, and is cleared before a packet leaves.
 It separates these connections from the NAT of other programs.
 
+The node's own pods (`pod_ranges`) keep their source IP. A third-party CNI plugin may ignore
+`podCIDRs`, so then all of `pod_network` does, like kube-proxy's `clusterCIDR`, but only to cluster
+IPs: the response to another node's pod that uses a node port must return through this node.
+
 The script must load with nft 1.0.2 and later. That version rejects `numgen` inside a key, so the
 slot is passed in `meta priority` of a connection's first packet, which is then reset. It also
 ignores the timeout in a rule that updates a map, so each timeout has its own map of clients. nft
@@ -166,6 +170,8 @@ def _nft_base_table_script(family: IpFamily) -> str:
   map services_for_others {{ type {frontend} : verdict; }}
   map endpoints {{ type {frontend} . classid : {address} . inet_service; }}
   set pod_ranges {{ type {address}; flags interval; }}
+  set pod_network {{ type {address}; flags interval; }}
+  set service_network {{ type {address}; flags interval; }}
   set local_endpoints {{ type {address} . {address}; }}
   chain refuse {{ drop; }}
   chain arriving {{
@@ -182,6 +188,7 @@ def _nft_base_table_script(family: IpFamily) -> str:
     meta mark set meta mark ^ 0x4000 meta priority set none
     {ip} saddr . {ip} daddr @local_endpoints masquerade fully-random
     {ip} saddr @pod_ranges return
+    {ip} saddr @pod_network ct original {ip} daddr @service_network return
     {ip} daddr . {ip} daddr @local_endpoints return
     masquerade fully-random
   }}
@@ -204,8 +211,8 @@ def _nft_scripts_for_optional_features(family: IpFamily) -> dict[OptionalService
             + nft_load_balancing_chain_script(family, _AFFINITY_CHAIN)
         ),
         OptionalServiceFeature.LOCAL_TRAFFIC: (
-            f"insert rule {table} arriving {ip} saddr != @pod_ranges fib saddr type != local"
-            f" {syntax.destination_expression} vmap @services_for_others\n"
+            f"insert rule {table} arriving {ip} saddr != @pod_ranges {ip} saddr != @pod_network"
+            f" fib saddr type != local {syntax.destination_expression} vmap @services_for_others\n"
         ),
         OptionalServiceFeature.SOURCE_RANGES: (
             f"add set {table} restricted {{ type {frontend}; }}\n"

@@ -102,7 +102,8 @@ class UserspaceProxier:
     def _select_endpoint(self, desired: DesiredProxyState, address: str, client_ip: str) -> str:
         """Select an endpoint by session affinity or round robin. Return "" to reject the client."""
         frontend = desired.frontends.get(address, DROPPING_FRONTEND)
-        if not (endpoints := _endpoints_for_client(frontend, client_ip, desired.node.pod_cidrs)):
+        pod_cidrs = desired.node.pod_cidrs + desired.node.pod_network
+        if not (endpoints := _endpoints_for_client(frontend, client_ip, pod_cidrs)):
             return ""
         now_s = asyncio.get_running_loop().time()
         endpoint, expiry_s = self._clients.pop((address, client_ip), ("", now_s))

@@ -136,7 +136,7 @@ class NetworkManager:
                     problems,
                     clock,
                     data_directory=self._options.data,
-                    families=self._networks.families,
+                    networks=self._networks,
                 ).run()
             ),
         }
