@@ -20,6 +20,16 @@ then:
 ---
 apiVersion: v1
 kind: Service
+metadata: {name: annotated-ranges, annotations: {service.beta.kubernetes.io/load-balancer-source-ranges: " 10.0.0.0/8, 2001:db8::/64"}}
+spec: {type: LoadBalancer, ports: [{port: 80}]}
+then:
+- {metadata: {annotations: {service.beta.kubernetes.io/load-balancer-source-ranges: "10.0.0.1,10.0.0.0/8,"}}}
+- {metadata: {annotations: {service.beta.kubernetes.io/load-balancer-source-ranges: " "}}}
+- {spec: {type: NodePort}}
+- {metadata: {annotations: {service.beta.kubernetes.io/load-balancer-source-ranges: unused}}, spec: {loadBalancerSourceRanges: [10.0.0.0/8]}}
+---
+apiVersion: v1
+kind: Service
 metadata: {name: headless-without-selector}
 spec: {clusterIP: None}
 ---

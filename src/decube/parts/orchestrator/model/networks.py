@@ -85,6 +85,8 @@ NETWORKS_PATH: Final = "/decube/v1/networks"
 """Where the API server tells agents the cluster's networks and domain."""
 HEADLESS_LABEL: Final = "service.kubernetes.io/headless"
 """Marks the Endpoints and EndpointSlices that proxies ignore."""
+SOURCE_RANGES_ANNOTATION: Final = "service.beta.kubernetes.io/load-balancer-source-ranges"
+"""The predecessor of `loadBalancerSourceRanges`: CIDRs, separated by commas."""
 SERVICE_NAME: Final = "kubernetes.io/service-name"
 """The label that names the Service of an EndpointSlice."""
 

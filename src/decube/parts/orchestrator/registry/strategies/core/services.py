@@ -7,6 +7,8 @@ from typing import TYPE_CHECKING, Final, cast
 from decube.kit.net.ip_families import ip_family_of
 from decube.parts.orchestrator.model.api import Service
 from decube.parts.orchestrator.model.field_errors import FieldErrorList
+from decube.parts.orchestrator.model.metadata import annotations_of
+from decube.parts.orchestrator.model.networks import SOURCE_RANGES_ANNOTATION
 from decube.parts.orchestrator.model.protocols import PROTOCOLS
 from decube.parts.orchestrator.registry.strategies.base import (
     CoreV1BaseStrategy,
@@ -211,6 +213,7 @@ def _validate_service(service: Service, errors: FieldErrorList) -> None:
         if len(errors) == error_count:
             validate_endpoint_ip(address, f"spec.externalIPs[{index}]", errors)
     validate_enum(spec["type"], _TYPES, "spec.type", errors)
+    _validate_source_ranges_annotation(service, errors)
     _validate_load_balancer_fields(spec, errors)
     _validate_traffic_policies(spec, errors)
 
@@ -273,6 +276,17 @@ def _validate_session_affinity(spec: ServiceSpec, errors: FieldErrorList) -> Non
             detail = f"must be greater than 0 and less than {_AFFINITY_TIMEOUT_S_MAX}"
             path = "spec.sessionAffinityConfig.clientIP.timeoutSeconds"
             errors.invalid(path, timeout_s, detail)
+
+
+def _validate_source_ranges_annotation(service: Service, errors: FieldErrorList) -> None:
+    spec, cidrs = service["spec"], annotations_of(service).get(SOURCE_RANGES_ANNOTATION)
+    if cidrs is None or spec.get("loadBalancerSourceRanges"):
+        return
+    path = f"metadata.annotations[{SOURCE_RANGES_ANNOTATION}]"
+    if spec["type"] != "LoadBalancer":
+        errors.forbidden(path, "may only be used when `type` is 'LoadBalancer'")
+    for cidr in cidrs.split(",") if cidrs.strip() else ():
+        validate_cidr(cidr.strip(), path, errors)
 
 
 def _validate_load_balancer_fields(spec: ServiceSpec, errors: FieldErrorList) -> None:
