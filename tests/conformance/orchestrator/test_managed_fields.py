@@ -126,6 +126,21 @@ async def test_managers_of_a_config_map(pair: Pair) -> None:
     )
 
 
+async def test_a_create_with_the_managers_of_a_backup(pair: Pair) -> None:
+    """They were discarded. They lose only the fields that the create sets."""
+    entry = {"manager": "a", "operation": "Apply", "apiVersion": "v1", "fieldsType": "FieldsV1"}
+    present = {**entry, "fieldsV1": {"f:data": {"f:x": {}}}}
+    absent = {**entry, "fieldsV1": {"f:data": {"f:x": {}, "f:y": {}}}}
+    own = {**absent, "manager": "tests", "operation": "Update"}
+    for sent in (present, absent, own, entry, {}, {**absent, "operation": "Odd"}):
+        item = config_map("restored", {"x": "1"}, managedFields=[sent])
+        await pair.check(Request("POST", f"{MAPS}?dryRun=All", item))
+    status = {**entry, "subresource": "status", "fieldsV1": {"f:status": {"f:phase": {}}}}
+    pod = pair.complete(PODS, {"metadata": {"name": "restored"}, "spec": POD_SPEC})
+    pod["metadata"]["managedFields"] = [status]
+    await pair.check(Request("POST", f"{PODS}?dryRun=All", {**pod, "status": {"phase": "Running"}}))
+
+
 async def test_the_oldest_updates_are_merged(pair: Pair) -> None:
     await pair.check(
         Request("POST", f"{MAPS}?fieldManager=m00", config_map("many", {"a": "1"})),

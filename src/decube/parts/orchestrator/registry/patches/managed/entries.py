@@ -148,11 +148,13 @@ def merge_oldest_update_managers(managers: Managers) -> None:
 def set_managed_fields_on_create(
     item: Object, object_type: RootMergeSchema, writer: FieldManagerIdentity
 ) -> None:
-    """Set `managedFields` of a new object."""
+    """Set `managedFields` of a new object. Sent entries keep what the writer does not set."""
     metadata = item["metadata"]
-    metadata.pop("managedFields", None)
+    client_entries = metadata.pop("managedFields", None)
     diff = diff_fields(object_type.empty_part, without_unmanaged_fields(item), object_type.shape)
-    if fields := recursive_difference(diff.added_or_modified, writer.ignored):
+    if client_entries and (managers := _client_supplied_managed_fields(client_entries)):
+        _record_update(metadata, managers, diff.without_fields(writer.ignored), writer)
+    elif fields := recursive_difference(diff.added_or_modified, writer.ignored):
         metadata["managedFields"] = [writer.managed_fields_entry(UPDATE, sorted_field_set(fields))]
 
 
@@ -175,10 +177,7 @@ def set_managed_fields_on_update(
         return
     managers = index_managed_fields_by_manager(old_entries) if managers is None else managers
     if managers:
-        _take_field_ownership(managers, diff, writer)
-        merge_oldest_update_managers(managers)
-    if managers:
-        metadata["managedFields"] = sorted_managed_fields(managers)
+        _record_update(metadata, managers, diff, writer)
 
 
 def _client_supplied_managed_fields(client_entries: list[ManagedEntry] | None) -> Managers | None:
@@ -194,10 +193,10 @@ def _client_supplied_managed_fields(client_entries: list[ManagedEntry] | None) -
         return None
 
 
-def _take_field_ownership(
-    managers: Managers, diff: FieldDiff, writer: FieldManagerIdentity
+def _record_update(
+    metadata: Object, managers: Managers, diff: FieldDiff, writer: FieldManagerIdentity
 ) -> None:
-    """Make the writer of an update the owner of the fields that it changed."""
+    """Set `managedFields`, with the writer as the owner of the fields that it changed."""
     written = diff.added_or_modified
     revoke_ownership_of_changed_fields(managers, written, diff.removed)
     if written:
@@ -206,6 +205,9 @@ def _take_field_ownership(
         if previous := managers.get(name):
             entry["fieldsV1"] = union(written, previous["fieldsV1"])
         managers[name] = entry
+    merge_oldest_update_managers(managers)
+    if managers:
+        metadata["managedFields"] = sorted_managed_fields(managers)
 
 
 def revoke_ownership_of_changed_fields(
