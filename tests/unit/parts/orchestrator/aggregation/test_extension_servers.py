@@ -163,9 +163,12 @@ async def test_autoscalers_follow_custom_and_external_metrics(tmp_path: Path) ->
         load, average = {"metric": {"name": "load"}}, {"type": "AverageValue", "averageValue": "10"}
         service = {"apiVersion": "v1", "kind": "Service", "name": "api"}
         value = {"type": "Value", "value": "10"}
+        both, per_pod = {**value, "averageValue": "5"}, {"type": "AverageValue"}
         for metric_type, source, size in (
             ("Pods", {**load, "target": average}, 3),
             ("Object", {**load, "describedObject": service, "target": value}, 2),
+            ("Object", {**load, "describedObject": service, "target": both}, 2),
+            ("Object", {**load, "describedObject": service, "target": both | per_pod}, 4),
             ("External", {**load, "target": average}, 4),
             ("Resource", {"name": "memory", "target": average}, 5),
             ("External", {"metric": {"name": "idle"}, "target": value}, 0),

@@ -24,6 +24,7 @@ if TYPE_CHECKING:
         HorizontalPodAutoscalerBehavior,
         MetricSpec,
         MetricStatus,
+        MetricTarget,
         MetricValueStatus,
         ObjectMetricSource,
         Pod,
@@ -67,7 +68,7 @@ def evaluate_metric(
         if isinstance(reading, MetricError):
             raise reading
         if isinstance(reading, int):
-            is_average = "averageValue" in source["target"]
+            is_average = _is_average_target(field, source["target"])
             propose = (
                 _replicas_for_average_value_target if is_average else _replicas_for_value_target
             )
@@ -114,15 +115,20 @@ def _describe_metric(metric: MetricSpec, goal: ParsedMetricTarget) -> str:
     return f"{goal.resource}{scope} resource utilization (percentage of request)"
 
 
+def _is_average_target(field: str, target: MetricTarget) -> bool:
+    """Return whether a target is per pod. If an Object target has both values, `type` decides."""
+    if field not in ("object", "external") or "value" not in target:
+        return True
+    return "averageValue" in target and target["type"] != "Value"
+
+
 def _parse_metric_target(
     metric: MetricSpec, behavior: HorizontalPodAutoscalerBehavior
 ) -> ParsedMetricTarget:
     """Parse an HPA metric's `target` and the scaling tolerances. Raises `MetricError`."""
     field, source = _metric_source_name_and_spec(metric)
     target, resource = source["target"], source.get("name", "")
-    quantity = target.get("averageValue") or (
-        target.get("value") if field in ("object", "external") else None
-    )
+    quantity = target.get("averageValue") if _is_average_target(field, target) else target["value"]
     is_utilization = bool(resource) and not quantity
     value = parse_quantity(quantity).milli_value if quantity else 0
     if is_utilization:
