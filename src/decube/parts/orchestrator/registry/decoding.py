@@ -4,8 +4,14 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from decube.parts.orchestrator.model.errors import StatusError, invalid
+from decube.parts.orchestrator.model.errors import StatusError, bad_request, invalid
 from decube.parts.orchestrator.model.field_errors import OMITTED, FieldErrorList
+from decube.parts.orchestrator.model.schema.decoder import (
+    UnknownFieldCollector,
+    normalize_json_as_go_struct,
+)
+from decube.parts.orchestrator.model.schema.types import go_struct_name_of_kind
+from decube.parts.orchestrator.model.schema.values import JsonUnmarshalError
 from decube.parts.orchestrator.registry.custom.compiled_schema import get_compiled_schema
 from decube.parts.orchestrator.validation.decoding import (
     decode_and_list_unknown_fields,
@@ -13,7 +19,7 @@ from decube.parts.orchestrator.validation.decoding import (
 )
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.model.kinds import ResourceKind, Subresource
     from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.options import WriteOptions
 
@@ -39,6 +45,21 @@ def decode_request_object(
         errors.invalid("patch", OMITTED, error.message)
         raise invalid(kind, sent["metadata"]["name"], errors) from error
     return decoded
+
+
+def decode_subresource_body(body_type: ResourceKind | Subresource, sent: Object) -> Object:
+    """Decode an object that is never stored, such as an Eviction. Raises `StatusError`."""
+    api_version, kind = body_type.api_version, body_type.kind
+    try:
+        return normalize_json_as_go_struct(
+            {**sent, "apiVersion": api_version, "kind": kind},
+            go_struct_name_of_kind(api_version, kind),
+            UnknownFieldCollector(),
+        )
+    except JsonUnmarshalError as error:
+        version = api_version.rpartition("/")[2]
+        message = f'{kind} in version "{version}" cannot be handled as a {kind}: {error}'
+        raise bad_request(message) from error
 
 
 def reject_or_warn_on_unknown_fields(

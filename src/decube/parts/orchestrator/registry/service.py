@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final, cast
 import msgspec
 
 from decube.access.guard import OpenGuard
+from decube.kit.offload import offload
 from decube.model.cluster_networks import DEFAULT_NETWORKS, ClusterNetworks
 from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.model.errors import (
@@ -25,7 +26,9 @@ from decube.parts.orchestrator.registry.admission.plugins.node_restriction impor
 )
 from decube.parts.orchestrator.registry.batches import BatchUpdateItem, update_many
 from decube.parts.orchestrator.registry.binding import bind_pod_to_node
+from decube.parts.orchestrator.registry.cpu_cost import estimate_validation_cpu_cost
 from decube.parts.orchestrator.registry.creation import ObjectCreator
+from decube.parts.orchestrator.registry.decoding import decode_subresource_body
 from decube.parts.orchestrator.registry.deletion import (
     DeleteRequest,
     ObjectDeleter,
@@ -266,7 +269,8 @@ class Registry:
     ) -> Object:
         """Admit an Eviction, Binding or TokenRequest; return it mutated. Raises `StatusError`."""
         body_type = kind.subresources.get(options.subresource) or kind
-        body = {**body, "apiVersion": body_type.api_version, "kind": body_type.kind}
+        weight = await estimate_validation_cpu_cost(kind, body, options.body_weight)
+        body = await offload(weight, decode_subresource_body, body_type, body)
         attributes = AdmissionAttributes(
             kind=kind, operation="CREATE", new=body, old=None, options=options
         )

@@ -16,7 +16,6 @@ from typing import TYPE_CHECKING, Any, Final, Protocol, cast
 
 import msgspec
 
-from decube.parts.orchestrator.model.errors import bad_request
 from decube.parts.orchestrator.model.kinds import (
     MUTATING_ADMISSION_POLICY_BINDINGS,
     MUTATING_WEBHOOK_CONFIGURATIONS,
@@ -28,12 +27,6 @@ from decube.parts.orchestrator.model.kinds import (
     VALIDATING_WEBHOOK_CONFIGURATIONS,
 )
 from decube.parts.orchestrator.model.resize import RESIZE_SUBRESOURCE
-from decube.parts.orchestrator.model.schema.decoder import (
-    UnknownFieldCollector,
-    normalize_json_as_go_struct,
-)
-from decube.parts.orchestrator.model.schema.types import go_struct_name_of_kind
-from decube.parts.orchestrator.model.schema.values import JsonUnmarshalError
 from decube.parts.orchestrator.registry.admission.plugins.default_classes import (
     set_default_ingress_class,
     set_default_storage_class,
@@ -75,7 +68,10 @@ from decube.parts.orchestrator.registry.admission.policies.validating import (
 )
 from decube.parts.orchestrator.registry.admission.reinvocation import ReinvocationContext
 from decube.parts.orchestrator.registry.admission.webhooks.dispatcher import WebhookDispatcher
-from decube.parts.orchestrator.registry.decoding import decode_request_object
+from decube.parts.orchestrator.registry.decoding import (
+    decode_request_object,
+    decode_subresource_body,
+)
 from decube.parts.orchestrator.registry.options import WriteOptions
 from decube.parts.orchestrator.registry.scale import scale_of, with_replicas
 from decube.parts.orchestrator.registry.strategies.lookup import strategy_of
@@ -321,8 +317,9 @@ def _new_pod_if_spec_changed(attributes: AdmissionAttributes) -> Pod | None:
 
 def _decode_and_default_mutated_object(attributes: AdmissionAttributes, patched: Object) -> Object:
     """Decode and default an object that a webhook or policy patched. Raises `StatusError`."""
-    if patched.get("kind", attributes.kind.kind) != attributes.kind.kind:
-        return _decode_patched_subresource(patched)
+    subresource = attributes.kind.subresources.get(attributes.options.subresource)
+    if subresource is not None and subresource.kind != attributes.kind.kind:
+        return decode_subresource_body(subresource, patched)
     item = decode_request_object(attributes.kind, patched, WriteOptions(validation="Ignore"))
     original, metadata = (attributes.new or item)["metadata"], item["metadata"]
     for name in (*_SYSTEM_METADATA, *(("name",) if attributes.operation == "UPDATE" else ())):
@@ -361,15 +358,3 @@ def _copy_replicas_from_mutated_scale(
     custom, replicas = attributes.kind.custom, mutated.new["spec"].get("replicas", 0)
     if replicas != scale_of(attributes.new, custom)["spec"]["replicas"]:
         attributes.new = with_replicas(attributes.new, replicas, custom)
-
-
-def _decode_patched_subresource(patched: Object) -> Object:
-    """Decode a patched subresource object, such as a Scale. Raises `StatusError`."""
-    try:
-        return normalize_json_as_go_struct(
-            patched,
-            go_struct_name_of_kind(patched["apiVersion"], patched["kind"]),
-            UnknownFieldCollector(),
-        )
-    except (JsonUnmarshalError, KeyError) as error:
-        raise bad_request(f"the changed object cannot be read: {error}") from error

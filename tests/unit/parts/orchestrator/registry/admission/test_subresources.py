@@ -115,3 +115,17 @@ async def test_a_node_gets_only_the_tokens_that_its_pods_use(api: OwnApi) -> Non
         assert await status(*allowed) == 201, allowed
     for denied in (["a", "unused"], ["a", "vault", "unused"], ["b"], ["c"], [""]):
         assert await status(*denied) == 403, denied
+
+
+@pytest.mark.parametrize("path", ["pods/a/binding", "bindings", "pods/a/eviction"])
+async def test_a_body_with_wrong_types_is_rejected(api: OwnApi, path: str) -> None:
+    """A Binding stored a number among the pod's annotations, where clients cannot decode it."""
+    await create(api, f"{DEFAULT}/pods", spec=POD)
+    body = {"metadata": {"name": "a", "annotations": {"rack": 7}}, "target": {"name": "one"}}
+    assert (await api.send(Request("POST", f"{DEFAULT}/{path}", body))).status == 400
+
+
+async def test_a_mutation_cannot_change_the_kind_of_a_token_request(api: OwnApi) -> None:
+    """The result was decoded as a ServiceAccount, and the request failed with a 500."""
+    await add_mutation(api, "serviceaccounts/token", "/kind", "'ServiceAccount'")
+    assert (await create(api, TOKEN, "default", spec={}))["kind"] == "TokenRequest"
