@@ -191,3 +191,11 @@ async def test_only_our_own_clients_get_the_kind_of_list_items(
     """Without it, a released agent writes the values of a Secret to files in base64."""
     listed = await own.send(Request("GET", "/api/v1/namespaces", user_agent=user_agent))
     assert listed.item["items"][0].get("kind") == kind
+
+
+async def test_a_patch_cannot_remove_all_metadata(real: RealApiServer, own: OwnApi) -> None:
+    """A YAML patch with an empty `metadata:` removed the labels, finalizers and owners."""
+    created = Request("POST", MAPS, {"metadata": {"name": "labeled", "labels": {"a": "b"}}})
+    patched = Request("PATCH", f"{MAPS}/labeled", {"metadata": None}, MERGE)
+    assert (await own.send(created)).status == real.send(created).status == 201
+    assert await own.send(patched) == real.send(patched)

@@ -120,6 +120,11 @@ class WriteHandler:
         def patch_object(obj: Object) -> Object:
             patched = patcher(obj)
             if isinstance(patched, dict):  # The registry rejects other results.
+                if not patched.get("metadata"):  # It would lose its finalizers and owners.
+                    raise bad_request(
+                        f"the name of the object ({target.name} based on URL) was undeterminable: "
+                        "name must be provided"
+                    )
                 ensure_name_and_namespace_match_url(target.kind, patched, *target.key)
             return patched
 
