@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.kit.net.ip_families import IPV4, IPV6, first_of_family, ip_family_of
 from decube.parts.orchestrator.model.metadata import annotations_of
+from decube.parts.orchestrator.model.networks import SOURCE_RANGES_ANNOTATION
 from decube.parts.orchestrator.model.protocols import PROTOCOLS
 from decube.parts.orchestrator.service_proxy.endpoint_selection import (
     canonical_ip,
@@ -26,7 +27,6 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import EndpointSlice, Service, ServicePort, ServiceSpec
 
 _AFFINITY_TIMEOUT_S_DEFAULT: Final = 10_800
-_SOURCE_RANGES_ANNOTATION: Final = "service.beta.kubernetes.io/load-balancer-source-ranges"
 _OCTET: Final = r"(?:25[0-5]|2[0-4]\d|1\d\d|[1-9]?\d)"
 _PORT: Final = r"(?:[1-9]\d{0,3}|[1-5]\d{4}|6[0-4]\d{3}|65[0-4]\d\d|655[0-2]\d|6553[0-5])"
 _ADDRESS: Final = {
@@ -191,7 +191,7 @@ def _load_balancer_source_ranges(service: Service) -> list[str]:
     spec = service["spec"]
     # The annotation is for the load balancer, which may be another program.
     annotations = {} if spec.get("loadBalancerClass") else annotations_of(service)
-    annotated = annotations.get(_SOURCE_RANGES_ANNOTATION, "").replace(",", " ").split()
+    annotated = annotations.get(SOURCE_RANGES_ANNOTATION, "").replace(",", " ").split()
     return spec.get("loadBalancerSourceRanges") or annotated
 
 
