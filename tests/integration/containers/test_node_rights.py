@@ -59,7 +59,7 @@ def cluster(containerd: Containerd, tmp_path_factory: pytest.TempPathFactory) ->
         running.kubectl("create", "-f", "-", given=json.dumps(listed))
         running.run_pod("theirs", nodeName="two", serviceAccountName="theirs", volumes=VOLUMES)
         running.run_pod("neighbour", nodeName="two")
-        running.run_pod("own", nodeName="one")
+        running.run_pod("own", nodeName="one", automountServiceAccountToken=True)
         yield running
         running.delete_pods("own")
         agent.stop()
@@ -118,7 +118,9 @@ def test_a_mirror_pod_refers_to_nothing(cluster: Cluster) -> None:
         pod = item("Pod", "mirror", spec=spec)
         pod["metadata"]["annotations"] = {"kubernetes.io/config.mirror": "a"}
         create = ("create", "--raw", f"{BASE}/pods", "-f", "-")
-        assert "that reference" in as_node(cluster, *create, given=json.dumps(pod))
+        # As in Kubernetes, the plugin ServiceAccount rejects Secrets before NodeRestriction does.
+        reason = "may not reference secrets" if "secret" in volume else "that reference"
+        assert reason in as_node(cluster, *create, given=json.dumps(pod))
 
 
 def test_a_certificate_is_renewed_before_its_end(cluster: Cluster, tmp_path: Path) -> None:
