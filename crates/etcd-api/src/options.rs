@@ -56,7 +56,8 @@ pub struct ServeOptions {
     pub member_name: String,
     /// The product's version, reported together with etcd's.
     pub product_version: String,
-    /// Worker threads.
+    /// Worker threads. By default they leave one core to the writer: if they compete with it,
+    /// commits get smaller, and each write costs more.
     pub workers: NonZeroUsize,
     /// Larger writes get etcd's error; gRPC's own limit is 512 KiB higher.
     pub request_bytes_max: usize,
@@ -103,7 +104,7 @@ impl ServeOptions {
             advertise_peer_urls: Vec::new(),
             member_name: "default".to_owned(),
             product_version: env!("CARGO_PKG_VERSION").to_owned(),
-            workers: NonZeroUsize::new(cores.min(4)).unwrap_or(NonZeroUsize::MIN),
+            workers: NonZeroUsize::new((cores - 1).min(4)).unwrap_or(NonZeroUsize::MIN),
             request_bytes_max: 1536 * 1024,
             receive_buffer_bytes_max: 128 << 20,
             receive_timeout: Duration::from_secs(60),
