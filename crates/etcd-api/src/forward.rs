@@ -6,7 +6,6 @@
 //! connection breaks during a call, the client learns that the outcome is unknown. A standby that
 //! is promoted while a call waits for a primary executes the call itself.
 
-mod body;
 mod link;
 
 use std::fmt;
@@ -18,7 +17,6 @@ use decube_engine::Engine;
 use http::{Request, Response};
 use tokio::time::{sleep, timeout};
 
-pub(crate) use self::body::WithoutTrailers;
 pub(crate) use self::link::{Body, Connection, Link, no_leader_response};
 use crate::access::Caller;
 use crate::grpc::{Method, ReplyBody};

@@ -10,7 +10,7 @@
 //! group commit to each worker's inbox (`inbox.rs`) at once: one wake-up per worker and commit
 //! instead of one per request. Workers share only the engine.
 //!
-//! Unary and streaming calls use a small gRPC implementation on hyper; reflection uses tonic.
+//! Unary and streaming calls use a small gRPC implementation of their own; reflection uses tonic.
 
 mod access;
 mod auth;

@@ -5,7 +5,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-use decube_http2_frames::SendBuffer;
+use decube_http2::SendBuffer;
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
@@ -52,7 +52,7 @@ impl AsyncWrite for Socket {
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
         let Buffered { stream, unsent } = &mut *self.0.lock();
-        unsent.poll_write(stream, context, &[IoSlice::new(bytes)]).map_ok(<[u8]>::len)
+        unsent.poll_write(stream, context, &[IoSlice::new(bytes)])
     }
 
     fn poll_flush(self: Pin<&mut Self>, _context: &mut Context<'_>) -> Poll<io::Result<()>> {

@@ -19,7 +19,7 @@ use tokio_rustls::TlsAcceptor;
 use crate::head::{Endpoints, Peer};
 use crate::rejection::Rejection;
 use crate::server::Server;
-use crate::socket::{LINGER_TIME, Socket, WriteDeadline};
+use crate::socket::{LINGER_TIME, Socket, Stream, WriteDeadline};
 use crate::{http1, http2};
 
 /// After this silence, the kernel checks whether the client still exists.
@@ -38,7 +38,7 @@ pub(crate) struct Client {
 
 /// A connection that is ready for HTTP.
 struct Established {
-    socket: Socket,
+    stream: Box<dyn Stream>,
     certificate: Option<Vec<u8>>,
     is_http2: bool,
 }
@@ -46,7 +46,7 @@ struct Established {
 pub(crate) async fn serve_tcp(stream: TcpStream, client: SocketAddr, server: Rc<Server>) {
     let Ok(address) = configure(&stream) else { return };
     let established = match &server.tls {
-        None => Established::plain(Socket::new(WriteDeadline::new(stream, server.limits.timeout))),
+        None => Established::plain(WriteDeadline::new(stream, server.limits.timeout)),
         Some(tls) => {
             let Ok(_permit) = server.shared.handshakes.try_acquire() else { return };
             // Boxed, because its state is large and the connection outlives it.
@@ -68,8 +68,8 @@ pub(crate) async fn serve_tcp(stream: TcpStream, client: SocketAddr, server: Rc<
 pub(crate) async fn serve_unix(stream: UnixStream, server: Rc<Server>) {
     let Ok(address) = stream.local_addr() else { return };
     let path = address.as_pathname().map(Path::to_owned).unwrap_or_default();
-    let socket = Socket::new(WriteDeadline::new(stream, server.limits.timeout));
-    Established::plain(socket).serve(Endpoints::Unix { path }, false, server).await;
+    let stream = WriteDeadline::new(stream, server.limits.timeout);
+    Established::plain(stream).serve(Endpoints::Unix { path }, false, server).await;
 }
 
 /// Returns the address that the client has reached.
@@ -102,12 +102,12 @@ async fn handshake(
                 let is_http2 = session.alpn_protocol() == Some(HTTP2);
                 let leaf = session.peer_certificates().and_then(<[_]>::first);
                 let certificate = leaf.map(|leaf| leaf.to_vec());
-                return Ok(Established { socket: Socket::new(stream), certificate, is_http2 });
+                return Ok(Established { stream: Box::new(stream), certificate, is_http2 });
             }
             Err((error, stream)) => (stream, Vec::new(), error),
         },
     };
-    let socket = Socket::new(stream);
+    let socket = Socket::new(Box::new(stream));
     socket.queue(&reply);
     socket.close(LINGER_TIME).await;
     Err(error)
@@ -123,15 +123,16 @@ fn acceptor(tls: &ListenerTls, server: &Server) -> TlsAcceptor {
 }
 
 impl Established {
-    fn plain(socket: Socket) -> Self {
-        Self { socket, certificate: None, is_http2: false }
+    fn plain(stream: impl Stream) -> Self {
+        Self { stream: Box::new(stream), certificate: None, is_http2: false }
     }
 
     async fn serve(self, endpoints: Endpoints, has_tls: bool, server: Rc<Server>) {
-        let Self { socket, certificate, is_http2 } = self;
+        let Self { mut stream, certificate, is_http2 } = self;
         let is_http2 = is_http2 || server.limits.grpc.is_some();
         let shared = Arc::clone(&server.shared);
         let Ok(_permit) = shared.connections.try_acquire() else {
+            let socket = Socket::new(stream);
             if !is_http2 {
                 socket.queue(&Rejection::unavailable("too many connections: try again").to_http1());
             }
@@ -140,10 +141,11 @@ impl Established {
         };
         let client = Client { server, peer: Arc::new(Peer { endpoints, has_tls, certificate }) };
         // Boxed, so that a connection has memory only for its own protocol.
-        let linger = if is_http2 {
-            Box::pin(http2::serve(&socket, client)).await
+        let (linger, socket) = if is_http2 {
+            (Box::pin(http2::serve(&mut stream, client)).await, Socket::new(stream))
         } else {
-            Box::pin(http1::serve(&socket, client)).await
+            let socket = Socket::new(stream);
+            (Box::pin(http1::serve(&socket, client)).await, socket)
         };
         socket.close(if shared.draining.is_cancelled() { Duration::ZERO } else { linger }).await;
     }

@@ -1,6 +1,6 @@
 //! Validates the head of a request, and gives it one form for all versions of HTTP.
 //!
-//! * `:authority`, and the host of a target like `http://host/path`, replace `Host`.
+//! * The host of a target like `http://host/path` replaces `Host`.
 //! * `chunked` is the only transfer coding.
 //! * A request to upgrade is a normal request, which the application may accept with a 101.
 
@@ -45,7 +45,7 @@ impl Head {
         validate(&parts, bytes_max)?;
         let Parts { method, uri: target, version, mut headers, .. } = parts;
         // HTTP/1.1 needs exactly one `Host` even so, which the application checks.
-        let replaces_host = version == Version::HTTP_2 || headers.get_all(HOST).iter().count() == 1;
+        let replaces_host = headers.get_all(HOST).iter().count() == 1;
         if let Some(authority) = target.authority().filter(|_| replaces_host) {
             headers.insert(HOST, authority.as_str().try_into().map_err(Rejection::malformed)?);
         }

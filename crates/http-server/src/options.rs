@@ -50,16 +50,8 @@ pub struct GrpcLimits {
 }
 
 impl Limits {
-    /// How long a client may delay its first request, the body of a request, or a response.
+    /// How long a client may delay the body of a request.
     pub(crate) fn request_timeout(&self) -> Duration {
         if self.grpc.is_some() { UNLIMITED } else { self.timeout }
-    }
-
-    pub(crate) fn idle_timeout(&self) -> Duration {
-        if self.grpc.is_some() { UNLIMITED } else { self.keep_alive }
-    }
-
-    pub(crate) fn preface_timeout(&self) -> Duration {
-        if self.grpc.is_some() { self.handshake_timeout } else { self.timeout }
     }
 }

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use decube_http2_frames::HeaderRoom;
 use decube_tls::ListenerTls;
 use parking_lot::Mutex;
 use tokio::net::{TcpListener, UnixListener};
@@ -18,14 +17,12 @@ use tokio_util::task::TaskTracker;
 
 use crate::connection;
 use crate::exchange::Exchange;
+use crate::http2;
 use crate::mailbox::{Event, Mailbox};
 use crate::options::{Limits, Options};
 
 /// The pause after a failed `accept`, as when the process has no descriptors left.
 const ACCEPT_RETRY_TIME: Duration = Duration::from_secs(1);
-
-/// Connections of a port for gRPC that may be inside headers of several frames.
-const UNFINISHED_HEADERS_MAX: usize = 64;
 
 /// A running server. Dropping it closes all connections.
 pub struct HttpServer {
@@ -49,7 +46,7 @@ pub(crate) struct Server {
     pub(crate) shared: Arc<Shared>,
     pub(crate) limits: Limits,
     pub(crate) tls: Option<Arc<ListenerTls>>,
-    pub(crate) header_room: Arc<HeaderRoom>,
+    pub(crate) http2: decube_http2::Server,
     exchanges: Cell<u64>,
 }
 
@@ -71,14 +68,9 @@ impl HttpServer {
             draining: CancellationToken::new(),
             closing: CancellationToken::new(),
         });
-        let header_room = Arc::new(HeaderRoom::new(UNFINISHED_HEADERS_MAX, limits.timeout));
-        let server = Server {
-            shared: Arc::clone(&shared),
-            limits,
-            tls,
-            header_room,
-            exchanges: Cell::new(0),
-        };
+        let http2 = http2::new_server(&limits);
+        let server =
+            Server { shared: Arc::clone(&shared), limits, tls, http2, exchanges: Cell::new(0) };
         let thread = thread::Builder::new().name("decube-http".into()).spawn(move || {
             let shared = Arc::clone(&server.shared);
             // Dropping the set ends all tasks, and so closes their exchanges.

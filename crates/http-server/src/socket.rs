@@ -10,7 +10,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
-use decube_http2_frames::{Headers, SendBuffer};
+use decube_http2::SendBuffer;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf, copy, sink};
 use tokio::time::{Instant, timeout};
 
@@ -35,18 +35,12 @@ struct Buffered {
     stream: Box<dyn Stream>,
     unsent: SendBuffer,
     unread: Bytes,
-    headers: Option<Box<Headers>>,
 }
 
 impl Socket {
-    pub(crate) fn new(stream: impl Stream) -> Self {
-        let (unsent, unread, headers) = Default::default();
-        Self(Rc::new(RefCell::new(Buffered { stream: Box::new(stream), unsent, unread, headers })))
-    }
-
-    /// Passes all further reads through `headers`.
-    pub(crate) fn repair_headers(&self, headers: Headers) {
-        self.0.borrow_mut().headers = Some(Box::new(headers));
+    pub(crate) fn new(stream: Box<dyn Stream>) -> Self {
+        let (unsent, unread) = Default::default();
+        Self(Rc::new(RefCell::new(Buffered { stream, unsent, unread })))
     }
 
     /// Makes the next reads begin with these bytes.
@@ -95,12 +89,7 @@ impl AsyncRead for Socket {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let Buffered { stream, unread, headers, .. } = &mut *self.0.borrow_mut();
-        if let Some(headers) = headers {
-            return headers.poll_read(context, buffer, |context, buffer| {
-                Pin::new(&mut *stream).poll_read(context, buffer).map_ok(|()| true)
-            });
-        }
+        let Buffered { stream, unread, .. } = &mut *self.0.borrow_mut();
         if unread.is_empty() {
             return Pin::new(stream).poll_read(context, buffer);
         }
@@ -124,7 +113,7 @@ impl AsyncWrite for Socket {
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let Buffered { stream, unsent, .. } = &mut *self.0.borrow_mut();
-        unsent.poll_write(stream, context, slices).map_ok(<[u8]>::len)
+        unsent.poll_write(stream, context, slices)
     }
 
     fn is_write_vectored(&self) -> bool {

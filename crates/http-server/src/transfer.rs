@@ -117,11 +117,6 @@ impl<B> Transfer<B> {
         self.is_request_complete
     }
 
-    /// Whether the client waits for `100 Continue`, and the application has not asked for the body.
-    pub(crate) fn awaits_continue(&self) -> bool {
-        self.upload.as_ref().is_some_and(|upload| upload.awaits_continue)
-    }
-
     /// Also a request that breaks off reaches the application, for its metrics and audit log.
     fn end_upload(&mut self) {
         if let Some((head, _)) = self.upload.take().and_then(|upload| upload.undispatched) {

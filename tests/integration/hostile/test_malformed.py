@@ -60,12 +60,8 @@ CLOSED = {
     "incomplete headers": frame(Kind.HEADERS, END_HEADERS, 1, HEAD[:-3]),
     "a table size of 4 GiB": frame(Kind.HEADERS, END_HEADERS, 1, b"\x3f\xff\xff\xff\xff\x0f"),
     "more padding than payload": frame(Kind.HEADERS, END_HEADERS | PADDED, 1, b"\xff" + HEAD[:9]),
-    "a header in capitals": begin_call(1, "KV/Range", field(b"Capital", b"1")),
     "headers above the limit": frame(Kind.HEADERS, 0, 1, head_of("KV/Range"))
     + frame(Kind.CONTINUATION, 0, 1, field(b"a", b"x" * 16_000)) * 30,
-    "long trailers": begin_call(1, "Watch/Watch")
-    + frame(Kind.HEADERS, END_HEADERS | END_STREAM, 1, field(b"a", b"x" * 1_000)),
-    "an unknown pseudo header": begin_call(1, "KV/Range", field(b":what", b"1")),
 }
 
 # Errors of one stream, or ignored frames: the connection stays open.
@@ -85,6 +81,10 @@ LEFT_OPEN = {
     + frame(Kind.CONTINUATION, END_HEADERS, 1, field(b"b", b"x" * 16_000)),
     "short trailers": begin_call(1, "KV/Range")
     + frame(Kind.HEADERS, END_HEADERS | END_STREAM, 1, field(b"a", b"x")),
+    "a header in capitals": begin_call(1, "KV/Range", field(b"Capital", b"1")),
+    "an unknown pseudo header": begin_call(1, "KV/Range", field(b":what", b"1")),
+    "long trailers": begin_call(1, "Watch/Watch")
+    + frame(Kind.HEADERS, END_HEADERS | END_STREAM, 1, field(b"a", b"x" * 1_000)),
 }
 
 # Valid frames without a valid gRPC message.

@@ -123,6 +123,14 @@ async def test_a_request_has_a_host_and_one_cookie_header(served: Served) -> Non
     assert sorted(scope["headers"]) == [(b"cookie", b"a=1; b=2"), (b"host", b"localhost:1")]
 
 
+async def test_a_target_may_have_characters_that_curl_does_not_encode(served: Served) -> None:
+    """The stream was reset, although HTTP/1.1 accepts them."""
+    app, client, _ = served
+    assert (await client.get('/<a>?filter=size>"1`')).status == 200
+    (scope,) = app.scopes
+    assert (scope["path"], scope["query_string"]) == ("/<a>", b"filter=size%3E%221%60")
+
+
 async def test_bodies_can_be_larger_than_windows_and_buffers(served: Served) -> None:
     _, client, _ = served
     stream = client.open("/", ("expect", "100-continue"), method="POST", has_body=True)

@@ -14,8 +14,7 @@ use parking_lot::Mutex;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use super::body::WithoutTrailers;
-use crate::grpc::{Relayed, ReplyBody, error_response};
+use crate::grpc::{Relayed, ReplyBody, RequestBody, error_response};
 use crate::options::ServeOptions;
 use crate::status;
 
@@ -32,7 +31,7 @@ const STREAM_WINDOW_BYTES: u32 = 1 << 20;
 const CONNECTION_WINDOW_BYTES: u32 = 4 << 20;
 
 /// The body of a forwarded call: streamed, or already read.
-pub(crate) type Body = Either<WithoutTrailers, Full<Bytes>>;
+pub(crate) type Body = Either<RequestBody, Full<Bytes>>;
 
 /// A connection for forwarded calls. It connects on demand, to one server at a time.
 pub(crate) struct Link {

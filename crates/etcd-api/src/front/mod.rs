@@ -28,7 +28,7 @@ use tonic::{Code, Status};
 use self::guard::Guard;
 pub use self::server::{ClusterOptions, FrontEndError, FrontEndServer};
 use crate::access::FORWARDED;
-use crate::forward::{Connection, FIND_INTERVAL, Link, WithoutTrailers, no_leader_response};
+use crate::forward::{Connection, FIND_INTERVAL, Link, no_leader_response};
 use crate::gateway;
 use crate::grpc::{self, Method, ReceiveLimits, ReplyBody, RequestBody, deadline};
 use crate::metrics::{Call, Counters, OpenStream};
@@ -91,7 +91,7 @@ impl FrontRouter {
             match self.writer(request.headers()).await {
                 Ok(None) => {}
                 Ok(Some(connection)) => {
-                    let mut request = request.map(|body| Either::Left(WithoutTrailers(body)));
+                    let mut request = request.map(Either::Left);
                     guard.mark_forwarded(&self.front, request.headers_mut());
                     request.headers_mut().insert(&FORWARDED, HeaderValue::from_static("1"));
                     return self.link.send(connection, request).await;

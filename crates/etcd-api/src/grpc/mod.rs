@@ -1,4 +1,4 @@
-//! A small gRPC implementation on hyper for frequent calls, without a task or an additional buffer
+//! A small gRPC implementation for frequent calls, without a task or an additional buffer
 //! per call.
 
 mod body;

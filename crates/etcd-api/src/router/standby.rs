@@ -7,7 +7,7 @@ use http_body_util::{Either, Full};
 
 use super::Router;
 use crate::access::Caller;
-use crate::forward::{Target, WithoutTrailers};
+use crate::forward::Target;
 use crate::grpc::{self, Method, ReplyBody, RequestBody};
 use crate::wire::etcdserverpb as pb;
 
@@ -37,7 +37,7 @@ impl Router {
             }
             _ => match self.forwarder.target(caller).await {
                 Ok(Target::Primary(connection)) => {
-                    let request = request.map(|body| Either::Left(WithoutTrailers(body)));
+                    let request = request.map(Either::Left);
                     self.forwarder.forward(connection, request, caller).await
                 }
                 // These streams count themselves.

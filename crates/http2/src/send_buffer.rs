@@ -1,8 +1,7 @@
 //! Combines the writes of a connection into one TLS record and one system call.
 //!
-//! h2 flushes after each frame that it does not copy, that is once for every message above 256
-//! bytes. So a socket's write only appends to this buffer, and its flush does nothing. The task of
-//! the connection sends the buffer after it has polled the protocol.
+//! The task of a connection sends the buffer at the end of its turn. hyper's HTTP/1.1 and h2's
+//! client flush much more often, so their sockets append to this buffer and ignore flushes.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -14,7 +13,7 @@ use tokio::io::AsyncWrite;
 use tokio::time::{Sleep, sleep};
 
 /// Above this, writes wait for the peer.
-const UNSENT_BYTES_MAX: usize = 64 << 10;
+pub(crate) const UNSENT_BYTES_MAX: usize = 64 << 10;
 
 /// Enough for a few small messages, so that the buffer rarely grows.
 const INITIAL_BYTES: usize = 4 << 10;
@@ -34,30 +33,39 @@ pub struct SendBuffer {
 }
 
 impl SendBuffer {
-    /// Appends bytes, whatever the size of the buffer.
-    pub fn push(&mut self, bytes: &[u8]) {
-        self.unsent.extend_from_slice(bytes);
+    pub(crate) fn len(&self) -> usize {
+        self.unsent.len()
     }
 
-    /// Appends as many bytes as fit, and returns them. A full buffer is sent first.
+    /// The buffer, to append to it.
+    pub(crate) fn bytes_mut(&mut self) -> &mut BytesMut {
+        if self.unsent.capacity() == 0 {
+            self.unsent = BytesMut::with_capacity(INITIAL_BYTES);
+        }
+        &mut self.unsent
+    }
+
+    /// Appends bytes, whatever the size of the buffer.
+    pub fn push(&mut self, bytes: &[u8]) {
+        self.bytes_mut().extend_from_slice(bytes);
+    }
+
+    /// Appends as many bytes as fit, and returns their number. A full buffer is sent first.
     pub fn poll_write(
         &mut self,
         socket: &mut (impl AsyncWrite + Unpin),
         context: &mut Context<'_>,
         slices: &[IoSlice<'_>],
-    ) -> Poll<io::Result<&[u8]>> {
+    ) -> Poll<io::Result<usize>> {
         if self.unsent.len() >= UNSENT_BYTES_MAX {
             ready!(self.poll_send(socket, context))?;
         }
         let before = self.unsent.len();
-        if before == 0 {
-            self.unsent.reserve(INITIAL_BYTES);
-        }
         for slice in slices {
             let room = UNSENT_BYTES_MAX - self.unsent.len();
             self.push(slice.get(..room).unwrap_or(slice));
         }
-        Poll::Ready(Ok(self.unsent.split_at(before).1))
+        Poll::Ready(Ok(self.unsent.len() - before))
     }
 
     /// Sends the buffer; ready when it is empty.
@@ -131,7 +139,7 @@ mod tests {
         let mut write = |bytes: &[u8]| {
             let context = &mut Context::from_waker(Waker::noop());
             let taken = buffer.poll_write(&mut socket, context, &[IoSlice::new(bytes)]);
-            taken.map(|taken| (taken.unwrap().len(), socket.len()))
+            taken.map(|taken| (taken.unwrap(), socket.len()))
         };
         assert_eq!(write(b"abc"), Poll::Ready((3, 0)));
         assert_eq!(write(&vec![0; UNSENT_BYTES_MAX]), Poll::Ready((UNSENT_BYTES_MAX - 3, 0)));

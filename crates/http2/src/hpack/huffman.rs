@@ -24,99 +24,75 @@ const CODE_BITS: [u8; 256] = [
     26, 27, 26, 26, 27, 27, 27, 27, 27, 28, 27, 27, 27, 27, 27, 26,
 ];
 
+const BITS_MIN: u8 = 5;
 const BITS_MAX: u8 = 30;
 
 /// A string ends with fewer than 8 bits of padding, all ones.
 const PADDING_BITS_MAX: u8 = 7;
 
+/// The codes of one length.
+#[derive(Clone, Copy)]
+struct Codes {
+    bits: u8,
+    first: u32,
+    count: u32,
+    /// The position of the first one's byte in [`BY_CODE`].
+    offset: usize,
+}
+
 /// Decodes a string; `None`: invalid.
 pub(super) fn decode(encoded: &[u8]) -> Option<Vec<u8>> {
-    let mut decoded = Vec::with_capacity(encoded.len() * 8 / 5);
-    let mut code = Code::default();
-    for byte in encoded {
-        for shift in (0..8).rev() {
-            code.push(byte >> shift & 1);
-            if let Some(symbol) = code.symbol() {
-                decoded.push(symbol);
-                code = Code::default();
-            } else if code.length == BITS_MAX {
-                return None;
-            }
+    let mut decoded = Vec::with_capacity(encoded.len() * 8 / usize::from(BITS_MIN));
+    let mut bytes = encoded.iter();
+    // The low `length` bits of `window` are not decoded yet.
+    let (mut window, mut length) = (0_u64, 0_u8);
+    loop {
+        while length < BITS_MAX
+            && let Some(byte) = bytes.next()
+        {
+            (window, length) = (window << 8 | u64::from(*byte), length + 8);
+        }
+        let Some((byte, bits)) = first_symbol(window, length) else {
+            let is_padding = length <= PADDING_BITS_MAX && window == (1 << length) - 1;
+            return is_padding.then_some(decoded);
+        };
+        decoded.push(byte);
+        length -= bits;
+        window &= (1 << length) - 1;
+    }
+}
+
+/// The byte whose code begins the window, and the length of that code.
+fn first_symbol(window: u64, length: u8) -> Option<(u8, u8)> {
+    for codes in &BY_LENGTH {
+        let nth = (window >> length.checked_sub(codes.bits)?).wrapping_sub(codes.first.into());
+        if nth < codes.count.into() {
+            return Some((*BY_CODE.get(codes.offset + usize::try_from(nth).ok()?)?, codes.bits));
         }
     }
-    let is_padding = code.length <= PADDING_BITS_MAX && code.bits == (1 << code.length) - 1;
-    is_padding.then_some(decoded)
+    None
 }
 
-/// Overwrites all of `encoded` with a string of `letters` letters; false: there is no such string.
-pub(super) fn fill(encoded: &mut [u8], letters: usize) -> bool {
-    /// `a` has one of the shortest codes; the code of `~` is 8 bits longer.
-    const SHORT: (u32, u8) = (0b00011, 5);
-    const LONG: (u32, u8) = (0x1ffd, 13);
-    // The string must end in the last byte. Longer codes add whole bytes, so it does.
-    let bits_min = (encoded.len() * 8).saturating_sub(7);
-    let longer = bits_min.saturating_sub(letters * usize::from(SHORT.1)).div_ceil(8);
-    let bits = letters * usize::from(SHORT.1) + longer * 8;
-    if longer > letters || bits > encoded.len() * 8 {
-        return false;
-    }
-    encoded.fill(0xff);
-    let mut at = 0_usize;
-    for letter in 0..letters {
-        let (code, length) = if letter < longer { LONG } else { SHORT };
-        for shift in (0..length).rev() {
-            if code >> shift & 1 == 0
-                && let Some(byte) = encoded.get_mut(at / 8)
-            {
-                *byte &= !(0x80 >> (at % 8));
-            }
-            at += 1;
-        }
-    }
-    true
-}
-
-/// The bits of a code that have been read.
-#[derive(Default)]
-struct Code {
-    bits: u32,
-    length: u8,
-    /// The first code of this length, and the number of bytes with shorter codes.
-    first: u32,
-    shorter: usize,
-}
-
-impl Code {
-    fn push(&mut self, bit: u8) {
-        let same = COUNTS.get(usize::from(self.length)).copied().unwrap_or_default();
-        self.first = (self.first + u32::from(same)) << 1;
-        self.shorter += usize::from(same);
-        self.bits = self.bits << 1 | u32::from(bit);
-        self.length += 1;
-    }
-
-    fn symbol(&self) -> Option<u8> {
-        let same = COUNTS.get(usize::from(self.length)).copied().unwrap_or_default();
-        let nth = self.bits.checked_sub(self.first).filter(|nth| *nth < u32::from(same))?;
-        BY_CODE.get(self.shorter + nth as usize).copied()
-    }
-}
-
-/// The number of codes of each length.
 #[expect(clippy::indexing_slicing, reason = "evaluated by the compiler, which reports errors")]
-const COUNTS: [u16; BITS_MAX as usize + 1] = {
-    let mut counts = [0; BITS_MAX as usize + 1];
-    let mut byte = 0;
-    while byte < CODE_BITS.len() {
-        counts[CODE_BITS[byte] as usize] += 1;
-        byte += 1;
+static BY_LENGTH: [Codes; (BITS_MAX - BITS_MIN + 1) as usize] = {
+    let mut next = Codes { bits: BITS_MIN, first: 0, count: 0, offset: 0 };
+    let mut all = [next; (BITS_MAX - BITS_MIN + 1) as usize];
+    while next.bits <= BITS_MAX {
+        let mut byte = 0;
+        while byte < CODE_BITS.len() {
+            next.count += (CODE_BITS[byte] == next.bits) as u32;
+            byte += 1;
+        }
+        all[(next.bits - BITS_MIN) as usize] = next;
+        let (first, offset) = ((next.first + next.count) << 1, next.offset + next.count as usize);
+        next = Codes { bits: next.bits + 1, first, count: 0, offset };
     }
-    counts
+    all
 };
 
 /// The bytes in the order of their codes.
 #[expect(clippy::indexing_slicing, reason = "evaluated by the compiler, which reports errors")]
-const BY_CODE: [u8; 256] = {
+static BY_CODE: [u8; 256] = {
     let mut ordered = [0; 256];
     let (mut length, mut next) = (0, 0);
     while length <= BITS_MAX {
@@ -136,13 +112,13 @@ const BY_CODE: [u8; 256] = {
 };
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use proptest::collection::vec;
     use proptest::prelude::*;
 
     use super::*;
 
-    fn hex(text: &str) -> Vec<u8> {
+    pub(in super::super) fn hex(text: &str) -> Vec<u8> {
         (0..text.len())
             .step_by(2)
             .map(|at| u8::from_str_radix(&text[at..at + 2], 16).unwrap())
@@ -179,18 +155,24 @@ mod tests {
         assert_eq!(taken, (1 << BITS_MAX) - 1);
     }
 
+    /// Assigns the codes as the RFC's table does, and pads the end.
+    fn encode(text: &[u8]) -> Vec<u8> {
+        let mut bits = String::new();
+        for byte in text {
+            let length = CODE_BITS[usize::from(*byte)];
+            let earlier = (0..=255).zip(CODE_BITS).filter(|(b, bits)| (bits, b) < (&length, byte));
+            let code: u32 = earlier.map(|(_, bits)| 1 << (length - bits)).sum();
+            bits.extend((0..length).rev().map(|at| if code >> at & 1 == 1 { '1' } else { '0' }));
+        }
+        bits += &"1".repeat(bits.len().next_multiple_of(8) - bits.len());
+        let bytes = (0..bits.len()).step_by(8);
+        bytes.map(|at| u8::from_str_radix(&bits[at..at + 8], 2).unwrap()).collect()
+    }
+
     proptest! {
         #[test]
-        fn a_replacement_has_the_same_lengths(letters in vec(0x20_u8..0x7f, 1..60)) {
-            let bits: usize = letters.iter().map(|byte| usize::from(CODE_BITS[usize::from(*byte)])).sum();
-            let mut encoded = vec![0x55; bits.div_ceil(8)];
-            if fill(&mut encoded, letters.len()) {
-                let decoded = decode(&encoded).unwrap();
-                prop_assert_eq!(decoded.len(), letters.len());
-                prop_assert!(decoded.iter().all(|byte| b"a~".contains(byte)));
-            } else {
-                prop_assert!(bits > letters.len() * 13);
-            }
+        fn any_text_is_decoded(text in vec(any::<u8>(), 0..40)) {
+            prop_assert_eq!(decode(&encode(&text)), Some(text));
         }
 
         #[test]

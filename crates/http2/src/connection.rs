@@ -1,0 +1,330 @@
+//! A connection from its preface to its end: the turns of its task, and its deadlines.
+
+use std::future::poll_fn;
+use std::io;
+use std::mem::MaybeUninit;
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use http::{HeaderMap, Request, StatusCode};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, Sleep, sleep_until, timeout};
+
+use crate::frame::{ConnectionError, ErrorCode, Frame, PingPayload, STREAM_ID_MAX, StreamId};
+use crate::head::{HeadBuilder, InvalidHead};
+use crate::hpack::Decoder;
+use crate::incoming::Incoming;
+use crate::limits::Limits;
+use crate::output::Output;
+use crate::pings::Pings;
+use crate::reader::Reader;
+use crate::stream::Responder;
+use crate::streams::Streams;
+
+/// Connections of a server that may be inside headers of several frames. Nearly all fit in one.
+const UNFINISHED_HEADERS_MAX: usize = 64;
+
+/// A turn reads at most so often into a buffer of this size. Then other connections get theirs.
+const READS_MAX: usize = 4;
+const READ_BYTES: usize = 16 << 10;
+
+/// After a GOAWAY, how long a connection without streams waits for requests that are on their way.
+const GOAWAY_TIME: Duration = Duration::from_millis(250);
+const GOAWAY_PING: PingPayload = *b"shutdown";
+
+/// How long a client may take to accept the last frames.
+const LAST_FRAMES_TIME: Duration = Duration::from_secs(20);
+
+/// Serves connections with the same limits.
+pub struct Server {
+    limits: Limits,
+    header_permits: Arc<Semaphore>,
+}
+
+impl Server {
+    #[must_use]
+    pub fn new(limits: Limits) -> Self {
+        Self { limits, header_permits: Arc::new(Semaphore::new(UNFINISHED_HEADERS_MAX)) }
+    }
+
+    /// Serves a connection, from which `received` was already read. The caller closes the socket.
+    ///
+    /// `accept` returns the responder of a request, or `None` to refuse it, so that the client can
+    /// repeat it. After `shutdown`, the connection ends with its last response.
+    pub async fn serve<R: Responder>(
+        &self,
+        socket: &mut (impl AsyncRead + AsyncWrite + Unpin),
+        received: &[u8],
+        shutdown: impl Future<Output = ()>,
+        accept: impl FnMut(Request<Incoming>) -> Option<R>,
+    ) -> io::Result<()> {
+        let now = Instant::now();
+        let mut reader = Reader::new(&self.limits, Arc::clone(&self.header_permits), now);
+        let mut connection = Connection::new(&self.limits, accept, now);
+        let (mut shutdown, mut timer) = (pin!(shutdown), pin!(None));
+        let ended = match reader.feed(received, |frame| connection.handle(frame, now)) {
+            Err(error) => Err(connection.fail(error)),
+            Ok(()) => {
+                poll_fn(|context| {
+                    if connection.is_open() && shutdown.as_mut().poll(context).is_ready() {
+                        connection.announce_shutdown();
+                    }
+                    connection.poll_turn(socket, &mut reader, timer.as_mut(), context)
+                })
+                .await
+            }
+        };
+        let Connection { streams, mut output, .. } = connection;
+        drop((streams, reader));
+        // Only an end that we have announced with a GOAWAY is worth a wait.
+        if ended.as_ref().is_err_and(|error| error.kind() != io::ErrorKind::InvalidData) {
+            return ended;
+        }
+        let last_frames = poll_fn(|context| output.poll_send(socket, context));
+        let sent = timeout(LAST_FRAMES_TIME, last_frames).await;
+        ended.and(sent.unwrap_or_else(|late| Err(late.into())))
+    }
+}
+
+/// The steps of a graceful shutdown (RFC 9113, section 6.8).
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    Open,
+    /// The client is told to stop. Its requests are served until it acknowledges a ping.
+    Announced,
+    /// The client knows which was its last accepted request.
+    Closing,
+}
+
+struct Connection<'a, R, A> {
+    limits: &'a Limits,
+    accept: A,
+    decoder: Decoder,
+    streams: Streams<R>,
+    output: Output,
+    pings: Pings,
+    phase: Phase,
+    last_accepted: StreamId,
+    /// Since when it has no streams in this phase.
+    idle_since: Option<Instant>,
+}
+
+impl<'a, R, A> Connection<'a, R, A>
+where
+    R: Responder,
+    A: FnMut(Request<Incoming>) -> Option<R>,
+{
+    fn new(limits: &'a Limits, accept: A, now: Instant) -> Self {
+        Self {
+            limits,
+            accept,
+            decoder: Decoder::default(),
+            streams: Streams::new(limits),
+            output: Output::new(limits),
+            pings: Pings::new(limits, now),
+            phase: Phase::Open,
+            last_accepted: 0,
+            idle_since: None,
+        }
+    }
+
+    /// Reads, advances the streams, and writes. Ready at the end of the connection.
+    fn poll_turn(
+        &mut self,
+        socket: &mut (impl AsyncRead + AsyncWrite + Unpin),
+        reader: &mut Reader,
+        timer: Pin<&mut Option<Sleep>>,
+        context: &mut Context<'_>,
+    ) -> Poll<io::Result<()>> {
+        let now = Instant::now();
+        self.streams.signals.begin_turn();
+        let may_read = !self.output.is_congested();
+        if may_read && self.poll_receive(socket, reader, now, context)?.is_ready() {
+            return Poll::Ready(Ok(()));
+        }
+        self.streams.advance(&mut self.output).map_err(|error| self.fail(error))?;
+        let deadline = self.enforce_deadlines(reader, now)?;
+        if self.phase == Phase::Closing && self.streams.is_empty() {
+            return Poll::Ready(Ok(()));
+        }
+        if let Poll::Ready(Err(error)) = self.output.poll_send(socket, context) {
+            return Poll::Ready(Err(error));
+        }
+        let may_read_again = !may_read && !self.output.is_congested();
+        if deadline.is_some_and(|deadline| poll_timer(timer, deadline, context).is_ready())
+            || may_read_again
+            || self.streams.is_any_unblocked(&self.output)
+        {
+            context.waker().wake_by_ref();
+        }
+        self.streams.signals.end_turn(context);
+        Poll::Pending
+    }
+
+    /// Handles the frames that have arrived. Ready when the client has closed the connection.
+    fn poll_receive(
+        &mut self,
+        socket: &mut (impl AsyncRead + Unpin),
+        reader: &mut Reader,
+        now: Instant,
+        context: &mut Context<'_>,
+    ) -> Poll<io::Result<()>> {
+        let mut room = [MaybeUninit::uninit(); READ_BYTES];
+        for reads in 0..READS_MAX {
+            let mut buffer = ReadBuf::uninit(&mut room);
+            if Pin::new(&mut *socket).poll_read(context, &mut buffer)?.is_pending() {
+                return Poll::Pending;
+            }
+            match buffer.filled() {
+                [] if reads == 0 => return Poll::Ready(Ok(())),
+                // The requests before the end get their turn.
+                [] => break,
+                bytes => {
+                    self.pings.note_activity(now);
+                    let handled = reader.feed(bytes, |frame| self.handle(frame, now));
+                    handled.map_err(|error| self.fail(error))?;
+                }
+            }
+        }
+        context.waker().wake_by_ref();
+        Poll::Pending
+    }
+
+    fn handle(&mut self, frame: Frame<'_>, now: Instant) -> Result<(), ConnectionError> {
+        let Self { streams, output, .. } = self;
+        match frame {
+            Frame::Headers { stream, block, is_last, .. } => {
+                self.receive_headers(stream, block, is_last)?;
+            }
+            Frame::Data { stream, bytes, padding, is_last } => {
+                streams.receive_data(stream, (bytes, padding), is_last, output)?;
+            }
+            Frame::WindowUpdate { stream, increment } => {
+                streams.receive_window_update(stream, increment, output)?;
+            }
+            Frame::Reset { stream } => streams.receive_reset(stream)?,
+            Frame::Settings(settings) => {
+                if let Some(bytes) = settings.header_table_bytes {
+                    output.encoder.limit_table(bytes as usize);
+                }
+                if let Some(bytes) = settings.initial_window_bytes {
+                    streams.set_initial_window(bytes, output);
+                }
+                output.settings_ack();
+            }
+            Frame::Ping(payload) => {
+                self.pings.receive(payload, !streams.is_empty(), now, output)?;
+            }
+            Frame::PingAck(GOAWAY_PING) if self.phase == Phase::Announced => self.stop_accepting(),
+            Frame::GoAway if self.phase == Phase::Open => self.announce_shutdown(),
+            Frame::PingAck(_) | Frame::GoAway | Frame::Continuation { .. } | Frame::Ignored => {}
+        }
+        Ok(())
+    }
+
+    fn receive_headers(
+        &mut self,
+        id: StreamId,
+        block: &[u8],
+        is_last: bool,
+    ) -> Result<(), ConnectionError> {
+        let mut head = HeadBuilder::new(self.limits.header_bytes_max as usize);
+        self.decoder.decode(block, |field| head.add(field))?;
+        let output = &mut self.output;
+        if !self.streams.begin(id)? {
+            return self.streams.receive_trailers(id, is_last && head.are_trailers(), output);
+        }
+        if self.phase == Phase::Closing {
+            output.reset(id, ErrorCode::RefusedStream);
+            return Ok(());
+        }
+        (self.last_accepted, self.idle_since) = (id, None);
+        let opened = match head.finish() {
+            Ok(head) => self.streams.open((id, head, is_last), self.limits, &mut self.accept),
+            Err(InvalidHead::Malformed) => Err(ErrorCode::Protocol),
+            Err(InvalidHead::TooLarge) => {
+                let status = StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE;
+                output.headers(id, Some(status), &HeaderMap::new(), true);
+                if is_last { Ok(()) } else { Err(ErrorCode::NoError) }
+            }
+        };
+        if let Err(code) = opened {
+            output.reset(id, code);
+        }
+        Ok(())
+    }
+
+    /// Acts on the deadlines that have passed, and returns the next.
+    fn enforce_deadlines(&mut self, reader: &Reader, now: Instant) -> io::Result<Option<Instant>> {
+        if reader.deadline().is_some_and(|deadline| deadline <= now) {
+            let reason = "the preface or the rest of the headers did not arrive";
+            return Err(io::Error::new(io::ErrorKind::TimedOut, reason));
+        }
+        let Self { limits, streams, output, pings, .. } = self;
+        let deadlines = [
+            reader.deadline(),
+            limits.stall_timeout.and_then(|timeout| streams.reset_stalled(timeout, now, output)),
+            pings.acknowledge_bdp(now, output),
+            pings.keep_alive(now, output)?,
+            self.shut_down_if_idle(now),
+        ];
+        Ok(deadlines.into_iter().flatten().min())
+    }
+
+    /// Takes the next step of a shutdown if no request has come. Returns when to call it again.
+    fn shut_down_if_idle(&mut self, now: Instant) -> Option<Instant> {
+        let timeout = match self.phase {
+            _ if !self.streams.is_empty() => None,
+            Phase::Open if self.last_accepted == 0 => self.limits.first_request_timeout,
+            Phase::Open => self.limits.idle_timeout,
+            Phase::Announced => Some(GOAWAY_TIME),
+            Phase::Closing => None,
+        }?;
+        let deadline = *self.idle_since.get_or_insert(now) + timeout;
+        if now < deadline {
+            return Some(deadline);
+        }
+        if self.is_open() {
+            self.announce_shutdown();
+        } else {
+            self.stop_accepting();
+        }
+        self.shut_down_if_idle(now)
+    }
+
+    fn is_open(&self) -> bool {
+        self.phase == Phase::Open
+    }
+
+    fn announce_shutdown(&mut self) {
+        (self.phase, self.idle_since) = (Phase::Announced, None);
+        self.output.goaway(STREAM_ID_MAX, ErrorCode::NoError, "");
+        self.output.ping(GOAWAY_PING);
+    }
+
+    fn stop_accepting(&mut self) {
+        self.phase = Phase::Closing;
+        self.output.goaway(self.last_accepted, ErrorCode::NoError, "");
+    }
+
+    fn fail(&mut self, error: ConnectionError) -> io::Error {
+        self.output.goaway(self.last_accepted, error.0, error.1);
+        io::Error::new(io::ErrorKind::InvalidData, error)
+    }
+}
+
+/// Wakes the task no later than `deadline`. Most turns postpone it, which leaves the timer alone.
+fn poll_timer(
+    mut timer: Pin<&mut Option<Sleep>>,
+    deadline: Instant,
+    context: &mut Context<'_>,
+) -> Poll<()> {
+    let running = timer.as_ref().as_pin_ref().filter(|sleep| !sleep.is_elapsed());
+    if running.is_none_or(|sleep| deadline < sleep.deadline()) {
+        timer.set(Some(sleep_until(deadline)));
+    }
+    timer.as_pin_mut().map_or(Poll::Pending, |sleep| sleep.poll(context))
+}

@@ -1,0 +1,39 @@
+//! The server side of HTTP/2 (RFC 9113), for all ports.
+//!
+//! One task serves a connection with all its streams. In each turn it reads the frames that have
+//! arrived, polls the [`Responder`]s that were woken, and sends their frames with one write. So a
+//! request needs no task and no queue, and an idle connection has no buffer.
+//!
+//! ```text
+//! socket -> reader -> connection -> streams -> stream -> output -> socket
+//!                         |                      ^ |
+//!                       accept(Request<Incoming>) -> Responder
+//! ```
+//!
+//! [`Limits`] bound what a client can make the server hold. Its work is proportional to the bytes
+//! that it sends, and a turn reads only so many, so floods need no limits of their own. There are
+//! no priorities, no push and no extended CONNECT. Trailers of requests are discarded.
+
+#![forbid(unsafe_code)]
+
+mod connection;
+mod frame;
+mod head;
+mod hpack;
+mod incoming;
+mod limits;
+mod output;
+mod pings;
+mod reader;
+mod send_buffer;
+mod signals;
+mod stream;
+mod streams;
+
+pub use connection::Server;
+pub use head::percent_encode_target;
+pub use incoming::{Incoming, StreamReset};
+pub use limits::{KeepAlive, Limits};
+pub use reader::PREFACE;
+pub use send_buffer::SendBuffer;
+pub use stream::{Head, Part, Responder};
