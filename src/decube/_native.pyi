@@ -29,7 +29,7 @@ from decube._native_kubernetes import Normalizer as Normalizer
 from decube._native_kubernetes import deep_copy as deep_copy
 from decube._native_kubernetes import diff_fields as diff_fields
 from decube._native_kubernetes import is_same_json as is_same_json
-from decube._native_kubernetes import json_value_end as json_value_end
+from decube._native_kubernetes import join_list_items as join_list_items
 from decube._native_kubernetes import with_sorted_keys as with_sorted_keys
 from decube._native_listener import EtcdListenerOptions
 from decube._native_offline import OfflineRestore as OfflineRestore
@@ -82,7 +82,7 @@ __all__ = [
     "encode_txn_request",
     "import_etcd_file",
     "is_same_json",
-    "json_value_end",
+    "join_list_items",
     "lz4_compress",
     "lz4_decompress",
     "purge_free_memory",

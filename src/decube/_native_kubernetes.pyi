@@ -60,8 +60,18 @@ def diff_fields(old: _Object, new: _Object, schema: object) -> tuple[_Object, _O
 def deep_copy(value: _T) -> _T:
     """Copy the dictionaries and lists of decoded JSON, like `runtime.DeepCopyJSONValue`."""
 
-def json_value_end(text: bytes, start: int) -> int:
-    """Return the offset after the JSON value at `start`. Raises `ValueError` if it has no end."""
+def join_list_items(
+    values: list[bytes | tuple[bytes, bytes]],
+    revisions: list[int],
+    prefix: bytes,
+    item_format: tuple[bytes, bytes | None],
+    convert: Callable[[int], bytes],
+) -> bytes:
+    """Join stored objects, or LZ4 blocks of them with their dictionaries, by commas.
+
+    The format and the `resourceVersion` replace the `prefix` of a value, which ends inside
+    `metadata`. `convert` gets the index of each other value. Raises `ValueError` for a broken one.
+    """
 
 def is_same_json(left: object, right: object) -> bool:
     """Compare decoded JSON. Unlike `==`, it distinguishes `true`, `1` and `1.0`."""

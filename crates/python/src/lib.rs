@@ -73,7 +73,7 @@ mod _native {
     use crate::installer::PyDumpInstaller;
     #[pymodule_export]
     use crate::kubernetes::{
-        PyKubernetesCodec, PyNormalizer, deep_copy, diff_fields, is_same_json, json_value_end,
+        PyKubernetesCodec, PyNormalizer, deep_copy, diff_fields, is_same_json, join_list_items,
         with_sorted_keys,
     };
     #[pymodule_export]

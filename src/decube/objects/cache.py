@@ -121,6 +121,10 @@ class Cache(Generic[V]):
         """Return the cached entry for a store key, or None."""
         return self._entries.by_key.get(key)
 
+    def get_each(self, keys: Iterable[bytes]) -> Iterator[Entry[V] | None]:
+        """Like `get` for each key, but faster. Do not await while iterating."""
+        return map(self._entries.by_key.get, keys)
+
     def entries(self) -> Iterator[Entry[V]]:
         """Return all cached entries, in no order. Do not await while iterating."""
         return iter(self._entries)

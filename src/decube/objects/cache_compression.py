@@ -18,7 +18,7 @@ from decube.objects.cache_storage import Entry, V
 from decube.store.types import KeyValue
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Sequence
 
 _BATCH_BYTES: Final = 256 * 1024
 _VALUE_BYTES_MIN: Final = 256
@@ -28,6 +28,7 @@ _DICTIONARY_TO_MEDIAN_MAX: Final = 4
 _COMPRESSED: Final = cast("bytes", None)
 _unpack_size: Final = Struct("<I").unpack_from
 _fields_of: Final = attrgetter(*KeyValue.__struct_fields__)
+_packed_fields: Final = attrgetter("block", "dictionary")
 _value_field: Final[Callable[[KeyValue], bytes]] = vars(KeyValue)["value"].__get__
 
 
@@ -58,6 +59,14 @@ class _CompressedRow(KeyValue, frozen=True, gc=False):
 
     def __hash__(self) -> int:
         return hash(KeyValue(*_fields_of(self)))
+
+
+def packed_values(rows: Sequence[KeyValue]) -> list[bytes | tuple[bytes, bytes]]:
+    """Return the value of each row, or its block and dictionary for the core to decompress."""
+    return [
+        _packed_fields(row) if value is _COMPRESSED else value
+        for row, value in zip(rows, map(_value_field, rows), strict=True)
+    ]
 
 
 class EntryCompressor(Generic[V]):

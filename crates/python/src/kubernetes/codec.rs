@@ -59,12 +59,7 @@ impl PyKubernetesCodec {
     }
 }
 
-#[pyfunction]
-pub(crate) fn json_value_end(text: &[u8], start: usize) -> PyResult<usize> {
-    decube_kubernetes_codec::json_value_end(text, start).map_err(exception)
-}
-
-fn exception(error: Error) -> PyErr {
+pub(super) fn exception(error: Error) -> PyErr {
     match error {
         Error::UnknownKind(kind) => PyKeyError::new_err(kind),
         other => PyValueError::new_err(other.to_string()),

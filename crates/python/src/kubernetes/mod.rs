@@ -3,13 +3,15 @@
 mod codec;
 mod field_diff;
 mod json_values;
+mod list_items;
 mod normalizer;
 
 use pyo3::prelude::*;
 
-pub(crate) use self::codec::{PyKubernetesCodec, json_value_end};
+pub(crate) use self::codec::PyKubernetesCodec;
 pub(crate) use self::field_diff::diff_fields;
 pub(crate) use self::json_values::{deep_copy, is_same_json, with_sorted_keys};
+pub(crate) use self::list_items::join_list_items;
 pub(crate) use self::normalizer::PyNormalizer;
 
 /// About a millisecond of work.

@@ -17,15 +17,11 @@ from decube.parts.orchestrator.apiserver.http.responses import (
     add_warning_headers,
 )
 from decube.parts.orchestrator.apiserver.tables.convertor import (
-    partial_object_metadata,
+    PARTIAL_OBJECT_METADATA_TEMPLATE,
     stored_objects_to_table,
 )
 from decube.parts.orchestrator.registry.cpu_cost import estimate_validation_cpu_cost
-from decube.parts.orchestrator.registry.storage.rows import (
-    stored_object_to_list_item_json,
-    stored_object_to_metadata_json,
-    stored_object_to_response_json,
-)
+from decube.parts.orchestrator.registry.storage.list_items import encode_metadata, encode_objects
 from decube.parts.orchestrator.registry.storage.unreadable import unreadable_object_message
 
 if TYPE_CHECKING:
@@ -39,9 +35,6 @@ if TYPE_CHECKING:
 
 _PROTOBUF_LIST_BYTES_MAX: Final = 8 * 1024 * 1024
 _UNREADABLE_WARNINGS_MAX: Final = 20
-_METADATA_ITEM: Final = msgspec.json.encode(
-    partial_object_metadata({"metadata": msgspec.Raw(b"%b")})
-)
 _OWN_USER_AGENT: Final = "decube"
 """Released agents and commands read the `kind` of list items, for example to decode Secrets."""
 
@@ -106,11 +99,7 @@ class _ListEncoder:
         self._prefers_protobuf = prefers_protobuf(request.header(b"accept"))
         self._include = request.query.get("includeObject", "")
         self._now = now
-        # As in Kubernetes, only the items of custom resources repeat `kind` and `apiVersion`.
-        has_type_meta = kind.custom is not None or request.header(b"user-agent") == _OWN_USER_AGENT
-        self._encode_item = (
-            stored_object_to_response_json if has_type_meta else stored_object_to_list_item_json
-        )
+        self._has_type_meta = request.header(b"user-agent") == _OWN_USER_AGENT
 
     def encode_opening(self, head: dict[str, Any]) -> bytes:
         """Encode the top-level fields of the list, up to its first item."""
@@ -154,7 +143,8 @@ class _ListEncoder:
             return msgspec.json.encode(table["rows"])[1:-1]
         if self._representation == "PartialObjectMetadata":
             # Items have no kind in protobuf, so they equal what client-go gets and watches.
-            item = b'{"metadata":%b}' if self._prefers_protobuf else _METADATA_ITEM
-            encode = stored_object_to_metadata_json
-            return b",".join([item % encode(kind, row.value, row.mod_revision) for row in rows])
-        return b",".join([self._encode_item(kind, row.value, row.mod_revision) for row in rows])
+            item = (
+                b'{"metadata":%b}' if self._prefers_protobuf else PARTIAL_OBJECT_METADATA_TEMPLATE
+            )
+            return encode_metadata(kind, rows, item)
+        return encode_objects(kind, rows, has_type_meta=self._has_type_meta)

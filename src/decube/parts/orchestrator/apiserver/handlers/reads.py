@@ -21,16 +21,17 @@ from decube.parts.orchestrator.apiserver.http.responses import (
     json_response,
 )
 from decube.parts.orchestrator.apiserver.tables.convertor import (
+    PARTIAL_OBJECT_METADATA_TEMPLATE,
     partial_object_metadata,
     stored_objects_to_table,
 )
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.registry.cache.delegator import CacheDelegator
 from decube.parts.orchestrator.registry.cpu_cost import estimate_validation_cpu_cost
+from decube.parts.orchestrator.registry.storage.list_items import encode_metadata
 from decube.parts.orchestrator.registry.storage.listing import ListIterator, ListParameters
 from decube.parts.orchestrator.registry.storage.rows import (
     decode_stored_object,
-    stored_object_to_metadata_json,
     stored_object_to_response_json,
 )
 from decube.parts.orchestrator.registry.storage.selection import (
@@ -317,8 +318,7 @@ class _WatchEncoder:
                 stored_object_to_response_json(kind, row.value, row.mod_revision)
             )
         elif self._representation == "PartialObjectMetadata":
-            metadata_json = stored_object_to_metadata_json(kind, row.value, row.mod_revision)
-            obj = partial_object_metadata({"metadata": msgspec.Raw(metadata_json)})
+            obj = msgspec.Raw(encode_metadata(kind, [row], PARTIAL_OBJECT_METADATA_TEMPLATE))
         else:
             metadata = {"resourceVersion": str(row.mod_revision)}
             obj = self._reads.convert_to_table(self._target, self._query, [row], metadata)

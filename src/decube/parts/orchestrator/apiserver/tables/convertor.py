@@ -122,6 +122,11 @@ def partial_object_metadata(obj: Object) -> Object:
     }
 
 
+PARTIAL_OBJECT_METADATA_TEMPLATE: Final = msgspec.json.encode(
+    partial_object_metadata({"metadata": msgspec.Raw(b"%b")})
+)
+
+
 def _custom_resource_columns(custom: CustomResourceVersion) -> Sequence[Column]:
     """Return the columns of a custom resource: its `additionalPrinterColumns`, or else the age."""
     if not custom.columns:

@@ -2,9 +2,9 @@
 
 import msgspec
 
-from decube._native import deep_copy, json_value_end
+from decube._native import deep_copy, join_list_items
 
-__all__ = ["deep_copy", "json_equal", "json_value_end"]
+__all__ = ["deep_copy", "join_list_items", "json_equal"]
 
 _encode = msgspec.json.Encoder(order="sorted").encode
 

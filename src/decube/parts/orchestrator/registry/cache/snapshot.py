@@ -101,7 +101,7 @@ class WatchCacheSnapshot:
             merged = groupby(heapq.merge(current, deleted))
             entries = map(self._entry_at_snapshot_revision, map(itemgetter(0), merged))
         else:
-            entries = map(self._cache.get, current)
+            entries = self._cache.get_each(current)
         return map(attrgetter("row"), filter(None, entries))
 
     def _count_keys_in_range(self, keys: KeyRange) -> int:

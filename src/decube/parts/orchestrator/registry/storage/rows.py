@@ -19,7 +19,6 @@ from decube.parts.orchestrator.model.errors import StatusError, not_found
 from decube.parts.orchestrator.model.kinds import EVENTS, HORIZONTAL_POD_AUTOSCALERS
 from decube.parts.orchestrator.model.pods import has_no_containers
 from decube.parts.orchestrator.model.schema.decoder import UnknownFieldCollector
-from decube.parts.orchestrator.model.schema.json_values import json_value_end
 from decube.parts.orchestrator.registry.custom.compiled_schema import get_compiled_schema
 from decube.parts.orchestrator.registry.storage import containerless_pods, versions
 from decube.parts.orchestrator.registry.storage.unreadable import require_readable_object
@@ -43,7 +42,7 @@ _is_served_as_stored: Final[dict[int, bool]] = {}
 
 
 @lru_cache(_KINDS_MAX)
-def _type_meta_json_prefix(kind: ResourceKind) -> bytes:
+def type_meta_json_prefix(kind: ResourceKind) -> bytes:
     """Return the bytes with which every stored object of a kind begins."""
     names = _ENCODER.encode({"kind": kind.kind, "apiVersion": kind.api_version})
     return names[:-1] + b',"metadata":{'
@@ -100,36 +99,17 @@ def require_size_within_limit(value: bytes) -> bytes:
 
 def is_encoded_in_api_version(kind: ResourceKind, value: bytes) -> bool:
     """Return whether an encoded object has the `apiVersion` of a kind."""
-    return value.startswith(_type_meta_json_prefix(kind))
+    return value.startswith(type_meta_json_prefix(kind))
 
 
 def stored_object_to_response_json(kind: ResourceKind, value: bytes, revision: int) -> bytes:
     """Return a stored object as JSON with its `resourceVersion`, usually without decoding it."""
-    prefix = _type_meta_json_prefix(kind)
+    prefix = type_meta_json_prefix(kind)
     if value.startswith(prefix) and (
         kind.custom is None or _can_serve_as_stored(kind.custom, value)
     ):
         return b'%b"resourceVersion":"%d",%b' % (prefix, revision, value[len(prefix) :])
     return _ENCODER.encode(decode_stored_object(kind, value, revision))
-
-
-def stored_object_to_list_item_json(kind: ResourceKind, value: bytes, revision: int) -> bytes:
-    """Return a stored object as an item of a typed list, without `kind` and `apiVersion`."""
-    prefix = _type_meta_json_prefix(kind)
-    if value.startswith(prefix):
-        return b'{"metadata":{"resourceVersion":"%d",%b' % (revision, value[len(prefix) :])
-    item = decode_stored_object(kind, value, revision)
-    del item["kind"], item["apiVersion"]
-    return _ENCODER.encode(item)
-
-
-def stored_object_to_metadata_json(kind: ResourceKind, value: bytes, revision: int) -> bytes:
-    """Return the `metadata` of a stored object as JSON, usually without decoding it."""
-    prefix = _type_meta_json_prefix(kind)
-    if value.startswith(prefix):
-        end = json_value_end(value, len(prefix) - 1)
-        return b'{"resourceVersion":"%d",%b' % (revision, value[len(prefix) : end])
-    return _ENCODER.encode(decode_stored_object(kind, value, revision)["metadata"])
 
 
 def decode_stored_object(

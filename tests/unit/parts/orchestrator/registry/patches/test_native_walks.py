@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from decube._native import deep_copy, is_same_json, json_value_end, with_sorted_keys
+from decube._native import deep_copy, is_same_json, with_sorted_keys
 from decube.parts.orchestrator.model.schema.decoder import (
     UnknownFieldCollector,
     normalize_json_as_go_struct,
@@ -47,14 +47,6 @@ def test_a_deep_copy_of_a_cycle_fails() -> None:
     cycle.append(cycle)
     with pytest.raises(RecursionError):
         deep_copy(cycle)
-
-
-def test_brackets_in_strings_do_not_end_a_value() -> None:
-    value = json.dumps({"a": '}"]', "b": [{"\\": "{"}]}).encode()
-    assert json_value_end(b"[%b,{}]" % value, 1) == 1 + len(value)
-    for text, start in ((value[:-1], 0), (value, len(value) + 1)):
-        with pytest.raises(ValueError, match="not JSON"):
-            json_value_end(text, start)
 
 
 @given(TREES)

@@ -1,0 +1,82 @@
+"""Encodes stored objects as the items of a list, usually without decoding them.
+
+The core decompresses each value, and splices its `resourceVersion` in as `rows.py` does for one.
+"""
+
+from __future__ import annotations
+
+from operator import attrgetter
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+import msgspec
+
+from decube.objects.cache_compression import packed_values
+from decube.parts.orchestrator.model.schema.json_values import join_list_items
+from decube.parts.orchestrator.registry.storage.rows import (
+    decode_stored_object,
+    stored_object_to_response_json,
+    type_meta_json_prefix,
+)
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.store.types import KeyValue
+
+_METADATA_OPENING: Final = b'{"metadata":{'
+_REVISION: Final = attrgetter("mod_revision")
+
+
+class ItemFormat(NamedTuple):
+    """The bytes before the fields of `metadata`, and after them if the item has only those."""
+
+    opening: bytes
+    after_metadata: bytes | None = None
+
+
+def encode_objects(kind: ResourceKind, rows: Sequence[KeyValue], *, has_type_meta: bool) -> bytes:
+    """Return comma-separated objects. Without `has_type_meta`, they lack `kind` and `apiVersion`.
+
+    As in Kubernetes, custom resources always have them.
+    """
+    if kind.custom is not None:  # Their CRD may have got new defaults.
+        return b",".join(
+            [stored_object_to_response_json(kind, row.value, row.mod_revision) for row in rows]
+        )
+
+    def convert(row: KeyValue) -> bytes:
+        item = decode_stored_object(kind, row.value, row.mod_revision)
+        if not has_type_meta:
+            del item["kind"], item["apiVersion"]
+        return msgspec.json.encode(item)
+
+    opening = type_meta_json_prefix(kind) if has_type_meta else _METADATA_OPENING
+    return _join(kind, rows, ItemFormat(opening), convert)
+
+
+def encode_metadata(kind: ResourceKind, rows: Sequence[KeyValue], template: bytes) -> bytes:
+    """Return comma-separated copies of a template, with the `metadata` of an object for `%b`."""
+
+    def convert(row: KeyValue) -> bytes:
+        item = decode_stored_object(kind, row.value, row.mod_revision)
+        return template % msgspec.json.encode(item["metadata"])
+
+    before, _, after = template.partition(b"%b")
+    return _join(kind, rows, ItemFormat(before + b"{", after), convert)
+
+
+def _join(
+    kind: ResourceKind,
+    rows: Sequence[KeyValue],
+    item_format: ItemFormat,
+    convert: Callable[[KeyValue], bytes],
+) -> bytes:
+    """`convert` encodes the objects that are stored in another version, or by another program."""
+    return join_list_items(
+        packed_values(rows),
+        list(map(_REVISION, rows)),
+        type_meta_json_prefix(kind),
+        item_format,
+        lambda index: convert(rows[index]),
+    )
