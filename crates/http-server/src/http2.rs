@@ -45,6 +45,8 @@ pub(crate) fn new_server(limits: &Limits) -> decube_http2::Server {
         // The 431 of that limit has no body, so ours comes first.
         header_bytes_max: u32::try_from(2 * limits.header_bytes_max).unwrap_or(u32::MAX),
         header_timeout: limits.timeout,
+        // As for HTTP/1.1, only the number of connections limits them.
+        unfinished_headers_max: None,
         preface_timeout: unless_grpc(limits.timeout).unwrap_or(limits.handshake_timeout),
         first_request_timeout: unless_grpc(limits.timeout),
         idle_timeout: unless_grpc(limits.keep_alive),

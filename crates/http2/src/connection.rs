@@ -11,9 +11,11 @@ use std::time::Duration;
 use http::{HeaderMap, Request, StatusCode};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::Semaphore;
+use tokio::task::coop::unconstrained;
+use tokio::task::yield_now;
 use tokio::time::{Instant, Sleep, sleep_until, timeout};
 
-use crate::frame::{ConnectionError, ErrorCode, Frame, PingPayload, STREAM_ID_MAX, StreamId};
+use crate::frame::{ConnectionError, ErrorCode, Frame, StreamId};
 use crate::head::{HeadBuilder, InvalidHead};
 use crate::hpack::Decoder;
 use crate::incoming::Incoming;
@@ -21,19 +23,13 @@ use crate::limits::Limits;
 use crate::output::Output;
 use crate::pings::Pings;
 use crate::reader::Reader;
+use crate::shutdown::Shutdown;
 use crate::stream::Responder;
 use crate::streams::Streams;
-
-/// Connections of a server that may be inside headers of several frames. Nearly all fit in one.
-const UNFINISHED_HEADERS_MAX: usize = 64;
 
 /// A turn reads at most so often into a buffer of this size. Then other connections get theirs.
 const READS_MAX: usize = 4;
 const READ_BYTES: usize = 16 << 10;
-
-/// After a GOAWAY, how long a connection without streams waits for requests that are on their way.
-const GOAWAY_TIME: Duration = Duration::from_millis(250);
-const GOAWAY_PING: PingPayload = *b"shutdown";
 
 /// How long a client may take to accept the last frames.
 const LAST_FRAMES_TIME: Duration = Duration::from_secs(20);
@@ -47,7 +43,8 @@ pub struct Server {
 impl Server {
     #[must_use]
     pub fn new(limits: Limits) -> Self {
-        Self { limits, header_permits: Arc::new(Semaphore::new(UNFINISHED_HEADERS_MAX)) }
+        let permits = limits.unfinished_headers_max.unwrap_or(Semaphore::MAX_PERMITS);
+        Self { limits, header_permits: Arc::new(Semaphore::new(permits)) }
     }
 
     /// Serves a connection, from which `received` was already read. The caller closes the socket.
@@ -69,8 +66,10 @@ impl Server {
             Err(error) => Err(connection.fail(error)),
             Ok(()) => {
                 poll_fn(|context| {
-                    if connection.is_open() && shutdown.as_mut().poll(context).is_ready() {
-                        connection.announce_shutdown();
+                    if !connection.shutdown.has_begun()
+                        && shutdown.as_mut().poll(context).is_ready()
+                    {
+                        connection.shutdown.begin(&mut connection.output);
                     }
                     connection.poll_turn(socket, &mut reader, timer.as_mut(), context)
                 })
@@ -89,16 +88,6 @@ impl Server {
     }
 }
 
-/// The steps of a graceful shutdown (RFC 9113, section 6.8).
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Phase {
-    Open,
-    /// The client is told to stop. Its requests are served until it acknowledges a ping.
-    Announced,
-    /// The client knows which was its last accepted request.
-    Closing,
-}
-
 struct Connection<'a, R, A> {
     limits: &'a Limits,
     accept: A,
@@ -106,10 +95,7 @@ struct Connection<'a, R, A> {
     streams: Streams<R>,
     output: Output,
     pings: Pings,
-    phase: Phase,
-    last_accepted: StreamId,
-    /// Since when it has no streams in this phase.
-    idle_since: Option<Instant>,
+    shutdown: Shutdown,
 }
 
 impl<'a, R, A> Connection<'a, R, A>
@@ -125,9 +111,7 @@ where
             streams: Streams::new(limits),
             output: Output::new(limits),
             pings: Pings::new(limits, now),
-            phase: Phase::Open,
-            last_accepted: 0,
-            idle_since: None,
+            shutdown: Shutdown::new(limits),
         }
     }
 
@@ -141,27 +125,38 @@ where
     ) -> Poll<io::Result<()>> {
         let now = Instant::now();
         self.streams.signals.begin_turn();
-        let may_read = !self.output.is_congested();
+        let may_read = self.may_read();
         if may_read && self.poll_receive(socket, reader, now, context)?.is_ready() {
             return Poll::Ready(Ok(()));
         }
-        self.streams.advance(&mut self.output).map_err(|error| self.fail(error))?;
+        let response_bytes = self.output.response_bytes();
+        self.streams.advance(now, &mut self.output).map_err(|error| self.fail(error))?;
+        if self.output.response_bytes() != response_bytes {
+            self.shutdown.note_response(now);
+        }
         let deadline = self.enforce_deadlines(reader, now)?;
-        if self.phase == Phase::Closing && self.streams.is_empty() {
+        if self.shutdown.is_complete() {
             return Poll::Ready(Ok(()));
         }
-        if let Poll::Ready(Err(error)) = self.output.poll_send(socket, context) {
+        // Responders may have used up the task's budget.
+        let sending = unconstrained(poll_fn(|context| self.output.poll_send(socket, context)));
+        let sent = pin!(sending).poll(context);
+        if let Poll::Ready(Err(error)) = sent {
             return Poll::Ready(Err(error));
         }
-        let may_read_again = !may_read && !self.output.is_congested();
         if deadline.is_some_and(|deadline| poll_timer(timer, deadline, context).is_ready())
-            || may_read_again
-            || self.streams.is_any_unblocked(&self.output)
+            || (!may_read && self.may_read())
+            || self.streams.has_work(&self.output)
+            || self.streams.signals.poll_signal(context).is_ready()
         {
-            context.waker().wake_by_ref();
+            continue_after_others(context);
         }
-        self.streams.signals.end_turn(context);
         Poll::Pending
+    }
+
+    /// A client must wait if it causes frames or work faster than the connection handles them.
+    fn may_read(&self) -> bool {
+        !self.output.is_congested() && self.streams.backlog() <= self.limits.streams_max as usize
     }
 
     /// Handles the frames that have arrived. Ready when the client has closed the connection.
@@ -189,7 +184,7 @@ where
                 }
             }
         }
-        context.waker().wake_by_ref();
+        continue_after_others(context);
         Poll::Pending
     }
 
@@ -218,9 +213,9 @@ where
             Frame::Ping(payload) => {
                 self.pings.receive(payload, !streams.is_empty(), now, output)?;
             }
-            Frame::PingAck(GOAWAY_PING) if self.phase == Phase::Announced => self.stop_accepting(),
-            Frame::GoAway if self.phase == Phase::Open => self.announce_shutdown(),
-            Frame::PingAck(_) | Frame::GoAway | Frame::Continuation { .. } | Frame::Ignored => {}
+            Frame::PingAck(payload) => self.shutdown.receive_ping_ack(payload, output),
+            Frame::GoAway => self.shutdown.begin(output),
+            Frame::Continuation { .. } | Frame::Ignored => {}
         }
         Ok(())
     }
@@ -237,11 +232,10 @@ where
         if !self.streams.begin(id)? {
             return self.streams.receive_trailers(id, is_last && head.are_trailers(), output);
         }
-        if self.phase == Phase::Closing {
+        if !self.shutdown.accept(id) {
             output.reset(id, ErrorCode::RefusedStream);
             return Ok(());
         }
-        (self.last_accepted, self.idle_since) = (id, None);
         let opened = match head.finish() {
             Ok(head) => self.streams.open((id, head, is_last), self.limits, &mut self.accept),
             Err(InvalidHead::Malformed) => Err(ErrorCode::Protocol),
@@ -263,57 +257,26 @@ where
             let reason = "the preface or the rest of the headers did not arrive";
             return Err(io::Error::new(io::ErrorKind::TimedOut, reason));
         }
-        let Self { limits, streams, output, pings, .. } = self;
+        let Self { limits, streams, output, pings, shutdown, .. } = self;
         let deadlines = [
             reader.deadline(),
             limits.stall_timeout.and_then(|timeout| streams.reset_stalled(timeout, now, output)),
             pings.acknowledge_bdp(now, output),
             pings.keep_alive(now, output)?,
-            self.shut_down_if_idle(now),
+            streams.is_empty().then(|| shutdown.advance_while_idle(now, output)).flatten(),
         ];
         Ok(deadlines.into_iter().flatten().min())
     }
 
-    /// Takes the next step of a shutdown if no request has come. Returns when to call it again.
-    fn shut_down_if_idle(&mut self, now: Instant) -> Option<Instant> {
-        let timeout = match self.phase {
-            _ if !self.streams.is_empty() => None,
-            Phase::Open if self.last_accepted == 0 => self.limits.first_request_timeout,
-            Phase::Open => self.limits.idle_timeout,
-            Phase::Announced => Some(GOAWAY_TIME),
-            Phase::Closing => None,
-        }?;
-        let deadline = *self.idle_since.get_or_insert(now) + timeout;
-        if now < deadline {
-            return Some(deadline);
-        }
-        if self.is_open() {
-            self.announce_shutdown();
-        } else {
-            self.stop_accepting();
-        }
-        self.shut_down_if_idle(now)
-    }
-
-    fn is_open(&self) -> bool {
-        self.phase == Phase::Open
-    }
-
-    fn announce_shutdown(&mut self) {
-        (self.phase, self.idle_since) = (Phase::Announced, None);
-        self.output.goaway(STREAM_ID_MAX, ErrorCode::NoError, "");
-        self.output.ping(GOAWAY_PING);
-    }
-
-    fn stop_accepting(&mut self) {
-        self.phase = Phase::Closing;
-        self.output.goaway(self.last_accepted, ErrorCode::NoError, "");
-    }
-
     fn fail(&mut self, error: ConnectionError) -> io::Error {
-        self.output.goaway(self.last_accepted, error.0, error.1);
+        self.output.goaway(self.shutdown.last_accepted(), error.0, error.1);
         io::Error::new(io::ErrorKind::InvalidData, error)
     }
+}
+
+/// Gives the task another turn. Unlike a plain wake-up, the runtime first looks for ready sockets.
+fn continue_after_others(context: &mut Context<'_>) {
+    let _ = pin!(yield_now()).poll(context);
 }
 
 /// Wakes the task no later than `deadline`. Most turns postpone it, which leaves the timer alone.

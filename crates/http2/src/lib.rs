@@ -10,9 +10,9 @@
 //!                       accept(Request<Incoming>) -> Responder
 //! ```
 //!
-//! [`Limits`] bound what a client can make the server hold. Its work is proportional to the bytes
-//! that it sends, and a turn reads only so many, so floods need no limits of their own. There are
-//! no priorities, no push and no extended CONNECT. Trailers of requests are discarded.
+//! [`Limits`] bound what a client can make the server hold. A turn reads only so many bytes and runs
+//! responders only so long, so floods need no limits of their own. There are no priorities, no push
+//! and no extended CONNECT. Trailers of requests are discarded.
 
 #![forbid(unsafe_code)]
 
@@ -26,6 +26,7 @@ mod output;
 mod pings;
 mod reader;
 mod send_buffer;
+mod shutdown;
 mod signals;
 mod stream;
 mod streams;

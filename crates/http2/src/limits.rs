@@ -15,6 +15,8 @@ pub struct Limits {
     pub header_bytes_max: u32,
     /// For the rest of headers that continue in another frame.
     pub header_timeout: Duration,
+    /// Connections of the server that may be inside such headers. Nearly all fit in one frame.
+    pub unfinished_headers_max: Option<usize>,
     /// For the client's preface.
     pub preface_timeout: Duration,
     /// A connection without a request in this time is closed.

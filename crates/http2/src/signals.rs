@@ -1,7 +1,8 @@
 //! How responders and request bodies, also on other threads, give their connection work.
 
+use std::collections::VecDeque;
 use std::mem;
-use std::task::{Context, Waker};
+use std::task::{Context, Poll, Waker};
 
 use parking_lot::Mutex;
 
@@ -42,30 +43,29 @@ impl Signals {
         }
     }
 
-    /// Until [`Self::end_turn`], signals do not wake the task.
+    /// Until [`Self::poll_signal`], signals do not wake the task.
     pub(crate) fn begin_turn(&self) {
         self.0.lock().is_task_waiting = false;
     }
 
-    /// Exchanges the woken streams for an empty list.
-    pub(crate) fn swap_woken(&self, empty: &mut Vec<StreamId>) {
-        mem::swap(&mut self.0.lock().woken, empty);
+    pub(crate) fn move_woken_to(&self, queue: &mut VecDeque<StreamId>) {
+        queue.extend(self.0.lock().woken.drain(..));
     }
 
     pub(crate) fn take_released_bytes(&self) -> usize {
         mem::take(&mut self.0.lock().released_bytes)
     }
 
-    /// Wakes the task at the next signal, or at once if there is one. Other tasks run first, so a
-    /// responder can yield by waking itself.
-    pub(crate) fn end_turn(&self, context: &Context<'_>) {
+    /// Ready if there is a signal. Otherwise the next one wakes the task.
+    pub(crate) fn poll_signal(&self, context: &Context<'_>) -> Poll<()> {
         let mut state = self.0.lock();
         if !state.woken.is_empty() || state.released_bytes > 0 {
-            return context.waker().wake_by_ref();
+            return Poll::Ready(());
         }
         state.is_task_waiting = true;
         if !state.task.as_ref().is_some_and(|task| task.will_wake(context.waker())) {
             state.task = Some(context.waker().clone());
         }
+        Poll::Pending
     }
 }

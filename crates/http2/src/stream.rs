@@ -190,6 +190,7 @@ impl<R: Responder> Stream<R> {
                 return progress;
             }
         }
+        self.stalled_since = None;
         Progress::Room
     }
 

@@ -20,6 +20,10 @@ use crate::output::Output;
 use crate::signals::Signals;
 use crate::stream::{Progress, Responder, Stream, Upload};
 
+/// After this time, responders wait for the next turn: one may take milliseconds, as for a sorted
+/// list, and a client can start thousands.
+const TURN_TIME: Duration = Duration::from_millis(1);
+
 const WINDOW_OVERFLOW: ConnectionError =
     ConnectionError(ErrorCode::FlowControl, "a window overflows");
 
@@ -28,8 +32,8 @@ pub(crate) struct Streams<R> {
     /// Higher streams are idle. Lower ones are open or closed.
     last: StreamId,
     pub(crate) signals: Arc<Signals>,
-    /// Empty between turns; kept for its capacity.
-    woken: Vec<StreamId>,
+    /// Streams whose turn is due. Some may be closed.
+    woken: VecDeque<StreamId>,
     awaiting_room: VecDeque<StreamId>,
     awaiting_window: VecDeque<StreamId>,
     has_initial_window_grown: bool,
@@ -47,7 +51,7 @@ impl<R: Responder> Streams<R> {
             open: BTreeMap::new(),
             last: 0,
             signals: Arc::default(),
-            woken: Vec::new(),
+            woken: VecDeque::new(),
             awaiting_room: VecDeque::new(),
             awaiting_window: VecDeque::new(),
             has_initial_window_grown: false,
@@ -178,8 +182,12 @@ impl<R: Responder> Streams<R> {
         self.has_initial_window_grown |= output.initial_stream_window > old;
     }
 
-    /// Gives a turn to the streams that can continue.
-    pub(crate) fn advance(&mut self, output: &mut Output) -> Result<(), ConnectionError> {
+    /// Advances the streams that can continue, in a turn that began at `now`.
+    pub(crate) fn advance(
+        &mut self,
+        now: Instant,
+        output: &mut Output,
+    ) -> Result<(), ConnectionError> {
         if mem::take(&mut self.has_initial_window_grown)
             && !self.open.values_mut().all(|stream| stream.open_window(0, output))
         {
@@ -188,12 +196,13 @@ impl<R: Responder> Streams<R> {
         while let Some(id) = self.pop_unblocked(output) {
             self.advance_stream(id, output);
         }
-        let mut woken = mem::take(&mut self.woken);
-        self.signals.swap_woken(&mut woken);
-        for id in woken.drain(..) {
+        self.signals.move_woken_to(&mut self.woken);
+        while let Some(id) = self.woken.pop_front() {
             self.advance_stream(id, output);
+            if !self.woken.is_empty() && now.elapsed() >= TURN_TIME {
+                break;
+            }
         }
-        self.woken = woken;
         // Relative to the rest of the window, because unread streams may occupy most of it.
         self.released_bytes += self.signals.take_released_bytes();
         if self.released_bytes >= self.receive_window {
@@ -203,8 +212,17 @@ impl<R: Responder> Streams<R> {
         Ok(())
     }
 
-    /// Whether a stream in a queue can continue.
-    pub(crate) fn is_any_unblocked(&self, output: &Output) -> bool {
+    /// Whether a stream can continue without a new signal.
+    pub(crate) fn has_work(&self, output: &Output) -> bool {
+        !self.woken.is_empty() || self.is_any_unblocked(output)
+    }
+
+    /// The number of streams that had no time in the last turn.
+    pub(crate) fn backlog(&self) -> usize {
+        self.woken.len()
+    }
+
+    fn is_any_unblocked(&self, output: &Output) -> bool {
         let has_window = output.window > 0 && !self.awaiting_window.is_empty();
         output.has_room() && (has_window || !self.awaiting_room.is_empty())
     }

@@ -15,6 +15,9 @@ use crate::router::ResponseFuture;
 const STREAM_WINDOW_BYTES: u32 = 256 << 10;
 const CONNECTION_WINDOW_BYTES: u32 = 1 << 20;
 
+/// Connections of one worker that may be inside headers of several frames.
+const UNFINISHED_HEADERS_MAX: usize = 64;
+
 pub(super) fn new_server(options: &ServeOptions) -> Server {
     Server::new(Limits {
         streams_max: options.streams_per_connection_max,
@@ -22,6 +25,7 @@ pub(super) fn new_server(options: &ServeOptions) -> Server {
         connection_window_bytes: CONNECTION_WINDOW_BYTES,
         header_bytes_max: options.header_bytes_max,
         header_timeout: options.receive_timeout,
+        unfinished_headers_max: Some(UNFINISHED_HEADERS_MAX),
         preface_timeout: options.first_byte_timeout,
         first_request_timeout: None,
         idle_timeout: None,

@@ -7,7 +7,7 @@
 use std::net::IpAddr;
 
 use http::header::{HOST, ORIGIN};
-use http::{HeaderMap, HeaderName, Request, Response, StatusCode, Uri};
+use http::{HeaderValue, Request, Response, StatusCode, Uri};
 use tonic::Status;
 
 use super::{json, respond};
@@ -20,8 +20,9 @@ pub(super) fn check<B>(
     request: &Request<B>,
     options: &ServeOptions,
 ) -> Result<(), Response<ReplyBody>> {
-    let host = request.uri().authority().map(http::uri::Authority::as_str);
-    let host = host.or_else(|| text(request.headers(), &HOST)).unwrap_or_default();
+    let host = request.uri().authority().map(|authority| authority.as_str().as_bytes());
+    let host = host.or_else(|| request.headers().get(HOST).map(HeaderValue::as_bytes));
+    let host = &*String::from_utf8_lossy(host.unwrap_or_default());
     // With TLS, the certificate proves the name.
     let is_guarded = options.address.ip().is_loopback() && options.tls.is_none();
     if is_guarded && !host.is_empty() && !is_own(name(host), options) {
@@ -43,10 +44,6 @@ pub(super) fn check<B>(
 
 fn rejection(status: StatusCode, reason: String) -> Response<ReplyBody> {
     respond(status, json::error(&Status::permission_denied(reason)).into())
-}
-
-fn text<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Option<&'a str> {
-    headers.get(name)?.to_str().ok()
 }
 
 /// The host without its port.

@@ -109,6 +109,7 @@ async fn web_pages_of_other_sites_are_rejected() {
     let address = served.server.local_address();
     for (headers, status) in [
         ("Host: page.example\r\n".to_owned(), 421),
+        ("Host: p\u{e4}ge.example\r\n".to_owned(), 421),
         ("Host: [::1]:2379\r\n".to_owned(), 200),
         ("Host: store.localhost\r\n".to_owned(), 200),
         ("Origin: http://page.example\r\n".to_owned(), 403),

@@ -7,7 +7,7 @@ use decube_http2::{Limits, PREFACE, Server};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio::time::timeout;
 
-use crate::served::Served;
+use crate::served::{Served, TIMEOUT};
 
 pub(crate) const DATA: u8 = 0;
 pub(crate) const HEADERS: u8 = 1;
@@ -103,6 +103,8 @@ pub(crate) fn data_bytes(frames: &[Received], stream: u32) -> usize {
 pub(crate) struct Client {
     pub(crate) served: Served,
     pub(crate) socket: DuplexStream,
+    /// The payload of the last HEADERS frame.
+    pub(crate) last_block: Vec<u8>,
 }
 
 impl Client {
@@ -112,11 +114,15 @@ impl Client {
     }
 
     pub(crate) async fn of(server: Arc<Server>) -> Self {
-        let (served, socket) = Served::start(server, SOCKET_BYTES);
-        let mut client = Self { served, socket };
+        let (started, socket) = Served::start(server, SOCKET_BYTES);
+        let mut client = Self::without_preface(started, socket);
         let preface = client.exchange(&[PREFACE.to_vec(), frame(SETTINGS, 0, 0, &[])]).await;
         assert_eq!(preface.last(), Some(&Received::SettingsAck));
         client
+    }
+
+    pub(crate) fn without_preface(served: Served, socket: DuplexStream) -> Self {
+        Self { served, socket, last_block: Vec::new() }
     }
 
     /// Sends frames, and returns those that the server sends before time passes.
@@ -144,7 +150,10 @@ impl Client {
         let (stream, has_flag) = (number(&head[5..]), head[4] & 1 == 1);
         match head[3] {
             DATA => Received::Data(stream, payload.len(), has_flag),
-            HEADERS => Received::Headers(stream, has_flag),
+            HEADERS => {
+                self.last_block = payload;
+                Received::Headers(stream, has_flag)
+            }
             RST_STREAM => Received::Reset(stream, number(&payload)),
             SETTINGS if has_flag => Received::SettingsAck,
             PING if has_flag => Received::PingAck(payload.try_into().unwrap()),
@@ -152,6 +161,16 @@ impl Client {
             GOAWAY => Received::GoAway(number(&payload[..4]), number(&payload[4..8])),
             WINDOW_UPDATE => Received::WindowUpdate(stream, number(&payload) as usize),
             _ => Received::Other,
+        }
+    }
+
+    /// Returns the stream of the next response.
+    pub(crate) async fn skip_to_headers(&mut self) -> u32 {
+        loop {
+            match timeout(TIMEOUT, self.receive()).await.unwrap() {
+                Received::Headers(stream, _) => return stream,
+                other => assert_ne!(other, Received::Closed),
+            }
         }
     }
 

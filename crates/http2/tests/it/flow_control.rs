@@ -1,14 +1,15 @@
 //! Windows and buffers limit what each side holds, and no stream blocks the others.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use decube_http2::Limits;
+use decube_http2::{Limits, PREFACE, Server};
 use tokio::io::AsyncWriteExt;
 use tokio::time::{Instant, timeout};
 
 use crate::client::Received::{Data, Headers, Reset, SettingsAck, WindowUpdate};
 use crate::client::*;
-use crate::served::{TIMEOUT, WINDOW_BYTES, limits};
+use crate::served::{Served, TIMEOUT, WINDOW_BYTES, limits};
 
 #[tokio::test(start_paused = true)]
 async fn a_response_follows_the_window_of_its_stream() {
@@ -46,6 +47,19 @@ async fn a_flood_does_not_starve_other_responses() {
         earlier.push(client.receive().await);
         assert!(data_bytes(&earlier, 1) < 200_000);
     }
+}
+
+/// All of them ran before the first response was sent, and before any other connection.
+#[tokio::test]
+async fn slow_responders_do_not_hold_up_the_thread() {
+    let (served, socket) = Served::start(Arc::new(Server::new(limits())), SOCKET_BYTES);
+    let mut client = Client::without_preface(served, socket);
+    let requests = (0..8).flat_map(|nth| get(2 * nth + 1, "/slow")).collect();
+    let frames = [PREFACE.to_vec(), frame(SETTINGS, 0, 0, &[]), requests];
+    client.socket.write_all(&frames.concat()).await.unwrap();
+    assert_eq!(client.skip_to_headers().await, 1);
+    assert!(client.served.responders() > 0);
+    while client.skip_to_headers().await < 15 {}
 }
 
 #[tokio::test(start_paused = true)]

@@ -56,17 +56,17 @@ async fn continue_is_sent_when_the_body_is_read() {
     };
     let received = client.exchange(&[expecting(1, "/held"), expecting(3, "/drain")]).await;
     assert_eq!(received, [Headers(3, false)]);
+    assert!(client.last_block.ends_with(b"100"));
     assert_eq!(client.exchange(&[frame(DATA, END_STREAM, 3, b"x")]).await, [Headers(3, true)]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn responders_end_with_the_connection() {
+async fn open_streams_do_not_keep_a_closed_connection() {
     let mut client = Client::new(limits()).await;
     client.exchange(&[get(1, "/held"), post(3, "/echo")]).await;
     assert_eq!(client.served.responders(), 2);
     client.socket.shutdown().await.unwrap();
-    assert_eq!(client.receive().await, Closed);
-    assert_eq!(client.served.responders(), 0);
+    assert_eq!(timed(&mut client).await, (Closed, 0));
 }
 
 #[tokio::test(start_paused = true)]
@@ -82,6 +82,27 @@ async fn a_shutdown_serves_the_requests_that_were_on_their_way() {
     let received = client.exchange(&[frame(DATA, END_STREAM, 1, &[])]).await;
     assert_eq!(received, [Headers(1, true), Closed]);
     client.served.task.await.unwrap().unwrap();
+}
+
+/// The socket was closed while the kernel still held the end of a response, which the client lost.
+#[tokio::test(start_paused = true)]
+async fn a_shutdown_waits_until_the_client_has_read_a_large_response() {
+    for (acknowledges, seconds) in [(true, 0), (false, 14)] {
+        let mut client = Client::new(limits()).await;
+        client
+            .exchange(&[post(1, "/echo"), data(1, 20_000), frame(DATA, END_STREAM, 1, &[])])
+            .await;
+        client.served.shutdown.take();
+        sleep(Duration::from_secs(6)).await;
+        let [GoAway(..), Ping(_), GoAway(1, _), Ping(payload)] = client.exchange(&[]).await[..]
+        else {
+            panic!("no ping after the last response");
+        };
+        if acknowledges {
+            client.socket.write_all(&frame(PING, ACK, 0, &payload)).await.unwrap();
+        }
+        assert_eq!(timed(&mut client).await, (Closed, seconds));
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -105,7 +126,8 @@ async fn an_idle_connection_is_closed_even_if_it_ignores_the_goaway() {
 #[tokio::test(start_paused = true)]
 async fn the_preface_and_the_rest_of_headers_have_a_deadline() {
     let (served, socket) = Served::start(Arc::new(Server::new(limits())), SOCKET_BYTES);
-    let (mut silent, mut slow) = (Client { served, socket }, Client::new(limits()).await);
+    let (mut silent, mut slow) =
+        (Client::without_preface(served, socket), Client::new(limits()).await);
     silent.exchange(&[b"PRI".to_vec()]).await;
     assert_eq!(timed(&mut silent).await, (Closed, 60));
     slow.exchange(&[frame(HEADERS, 0, 1, &block("/"))]).await;

@@ -22,6 +22,7 @@ pub(crate) fn limits() -> Limits {
         connection_window_bytes: 2 * 65_535,
         header_bytes_max: 64 << 10,
         header_timeout: TIMEOUT,
+        unfinished_headers_max: Some(2),
         preface_timeout: TIMEOUT,
         first_request_timeout: None,
         idle_timeout: None,
@@ -62,7 +63,8 @@ impl Served {
 }
 
 /// `/echo` returns the headers and the body, and its target in a trailer. `/held` never responds,
-/// `/early` and `/drain` respond before and after the body, and `/flood` without end.
+/// `/early` and `/drain` respond before and after the body, `/slow` blocks its thread, and
+/// `/flood` has no end.
 struct TestResponder {
     request: Request<Incoming>,
     _counted: Arc<()>,
@@ -72,6 +74,11 @@ impl Responder for TestResponder {
     fn poll_head(&mut self, context: &mut Context<'_>) -> Poll<Option<Head>> {
         let (has_body, headers) = match self.request.uri().path() {
             "/held" => return Poll::Pending,
+            "/slow" => {
+                #[expect(clippy::disallowed_methods, reason = "stands for work on the CPU")]
+                std::thread::sleep(Duration::from_millis(2));
+                (false, HeaderMap::new())
+            }
             "/early" => (false, HeaderMap::new()),
             "/drain" => {
                 while ready!(self.request.body_mut().poll_data(context)).unwrap().is_some() {}

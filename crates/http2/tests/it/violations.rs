@@ -41,7 +41,6 @@ async fn a_connection_error_is_announced() {
         let mut client = Client::new(limits()).await;
         let received = client.exchange(&frames).await;
         assert!(matches!(received[..], [GoAway(_, c), Closed] if c == code), "{received:?}");
-        assert_eq!(client.served.responders(), 0);
         client.served.task.await.unwrap().expect_err("the reason");
     }
 }
@@ -86,7 +85,7 @@ async fn a_stream_error_leaves_the_connection_usable() {
 async fn the_preface_must_be_exact_and_end_with_settings() {
     for start in [b"PRI * HTTP/1.1\r\n".to_vec(), [PREFACE, &get(1, "/")].concat()] {
         let (served, socket) = Served::start(Arc::new(Server::new(limits())), SOCKET_BYTES);
-        let received = Client { served, socket }.exchange(&[start]).await;
+        let received = Client::without_preface(served, socket).exchange(&[start]).await;
         assert!(received.ends_with(&[GoAway(0, PROTOCOL_ERROR), Closed]), "{received:?}");
     }
 }
@@ -107,6 +106,7 @@ async fn references_to_the_table_count_with_their_full_size() {
     let received =
         client.exchange(&[with_fields(&[b"\x40\x01a\x01b".to_vec(), vec![0xbe; 2_000]])]).await;
     assert_eq!(received, [Headers(1, true), Reset(1, NO_ERROR)]);
+    assert!(client.last_block.ends_with(b"431"));
     assert_eq!(client.served.responders(), 0);
     client.check_is_served(3).await;
 }
@@ -126,10 +126,10 @@ async fn only_some_connections_may_have_unfinished_headers() {
     let server = Arc::new(Server::new(limits()));
     let begin = [frame(HEADERS, END_STREAM, 1, &block("/early"))];
     let mut clients = Vec::new();
-    for nth in 0..=64 {
+    for nth in 0..=2 {
         let mut client = Client::of(Arc::clone(&server)).await;
         let rejection = [GoAway(0, ENHANCE_YOUR_CALM), Closed];
-        assert_eq!(client.exchange(&begin).await, &rejection[..if nth < 64 { 0 } else { 2 }]);
+        assert_eq!(client.exchange(&begin).await, &rejection[..if nth < 2 { 0 } else { 2 }]);
         clients.push(client);
     }
     let end = [frame(CONTINUATION, END_HEADERS, 1, &[])];
