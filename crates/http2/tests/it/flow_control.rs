@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use decube_http2::{Limits, PREFACE, Server};
-use tokio::io::AsyncWriteExt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, timeout};
 
 use crate::client::Received::{Data, Headers, Reset, SettingsAck, WindowUpdate};
@@ -104,6 +104,6 @@ async fn the_server_stops_reading_from_a_client_that_does_not_read() {
     let mut unsent = &pings[..];
     let sending = timeout(Duration::from_secs(1), client.socket.write_all_buf(&mut unsent));
     sending.await.expect_err("both directions are full");
-    let sent = (pings.len() - unsent.len()) / 17;
-    assert_eq!(client.exchange(&[]).await.len(), sent, "reading resumes");
+    let mut acks = vec![0; (pings.len() - unsent.len()) / 17 * 17];
+    timeout(TIMEOUT, client.socket.read_exact(&mut acks)).await.expect("reading resumes").unwrap();
 }

@@ -24,7 +24,7 @@ struct Call {
 
 fn call() -> impl Strategy<Value = Call> {
     let name = prop_oneof!["x-[ab]", "x-[a-z]{1,20}", "accept|cookie|set-cookie"];
-    let long = (0..20_000_usize).prop_map(|length| "~".repeat(length));
+    let long = (0..50_000_usize).prop_map(|length| "~".repeat(length));
     let value = prop_oneof![8 => "[ab]?", 8 => "[!-~]{0,300}", 1 => long];
     (vec((name, value), 0..12), vec(prop_oneof![0..20_usize, 0..70_000_usize], 0..4))
         .prop_map(|(headers, chunk_sizes)| Call { headers, chunk_sizes })
