@@ -11,9 +11,13 @@ from tests.support.cli import InnerCli
 from tests.support.orchestrator.server import Orchestrator
 from tests.support.waiting import wait_until
 
+from decube.cli.orchestrator import apply
+
 if TYPE_CHECKING:
     from collections.abc import Iterator
     from pathlib import Path
+
+    from decube.client.kubernetes.client import KubernetesClient
 
 WEB = """
 apiVersion: v1
@@ -209,6 +213,29 @@ def test_a_file_takes_over_from_kubectl_and_from_commands(
     assert (container["image"], "ports" in container) == ("taken:2", False)
     assert server.kubectl("diff", "-f", "-", given=second) == ""
     server.kubectl("delete", "-f", "-", given=second)
+
+
+def test_a_concurrent_write_is_no_difference(
+    cli: InnerCli, server: Orchestrator, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A controller's write between the read and the dry run appeared as a change of the file."""
+    text = "{apiVersion: v1, kind: ConfigMap, metadata: {name: busy}}"
+    assert cli("apply", "-f", "-", typed=text).returncode == 0
+    read, annotations = apply.get_or_none, []
+
+    async def read_before_a_write(api: KubernetesClient, path: str) -> object:
+        current = await read(api, path)
+        if annotations:
+            server.kubectl("annotate", "cm/busy", annotations.pop())
+        return current
+
+    monkeypatch.setattr(apply, "get_or_none", read_before_a_write)
+    annotations += ["a=1", "b=2"]
+    diff = cli("diff", "-f", "-", typed=text)
+    assert (diff.returncode, diff.stdout) == (0, "")
+    annotations += ["c=3"]
+    assert "unchanged" in cli("apply", "--dry-run", "-f", "-", typed=text).stdout
+    assert not annotations
 
 
 def test_changes_are_printed_while_they_happen(cli: InnerCli) -> None:

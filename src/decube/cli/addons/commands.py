@@ -9,10 +9,10 @@ from decube.cli.addons.status import AddonStatus, read_status
 from decube.cli.options import Output
 from decube.cli.orchestrator.apply import (
     DryRun,
-    apply_manifest,
     describe_apply_result,
     error_with_manifest_source,
     get_or_none,
+    read_and_apply,
 )
 from decube.cli.orchestrator.options import Cluster, Session, WaitingCluster
 from decube.cli.parsing.declarations import App, Parameter
@@ -145,8 +145,9 @@ def disable(
 async def _apply(session: Session, addon: Addon, *, dry_run: bool, is_shown: bool) -> None:
     for manifest in addon.manifests:
         try:
-            current = await get_or_none(session.api, manifest.path)
-            applied = await apply_manifest(session.api, manifest, force=True, dry_run=dry_run)
+            current, applied = await read_and_apply(
+                session.api, manifest, force=True, dry_run=dry_run
+            )
         except DecubeError as error:
             raise error_with_manifest_source(error, manifest) from error
         if is_shown:

@@ -28,6 +28,7 @@ app = App(name="apply")
 _APPLY_PATCH: Final = "application/apply-patch+yaml"
 _ESTABLISHED_S_MAX: Final = 10
 _POLL_S: Final = 0.05
+_DRY_RUNS_MAX: Final = 5
 FIELD_MANAGER: Final = "decube"
 DryRun = Annotated[
     bool, Parameter(negative=(), help="The server checks everything, and changes nothing.")
@@ -75,8 +76,7 @@ def apply(
         kinds = await session.kinds()
         for manifest in resolve_manifests(kinds, objects, cluster.namespace, session.namespace):
             try:
-                current = await get_or_none(session.api, manifest.path)
-                obj = await apply_manifest(
+                current, obj = await read_and_apply(
                     session.api, manifest, force=force_conflicts, dry_run=dry_run
                 )
             except DecubeError as error:
@@ -125,8 +125,9 @@ def diff(
         kinds = await session.kinds()
         for manifest in resolve_manifests(kinds, objects, cluster.namespace, session.namespace):
             try:
-                current = await get_or_none(session.api, manifest.path)
-                applied = await apply_manifest(session.api, manifest, force=True, dry_run=True)
+                current, applied = await read_and_apply(
+                    session.api, manifest, force=True, dry_run=True
+                )
             except DecubeError as error:
                 raise error_with_manifest_source(error, manifest) from error
             old = current and without_server_metadata(current)
@@ -148,6 +149,25 @@ async def get_or_none(api: "KubernetesClient", path: str) -> "Object | None":
         return cast("Object", await api.call("GET", path))
     except NotFound:
         return None
+
+
+async def read_and_apply(
+    api: "KubernetesClient", manifest: Manifest, *, force: bool, dry_run: bool
+) -> "tuple[Object | None, Object]":
+    """Return an object before and after an apply.
+
+    As in `kubectl diff`, a dry run is repeated if another write came between the two.
+    """
+    for _ in range(_DRY_RUNS_MAX):
+        current = await get_or_none(api, manifest.path)
+        applied = await apply_manifest(api, manifest, force=force, dry_run=dry_run)
+        if not dry_run or _resource_version(current) == _resource_version(applied):
+            break
+    return current, applied
+
+
+def _resource_version(obj: "Object | None") -> str:
+    return str(obj["metadata"].get("resourceVersion", "")) if obj else ""
 
 
 async def apply_manifest(
@@ -196,8 +216,7 @@ def describe_apply_result(old: dict[str, Any] | None, new: dict[str, Any], *, dr
             if without_server_metadata(old) == without_server_metadata(new)
             else "configured"
         )
-    is_same = old["metadata"]["resourceVersion"] == new["metadata"]["resourceVersion"]
-    return "unchanged" if is_same else "configured"
+    return "unchanged" if _resource_version(old) == _resource_version(new) else "configured"
 
 
 def _describe_job_result(old: "Object | None", new: "Object") -> str:
