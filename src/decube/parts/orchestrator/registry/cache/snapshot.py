@@ -97,11 +97,10 @@ class WatchCacheSnapshot:
             map(sorted_keys.__getitem__, _bisect_key_range(sorted_keys, keys))
             for sorted_keys in (self._cache.sorted_keys(), self._deleted)
         )
+        entries = self._cache.get_each(current)
         if self._first_changed_at:
             merged = groupby(heapq.merge(current, deleted))
             entries = map(self._entry_at_snapshot_revision, map(itemgetter(0), merged))
-        else:
-            entries = self._cache.get_each(current)
         return map(attrgetter("row"), filter(None, entries))
 
     def _count_keys_in_range(self, keys: KeyRange) -> int:
