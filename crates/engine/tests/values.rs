@@ -192,6 +192,13 @@ fn open_with_large_segments(disk: &Faulty) -> Engine {
     Engine::open(options).unwrap()
 }
 
+/// Another thread reserves it.
+fn wait_for_next_segment(disk: &Faulty) {
+    wait_until(|| {
+        disk.files().iter().filter(|(_, bytes)| *bytes == LARGE_SEGMENT_BYTES).count() == 2
+    });
+}
+
 fn used_bytes(disk: &Faulty) -> u64 {
     disk.files().iter().map(|(_, bytes)| bytes).sum()
 }
@@ -207,6 +214,7 @@ fn values_stay_in_memory_while_the_disk_is_full() {
     };
     let engine = open_with_large_segments(&disk);
     write(&engine, 0..100);
+    wait_for_next_segment(&disk);
     disk.set_capacity(used_bytes(&disk) + 1_000);
     write(&engine, 100..200);
     check(&engine, 50, 200);
@@ -235,9 +243,7 @@ fn values_stay_in_memory_while_the_disk_is_full() {
 fn a_start_on_a_full_disk_keeps_the_space_of_the_next_segment() {
     let disk = Faulty::new(1);
     let engine = open_with_large_segments(&disk);
-    wait_until(|| {
-        disk.files().iter().filter(|(_, bytes)| *bytes == LARGE_SEGMENT_BYTES).count() == 2
-    });
+    wait_for_next_segment(&disk);
     disk.set_capacity(used_bytes(&disk));
     let large = "x".repeat(600_000);
     for key in ["a", "b", "c"] {
