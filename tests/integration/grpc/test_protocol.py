@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import json
-from contextlib import asynccontextmanager
+from contextlib import ExitStack, asynccontextmanager
 from dataclasses import replace
+from itertools import islice
 from typing import TYPE_CHECKING, Any
 
 import grpc
@@ -194,6 +195,20 @@ async def test_an_invalid_call_gets_a_response_without_its_handler(sent: bytes) 
             is_head = (kind == Kind.HEADERS for kind, _, _ in client.frames())
             assert await asyncio.to_thread(any, is_head)
         assert not echo.client_address
+
+
+async def test_only_some_connections_may_have_unfinished_headers() -> None:
+    """The port has no limit on connections that would bound their memory."""
+    begun = http2.HELLO + http2.frame(Kind.HEADERS, 0, 1, http2.field(b":method", b"POST"))
+    async with served() as echo:
+        with ExitStack() as stack:
+            for _ in range(65):
+                client = stack.enter_context(RawConnection(str(echo.server.address), begun))
+                kinds = (kind for kind, _, _ in client.frames())
+                # Its settings, and their acknowledgement in the turn that reads the headers.
+                await asyncio.to_thread(list, islice(filter(Kind.SETTINGS.__eq__, kinds), 2))
+            assert await asyncio.to_thread(next, kinds) == Kind.GOAWAY
+            assert (await echo.call("a")).value == "a"
 
 
 async def test_calls_above_the_streams_of_a_connection_wait() -> None:
