@@ -108,6 +108,12 @@ class PodStatusManager:
         if self._writer is not None and not self._writer.done():
             await asyncio.wait([self._writer], timeout=_WRITE_WAIT_S_MAX)
 
+    async def report_and_wait(self, state: PodRuntimeState, *, is_forced: bool = False) -> None:
+        """Report a state with its IPs, and wait briefly for the write. Raises `DecubeError`."""
+        await self.determine_pod_ips(state)
+        self.report(state, is_forced=is_forced)
+        await self.wait_for_write()
+
     def set_final_state(self, state: PodRuntimeState) -> None:
         """Record the state for `write_final_status`, and end the writes in the background."""
         self.final_state, self._written_final_status, self._pending = state, None, None

@@ -2,7 +2,7 @@
 
 Each sync reads the runtime state, plans, executes the actions and reports the status. A pod stops
 when it is deleted, or when the node kills it. That cancels a sync in progress, such as a long image
-pull. The status is reported until the last container has exited; then the final one is written.
+pull; `sync_terminating.py` has the syncs that follow.
 """
 
 from __future__ import annotations
@@ -16,24 +16,14 @@ import structlog
 
 from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.errors import DecubeError
-from decube.kit.tasks import (
-    cancel_and_wait,
-    is_being_cancelled,
-    run_all,
-    wait_at_most,
-    wait_for_any,
-)
+from decube.kit.tasks import is_being_cancelled, run_all, wait_at_most, wait_for_any
 from decube.parts.orchestrator.agent.pods.resize import PodResizer
 from decube.parts.orchestrator.agent.pods.status_manager import PodStatusManager
 from decube.parts.orchestrator.agent.pods.sync import PodSyncer
-from decube.parts.orchestrator.agent.pods.termination import (
-    PodKillRequest,
-    deletion_grace_period_s,
-    stop_pod,
-)
+from decube.parts.orchestrator.agent.pods.sync_terminating import POD_REMOVED, TerminatingPodSyncer
+from decube.parts.orchestrator.agent.pods.termination import PodKillRequest, deletion_grace_period_s
 from decube.parts.orchestrator.agent.runtime.plan import (
     PodAction,
-    has_pod_succeeded,
     never_restart_pod_lost_sandbox,
     plan_pod_sync,
 )
@@ -57,9 +47,6 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.node_state.admission import PodRejection
 
 _ERROR_BACKOFF: Final = BackoffPolicy(initial_s=0.5, max_s=30.0)
-_REMOVED: Final = -1.0
-"""The result of a sync, in place of a requeue delay, once the pod is completely removed."""
-_UNREADABLE_REQUEUE_S: Final = 5.0
 _REJECTED_STATIC_POD_REQUEUE_S: Final = 10.0
 _PREEMPTION_WAIT_S_MAX: Final = 60.0
 _DEADLINE_EXCEEDED: Final = PodKillRequest(
@@ -99,8 +86,6 @@ class PodWorker:
         self.pod = pod
         self.is_gone = is_gone
         self.is_static = uid_of(pod) in node.static_pods.pods
-        self.has_stopped = asyncio.Event()
-        """Set when the containers of a deleted or killed pod have stopped."""
         self._node = node
         self._needs_sync = asyncio.Event()
         self._sync_task: asyncio.Task[float | None] | None = None
@@ -110,15 +95,14 @@ class PodWorker:
             node, self._waiting_reasons, self._resizer, require_released_claims
         )
         self._status = PodStatusManager(node, self, self._waiting_reasons, self._resizer)
+        self._terminating = TerminatingPodSyncer(node, self, self._status, self._waiting_reasons)
+        self.has_stopped = self._terminating.has_stopped
+        """Set when the containers of a deleted or killed pod have stopped."""
         self._backoff = Backoff(_ERROR_BACKOFF)
         self._admit = admit
         self._rejection: PodRejection | None = None
         self._is_admitted = "startTime" in pod.get("status", {})
         self.kill_request: PodKillRequest | None = None
-        self._stop_started_s: float | None = None
-        self._has_succeeded_before_stop = False
-        """If so, a kill does not fail the pod, whose Job would otherwise run it again."""
-        self._has_nothing_to_stop = False
 
     @property
     def is_active(self) -> bool:
@@ -150,14 +134,15 @@ class PodWorker:
     @property
     def is_running_orphan(self) -> bool:
         """Whether the pod is gone from the API, but its containers have yet to stop."""
-        return self.is_gone and not self._has_nothing_to_stop and not self.has_stopped.is_set()
+        is_over = self._terminating.has_nothing_to_stop or self.has_stopped.is_set()
+        return self.is_gone and not is_over
 
     def update(self, pod: Pod | None) -> None:
         """Request a sync with a new version of the pod, or with None if the pod was deleted."""
-        old_grace_s = self._grace_period_s()
+        old_grace_s = self.grace_period_s()
         self.is_gone = pod is None
         self.pod = pod or self.pod
-        self._request_sync(is_urgent=self._grace_period_s() < old_grace_s)
+        self._request_sync(is_urgent=self.grace_period_s() < old_grace_s)
 
     def kill(self, request: PodKillRequest) -> None:
         """Stop the pod and fail it. A second request can only shorten the grace period."""
@@ -165,9 +150,9 @@ class PodWorker:
             self._node.events.record_pod_event(
                 self.pod, request.reason, request.message, is_warning=True
             )
-        old_grace_s, first = self._grace_period_s(), self.kill_request or request
+        old_grace_s, first = self.grace_period_s(), self.kill_request or request
         self.kill_request = first._replace(grace_s_max=min(first.grace_s_max, request.grace_s_max))
-        self._request_sync(is_urgent=self._grace_period_s() < old_grace_s)
+        self._request_sync(is_urgent=self.grace_period_s() < old_grace_s)
 
     def cancel_temporary_kill(self) -> None:
         """Restart the pod after a temporary stop, such as for a node shutdown that was aborted."""
@@ -184,7 +169,7 @@ class PodWorker:
             self._sync_task.cancel()
         self._needs_sync.set()
 
-    def _grace_period_s(self) -> float:
+    def grace_period_s(self) -> float:
         """Return the termination grace period in seconds; infinite if the pod is not stopping."""
         if not self.is_stopping:
             return math.inf
@@ -223,7 +208,7 @@ class PodWorker:
             except Exception:  # noqa: BLE001 - the root of the pod's task
                 requeue_after_s = self._backoff.next_delay_s()
                 _log.exception("pod sync failed unexpectedly", pod=self._namespaced_pod_name)
-            if requeue_after_s == _REMOVED:
+            if requeue_after_s == POD_REMOVED:
                 return
             await self._wait_for_next_sync(requeue_after_s)
 
@@ -245,7 +230,7 @@ class PodWorker:
     def _namespaced_pod_name(self) -> str:
         return "/".join(key_of(self.pod))
 
-    async def _read_runtime_state(self) -> PodRuntimeState:
+    async def read_runtime_state(self) -> PodRuntimeState:
         """Read the pod's sandboxes and containers from the runtime, and sync its `hostPort` rules.
 
         For a non-static pod, the result includes containers in `pod.status` that the runtime has
@@ -268,14 +253,12 @@ class PodWorker:
     async def _sync_pod(self) -> float | None:
         """Sync the pod once, and return the seconds until the next sync.
 
-        Returns None if no requeue is needed, and `_REMOVED` once the pod is completely removed.
+        Returns None if no requeue is needed, and `POD_REMOVED` once nothing is left of the pod.
         """
-        state = await self._read_runtime_state()
+        state = await self.read_runtime_state()
         if self.is_stopping:
-            return await self._sync_stopping_pod(state)
-        self._stop_started_s = self._status.final_state = None
-        self._has_nothing_to_stop = False
-        self.has_stopped.clear()
+            return await self._terminating.sync(state)
+        self._terminating.reset()
         if not await self._admit_or_fail_pod(state):
             return _REJECTED_STATIC_POD_REQUEUE_S if self.is_static else None
         if not self.is_static and never_restart_pod_lost_sandbox(self.pod, state):
@@ -302,7 +285,7 @@ class PodWorker:
         for instance in plan.backing_off:
             self._record_crash_loop_backoff(instance)
         if not plan.actions:
-            await self._report_status(state)
+            await self._status.report_and_wait(state)
             if is_terminal(self.pod) and not self.is_static:
                 await node.volumes.tear_down(self.pod)
             return await self._prefetch_until_next_sync(state, plan.requeue_after_s)
@@ -312,7 +295,7 @@ class PodWorker:
         await self._status.wait_for_write()
         if retry_after_s is None:
             return 0.0
-        await self._report_status(await self._read_runtime_state())
+        await self._status.report_and_wait(await self.read_runtime_state())
         return min(retry_after_s, plan.requeue_after_s or retry_after_s)
 
     async def _prefetch_until_next_sync(
@@ -367,81 +350,16 @@ class PodWorker:
             victim.kill(_PREEMPTED)
         await wait_until_pods_stop(victims, _PREEMPTION_WAIT_S_MAX)
 
-    async def _sync_stopping_pod(self, state: PodRuntimeState) -> float | None:
-        """Stop a deleted or killed pod, like `SyncTerminatingPod` and `SyncTerminatedPod`."""
-        node = self._node
-        may_exist = self.is_gone and state.sandboxes and not self.is_static
-        if may_exist and await node.is_pod_corrupt_in_api_server(self.pod):
-            self._has_nothing_to_stop = True
-            return _UNREADABLE_REQUEUE_S  # Lists omit it only because it cannot be decoded.
-        self._has_nothing_to_stop = all(item.state == "exited" for item in state.containers)
-        if self._status.final_state is None:
-            await self._stop_containers(state)
-            if not self.is_stopping:  # A restore has undone the deletion.
-                return 0.0
-        try:
-            await self._sync_terminated_pod(state)
-        finally:
-            self.has_stopped.set()
-        if self.is_gone:
-            return _REMOVED
-        # The worker remains while finalizers keep the pod, because it knows the final status.
-        if self.is_deleted and self.pod["metadata"].get("deletionGracePeriodSeconds") != 0:
-            await node.delete_pod_from_api_server(self.pod)
-        return None
-
-    async def _stop_containers(self, state: PodRuntimeState) -> None:
-        """Stop the pod within its grace period, and report its status meanwhile."""
-        self._waiting_reasons.clear()  # No container starts again.
-        if self._stop_started_s is None:
-            self._stop_started_s = asyncio.get_running_loop().time()
-            self._has_succeeded_before_stop = has_pod_succeeded(self.pod, state)
-        deadline_s = self._stop_started_s + self._grace_period_s()
-        reporter = asyncio.create_task(self._report_status_while_stopping(state), name="pod-status")
-        try:
-            await stop_pod(self._node, self.pod, state, deadline_s)
-        finally:
-            await cancel_and_wait(reporter)
-
-    async def _report_status_while_stopping(self, state: PodRuntimeState) -> None:
-        """Report the readiness and the exits of a stopping pod's containers, until cancelled."""
-        if not any(instance.state == "running" for instance in state.containers):
-            return
+    async def report_status_until_cancelled(self) -> None:
+        """Report the readiness and the exits of containers, in place of syncs while they stop."""
         while True:
             self._needs_sync.clear()
             retry_after_s = None
             try:
-                await self._report_status(await self._read_runtime_state())
+                await self._status.report_and_wait(await self.read_runtime_state())
             except DecubeError:
                 retry_after_s = self._backoff.next_delay_s()
             await wait_at_most(self._needs_sync.wait(), retry_after_s)
-
-    async def _sync_terminated_pod(self, state: PodRuntimeState) -> None:
-        """Free a stopped pod's resources, and report its terminal phase."""
-        if self._status.final_state is None:
-            await self._tear_down_and_set_final_state()
-        is_evicted = self.kill_request is not None and self.kill_request.is_eviction
-        if is_evicted:  # The API server may be on the same full disk.
-            await self._remove_containers_and_logs(state)
-        failure = None if self._has_succeeded_before_stop else self.kill_request
-        await self._status.write_final_status(failure)
-        if self.is_deleted and not is_evicted:
-            await self._remove_containers_and_logs(state)
-
-    async def _remove_containers_and_logs(self, state: PodRuntimeState) -> None:
-        for sandbox in state.sandboxes:
-            await self._node.runtime.remove_sandbox(sandbox.id)
-        self._node.remove_pod_logs_and_cached_state(self.pod)
-
-    async def _tear_down_and_set_final_state(self) -> None:
-        node, request = self._node, self.kill_request
-        state = await self._read_runtime_state()
-        await self._report_status(state, is_forced=True)  # A CSI driver may take long, or fail.
-        if request is not None and request.is_temporary and not self.is_deleted:
-            await node.volumes.unmount_volumes(self.pod)
-            return
-        await node.volumes.tear_down(self.pod)
-        self._status.set_final_state(state)
 
     async def _adopt_running_pod(self, state: PodRuntimeState) -> None:
         """Track the IP and volumes of an already running pod, as after an agent restart."""
@@ -467,11 +385,6 @@ class PodWorker:
                 self._waiting_reasons[error.container] = error.waiting
                 retry_after_s = min(error.retry_after_s, retry_after_s or error.retry_after_s)
         return retry_after_s
-
-    async def _report_status(self, state: PodRuntimeState, *, is_forced: bool = False) -> None:
-        await self._status.determine_pod_ips(state)
-        self._status.report(state, is_forced=is_forced)
-        await self._status.wait_for_write()
 
 
 async def wait_until_pods_stop(workers: Sequence[PodWorker], timeout_s: float) -> None:
