@@ -53,7 +53,7 @@ class NotificationDelivery:
     ) -> None:
         """Send a notification, and return once the receiver has accepted it.
 
-        It announces the `awaited` approval, or else the end of the run.
+        It announces the `awaited` approval, or else the end or loss of the run.
 
         Raises `Unavailable` for a temporary failure, and `Invalid` or `Denied` for a permanent one.
         """

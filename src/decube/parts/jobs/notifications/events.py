@@ -1,4 +1,4 @@
-"""What a notification announces: a step that awaits approval, or else the end of its run."""
+"""What a notification announces: a step that awaits approval, or else its run's end or loss."""
 
 from __future__ import annotations
 
@@ -29,5 +29,7 @@ def awaited_approval(run: Run, name: str) -> AwaitedApproval | None:
 
 
 def event_time(run: Run, awaited: AwaitedApproval | None) -> datetime:
-    """Return when an approval began to wait, or else when the run ended."""
-    return datetime.fromisoformat(run.status.finished_at if awaited is None else awaited.started_at)
+    """Return when an approval began to wait, or else when the run ended or was kept as LOST."""
+    if awaited is not None:
+        return datetime.fromisoformat(awaited.started_at)
+    return datetime.fromisoformat(run.status.finished_at or run.status.lost_at)

@@ -1,7 +1,7 @@
-"""Renders the webhook, Slack and mail messages for a finished run or an approval. No I/O.
+"""Renders the webhook, Slack and mail messages for a finished or lost run, or an approval.
 
-User-controlled strings are escaped: they cannot inject a mail header, mention a channel, or become
-a link.
+No I/O. User-controlled strings are escaped: they cannot inject a mail header, mention a channel, or
+become a link.
 """
 
 from __future__ import annotations
@@ -157,6 +157,9 @@ def _format_run_details(run: Run) -> str:
         "Finished": status.finished_at,
         "Reason": status.reason[:_REASON_LENGTH_MAX],
     }
+    if not status.finished_at:
+        lines["Next"] = "the job may still be running, and the run waits for its executor"
+        lines["Cancel"] = f"decube jobs cancel {run.metadata.name}"
     return _format_lines(lines)
 
 

@@ -23,7 +23,7 @@ from decube.objects.cache import Cache
 from decube.parts.jobs.notifications.errors import ReceiverUnavailable
 from decube.parts.jobs.notifications.events import awaited_approval, event_time
 from decube.parts.jobs.notifications.failures import DeliveryFailure, failure_key
-from decube.parts.jobs.runs.outbox import OUTBOX_KEYS, parse_outbox_key, receivers_of
+from decube.parts.jobs.runs.outbox import OUTBOX_KEYS, loss_id, parse_outbox_key, receivers_of
 from decube.reconcile.leader import LeaderController
 from decube.store.types import Delete, KeyRange, KeyValue, Put, Txn
 
@@ -40,6 +40,8 @@ if TYPE_CHECKING:
     from decube.store.protocol import Store
 
 GIVE_UP_AFTER: Final = timedelta(days=1)
+LOSS_DELAY: Final = timedelta(minutes=5)
+"""Each restart of an executor makes its kept runs LOST for a moment, which is no news."""
 OUTBOX_SIZE_MAX: Final = 10_000
 DESTINATION_BACKOFF: Final = BackoffPolicy(initial_s=5.0, max_s=600.0)
 _WORKERS: Final = 16
@@ -170,8 +172,12 @@ class NotificationSender:
             await self._delete_notification(entry.row)  # the run has expired from the history
             return None
         awaited = awaited_approval(run, step) if step else None
-        if step and awaited is None:
-            await self._delete_notification(entry.row)  # it is too late to decide
+        if step and step == loss_id(run):
+            wait_s = (event_time(run, None) + LOSS_DELAY - self._clock.now()).total_seconds()
+            if wait_s > 0:
+                return wait_s
+        elif step and awaited is None:
+            await self._delete_notification(entry.row)  # the approval or the loss is over
             return None
         return await self._send(entry, run, receiver, awaited)
 

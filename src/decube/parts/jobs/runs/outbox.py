@@ -4,7 +4,8 @@ The transaction that finishes a run writes the keys, so none is lost, and runs w
 cost nothing. A key is deleted once its receiver has accepted the notification, so delivery is at
 least once. The content is rendered from the stored run.
 
-The transaction that starts an approval writes the keys `RUN.INDEX.STEP` in the same way.
+The transaction that starts an approval writes the keys `RUN.INDEX.STEP` in the same way. So does
+the one that keeps a run as LOST, with its `loss_id` in the place of the step.
 """
 
 from __future__ import annotations
@@ -64,6 +65,27 @@ def approval_writes(old: Run, new: Run) -> tuple[Put, ...]:
         if step.state == "AWAITING_APPROVAL" and step.name not in awaited
         for index, receiver in enumerate(receivers_of(new))
         if receiver.when == "approval"
+    )
+
+
+def loss_id(run: Run) -> str:
+    """Return the id of the current loss of a kept run, or "". No step can have such a name."""
+    status = run.status
+    if status.state != "LOST" or status.finished_at:
+        return ""
+    return "_lost-" + "".join(filter(str.isdigit, status.lost_at))
+
+
+def loss_writes(run: Run) -> tuple[Put, ...]:
+    """Return the writes that announce that a run is kept as LOST, if it is.
+
+    Webhooks get none: a program would take it for the end, and may start the job a second time.
+    """
+    loss = loss_id(run)
+    return tuple(
+        _write_of(OutboxItem(run.metadata.name, index, loss))
+        for index, receiver in enumerate(receivers_of(run))
+        if loss and receiver.type != "webhook" and _should_notify(receiver, run)
     )
 
 

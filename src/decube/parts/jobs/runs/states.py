@@ -155,7 +155,7 @@ def apply_executor_lost(run: Run, session: str, now: datetime, reason: str) -> R
     if status.is_in_doubt:
         reason = "its result is unknown: the store went back in time, and no executor knows it"
     if policy == "keep":
-        return _with_status(run, replace(status, state="LOST", reason=reason))
+        return _keep_as_lost(run, reason, now)
     if status.cancelled_by or status.is_in_doubt or policy == "fail":
         return _finish_without_result(run, _close_attempt(run, "LOST", now, reason=reason))
     losses, losses_max = status.losses + 1, run.spec.task.retries.lost_max
@@ -174,9 +174,13 @@ def apply_executor_shutdown(run: Run, session: str, now: datetime) -> Run:
     if not _is_active_in_session(run, session):
         return run
     if run.spec.task.on_lost == "keep":
-        reason = _stop_reason(run.status.executor)
-        return _with_status(run, replace(run.status, state="LOST", reason=reason))
+        return _keep_as_lost(run, _stop_reason(run.status.executor), now)
     return _apply_stop_by_executor(run, now)
+
+
+def _keep_as_lost(run: Run, reason: str, now: datetime) -> Run:
+    status = replace(run.status, state="LOST", reason=reason, lost_at=_timestamp_of(now))
+    return _with_status(run, status)
 
 
 def _is_active_in_session(run: Run, session: str) -> bool:

@@ -24,7 +24,7 @@ from decube.objects.codec import Codec
 from decube.objects.kind import ROOT, Kind
 from decube.parts.jobs.runs.ids import validate_run_id
 from decube.parts.jobs.runs.index import index_entries, state_entry
-from decube.parts.jobs.runs.outbox import approval_writes, outbox_writes
+from decube.parts.jobs.runs.outbox import approval_writes, loss_writes, outbox_writes
 from decube.parts.jobs.runs.revisions import RevisionReader, split_revision, without_revision
 from decube.parts.jobs.runs.states import is_finished
 from decube.parts.jobs.runs.transactions import (
@@ -329,6 +329,8 @@ class RunStorage:
             success = (Delete(keys), Put(key, value), entry, *outbox_writes(new))
         elif new.status.steps:
             success += approval_writes(old, new)
+        elif new.status.lost_at != old.status.lost_at:
+            success += loss_writes(new)
         compares = [has_revision(row.key, row.mod_revision)]
         old_slots, new_slots = old.status.slots, new.status.slots
         if old_slots != new_slots:

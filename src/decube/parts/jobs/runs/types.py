@@ -151,6 +151,7 @@ class RunStatus(msgspec.Struct, frozen=True, omit_defaults=True):
     says that the cause is a missing prerequisite, such as a secret. `attempts` holds recent earlier
     attempts. `slots` are the concurrency slots that the run holds, one per limit. `outputs` and
     `files` are what the current attempt has produced; its executor stores them before its result.
+    `lost_at` is when a run with `on_lost: keep` last became LOST.
 
     After a rollback of the store, a run `is_restored` until its executor has registered again. A
     run that `is_in_doubt` may have progressed further than this status says, and is never
@@ -184,6 +185,7 @@ class RunStatus(msgspec.Struct, frozen=True, omit_defaults=True):
     files: tuple[StoredFile, ...] = ()
     steps: tuple[StepStatus, ...] = ()
     is_aborted: bool = False
+    lost_at: str = ""
 
 
 class Run(Resource, frozen=True, rename="camel", omit_defaults=True):

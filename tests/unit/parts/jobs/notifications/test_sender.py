@@ -5,10 +5,12 @@ from __future__ import annotations
 import asyncio
 from contextlib import asynccontextmanager
 from datetime import UTC, datetime, timedelta
+from functools import partial
 from typing import TYPE_CHECKING
 
 import pytest
 from msgspec.structs import replace
+from tests.support.jobs.queued_runs import queue
 from tests.support.jobs.workflows import PlannedRun, release
 from tests.support.store.backends import embedded
 from tests.support.waiting import WAIT_S_MAX, wait_until_asleep
@@ -16,17 +18,25 @@ from tests.unit.parts.jobs.notifications.runs import ended_run
 
 from decube.kit.clock import ManualClock
 from decube.kit.errors import Denied, Unavailable
+from decube.objects.codec import UnreadableRows
 from decube.parts.jobs.notifications.delivery import NotificationDelivery
 from decube.parts.jobs.notifications.errors import ReceiverUnavailable
 from decube.parts.jobs.notifications.failures import delete_expired_failures, list_failures
 from decube.parts.jobs.notifications.sender import DESTINATION_BACKOFF, NotificationSender
 from decube.parts.jobs.notifications.webhooks import WebhookClient
 from decube.parts.jobs.runs.outbox import OUTBOX_KEYS, approval_writes, outbox_writes
-from decube.parts.jobs.types import Notification
+from decube.parts.jobs.runs.states import (
+    apply_executor_lost,
+    apply_executor_shutdown,
+    assign,
+    resume,
+)
+from decube.parts.jobs.runs.storage import RunStorage, RunUpdate
+from decube.parts.jobs.types import Notification, Task
 from decube.store.types import RangeRequest, Txn
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Mapping
+    from collections.abc import AsyncIterator, Callable, Mapping
 
     from decube.kit.errors import DecubeError
     from decube.parts.jobs.definitions.webhook_urls import WebhookUrl
@@ -40,6 +50,7 @@ class Receivers(WebhookClient):
     def __init__(self) -> None:
         super().__init__()
         self.accepted: list[str] = []
+        self.bodies: list[bytes] = []
         self.tries: list[str] = []
         self.failing: dict[str, DecubeError] = {}
 
@@ -48,7 +59,8 @@ class Receivers(WebhookClient):
         self.tries.append(target.host)
         if target.host in self.failing:
             raise self.failing[target.host]
-        self.accepted.append(f"{target.host} {headers['webhook-id'][-3:]}")
+        self.accepted.append(f"{target.host} {headers.get('webhook-id', '')[-3:]}")
+        self.bodies.append(body)
 
 
 class Scene:
@@ -62,6 +74,10 @@ class Scene:
         """End a run: in the product, this is one transaction with the run itself."""
         self.runs[run.metadata.name] = run
         await self.store.txn(Txn(success=outbox_writes(run)))
+
+    async def update(self, run_id: str, transition: Callable[[Run], Run]) -> None:
+        storage = RunStorage(self.store, UnreadableRows())
+        self.runs[run_id] = await storage.update(RunUpdate(run_id, transition))
 
     @asynccontextmanager
     async def sender(self) -> AsyncIterator[None]:
@@ -198,6 +214,31 @@ async def test_an_approval_is_announced_while_it_waits(scene: Scene, *, is_decid
     async with scene.sender():
         await scene.wait_for_outbox(0)
     assert scene.receivers.tries == ([] if is_decided else ["a.test"])
+
+
+@pytest.mark.parametrize("lose", [partial(apply_executor_lost, reason=""), apply_executor_shutdown])
+@pytest.mark.parametrize("is_back", [False, True])
+async def test_people_are_told_of_a_kept_run_that_stays_lost(
+    scene: Scene, lose: Callable[..., Run], *, is_back: bool
+) -> None:
+    """It notified nobody, although it waited for a person."""
+    notify = (
+        Notification("slack", to="https://chat.test", when="failure"),
+        Notification("slack", to="https://success.test", when="success"),
+        to("program.test"),
+    )
+    (run_id,) = await queue(scene.store, task=Task(on_lost="keep"), notify=notify)
+    now = scene.clock.now()
+    await scene.update(run_id, partial(assign, executor="e1", session="s1", now=now))
+    await scene.update(run_id, partial(lose, session="s1", now=now))
+    assert (await scene.store.range(RangeRequest(range=OUTBOX_KEYS))).count == 1
+    async with scene.sender():
+        await wait_until_asleep(scene.clock)
+        if is_back:
+            await scene.update(run_id, partial(resume, session="s2"))
+        await scene.wait_for_outbox(0, step_s=60)
+    assert scene.receivers.tries == ([] if is_back else ["chat.test"])
+    assert all(f"decube jobs cancel {run_id}" in body.decode() for body in scene.receivers.bodies)
 
 
 async def test_a_failure_is_listed_without_secrets_until_its_receiver_works(scene: Scene) -> None:
