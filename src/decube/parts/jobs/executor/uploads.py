@@ -166,9 +166,10 @@ class LogUploader:
             self._back_off_uploads(error.message)
         else:
             self._retry_at_s = 0.0
-            self._backoff.reset()
             for (attempt, append), outcome in zip(appends.items(), outcomes, strict=True):
                 self._handle_upload_outcome(attempt, append, outcome)
+            if not self._retry_at_s:  # no log has to be retried
+                self._backoff.reset()
         finally:
             self._requests[kind] -= 1
             self._sending -= appends.keys()

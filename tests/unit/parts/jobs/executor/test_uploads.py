@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.errors import NotFound
 from decube.parts.jobs.executor.attempts import LocalAttempt
 from decube.parts.jobs.executor.uploads import LogUploader
@@ -83,8 +84,9 @@ async def test_an_urgent_result_waits_only_until_the_server_has_its_log() -> Non
 class PromotedServer:
     """Lacks the run until the executor has registered again."""
 
-    def __init__(self) -> None:
-        self.outcomes = [LogOutcome(0, code=NotFound.code, message="no such run"), LogOutcome(0)]
+    def __init__(self, rejections: int = 1) -> None:
+        rejection = LogOutcome(0, code=NotFound.code, message="no such run")
+        self.outcomes = [rejection] * rejections + [LogOutcome(0)]
 
     async def append_logs(self, _appends: Sequence[LogAppend]) -> list[LogOutcome]:
         return [self.outcomes.pop(0)]
@@ -101,3 +103,23 @@ async def test_a_log_waits_until_its_run_is_recreated(problem: str, *, is_droppe
     await asyncio.wait_for(done.get(), 20)
     running.cancel()
     assert attempt.log_problem == problem
+
+
+async def test_the_delay_grows_until_the_run_is_recreated(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Each response reset the backoff, also one that rejected the log."""
+    delays_s: list[float] = []
+
+    class RecordedBackoff(Backoff):
+        def next_delay_s(self) -> float:
+            delays_s.append(super().next_delay_s())
+            return delays_s[-1]
+
+    backoff = RecordedBackoff(BackoffPolicy(initial_s=0.001, jitter=0))
+    monkeypatch.setattr("decube.parts.jobs.executor.uploads.Backoff", lambda: backoff)
+    done: asyncio.Queue[LocalAttempt] = asyncio.Queue()
+    uploads = LogUploader(PromotedServer(3), lambda _: None, done.put_nowait)  # type: ignore[arg-type]
+    running = asyncio.create_task(uploads.run())
+    uploads.changed(ended_attempt(1))
+    await done.get()
+    running.cancel()
+    assert (delays_s, backoff.failures) == ([0.001, 0.002, 0.004], 0)
