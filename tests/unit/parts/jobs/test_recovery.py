@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 import pytest
+from structlog.testing import capture_logs
 from tests.support.jobs.executors import FakeExecutor, dispatching, no_environment, outdated
 from tests.support.jobs.queued_runs import queue
 from tests.support.jobs.workflows import PlannedRun, step, workflow
@@ -118,7 +119,9 @@ async def test_a_run_that_no_executor_knows_is_lost_and_not_retried() -> None:
             await executor.work()
         rows = RunStorage(store, UnreadableRows())
         dispatcher.sessions.lease_s = 0
-        await dispatcher.handle_lost_executors()
+        with capture_logs() as logs:
+            await dispatcher.handle_lost_executors()
+        assert [(log["event"], log["runs"]) for log in logs] == [("an executor was lost", 1)]
         status = (await rows.get(run_id)).status
         assert (status.state, bool(status.finished_at)) == ("LOST", True)
 
@@ -133,7 +136,9 @@ async def test_a_run_is_not_lost_while_its_cache_lacks_the_rollback() -> None:
         await roll_back(store)
         await dispatcher.runs.wait_until((await store.status()).revision)
         await dispatcher.sessions.cache.wait_until((await store.status()).revision)
-        await lagging.handle_lost_executors()
+        with capture_logs() as logs:
+            await lagging.handle_lost_executors()
+        assert not logs, "the executor was logged as lost, although its run was kept"
         assert (await RunStorage(store, UnreadableRows()).get(run_id)).status.state == "ASSIGNED"
 
 

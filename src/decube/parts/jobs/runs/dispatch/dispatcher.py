@@ -315,8 +315,10 @@ class Dispatcher:
             name = entries[0].view.status.executor
             if not await self.sessions.is_lost(name, session):
                 continue
-            await self._update_runs(entries, partial(self._apply_executor_lost, session=session))
-            _log.warning("an executor was lost", executor=name, runs=len(entries))
+            transition = partial(self._apply_executor_lost, session=session)
+            runs = await self._update_runs(entries, transition)
+            if lost := sum(run.status.state not in ("ASSIGNED", "RUNNING") for run in runs):
+                _log.warning("an executor was lost", executor=name, runs=lost)
 
     def _apply_executor_lost(self, run: Run, session: str) -> Run:
         # The cache of sessions can see a rollback before the cache of runs does.
@@ -332,10 +334,12 @@ class Dispatcher:
 
     async def _update_runs(
         self, entries: Sequence[Entry[RunSummary]], transition: Callable[[Run], Run]
-    ) -> None:
-        await self._storage.update_all(
+    ) -> list[Run]:
+        """Apply a transition to runs, and return those for which it has not failed."""
+        results = await self._storage.update_all(
             [(RunUpdate(run_id_of(entry), transition), entry.row) for entry in entries]
         )
+        return [result for result in results if not isinstance(result, DecubeError)]
 
     def forget(self) -> None:
         """Drop the in-memory state of finished runs and expired sessions."""
