@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 import yaml
-from tests.support.cli import Cli
+from tests.support.cli import Cli, InnerCli
 from tests.support.network.loopback_only import LoopbackOnly
 from tests.support.network.shell import shell
 from tests.support.orchestrator.server import Orchestrator
@@ -148,6 +148,16 @@ def test_the_api_can_listen_on_all_interfaces(server: Orchestrator) -> None:
     create = ("nodes", "token", "create", "--kubeconfig", str(server.kubeconfig))
     expected = f"--server {server.kubernetes_address} "
     wait_until(lambda: expected in Cli({})(*create).stdout, "the command has the address")
+
+
+def test_a_join_command_has_the_address_right_after_a_start(
+    server: Orchestrator, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """It had 127.0.0.1 until a controller had created the endpoints of the API."""
+    missing = "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices/missing"
+    monkeypatch.setattr("decube.cli.agent.nodes._API_ENDPOINT_SLICE_PATH", missing)
+    done = InnerCli({"DECUBE_ADDRESS": server.rest_address})("nodes", "token", "create")
+    assert f"--server {server.kubernetes_address} " in done.stdout, done.stderr
 
 
 @pytest.mark.slow  # a server of its own

@@ -8,7 +8,12 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 from decube.cli.arguments import parse_ttl_seconds
 from decube.cli.options import Output, Server
-from decube.cli.orchestrator.connection import MOUNT, connect, find_client_config
+from decube.cli.orchestrator.connection import (
+    MOUNT,
+    connect,
+    find_client_config,
+    kubeconfigs_from_environment,
+)
 from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import print_line, print_object
@@ -63,11 +68,13 @@ def create(
     client_config = find_client_config(connection, kubeconfig)
 
     destination = client_config.destination
-    # Agents use the API's own port, also if this command goes through the REST port.
-    if not server and destination.base.endswith(MOUNT):
+    used = Address(destination.host, destination.port or 443)
+    has_kubeconfig = kubeconfig is not None or kubeconfigs_from_environment(connection)
+    # Agents can use neither the REST port nor the loopback address of the owner's kubeconfig.
+    if not server and (
+        destination.base.endswith(MOUNT) or (used.is_loopback and not has_kubeconfig)
+    ):
         used = parse_address(connect(connection).address)
-    else:
-        used = Address(destination.host, destination.port or 443)
 
     async def request_token() -> tuple[dict[str, Any], str]:
         api = KubernetesClient(client_config)
