@@ -82,10 +82,10 @@ class ImageAndLogGarbageCollector:
         rotated = _rotate_log_file(file)
         try:
             await self._runtime.reopen_log(container_id)
-        except DecubeError:
+        except DecubeError as error:
+            _log.warning("cannot rotate a log", file=str(file), error=error.message)
             if not file.exists():  # noqa: ASYNC240 - a local file
                 rotated.rename(file)  # It would grow without a limit under its new name.
-            raise
 
     async def remove_images_under_disk_pressure(self) -> None:
         """Remove unused images under disk pressure, before any eviction. Raises `DecubeError`."""

@@ -40,9 +40,30 @@ async def test_a_log_keeps_its_name_if_the_runtime_cannot_reopen_it(tmp_path: Pa
     runtime.list_containers.return_value = [instance("a", labels={POD_UID_LABEL: "u"})]
     runtime.reopen_log.side_effect = Unavailable("restarting")
     collector = ImageAndLogGarbageCollector(runtime, Mock(log_root=tmp_path), ManualClock())
-    with pytest.raises(Unavailable):
-        await collector._rotate_logs()
+    await collector._rotate_logs()
     assert log.exists()
+
+
+async def test_a_log_that_cannot_be_reopened_delays_no_other_cleanup(tmp_path: Path) -> None:
+    """Each pass ended at that log, before the other logs and the images."""
+    for name in "ab":
+        log = tmp_path / f"default_web_u/{name}/0.log"
+        log.parent.mkdir(parents=True)
+        log.touch()
+        os.truncate(log, 11 * 2**20)
+    runtime, clock = AsyncMock(), ManualClock()
+    runtime.list_containers.return_value = [
+        instance(name, labels={POD_UID_LABEL: "u"}) for name in "ab"
+    ]
+    runtime.reopen_log.side_effect = [Unavailable("no space left on device"), None]
+    runtime.images.directory.return_value = tmp_path
+    runtime.images.all.return_value = []
+    collector = ImageAndLogGarbageCollector(runtime, Mock(log_root=tmp_path), clock)
+    one_pass = AsyncMock(side_effect=[None, EOFError])
+    with patch.object(clock, "sleep", one_pass), pytest.raises(EOFError):
+        await collector.run()
+    assert log.with_name("0.log.1").exists()
+    runtime.images.all.assert_awaited()
 
 
 async def test_images_go_in_the_order_of_their_last_use(tmp_path: Path) -> None:
