@@ -228,9 +228,7 @@ class CsiMounter:
             volume_context=spec.source.get("volumeAttributes", {}),
         )
         was_staged = self._may_be_staged(spec.record)
-        staging_path.parent.mkdir(mode=0o750, parents=True, exist_ok=True)
-        with suppress(FileExistsError):  # No `stat`: it hangs on a dead network filesystem.
-            staging_path.mkdir(mode=0o750)
+        _create_staging_directories(staging_path)
         try:
             await driver.node_stage_volume(request)
         except DecubeError as error:
@@ -298,14 +296,24 @@ class CsiMounter:
                 for user_uid, used in self._paths.read_volume_data_files()
             )
             if is_last and self._may_be_staged(record):
-                driver = self._drivers.get_client_or_raise(record.driver_name)
-                if STAGE_UNSTAGE_VOLUME in await driver.node_get_capabilities():
-                    await driver.node_unstage_volume(record.volume_handle, staging_path)
-                _remove_staging_directories(staging_path)
+                await self._unstage_volume(record)
             self._paths.remove_volume_data_file(uid, record)
             self._mounted_sizes.pop((uid, record.spec_vol_id), None)
         if record.attachment_id:
             await self._report_volumes_in_use()
+
+    async def _unstage_volume(self, record: CsiVolumeData) -> None:
+        driver = self._drivers.get_client_or_raise(record.driver_name)
+        staging_path = self._paths.staging_path(record)
+        if STAGE_UNSTAGE_VOLUME in await driver.node_get_capabilities():
+            try:
+                await driver.node_unstage_volume(record.volume_handle, staging_path)
+            except DecubeError:
+                # The driver may have removed the directory, which the retry looks for.
+                with suppress(OSError):
+                    _create_staging_directories(staging_path)
+                raise
+        _remove_staging_directories(staging_path)
 
     def _may_be_staged(self, record: CsiVolumeData) -> bool:
         path = self._paths.staging_path(record)
@@ -332,6 +340,12 @@ class CsiMounter:
 
 def _has_left_nothing_to_undo(error: DecubeError, path: Path) -> bool:
     return is_final_error(error) and not is_mount_point(path)
+
+
+def _create_staging_directories(staging_path: Path) -> None:
+    staging_path.parent.mkdir(mode=0o750, parents=True, exist_ok=True)
+    with suppress(FileExistsError):  # No `stat`: it hangs on a dead network filesystem.
+        staging_path.mkdir(mode=0o750)
 
 
 def _remove_staging_directories(staging_path: Path) -> None:

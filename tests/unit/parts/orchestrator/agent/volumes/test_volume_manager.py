@@ -263,6 +263,28 @@ async def test_a_rejected_block_volume_is_not_unstaged_beside_another(node: Node
     assert node.calls() == "Stage Publish Stage Unpublish Unstage"
 
 
+async def test_a_block_volume_is_unstaged_until_its_driver_succeeds(
+    node: Node, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Once the driver had removed the staging directory, the volume counted as unstaged."""
+
+    def remove_directory_and_fail(path: Path) -> None:
+        if path.parent.name == "staging":
+            path.rmdir()
+            raise OSError(errno.EBUSY, "cannot log out of the target")
+
+    node.add_claim("a", volumeMode="Block", csi={"driver": "disks", "volumeHandle": "a"})
+    pod = pod_with("a")
+    pod["spec"]["containers"] = [{"name": "main", "volumeDevices": [{"name": "v0"}]}]
+    await node.volumes.set_up(pod)
+    with monkeypatch.context() as faulty:
+        faulty.setattr(csi_driver, "_unmount", remove_directory_and_fail)
+        with pytest.raises(DecubeError, match="cannot log out"):
+            await node.volumes.tear_down(pod)
+    await node.volumes.tear_down(pod)
+    assert node.calls() == "Stage Publish Unpublish Unstage Unpublish Unstage"
+
+
 @pytest.mark.parametrize("field", ["volumeContext", "secrets"])
 async def test_a_volume_cannot_replace_the_tokens_of_its_pod(
     node: Node, field: str, monkeypatch: pytest.MonkeyPatch
