@@ -11,7 +11,7 @@ from decube.containers.cgroups import PodCgroup
 from decube.containers.features import RuntimeFeatures
 from decube.kit.errors import DecubeError, Internal, Unavailable
 from decube.parts.orchestrator.agent.pods.sandbox_backoff import SandboxBackoff
-from decube.parts.orchestrator.agent.pods.termination import stop_container
+from decube.parts.orchestrator.agent.pods.termination import pod_for_pre_stop_hooks, stop_container
 from decube.parts.orchestrator.agent.references import CACHE_REFRESH_S_MAX, PodConfigError
 from decube.parts.orchestrator.agent.runtime.cri_config import (
     ResolvedContainerEnvAndMounts,
@@ -102,6 +102,7 @@ class PodSyncer:
             message = f"Stopping container {name}: it {action.reason}"
             node.events.record_pod_event(pod, "Killing", message, container=name)
             grace_s = termination_grace_period_s(pod) if action.grace_s is None else action.grace_s
+            pod = pod_for_pre_stop_hooks(node, pod, pod_ips)
             await stop_container(node, pod, name, action.instance.id, grace_s)
         else:
             # Unmount now, so that other pods can use the volumes of a finished pod.

@@ -97,6 +97,11 @@ async def stop_container(
     await node.runtime.stop_container(container_id, max(grace_s_min, deadline_s - loop.time()))
 
 
+def pod_for_pre_stop_hooks(node: PodWorkerDependencies, pod: Pod, pod_ips: list[str]) -> Pod:
+    """Return a pod with the IPs of its sandbox, if they are known: its status may lag behind."""
+    return node.pod_with_ips_in_status(pod, pod_ips) if pod_ips else pod
+
+
 def deletion_grace_period_s(pod: Pod) -> float:
     """Return the seconds that the containers of a deleted pod have to stop.
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from dataclasses import replace
+from functools import partial
 from typing import TYPE_CHECKING
 from unittest.mock import AsyncMock, MagicMock
 
@@ -13,6 +14,7 @@ from tests.unit.parts.orchestrator.agent.runtime.test_plan import HEALTHY, NOW_N
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Unavailable
 from decube.kit.tasks import cancel_and_wait
+from decube.parts.orchestrator.agent.pods.context import PodWorkerDependencies
 from decube.parts.orchestrator.agent.pods.termination import PodKillRequest
 from decube.parts.orchestrator.agent.pods.worker import PodWorker
 from decube.parts.orchestrator.agent.runtime.cri_config import NodeConfig
@@ -150,6 +152,25 @@ async def test_pre_stop_runs_after_a_failed_post_start(lab: Lab) -> None:
     lab.instances.clear()
     await lab.run_until(lambda: lab.node.runtime.stop_container.called)
     lab.node.hooks.run_pre_stop_hook.assert_awaited_once()
+
+
+@pytest.mark.parametrize("cause", ["probe", "kill"])
+async def test_pre_stop_gets_the_pod_ip_before_the_status_has_it(lab: Lab, cause: str) -> None:
+    """An `httpGet` hook went to the node's loopback address, or to the pod's previous IP."""
+    node = lab.node
+    lab.container["lifecycle"] = {"preStop": {"httpGet": {"port": 80}}}
+    node.pod_with_ips_in_status = partial(PodWorkerDependencies.pod_with_ips_in_status, node)
+    node.runtime.sandbox_ips.return_value = ["10.240.0.5"]
+    node.patch_pod_status.side_effect = hang
+    await lab.run_until(lambda: node.patch_pod_status.called)
+    if cause == "probe":
+        node.prober.startup_and_liveness_result.return_value = HEALTHY._replace(failure="failed")
+        lab.worker.wake()
+    else:
+        lab.worker.kill(PodKillRequest("Evicted", ""))
+    await lab.run_until(lambda: node.hooks.run_pre_stop_hook.called)
+    pod = node.hooks.run_pre_stop_hook.call_args.args[0]
+    assert pod.get("status", {}).get("podIP") == "10.240.0.5"
 
 
 @pytest.mark.parametrize(("policy", "phase"), [("OnFailure", "Running"), ("Never", "Succeeded")])
