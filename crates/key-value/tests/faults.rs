@@ -82,9 +82,10 @@ async fn a_commit_without_any_response_is_unknown_and_a_later_read_decides() {
         let impatient = cluster.client(Duration::from_millis(500));
         let outcome = write(&impatient, "a", fault).await;
         assert!(matches!(outcome, Err(Error::Unknown { .. })), "{fault}: {outcome:?}");
-        cluster.control("clear");
-        // Waits until the lock of the writer that gave up has expired.
+        // Waits until the lock of the writer that gave up has expired. Until then, its last call
+        // could still arrive and commit, so the fault stays.
         assert_eq!(read(&cluster.client(TIMEOUT), "a").await.unwrap(), expected);
+        cluster.control("clear");
     }
 }
 

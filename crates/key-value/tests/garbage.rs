@@ -34,9 +34,9 @@ async fn commit_only_the_first_key(cluster: &StandIn, others: usize) -> Vec<Stri
     let keys: Vec<_> = ["own/a".to_owned()].into_iter().chain(others).collect();
     cluster.control(&format!("split {}", hex("own/m")));
     cluster.control("delay Commit 1 0");
-    cluster.control("refuse Commit 1000");
+    // The writer waits in this one call. If it retried, its last call could outlive the fault.
+    cluster.control("delay Commit 1 3600000");
     write(&cluster.client(Duration::from_secs(3)), &keys, "committed").await.unwrap();
-    cluster.control("clear");
     assert_eq!(cluster.control("locks"), (keys.len() - 1).to_string());
     keys
 }
