@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use http::header::{CONNECTION, COOKIE, EXPECT, HOST, TRANSFER_ENCODING, UPGRADE};
+use http::header::{CONNECTION, COOKIE, HOST, TRANSFER_ENCODING, UPGRADE};
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Method, Uri, Version};
 
@@ -58,9 +58,7 @@ impl Head {
 
     /// Whether the client sends the body only after `100 Continue`.
     pub(crate) fn expects_continue(&self) -> bool {
-        let is_continue =
-            |value: &HeaderValue| value.as_bytes().eq_ignore_ascii_case(b"100-continue");
-        self.version != Version::HTTP_10 && self.headers.get(EXPECT).is_some_and(is_continue)
+        self.version != Version::HTTP_10 && decube_http2::expects_continue(&self.headers)
     }
 }
 

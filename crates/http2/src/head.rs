@@ -4,7 +4,7 @@
 //! clients send values such as `#initially=[http://a:2379]`, `a:1,b:2` or the path of a socket.
 
 use bytes::Bytes;
-use http::header::{CONTENT_LENGTH, HOST, TE};
+use http::header::{CONTENT_LENGTH, EXPECT, HOST, TE};
 use http::uri::PathAndQuery;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Version};
 
@@ -101,6 +101,12 @@ pub(crate) fn content_length(headers: &HeaderMap) -> Result<Option<u64>, Invalid
         return Err(InvalidHead::Malformed);
     }
     first.to_str().map_err(malformed)?.parse().map(Some).map_err(malformed)
+}
+
+/// Whether the client sends the body only after `100 Continue`.
+#[must_use]
+pub fn expects_continue(headers: &HeaderMap) -> bool {
+    headers.get(EXPECT).is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"100-continue"))
 }
 
 /// Whether a header belongs to an HTTP/1.1 connection, and so not to HTTP/2.

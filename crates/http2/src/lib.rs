@@ -32,9 +32,9 @@ mod stream;
 mod streams;
 
 pub use connection::Server;
-pub use head::percent_encode_target;
+pub use head::{expects_continue, percent_encode_target};
 pub use incoming::{Incoming, StreamReset};
 pub use limits::{KeepAlive, Limits};
-pub use reader::PREFACE;
+pub use pings::BDP_PING;
 pub use send_buffer::SendBuffer;
 pub use stream::{Head, Part, Responder};

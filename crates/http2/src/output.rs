@@ -55,12 +55,12 @@ impl Output {
 
     /// Whether responses may add data. Other frames are always added.
     pub(crate) fn has_room(&self) -> bool {
-        self.buffer.len() < UNSENT_BYTES_MAX
+        self.buffer.bytes().len() < UNSENT_BYTES_MAX
     }
 
     /// Whether the client provokes frames that it does not read, so that we must stop reading too.
     pub(crate) fn is_congested(&self) -> bool {
-        self.buffer.len() >= 2 * UNSENT_BYTES_MAX
+        self.buffer.bytes().len() >= 2 * UNSENT_BYTES_MAX
     }
 
     /// Wraps around.

@@ -10,7 +10,7 @@ use crate::limits::{KeepAlive, Limits};
 use crate::output::Output;
 
 /// With this ping, gRPC for Go estimates the bandwidth-delay product (BDP) to size its windows.
-const BDP_PING: PingPayload = [2, 4, 16, 16, 9, 14, 7, 7];
+pub const BDP_PING: PingPayload = [2, 4, 16, 16, 9, 14, 7, 7];
 
 /// A client sends a BDP ping with a write of its own whenever it receives data, unless the last is
 /// unacknowledged. So the acknowledgement waits for this time, or until the responses since the

@@ -13,7 +13,7 @@ use crate::frame::{ConnectionError, ErrorCode, Frame, HEAD_BYTES, StreamId, prot
 use crate::limits::Limits;
 
 /// The first bytes of every client (RFC 9113, section 3.4).
-pub const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
 /// Headers may exceed their limit by this much, or by half, and still get a response.
 const HEADER_EXCESS_BYTES_MIN: usize = 64 << 10;

@@ -6,11 +6,9 @@
 use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
-use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
 use tokio::io::AsyncWrite;
-use tokio::time::{Sleep, sleep};
 
 /// Above this, writes wait for the peer.
 pub(crate) const UNSENT_BYTES_MAX: usize = 64 << 10;
@@ -18,23 +16,16 @@ pub(crate) const UNSENT_BYTES_MAX: usize = 64 << 10;
 /// Enough for a few small messages, so that the buffer rarely grows.
 const INITIAL_BYTES: usize = 4 << 10;
 
-/// Acknowledges the ping with which gRPC for Go estimates the bandwidth-delay product (BDP). It sends
-/// one whenever it receives data, so these would be half of the writes of a connection.
-const BDP_PING_ACK: &[u8] = b"\0\0\x08\x06\x01\0\0\0\0\x02\x04\x10\x10\x09\x0e\x07\x07";
-
-/// How long that acknowledgement waits for other frames. No call depends on it.
-const BDP_PING_ACK_DELAY: Duration = Duration::from_millis(20);
-
 /// The unsent bytes of a connection.
 #[derive(Default)]
 pub struct SendBuffer {
     unsent: BytesMut,
-    ack_timer: Option<Pin<Box<Sleep>>>,
 }
 
 impl SendBuffer {
-    pub(crate) fn len(&self) -> usize {
-        self.unsent.len()
+    #[must_use]
+    pub fn bytes(&self) -> &[u8] {
+        &self.unsent
     }
 
     /// The buffer, to append to it.
@@ -85,53 +76,13 @@ impl SendBuffer {
         // TLS may still hold a part of the written bytes.
         Pin::new(socket).poll_flush(context)
     }
-
-    /// Like [`Self::poll_send`], but the acknowledgement of a BDP ping waits for other frames.
-    pub fn poll_send_with_delayed_ack(
-        &mut self,
-        socket: &mut (impl AsyncWrite + Unpin),
-        context: &mut Context<'_>,
-    ) -> Poll<io::Result<()>> {
-        if self.unsent == BDP_PING_ACK {
-            ready!(Pin::new(&mut *socket).poll_flush(context))?;
-            let timer = self.ack_timer.get_or_insert_with(|| Box::pin(sleep(BDP_PING_ACK_DELAY)));
-            ready!(timer.as_mut().poll(context));
-        }
-        self.poll_send(socket, context)
-    }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::future::poll_fn;
     use std::task::Waker;
 
-    use tokio::time::Instant;
-
     use super::*;
-
-    const KEEPALIVE_PING_ACK: &[u8] = b"\0\0\x08\x06\x01\0\0\0\0\0\0\0\0\0\0\0\0";
-    const DATA: &[u8] = b"\0\0\x01\0\x01\0\0\0\x01x";
-
-    /// Polls after each frame, and returns how long it takes until all are sent.
-    async fn delay_of(frames: &[&[u8]]) -> Duration {
-        let (mut buffer, mut socket, begun) = (SendBuffer::default(), Vec::new(), Instant::now());
-        for frame in frames {
-            buffer.push(frame);
-            let context = &mut Context::from_waker(Waker::noop());
-            let _ = buffer.poll_send_with_delayed_ack(&mut socket, context);
-        }
-        poll_fn(|context| buffer.poll_send_with_delayed_ack(&mut socket, context)).await.unwrap();
-        assert_eq!(socket, frames.concat());
-        begun.elapsed()
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn only_a_lone_bdp_ping_ack_is_delayed() {
-        assert_eq!(delay_of(&[DATA, BDP_PING_ACK]).await, BDP_PING_ACK_DELAY);
-        assert_eq!(delay_of(&[BDP_PING_ACK, DATA]).await, Duration::ZERO);
-        assert_eq!(delay_of(&[KEEPALIVE_PING_ACK]).await, Duration::ZERO);
-    }
 
     #[test]
     fn writes_reach_the_socket_only_when_the_buffer_is_full() {

@@ -8,12 +8,11 @@ use std::mem;
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::header::EXPECT;
 use http::{Method, Request};
 use tokio::time::Instant;
 
 use crate::frame::{ConnectionError, ErrorCode, StreamId, WINDOW_BYTES_MAX, protocol_error};
-use crate::head::content_length;
+use crate::head::{content_length, expects_continue};
 use crate::incoming::{Incoming, Shared};
 use crate::limits::Limits;
 use crate::output::Output;
@@ -89,9 +88,7 @@ impl<R: Responder> Streams<R> {
         if self.open.len() >= limits.streams_max as usize {
             return Err(ErrorCode::RefusedStream);
         }
-        let expectation = head.headers().get(EXPECT).map(http::HeaderValue::as_bytes);
-        let expects_continue =
-            expectation.is_some_and(|it| it.eq_ignore_ascii_case(b"100-continue"));
+        let expects_continue = expects_continue(head.headers());
         let window = limits.stream_window_bytes as usize;
         let (shared, body) = Shared::new(id, Arc::clone(&self.signals), window, expects_continue);
         if is_complete {

@@ -1,5 +1,4 @@
-//! A small gRPC implementation for frequent calls, without a task or an additional buffer
-//! per call.
+//! A small gRPC implementation for frequent calls, without a task or a buffer per call.
 
 mod body;
 mod chunked;

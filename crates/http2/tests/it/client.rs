@@ -3,11 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use decube_http2::{Limits, PREFACE, Server};
+use decube_http2::{Limits, Server};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio::time::timeout;
 
 use crate::served::{Served, TIMEOUT};
+
+pub(crate) const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
 pub(crate) const DATA: u8 = 0;
 pub(crate) const HEADERS: u8 = 1;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use decube_http2::{Limits, PREFACE, Server};
+use decube_http2::{Limits, Server};
 use h2::client::{Builder, SendRequest};
 use http::{HeaderMap, HeaderName, Request};
 use proptest::collection::vec;
@@ -13,7 +13,7 @@ use tokio::io::{AsyncWriteExt, copy, sink, split};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use crate::client::{SETTINGS, block, frame};
+use crate::client::{PREFACE, SETTINGS, block, frame};
 use crate::served::{Served, TIMEOUT, limits};
 
 #[derive(Clone, Debug)]

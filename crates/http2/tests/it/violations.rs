@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use decube_http2::{PREFACE, Server};
+use decube_http2::Server;
 
 use crate::client::Received::{Closed, GoAway, Headers, Reset};
 use crate::client::*;
