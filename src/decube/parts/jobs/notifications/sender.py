@@ -134,6 +134,8 @@ class NotificationSender:
         """For each outbox key with a stored failure, the `_recoveries` of its receiver then."""
         self._recoveries: dict[bytes, int] = {}
         """How often each failure key was deleted. Until it is again, retries write nothing."""
+        self._logged: dict[str, str] = {}
+        """For each destination, the logged reason why its notifications wait."""
         self._is_leader = is_leader
         self.dropped = 0
         """The number of notifications that this server has given up."""
@@ -159,6 +161,7 @@ class NotificationSender:
     def _create_outbox_cache(self) -> Cache[OutboxItem]:
         self._reported.clear()
         self._recoveries.clear()
+        self._logged.clear()
         self._outbox = Cache(self._store, OUTBOX_KEYS, view=_decode_outbox_key, clock=self._clock)
         return self._outbox
 
@@ -190,8 +193,10 @@ class NotificationSender:
     ) -> float | None:
         """Try to deliver a notification, and delete it unless it is to be retried."""
         key = failure_key(run.spec.job, entry.view.receiver)
+        destination = _destination_of(run, receiver)
         error, wait_s = await self._deliver_with_backoff(entry.view.id, run, receiver, awaited)
         if error is None:
+            self._logged.pop(destination, None)
             await self._delete_notification(entry.row, Delete(KeyRange(key)))
             # The callback URLs of a job share a key, so those that still fail must store it again.
             if key in self._recoveries:
@@ -215,7 +220,9 @@ class NotificationSender:
         recoveries = self._recoveries.setdefault(key, 0)
         if self._reported.get(entry.row.key) != recoveries:
             self._reported[entry.row.key] = recoveries
-            log.info("a notification waits for its receiver")
+            if self._logged.get(destination) != error.message:
+                self._logged[destination] = error.message
+                log.info("a notification waits for its receiver")
             await self._store_failure(key, failure)
         return wait_s
 
@@ -270,6 +277,7 @@ class NotificationSender:
         self._reported.pop(row.key, None)
         if not self._reported:
             self._recoveries.clear()
+            self._logged.clear()
 
 
 def _redacted_reason(error: DecubeError, receiver: Notification) -> str:

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 from msgspec.structs import replace
+from structlog.testing import capture_logs
 from tests.support.jobs.queued_runs import queue
 from tests.support.jobs.workflows import PlannedRun, release
 from tests.support.store.backends import embedded
@@ -168,6 +169,25 @@ async def test_a_failing_receiver_is_tested_with_one_notification_at_a_time(scen
         scene.receivers.failing.clear()
         await scene.wait_for_outbox(0, step_s=60)
     assert len(scene.receivers.accepted) == 201
+
+
+@pytest.mark.parametrize("error", [Unavailable("it is down"), ReceiverUnavailable("it is busy")])
+async def test_each_outage_of_a_destination_is_logged_once(
+    scene: Scene, error: DecubeError
+) -> None:
+    """Each waiting notification had its own line."""
+    scene.receivers.failing["other.test"] = Unavailable("it stays down")
+    await scene.end(ended_run(1, notify=(to("other.test"),)))
+    with capture_logs() as logs:
+        async with scene.sender():
+            for first in (10, 20):
+                scene.receivers.failing["down.test"] = error
+                for number in range(first, first + 3):
+                    await scene.end(ended_run(number, notify=(to("down.test"), to("up.test"))))
+                    await scene.wait_for_outbox(number - first + 2)
+                del scene.receivers.failing["down.test"]
+                await scene.wait_for_outbox(1, step_s=60)
+    assert [log.get("reason") for log in logs].count(error.message) == 2
 
 
 async def test_a_url_that_is_rejected_does_not_delay_others_at_its_host(scene: Scene) -> None:
