@@ -211,6 +211,7 @@ def test_a_file_takes_over_from_kubectl_and_from_commands(
     (container,) = deployment["spec"]["template"]["spec"]["containers"]
     assert (settings["data"], deployment["spec"]["replicas"]) == ({"other": "80"}, 2)
     assert (container["image"], "ports" in container) == ("taken:2", False)
+    assert "resourceVersion" not in str(settings["metadata"]["annotations"])
     assert server.kubectl("diff", "-f", "-", given=second) == ""
     server.kubectl("delete", "-f", "-", given=second)
 
@@ -218,8 +219,8 @@ def test_a_file_takes_over_from_kubectl_and_from_commands(
 def test_a_concurrent_write_is_no_difference(
     cli: InnerCli, server: Orchestrator, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A controller's write between the read and the dry run appeared as a change of the file."""
-    text = "{apiVersion: v1, kind: ConfigMap, metadata: {name: busy}}"
+    """A controller's write between the read and the apply appeared as a change of the file."""
+    text = "{apiVersion: v1, kind: ConfigMap, metadata: {name: busy}, data: {a: old}}"
     assert cli("apply", "-f", "-", typed=text).returncode == 0
     read, annotations = apply.get_or_none, []
 
@@ -232,10 +233,37 @@ def test_a_concurrent_write_is_no_difference(
     monkeypatch.setattr(apply, "get_or_none", read_before_a_write)
     annotations += ["a=1", "b=2"]
     diff = cli("diff", "-f", "-", typed=text)
-    assert (diff.returncode, diff.stdout) == (0, "")
+    assert (diff.returncode, diff.stdout, diff.stderr) == (0, "", "")
     annotations += ["c=3"]
     assert "unchanged" in cli("apply", "--dry-run", "-f", "-", typed=text).stdout
+    annotations += ["d=4"]
+    assert cli("apply", "-f", "-", typed=text).stdout == "configmap/busy unchanged\n"
     assert not annotations
+
+    annotations += [f"key{number}=5" for number in range(6)]
+    assert "configmap/busy keeps changing" in cli("diff", "-f", "-", typed=text).stderr
+    annotations += [f"key{number}=6" for number in range(6, 12)]
+    changed = cli("apply", "-f", "-", typed=text.replace("old", "new"))
+    assert changed.stdout == "configmap/busy configured\n"
+    assert server.kubectl("get", "cm/busy", "-o", "jsonpath={.data.a}") == "new"
+
+
+def test_an_object_that_is_deleted_during_an_apply_is_created_again(
+    cli: InnerCli, server: Orchestrator, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    text = "{apiVersion: v1, kind: ConfigMap, metadata: {name: deleted}}"
+    assert cli("apply", "-f", "-", typed=text).returncode == 0
+    read = apply.get_or_none
+
+    async def read_before_a_deletion(api: KubernetesClient, path: str) -> object:
+        current = await read(api, path)
+        server.kubectl("delete", "cm/deleted", "--ignore-not-found")
+        return current
+
+    monkeypatch.setattr(apply, "get_or_none", read_before_a_deletion)
+    applied = cli("apply", "-f", "-", typed=text)
+    assert applied.returncode == 0, applied.stderr
+    server.kubectl("get", "cm/deleted")
 
 
 def test_changes_are_printed_while_they_happen(cli: InnerCli) -> None:

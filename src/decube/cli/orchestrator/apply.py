@@ -1,6 +1,7 @@
 """`decube apply` and `decube diff`: server-side apply of manifests and jobs, and its dry run."""
 
 import difflib
+from contextlib import suppress
 from typing import TYPE_CHECKING, Annotated, Any, Final, cast
 from urllib.parse import urlencode
 
@@ -16,7 +17,7 @@ from decube.cli.orchestrator.manifests import (
 from decube.cli.orchestrator.options import Cluster, Session
 from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.diffs import color_diff_line
-from decube.cli.terminal.errors import report_error
+from decube.cli.terminal.errors import report, report_error
 from decube.cli.terminal.output import as_yaml, print_line, print_object
 from decube.kit.errors import Conflict, DecubeError, NotFound, Unavailable
 
@@ -28,7 +29,7 @@ app = App(name="apply")
 _APPLY_PATCH: Final = "application/apply-patch+yaml"
 _ESTABLISHED_S_MAX: Final = 10
 _POLL_S: Final = 0.05
-_DRY_RUNS_MAX: Final = 5
+_CONDITIONAL_APPLIES_MAX: Final = 5
 FIELD_MANAGER: Final = "decube"
 DryRun = Annotated[
     bool, Parameter(negative=(), help="The server checks everything, and changes nothing.")
@@ -156,14 +157,33 @@ async def read_and_apply(
 ) -> "tuple[Object | None, Object]":
     """Return an object before and after an apply.
 
-    As in `kubectl diff`, a dry run is repeated if another write came between the two.
+    As in `kubectl diff`, the apply requires the version that was read, so that no other write is
+    taken for its effect. The last attempt is unconditional.
     """
-    for _ in range(_DRY_RUNS_MAX):
-        current = await get_or_none(api, manifest.path)
-        applied = await apply_manifest(api, manifest, force=force, dry_run=dry_run)
-        if not dry_run or _resource_version(current) == _resource_version(applied):
+    current = await get_or_none(api, manifest.path)
+    for _ in range(_CONDITIONAL_APPLIES_MAX):
+        # The server would store the condition in the annotation of `kubectl apply`.
+        if current is None or (not dry_run and _has_last_applied(current, manifest.obj)):
             break
-    return current, applied
+        version = _resource_version(current)
+        metadata = {"resourceVersion": version, **manifest.obj["metadata"]}
+        conditional = manifest._replace(obj={**manifest.obj, "metadata": metadata})
+        with suppress(Conflict):
+            return current, await apply_manifest(api, conditional, force=force, dry_run=dry_run)
+        current = await get_or_none(api, manifest.path)
+        if _resource_version(current) == version:
+            break  # the conflict has another cause, which the last attempt raises
+    else:
+        report(f"warning: {manifest.reference} keeps changing: the result may show other writes")
+    return current, await apply_manifest(api, manifest, force=force, dry_run=dry_run)
+
+
+def _has_last_applied(*objects: "Object") -> bool:
+    from decube.parts.orchestrator.model.metadata import LAST_APPLIED_ANNOTATION
+
+    return any(
+        LAST_APPLIED_ANNOTATION in (obj["metadata"].get("annotations") or ()) for obj in objects
+    )
 
 
 def _resource_version(obj: "Object | None") -> str:
