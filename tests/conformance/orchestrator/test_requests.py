@@ -199,3 +199,12 @@ async def test_a_patch_cannot_remove_all_metadata(real: RealApiServer, own: OwnA
     patched = Request("PATCH", f"{MAPS}/labeled", {"metadata": None}, MERGE)
     assert (await own.send(created)).status == real.send(created).status == 201
     assert await own.send(patched) == real.send(patched)
+
+
+async def test_a_patch_cannot_remove_the_name(real: RealApiServer, own: OwnApi) -> None:
+    """A JSON patch that added `/metadata` with only a label removed the finalizers and owners."""
+    created = Request("POST", MAPS, {"metadata": {"name": "named", "finalizers": ["a.io/b"]}})
+    patch = [{"op": "add", "path": "/metadata", "value": {"labels": {"a": "b"}}}]
+    patched = Request("PATCH", f"{MAPS}/named", patch, "application/json-patch+json")
+    assert (await own.send(created)).status == real.send(created).status == 201
+    assert await own.send(patched) == real.send(patched)

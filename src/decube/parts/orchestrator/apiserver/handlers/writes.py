@@ -120,7 +120,9 @@ class WriteHandler:
         def patch_object(obj: Object) -> Object:
             patched = patcher(obj)
             if isinstance(patched, dict):  # The registry rejects other results.
-                if not patched.get("metadata"):  # It would lose its finalizers and owners.
+                metadata = patched.get("metadata")
+                # A patch that replaces all metadata by mistake would drop finalizers and owners.
+                if not isinstance(metadata, dict) or not metadata.get("name"):
                     raise bad_request(
                         f"the name of the object ({target.name} based on URL) was undeterminable: "
                         "name must be provided"
