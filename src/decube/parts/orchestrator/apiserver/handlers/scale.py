@@ -103,7 +103,9 @@ class ScaleHandler:
         if (sent.get("apiVersion"), sent.get("kind")) != ("autoscaling/v1", "Scale"):
             message = f"invalid object type: {sent.get('apiVersion')}, Kind={sent.get('kind')}"
             raise bad_request(message)
-        scale = decode_request_object(_scale_subresource_kind(kind), sent, options)
+        scale_kind = _scale_subresource_kind(kind)
+        scale = decode_request_object(scale_kind, sent, options)
+        ensure_name_and_namespace_match_url(scale_kind, scale, *target.key)
         metadata = {"namespace": target.namespace, "name": target.name}
         # Permission to scale does not cover the parent's labels, finalizers or owners.
         for precondition in scale["metadata"].keys() & {"uid", "resourceVersion"}:

@@ -149,6 +149,14 @@ async def test_an_applied_scale_changes_only_the_replicas(api: OwnApi) -> None:
     assert (item["spec"]["replicas"], item["metadata"]["annotations"]) == (2, annotations)
 
 
+async def test_an_applied_scale_of_another_object_is_rejected(api: OwnApi) -> None:
+    """It scaled the object in the URL."""
+    await create_replica_set(api)
+    scale = {**SCALE, "metadata": {"name": "other"}, "spec": {"replicas": 0}}
+    request = Request("PATCH", f"{SETS}/s/scale?fieldManager=one&force=true", scale, APPLY)
+    assert (await api.send(request)).status == 400
+
+
 async def test_an_applied_scale_without_replicas_is_zero(api: OwnApi) -> None:
     """It was the default of a Deployment."""
     await create_replica_set(api)
