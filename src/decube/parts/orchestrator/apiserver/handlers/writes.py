@@ -137,10 +137,9 @@ class WriteHandler:
         self, target: ResourceRequest, request: ApiRequest, options: WriteOptions
     ) -> Response:
         obj = await _decode_object(request, options)
+        ensure_name_and_namespace_match_url(target.kind, obj, *target.key)
         # The legacy `bindings` resource names the pod only in the body.
-        pod = target.name or obj.get("metadata", {}).get("name", "")
-        ensure_name_and_namespace_match_url(target.kind, obj, target.namespace, pod)
-        options.created_name = pod
+        pod = options.created_name = str(obj["metadata"].get("name") or "")
         obj = await self._registry.admit_subresource_create(target.kind, obj, options)
         await self._registry.bind_pod_to_node(
             (target.namespace, pod), cast("Binding", obj), options

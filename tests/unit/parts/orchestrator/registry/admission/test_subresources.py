@@ -125,6 +125,12 @@ async def test_a_body_with_wrong_types_is_rejected(api: OwnApi, path: str) -> No
     assert (await api.send(Request("POST", f"{DEFAULT}/{path}", body))).status == 400
 
 
+async def test_a_binding_whose_metadata_is_no_object_is_rejected(api: OwnApi) -> None:
+    """The legacy resource responded with a 500."""
+    body = {"metadata": "a", "target": {"name": "one"}}
+    assert (await api.send(Request("POST", f"{DEFAULT}/bindings", body))).status == 400
+
+
 async def test_a_mutation_cannot_change_the_kind_of_a_token_request(api: OwnApi) -> None:
     """The result was decoded as a ServiceAccount, and the request failed with a 500."""
     await add_mutation(api, "serviceaccounts/token", "/kind", "'ServiceAccount'")
