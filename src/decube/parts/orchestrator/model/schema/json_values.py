@@ -1,11 +1,14 @@
 """Operations on JSON that need no schema."""
 
+from typing import Final
+
 import msgspec
 
 from decube._native import deep_copy, join_list_items
 
-__all__ = ["deep_copy", "join_list_items", "json_equal"]
+__all__ = ["deep_copy", "join_list_items", "json_equal", "whole_float_as_int"]
 
+_INT64: Final = 1 << 63
 _encode = msgspec.json.Encoder(order="sorted").encode
 
 
@@ -20,3 +23,10 @@ def json_equal(left: object, right: object) -> bool:
     if isinstance(left, list) and isinstance(right, list):
         return all(map(json_equal, left, right))
     return isinstance(left, bool) == isinstance(right, bool)
+
+
+def whole_float_as_int(value: object) -> object:
+    """Return 2 for 2.0, as Go writes it. Floats beyond int64 and other values are kept."""
+    if type(value) is float and value.is_integer() and -_INT64 <= value < _INT64:
+        return int(value)
+    return value

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.service import Registry
 
-TEXT = {"type": "string"}
+TEXT, INTEGER = {"type": "string"}, {"type": "integer"}
 PRESERVE = {"x-kubernetes-preserve-unknown-fields": True}
 EMBEDDED = {"x-kubernetes-embedded-resource": True}
 
@@ -68,6 +68,22 @@ async def test_valid_values_are_kept(registry: Registry, schema: Object, spec: o
 async def test_an_integer_is_stored_without_a_fraction(registry: Registry) -> None:
     """Go clients could not decode a list with such an object."""
     assert json.dumps((await apply(registry, {"type": "integer"}, {"spec": 2.0}))["spec"]) == "2"
+
+
+async def test_a_number_beyond_64_bits_stays_a_float(registry: Registry) -> None:
+    """It was stored as an integer with 301 digits."""
+    assert json.dumps((await apply(registry, PRESERVE, {"spec": 1e300}))["spec"]) == "1e+300"
+
+
+@pytest.mark.parametrize("list_type", ["set", "map"])
+async def test_a_whole_float_identifies_the_same_item(registry: Registry, list_type: str) -> None:
+    """The same apply failed the second time for a duplicate, and the item was never pruned."""
+    schema: Object = {"type": "array", "x-kubernetes-list-type": list_type, "items": INTEGER}
+    if list_type == "map":
+        schema |= {"x-kubernetes-list-map-keys": ["port"], "items": struct(port=INTEGER)}
+    for port in (80.0, 80.0, 443):
+        spec = [{"port": port} if list_type == "map" else port]
+        assert (await apply(registry, schema, {"spec": spec}))["spec"] == spec
 
 
 @pytest.mark.parametrize(

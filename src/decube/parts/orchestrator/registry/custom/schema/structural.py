@@ -15,6 +15,7 @@ from decube.parts.orchestrator.model.schema.decoder import (
     UnknownFieldCollector,
     normalize_json_as_go_struct,
 )
+from decube.parts.orchestrator.model.schema.json_values import whole_float_as_int
 from decube.parts.orchestrator.model.schema.types import META
 from decube.parts.orchestrator.registry.patches.managed.shapes import (
     ATOMIC,
@@ -180,7 +181,7 @@ class _PrunerAndDefaulter:
                 return self.prune_and_default_resource(value, schema)
             return self._prune_and_default_fields(value, schema)
         if type(value) is float and schema is not None and schema.source.get("type") != "number":
-            return int(value) if value.is_integer() else value  # Go cannot decode 2.0 as an integer
+            return whole_float_as_int(value)  # Go cannot decode 2.0 as an integer
         return self._prune_and_default_items(value, schema) if type(value) is list else value
 
     def _prune_and_default_items(

@@ -19,6 +19,7 @@ import msgspec
 
 from decube.kit.documents.json_reader import decode_json
 from decube.kit.documents.limits import shorten_for_message
+from decube.parts.orchestrator.model.schema.json_values import whole_float_as_int
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -125,7 +126,10 @@ def encode_json_like_go(value: object) -> str:
 
 def list_item_path_element(prefix: str, value: object) -> str:
     """Return the `FieldsV1` key for a list item: `k:` with its keys, or `v:` with its value."""
-    return f"{prefix}:{encode_json_like_go(value)}"
+    # An applied 80.0 must find the item that was stored with 80.
+    if isinstance(value, dict):
+        value = {name: whole_float_as_int(key) for name, key in value.items()}
+    return f"{prefix}:{encode_json_like_go(whole_float_as_int(value))}"
 
 
 def normalize_fields_v1(fields: FieldSet, depth: int = 0) -> FieldSet:
