@@ -1,6 +1,6 @@
 //! The Watch service.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use decube_etcd_api::wire::etcdserverpb::watch_create_request::FilterType;
 use decube_etcd_api::wire::etcdserverpb::watch_request::RequestUnion;
@@ -255,13 +255,16 @@ async fn events_for_many_watchers_of_a_busy_key_are_combined() {
         }
         (received, messages)
     });
+    let begun = Instant::now();
     for _ in 0..PUTS {
         served.put("a", "value").await;
     }
     let (received, messages) = within("all events", reading).await.expect("no panic");
     assert!(received.iter().all(|revisions| revisions.iter().copied().eq(2..2 + PUTS)));
-    // A single client puts one value at a time, so events only join because the stream pauses.
-    assert!(messages < WATCHERS * 100, "{messages}");
+    // A single client puts one value at a time, so events only join because the stream pauses:
+    // for 20 ms after a message to each watcher. On a slow machine, fewer join.
+    let rounds_max = usize::try_from(begun.elapsed().as_millis() / 20 + 3).expect("small");
+    assert!(messages <= WATCHERS * rounds_max, "{messages} messages in {rounds_max} rounds");
 }
 
 #[tokio::test]
