@@ -116,7 +116,9 @@ class Registry:
         self._clock = clock
         event_leases = EventTtlLeaseManager(store, clock)
         self._admission = AdmissionChain(listers, guard or OpenGuard(), disabled_plugins)
-        quotas = QuotaEnforcer(None if "ResourceQuota" in disabled_plugins else listers, clock)
+        quotas = QuotaEnforcer(
+            None if "ResourceQuota" in disabled_plugins else listers, clock, is_store_remote
+        )
         retrier = ConflictRetrier(clock)
         self._deleter = ObjectDeleter(store, clock, retrier, self._converter)
         self._creator = ObjectCreator(

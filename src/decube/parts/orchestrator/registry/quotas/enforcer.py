@@ -2,17 +2,12 @@
 
 An update is charged only for its increase; the quota controller accounts for decreases. The
 transaction requires each quota to be unchanged, so two servers cannot both use the remainder.
-Within one server, the writes that the quotas of a namespace may limit are serialized.
 """
 
 from __future__ import annotations
 
-import asyncio
-from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, Final, NamedTuple
 from weakref import WeakValueDictionary
-
-import msgspec
 
 from decube.kit.offload import offload
 from decube.parts.orchestrator.model.errors import forbidden
@@ -22,13 +17,7 @@ from decube.parts.orchestrator.model.kinds import (
     RESOURCE_QUOTAS,
     SERVICES,
 )
-from decube.parts.orchestrator.model.metadata import (
-    Object,
-    key_of,
-    name_of,
-    namespace_of,
-    with_metadata,
-)
+from decube.parts.orchestrator.model.metadata import Object, key_of, name_of, namespace_of
 from decube.parts.orchestrator.model.resource_lists import (
     ResourceList,
     add_resources,
@@ -48,18 +37,18 @@ from decube.parts.orchestrator.registry.quotas.evaluator import (
     quota_scopes_of_object,
     quota_usage_of_object,
 )
-from decube.parts.orchestrator.registry.storage.rows import encode_for_storage
-from decube.store.types import Put, Txn, TxnResult, has_revision
+from decube.parts.orchestrator.registry.quotas.write_queue import QuotaUpdate, QuotaWriteQueue
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Awaitable
+    from collections.abc import Awaitable, Callable
     from datetime import datetime
 
     from decube.kit.clock import Clock
-    from decube.parts.orchestrator.model.api import ObjectMeta, PodSpec, ResourceQuota
+    from decube.parts.orchestrator.model.api import PodSpec, ResourceQuota, ResourceQuotaStatus
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.registry.cache.listers import ObjectLister
     from decube.store.protocol import Store
+    from decube.store.types import Txn, TxnResult
 
 
 _QUOTAS: Final = (RESOURCE_QUOTAS,)
@@ -74,37 +63,16 @@ class _RequestedUsage(NamedTuple):
     old_scopes: ObjectScopes | None
 
 
-class _NamespaceQueue:
-    """The writes that wait for the quotas of one namespace. It exists only while there are any."""
-
-    def __init__(self) -> None:
-        self._lock = asyncio.Lock()
-        self.length = 0
-        self.charged: dict[str, ResourceQuota] = {}
-        """The quotas as these writes stored them, by name. The watch cache gets them later."""
-
-    @asynccontextmanager
-    async def turn(self) -> AsyncIterator[None]:
-        """Wait for the earlier writes, and keep later ones waiting."""
-        self.length += 1
-        try:
-            async with self._lock:
-                yield
-        finally:
-            self.length -= 1
-
-    def latest(self, cached: ResourceQuota) -> ResourceQuota:
-        """Return the newest known version of a quota from the watch cache."""
-        return max(cached, self.charged.get(name_of(cached), cached), key=_revision_of)
-
-
 class QuotaEnforcer:
     """Checks writes against quotas, like the ResourceQuota admission plugin."""
 
-    def __init__(self, listers: ObjectLister | None, clock: Clock) -> None:
+    def __init__(
+        self, listers: ObjectLister | None, clock: Clock, is_store_remote: Callable[[], bool]
+    ) -> None:
         self._listers = listers
         self._clock = clock
-        self._queues: WeakValueDictionary[str, _NamespaceQueue] = WeakValueDictionary()
+        self._is_store_remote = is_store_remote
+        self._queues: WeakValueDictionary[str, QuotaWriteQueue] = WeakValueDictionary()
 
     async def check(self, kind: ResourceKind, item: Object, old: Object | None = None) -> None:
         """Raise a 403 `StatusError` if a write would exceed a quota. For dry runs."""
@@ -144,22 +112,15 @@ class QuotaEnforcer:
             return await store.txn(txn)
         weight = await _estimate_cpu_cost(kind, item)
         usage = await offload(weight, _requested_usage, kind, item, old, self._clock.now())
-        queue = self._queues.setdefault(namespace_of(item), _NamespaceQueue())
-        async with queue.turn():
+        if (queue := self._queues.get(namespace_of(item))) is None:
+            queue = self._queues[namespace_of(item)] = QuotaWriteQueue(listers)
+
+        async def charge() -> list[QuotaUpdate]:
             latest = list(map(queue.latest, await _quotas_limiting(listers, kind, item)))
-            charged = await offload(weight, _charge_quotas, latest, kind, item, usage)
-            result = await store.txn(_with_quota_updates(txn, charged))
-            # Later reads wait for a recorded revision, which the next in the queue need not do.
-            if charged and (queue.length == 1 or not result.succeeded):
-                listers.record_write_revision(RESOURCE_QUOTAS, result.revision)
-            if result.succeeded:
-                version: ObjectMeta = {"resourceVersion": str(result.revision)}
-                queue.charged |= {
-                    name_of(quota): with_metadata(quota, version) for quota in charged
-                }
-            else:
-                queue.charged.clear()
-        return result
+            return await offload(weight, _charge_quotas, latest, kind, item, usage)
+
+        # etcd reorders concurrent transactions, so most of a pipeline would fail.
+        return await queue.write(store, txn, charge, is_pipelined=not self._is_store_remote())
 
 
 async def _quotas_limiting(
@@ -191,30 +152,18 @@ def _requested_usage(
 
 def _charge_quotas(
     quotas: list[ResourceQuota], kind: ResourceKind, item: Object, usage: _RequestedUsage
-) -> list[ResourceQuota]:
+) -> list[QuotaUpdate]:
     """Return the quotas that a write changes, with their new usage. Raises `StatusError`."""
-    charged: list[ResourceQuota] = []
+    updates: list[QuotaUpdate] = []
     for quota in quotas:
         if not matches_scopes(quota, usage.scopes):
             continue
         was_counted = usage.old_scopes is not None and matches_scopes(quota, usage.old_scopes)
         needed = usage.increase if was_counted else usage.total
         if needed and (used := _check_quota_and_add_usage(quota, kind, item, needed)):
-            charged.append({**quota, "status": {**quota["status"], "used": format_resources(used)}})
-    return charged
-
-
-def _with_quota_updates(txn: Txn, quotas: list[ResourceQuota]) -> Txn:
-    compares, writes = list(txn.compares), list(txn.success)
-    for quota in quotas:
-        key = RESOURCE_QUOTAS.key(*key_of(quota))
-        compares.append(has_revision(key, _revision_of(quota)))
-        writes.append(Put(key, encode_for_storage(RESOURCE_QUOTAS, quota)))
-    return msgspec.structs.replace(txn, compares=tuple(compares), success=tuple(writes))
-
-
-def _revision_of(quota: ResourceQuota) -> int:
-    return int(quota["metadata"]["resourceVersion"])
+            status: ResourceQuotaStatus = {**quota["status"], "used": format_resources(used)}
+            updates.append(QuotaUpdate(quota, {**quota, "status": status}))
+    return updates
 
 
 def _may_limit_kind(quota: ResourceQuota, kind: ResourceKind) -> bool:

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from datetime import UTC, datetime
+from random import Random  # noqa: TID251 - seeded
 from typing import TYPE_CHECKING, Any
 
 import pytest
@@ -11,6 +13,7 @@ from tests.support.orchestrator.registries import registry_with_admission
 from tests.support.store.backends import embedded
 
 from decube.kit.clock import SystemClock
+from decube.kit.errors import Unavailable
 from decube.kit.ids import RandomIds
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import (
@@ -30,6 +33,7 @@ from decube.parts.orchestrator.registry.quotas.evaluator import (
     quota_usage_of_object,
 )
 from decube.parts.orchestrator.registry.service import Registry
+from decube.store.types import KeyRange, RangeRequest
 from decube.store.wrappers import DelegatingStore
 
 if TYPE_CHECKING:
@@ -39,27 +43,38 @@ if TYPE_CHECKING:
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 
 
-async def create_maps(store: Store, server: str, caches: WatchCacheManager | None = None) -> int:
-    """Create ten ConfigMaps at once as one server does, and return how many were allowed."""
+async def create_maps(
+    store: Store, server: str, caches: WatchCacheManager | None = None, *, is_remote: bool = False
+) -> int:
+    """Create ten ConfigMaps at once as one server does, and return how many were created."""
     watch_caches = caches or WatchCacheManager(store)
+    listers = ObjectLister(store, watch_caches, SystemClock())
     registry = Registry(
-        store, SystemClock(), RandomIds(), listers=ObjectLister(store, watch_caches, SystemClock())
+        store, SystemClock(), RandomIds(), listers=listers, is_store_remote=lambda: is_remote
     )
 
-    async def create(index: int) -> bool:
+    async def create(index: int) -> str:
         item = {"metadata": {"name": f"{server}-{index}", "namespace": "default"}}
         try:
             await registry.create(CONFIG_MAPS, item, WriteOptions())
-        except StatusError as raised:
-            return "exceeded quota: few, requested: configmaps=1" not in raised.message
-        return True
+        except (StatusError, Unavailable) as raised:
+            return raised.message
+        return ""
 
     async with asyncio.TaskGroup() as tasks:
         running = tasks.create_task(watch_caches.run())
-        allowed = await asyncio.gather(*map(create, range(10)))
         assert not await registry.can_create_in_bulk(CONFIG_MAPS, "default")
+        errors = await asyncio.gather(*map(create, range(10)))
         running.cancel()
-    return sum(allowed)
+    expected = "exceeded quota: few, requested: configmaps=1|already exists|lost by the test"
+    assert all(re.search(expected, error) for error in errors if error), errors
+    return errors.count("")
+
+
+async def used_and_stored_maps(registry: Registry, store: Store) -> tuple[int, int]:
+    quota = await registry.get(RESOURCE_QUOTAS, "default", "few")
+    maps = await store.range(RangeRequest(range=KeyRange.prefix(CONFIG_MAPS.key_prefix.encode())))
+    return int(quota["status"]["used"]["configmaps"]), len(maps.kvs)
 
 
 async def limit_to_seven_maps(store: Store) -> Registry:
@@ -76,21 +91,75 @@ async def limit_to_seven_maps(store: Store) -> Registry:
     return registry
 
 
-class ConflictCountingStore(DelegatingStore):
-    conflicts = 0
+class CountingStore(DelegatingStore):
+    conflicts = running = running_max = 0
 
     async def txn(self, request: Txn) -> TxnResult:
+        self.running += 1
+        self.running_max = max(self.running_max, self.running)
         result = await super().txn(request)
+        self.running -= 1
         self.conflicts += not result.succeeded
         return result
 
 
-async def test_concurrent_writes_of_one_server_do_not_conflict_on_a_quota() -> None:
+@pytest.mark.parametrize("is_remote", [False, True])
+async def test_concurrent_writes_of_one_server_do_not_conflict(*, is_remote: bool) -> None:
     async with embedded() as store:
         await limit_to_seven_maps(store)
-        counting = ConflictCountingStore(store)
-        assert await create_maps(counting, "a") == 7
+        counting = CountingStore(store)
+        assert await create_maps(counting, "a", is_remote=is_remote) == 7
         assert counting.conflicts == 0
+        assert (counting.running_max == 1) == is_remote
+
+
+@pytest.mark.parametrize("taken", range(7))
+async def test_a_write_that_fails_leaves_its_share_to_the_others(taken: int) -> None:
+    async with embedded() as store:
+        registry = await limit_to_seven_maps(store)
+        uncharged = {"metadata": {"name": f"a-{taken}", "namespace": "default"}}
+        await registry.create(CONFIG_MAPS, uncharged, WriteOptions())
+        assert await create_maps(store, "a") == 7
+        assert await used_and_stored_maps(registry, store) == (7, 8)
+
+
+async def test_a_write_that_never_reaches_the_store_leaves_its_share_to_the_others() -> None:
+    class LosingStore(DelegatingStore):
+        writes = 0
+
+        async def txn(self, request: Txn) -> TxnResult:
+            self.writes += 1
+            if self.writes == 7:
+                raise Unavailable("lost by the test")
+            return await super().txn(request)
+
+    async with embedded() as store:
+        await limit_to_seven_maps(store)
+        assert await create_maps(LosingStore(store), "a") == 7
+
+
+@pytest.mark.parametrize("seed", range(20))
+async def test_usage_stays_exact_if_transactions_are_reordered_or_lost(seed: int) -> None:
+    random = Random(seed)  # noqa: S311 - no secret
+
+    async def disturb() -> None:
+        for _ in range(random.choice([0, 0, 5, 20])):
+            await asyncio.sleep(0)
+        if random.random() < 0.05:
+            raise Unavailable("lost by the test")
+
+    class UnreliableStore(DelegatingStore):
+        async def txn(self, request: Txn) -> TxnResult:
+            await disturb()
+            result = await super().txn(request)
+            await disturb()
+            return result
+
+    async with embedded() as store:
+        registry, unreliable = await limit_to_seven_maps(store), UnreliableStore(store)
+        await asyncio.gather(*(create_maps(unreliable, server) for server in "aab"))
+        used, stored = await used_and_stored_maps(registry, store)
+        assert 0 < used == stored <= 7
 
 
 async def test_waiting_writes_see_a_quota_that_was_raised_meanwhile() -> None:

@@ -1,0 +1,126 @@
+"""Orders the writes of one server that the quotas of a namespace limit.
+
+Each transaction stores an object with its charged quotas, and requires that these are unchanged. So
+a write starts from the quotas of its predecessor. A pipelined write does not wait for that one's
+commit, and compares their values because their revisions are still unknown. Such writes share a
+sync. If one fails, those behind it fail too, and are repeated one at a time.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING, NamedTuple
+
+import msgspec
+
+from decube.parts.orchestrator.model.errors import StatusError
+from decube.parts.orchestrator.model.kinds import RESOURCE_QUOTAS
+from decube.parts.orchestrator.model.metadata import key_of, name_of, with_metadata
+from decube.parts.orchestrator.registry.storage.rows import encode_for_storage
+from decube.store.types import Compare, CompareOperator, CompareTarget, KeyRange, Put, has_revision
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable, Sequence
+
+    from decube.parts.orchestrator.model.api import ResourceQuota
+    from decube.parts.orchestrator.registry.cache.listers import ObjectLister
+    from decube.store.protocol import Store
+    from decube.store.types import Txn, TxnResult
+
+    Charge = Callable[[], Awaitable[Sequence["QuotaUpdate"]]]
+
+
+class QuotaUpdate(NamedTuple):
+    """A quota before and after a write is charged to it."""
+
+    old: ResourceQuota
+    new: ResourceQuota
+
+
+class QuotaWriteQueue:
+    """The writes that are charged to the quotas of one namespace. It exists while there are any."""
+
+    def __init__(self, listers: ObjectLister) -> None:
+        self._listers = listers
+        self._lock = asyncio.Lock()
+        self._length = 0
+        self._commits = 0
+        self._is_drained = asyncio.Event()
+        self._is_drained.set()
+        # By name, because the watch cache gets them later. Uncommitted ones have the version 0.
+        self._charged: dict[str, ResourceQuota] = {}
+
+    def latest(self, cached: ResourceQuota) -> ResourceQuota:
+        """Return the version of a quota from which the next write starts."""
+        own = self._charged.get(name_of(cached), cached)
+        return max(cached, own, key=_revision_of) if _revision_of(own) else own
+
+    async def write(
+        self, store: Store, txn: Txn, charge: Charge, *, is_pipelined: bool
+    ) -> TxnResult:
+        """Run a transaction together with the updates that `charge` derives from `latest`."""
+        self._length += 1
+        try:
+            if is_pipelined and (result := await self._try_pipelined(store, txn, charge)):
+                return result
+            async with self._lock:
+                await self._is_drained.wait()
+                return await self._commit(store, txn, await charge())
+        finally:
+            self._length -= 1
+
+    async def _try_pipelined(self, store: Store, txn: Txn, charge: Charge) -> TxnResult | None:
+        """Return None for a rejection or failure, whose cause may be an uncommitted write."""
+        try:
+            async with self._lock:
+                updates = await charge()
+        except StatusError:
+            return None
+        result = await self._commit(store, txn, updates)
+        return result if result.succeeded else None
+
+    async def _commit(self, store: Store, txn: Txn, updates: Sequence[QuotaUpdate]) -> TxnResult:
+        if not updates:
+            return await store.txn(txn)
+        quotas = [with_metadata(update.new, {"resourceVersion": "0"}) for update in updates]
+        self._charged |= {name_of(quota): quota for quota in quotas}
+        self._commits += 1
+        self._is_drained.clear()
+        try:
+            result = await store.txn(_with_quota_updates(txn, updates))
+        except BaseException:
+            self._charged.clear()
+            raise
+        finally:
+            self._commits -= 1
+            if not self._commits:
+                self._is_drained.set()
+        if result.succeeded:
+            for quota in quotas:
+                quota["metadata"]["resourceVersion"] = str(result.revision)
+        else:
+            self._charged.clear()
+        # Later reads wait for a recorded revision, which the next in the queue need not do.
+        if self._length == 1 or not self._charged:
+            self._listers.record_write_revision(RESOURCE_QUOTAS, result.revision)
+        return result
+
+
+def _with_quota_updates(txn: Txn, updates: Sequence[QuotaUpdate]) -> Txn:
+    compares, writes = list(txn.compares), list(txn.success)
+    for old, new in updates:
+        key = RESOURCE_QUOTAS.key(*key_of(old))
+        compares.append(_is_unchanged(key, old))
+        writes.append(Put(key, encode_for_storage(RESOURCE_QUOTAS, new)))
+    return msgspec.structs.replace(txn, compares=tuple(compares), success=tuple(writes))
+
+
+def _is_unchanged(key: bytes, quota: ResourceQuota) -> Compare:
+    if revision := _revision_of(quota):
+        return has_revision(key, revision)
+    value = encode_for_storage(RESOURCE_QUOTAS, quota)
+    return Compare(KeyRange(key), CompareTarget.VALUE, CompareOperator.EQUAL, value)
+
+
+def _revision_of(quota: ResourceQuota) -> int:
+    return int(quota["metadata"]["resourceVersion"])
