@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 from prometheus_client import CollectorRegistry
 
 from decube.config.settings import Settings
-from decube.daemon.backends.stores import log_directories
+from decube.config.store_directories import log_directories
 from decube.kit.clock import SystemClock
 from decube.kit.errors import NotFound
 from decube.model.metadata import ObjectMeta

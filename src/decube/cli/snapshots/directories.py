@@ -12,7 +12,8 @@ from msgspec.structs import replace
 
 from decube.cli.server.start import load_settings
 from decube.config.settings import Settings
-from decube.daemon.backends.stores import embedded_options, log_directories, open_embedded
+from decube.config.store_directories import log_directories
+from decube.daemon.backends.stores import embedded_options, open_embedded
 from decube.daemon.data_directory import choose_path, list_entries
 from decube.kit.errors import Conflict, Denied, Exhausted, Invalid, Unavailable, system_reason
 from decube.kit.ownership import creating_files_for_owner

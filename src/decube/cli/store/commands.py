@@ -142,13 +142,9 @@ async def _repair_directory(
     data_dir: Path | None, config: Path | None, options: _RepairOptions
 ) -> dict[str, Any]:
     from decube.cli.server.start import load_settings
+    from decube.config.store_directories import log_directories
     from decube.daemon import data_directory
-    from decube.daemon.backends.stores import (
-        find_log_directory,
-        log_directories,
-        open_embedded,
-        with_engine_of_data,
-    )
+    from decube.daemon.backends.stores import find_log_directory, open_embedded, with_engine_of_data
     from decube.installation.server_list import effective_backend
     from decube.kit.ownership import creating_files_for_owner
 

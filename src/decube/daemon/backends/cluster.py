@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import structlog
 
+from decube.config.store_directories import log_directories
 from decube.daemon.backends.cluster_options import (
     client_tls,
     derive_certificates,
@@ -18,7 +19,7 @@ from decube.daemon.backends.cluster_options import (
     manager_options,
 )
 from decube.daemon.backends.local_member import LocalMember, find_local_member
-from decube.daemon.backends.stores import has_log_segments, log_directories
+from decube.daemon.backends.stores import has_log_segments
 from decube.daemon.cluster_metrics import ClusterMetrics
 from decube.kit import logging
 from decube.kit.clock import Clock, SystemClock

@@ -11,7 +11,8 @@ from contextlib import suppress
 from pathlib import Path
 
 from decube.config.settings import Settings
-from decube.daemon.backends.stores import has_log_segments, log_directories
+from decube.config.store_directories import log_directories
+from decube.daemon.backends.stores import has_log_segments
 from decube.daemon.data_directory import directory_failure
 from decube.installation.layout import STORE_LOCATION_FILE
 from decube.kit.exit_codes import ExitCode, StartFailure

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from decube.config.settings import Settings
+from decube.config.store_directories import log_directories
 from decube.daemon.data_directory import (
     directory_failure,
     disk_full_failure,
@@ -21,13 +22,6 @@ from decube.kit.exit_codes import ExitCode, StartFailure
 if TYPE_CHECKING:
     from decube.store.embedded import EmbeddedOptions, EmbeddedStore
     from decube.store.remote import RemoteStore
-
-
-def log_directories(settings: Settings, data_directory: Path) -> tuple[Path, Path]:
-    """Return the directories of the write-ahead log and of the checkpoints."""
-    checkpoints = Path(settings.etcd.data_dir or data_directory / "etcd").expanduser()
-    log = Path(settings.etcd.wal_dir or checkpoints / "wal").expanduser()
-    return log.absolute(), checkpoints.absolute()
 
 
 def has_log_segments(directory: Path) -> bool:
