@@ -13,6 +13,8 @@ import subprocess
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
+from decube.config.settings import Settings
+from decube.config.store_directories import log_directories
 from decube.installation.layout import SERVER_USER, STORE_LOCATION_FILE
 from decube.installation.steps import Step, directory_step, is_owned_by
 from decube.kit.errors import Denied
@@ -26,9 +28,10 @@ if TYPE_CHECKING:
 
 _STORE_ENTRIES: Final = ("etcd", "cluster", STORE_LOCATION_FILE)
 _RESTORED: Final = "restored"
-"""A complete restore, while its entries move up into the data directory."""
+"""A complete restore, until its entries have moved to their directories."""
 _SOURCE_FILE: Final = "restored-from"
 _PRIVATE: Final = 0o700
+_PRIVATE_FILE: Final = 0o600
 
 
 @dataclass(frozen=True)
@@ -42,6 +45,12 @@ class Restore:
 def has_store(layout: Layout) -> bool:
     """Return whether the data directory has the store of a server."""
     return any((layout.server_data / name).exists() for name in _STORE_ENTRIES)
+
+
+def find_store_file(layout: Layout, settings: Settings) -> Path | None:
+    """Return a file in the configured directories of the store, if they have one."""
+    directories = log_directories(settings, layout.server_data)
+    return next((file for path in directories for file in path.glob("*") if file.is_file()), None)
 
 
 def is_restore_unfinished(layout: Layout) -> bool:
@@ -62,27 +71,63 @@ def restore_step(layout: Layout, restore: Restore) -> Step:
     data, restored = layout.server_data, layout.server_data / _RESTORED
 
     def apply() -> None:
-        if not restored.exists():
-            partial, is_new = restored.with_name(_RESTORED + PARTIAL), not data.exists()
-            shutil.rmtree(partial, ignore_errors=True)
-            data.mkdir(mode=_PRIVATE, parents=True, exist_ok=True)
-            try:
-                restore.into(partial)
-            except BaseException:
-                shutil.rmtree(data if is_new else partial, ignore_errors=True)
-                raise
-            replace_file(partial / _SOURCE_FILE, restore.source.encode())
-            partial.rename(restored)
+        partial, is_new = restored.with_name(_RESTORED + PARTIAL), not data.exists()
+        shutil.rmtree(partial, ignore_errors=True)
+        data.mkdir(mode=_PRIVATE, parents=True, exist_ok=True)
+        try:
+            restore.into(partial)
+        except BaseException:
+            shutil.rmtree(data if is_new else partial, ignore_errors=True)
+            raise
+        replace_file(partial / _SOURCE_FILE, restore.source.encode())
+        partial.rename(restored)
+
+    title = f"restore {restore.source}"
+    return Step(title, lambda: restored_source(layout) == restore.source, apply)
+
+
+def move_restored_step(layout: Layout, settings: Settings) -> Step:
+    """Return the step that moves a restore to the directories of the settings, with its owner."""
+    data, restored = layout.server_data, layout.server_data / _RESTORED
+
+    def apply() -> None:
+        targets = log_directories(settings, data)
+        if targets != log_directories(Settings(), data):
+            # The log is first, and lies within the other directory.
+            for source, target in zip(log_directories(Settings(), restored), targets, strict=True):
+                if source.exists():
+                    _move_files(source, target)
         for entry in restored.iterdir():
             entry.rename(data / entry.name)
         restored.rmdir()
         sync_directory(data)
 
-    return Step(
-        f"restore {restore.source}",
-        lambda: restored_source(layout) == restore.source and not restored.exists(),
-        apply,
-    )
+    def is_done() -> bool:
+        return (data / _SOURCE_FILE).exists() and not restored.exists()
+
+    return Step("move the restored data into place", is_done, apply)
+
+
+def _move_files(source: Path, target: Path) -> None:
+    """Move a directory's files to any disk. Each is deleted only after its copy is durable."""
+    owner = source.stat()
+    for directory in (*reversed(target.parents), target):
+        if not directory.exists():
+            directory.mkdir(mode=_PRIVATE)
+            os.chown(directory, owner.st_uid, owner.st_gid)
+            sync_directory(directory.parent)
+    for file in source.iterdir():
+        copy = target / file.name
+        copy.unlink(missing_ok=True)  # of an interrupted move
+        with file.open("rb") as reader, copy.open("xb") as writer:
+            os.fchmod(writer.fileno(), _PRIVATE_FILE)
+            os.fchown(writer.fileno(), owner.st_uid, owner.st_gid)
+            shutil.copyfileobj(reader, writer)
+            writer.flush()
+            os.fsync(writer.fileno())
+        sync_directory(target)
+        file.unlink()
+    source.rmdir()
 
 
 def ownership_step(layout: Layout) -> Step:

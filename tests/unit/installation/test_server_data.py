@@ -6,8 +6,11 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from decube.installation.layout import Layout
-from decube.installation.server_data import Restore, has_store, restore_step
+from decube.config.load import load
+from decube.installation.configuration import ServerSettings
+from decube.installation.layout import Installation, Layout
+from decube.installation.plan import _check_origin_of_data
+from decube.installation.server_data import Restore, has_store, move_restored_step, restore_step
 from decube.installation.steps import run_steps
 from decube.kit.errors import Damaged
 
@@ -15,9 +18,13 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from pathlib import Path
 
+    from decube.config.settings import Settings
+
 
 def write_store(directory: Path) -> None:
-    (directory / "etcd").mkdir(parents=True)
+    (directory / "etcd/wal").mkdir(parents=True)
+    (directory / "etcd/wal/1.log").write_text("log")
+    (directory / "etcd/1.checkpoint").write_text("checkpoint")
     (directory / "cluster-secret.key").touch()
 
 
@@ -26,9 +33,19 @@ def fail_halfway(directory: Path) -> None:
     raise Damaged("a chunk is damaged")
 
 
-def restore(layout: Layout, into: Callable[[Path], None], *, dry_run: bool = False) -> str:
-    step = restore_step(layout, Restore("/srv/backups", into))
-    return run_steps([step], print, dry_run=dry_run)[0].result
+def settings_with(**directories: Path) -> Settings:
+    flags = [(f"etcd.{name}", str(path), "--set") for name, path in directories.items()]
+    return load(flags=flags).settings
+
+
+def restore(
+    layout: Layout, into: Callable[[Path], None], *, dry_run: bool = False, **directories: Path
+) -> str:
+    steps = [
+        restore_step(layout, Restore("/srv/backups", into)),
+        move_restored_step(layout, settings_with(**directories)),
+    ]
+    return run_steps(steps, print, dry_run=dry_run)[-1].result
 
 
 def test_a_restore_happens_once_and_not_in_a_dry_run(tmp_path: Path) -> None:
@@ -54,3 +71,46 @@ def test_a_restore_that_was_interrupted_while_it_moved_continues(tmp_path: Path)
     (layout.server_data / "etcd").rename(layout.server_data / "restored/etcd")
     assert restore(layout, fail_halfway) == "done"
     assert has_store(layout)
+
+
+@pytest.mark.parametrize(
+    ("directories", "checkpoints", "log"),
+    [
+        ({"data_dir": "disk"}, "disk", "disk/wal"),
+        ({"wal_dir": "disk"}, "var/lib/decube/etcd", "disk"),
+        ({"data_dir": "a/store", "wal_dir": "b"}, "a/store", "b"),
+    ],
+)
+def test_a_restore_goes_to_the_configured_directories(
+    tmp_path: Path, directories: dict[str, str], checkpoints: str, log: str
+) -> None:
+    """The store stayed in its default directory, and the server did not start."""
+    paths = {name: tmp_path / path for name, path in directories.items()}
+    for into, result in ((write_store, "done"), (fail_halfway, "unchanged")):
+        assert restore(Layout(tmp_path), into, dry_run=False, **paths) == result
+    found = {file: file.read_text() for file in tmp_path.rglob("1.*")}
+    assert found == {
+        tmp_path / checkpoints / "1.checkpoint": "checkpoint",
+        tmp_path / log / "1.log": "log",
+    }
+
+
+def test_an_interrupted_move_to_a_configured_directory_continues(tmp_path: Path) -> None:
+    layout, disk = Layout(tmp_path), tmp_path / "disk"
+    restore_step(layout, Restore("/srv/backups", write_store)).apply()
+    (disk / "wal").mkdir(parents=True)
+    (disk / "wal/1.log").write_text("l")
+    assert restore(layout, fail_halfway, data_dir=disk) == "done"
+    assert (disk / "wal/1.log").read_text() == "log"
+
+
+def test_a_restore_is_rejected_if_a_configured_directory_has_files(tmp_path: Path) -> None:
+    """The installation went on, with a server that is set to use that old store."""
+    layout, disk = Layout(tmp_path), tmp_path / "disk"
+    installation = Installation(name="m1", host="10.0.0.1", roles=("server",))
+    server = ServerSettings("", settings_with(data_dir=disk / "etcd"))
+    arguments = layout, installation, server, Restore("/srv/backups", write_store)
+    assert not list(_check_origin_of_data(*arguments))
+    write_store(disk)
+    [finding] = _check_origin_of_data(*arguments)
+    assert "is not empty: it has 1.log" in str(finding)
