@@ -318,7 +318,7 @@ class MemberLifecycle:
         """Finish a change of address or a restore, and set `running`."""
         member = self._options.member
         self._logs.certificate_error = ""
-        if not self.running.is_set():
+        if not self.running.is_set() or self._membership.address_problem:
             await self._membership.correct_address(self._options.local_url)
         if self._must_secure_peer_port(process):
             await self._stop_for_restart(process, "its peer port gets TLS")

@@ -9,7 +9,7 @@ from __future__ import annotations
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Final, NamedTuple, Self
 
-from decube.kit.clock import Clock, SystemClock
+from decube.kit.clock import SystemClock
 from decube.kit.version import product_version
 from decube.model.timestamps import rfc3339
 from decube.parts.etcd_clusters.admin.member_changes import MemberChanges
@@ -53,7 +53,6 @@ if TYPE_CHECKING:
     from decube.parts.etcd_clusters.options import ManagerOptions
 
 _PUBLISH_INTERVAL_S: Final = 2.0
-_SYSTEM_CLOCK: Final = SystemClock()
 
 
 class ManagerDependencies(NamedTuple):
@@ -101,7 +100,7 @@ class Manager:
             gossip, dependencies.gossip_keys, dependencies.gossip.keys, context.clock
         )
         self._publisher = StatusPublisher(
-            context.machines, self._healer, self.maintainer, self.schedule
+            context, membership, self._healer, self.maintainer, self.schedule
         )
         self.service = ClusterService(
             context,
@@ -217,23 +216,25 @@ class StatusPublisher:
 
     def __init__(
         self,
-        machines: GossipView,
+        context: ManagerContext,
+        membership: Membership,
         healer: Healer,
         maintainer: Maintainer,
         schedule: BackupSchedule,
-        clock: Clock = _SYSTEM_CLOCK,
     ) -> None:
-        self._machines = machines
+        self._machines = context.machines
+        self._membership = membership
         self._healer = healer
         self._maintainer = maintainer
         self._schedule = schedule
-        self._clock = clock
+        self._clock = context.clock
 
     async def run(self) -> None:
         """Publish the status periodically until cancelled."""
         while True:
+            blocked = self._healer.waits_for or self._maintainer.waits_for
             self._machines.update(
-                waits_for=self._healer.waits_for or self._maintainer.waits_for,
+                waits_for=self._membership.address_problem or blocked,
                 last_backup=_backup_timestamp(self._schedule.last or self._schedule.found_at_start),
                 last_verified=_backup_timestamp(self._schedule.last_verified),
                 backup_problem=self._schedule.problem,

@@ -175,6 +175,26 @@ def test_tls_is_turned_on_for_all_machines_at_once(tmp_path: Path) -> None:
             assert ssl.get_server_certificate(("127.0.0.1", machine.peer_port), timeout=10)
 
 
+def test_the_status_says_why_a_peer_port_stays_plain(tmp_path: Path) -> None:
+    """Only the log reported that the cluster rejects the member's new URL."""
+    ca = create_ca(tmp_path / "ca", NOW)
+    with managed_cluster(tmp_path, 1) as cluster:
+        (machine,) = cluster.machines
+        cluster.form()
+        machine.run("pause")
+        url = f"https://127.0.0.1:{machine.peer_port}"
+        rival = machine.call("cluster/member/add", {"peerURLs": [url], "isLearner": True})["member"]
+        machine.stop()
+        machine.use_tls(ca.certificate.parent)
+        cluster.form()
+        wait_until(lambda: url in machine.ask("status")["waits_for"], "the status reports it")
+        assert "stays plain" in machine.ask("status")["waits_for"]
+        machine.call("cluster/member/remove", {"ID": rival["ID"]})
+        wait_until(lambda: machine.logged("its peer port gets TLS"), "etcd restarts")
+        machine.wait_until_healthy()
+        wait_until(lambda: url not in machine.ask("status")["waits_for"], "the report ends")
+
+
 def is_running(pid: int) -> bool:
     """Return whether a process has not ended."""
     return Path(f"/proc/{pid}").exists()

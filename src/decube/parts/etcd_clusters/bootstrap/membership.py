@@ -44,6 +44,8 @@ class Membership:
         self._binaries = context.binaries
         self._state_file = context.state_file
         self._clock = context.clock
+        # Why the last `correct_address` failed, or "".
+        self.address_problem = ""
 
     async def was_removed(self) -> bool:
         """Return whether the cluster has removed the member to which the local data belongs.
@@ -173,8 +175,15 @@ class Membership:
                     "the cluster knows the new address of this machine", address=self._peer_url
                 )
         except DecubeError as error:
-            _log.warning("the cluster has an old address of this machine", error=error.message)
+            known = self._state_file.current.peer_url
+            is_plain = known.replace("http://", "https://") == self._peer_url != known
+            effect = ", so the peer port stays plain" if is_plain else ""
+            problem = f"cannot update the peer URL to {self._peer_url}{effect}: {error.message}"
+            if problem != self.address_problem:
+                _log.warning("the cluster has an old address of this machine", error=error.message)
+            self.address_problem = problem
         else:
+            self.address_problem = ""
             self._state_file.update(peer_url=self._peer_url)
 
     async def promote(self) -> bool:
