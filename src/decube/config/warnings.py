@@ -7,6 +7,7 @@ example on a protected network. `decube up` logs them at each start.
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from decube.config.keys import keys, setting_value
@@ -48,6 +49,7 @@ def collect_config_warnings(
         *exposed,
         *_warn_unauthenticated_etcd(settings),
         *_warn_padded_secrets(settings),
+        *_warn_missing_snapshot_directory(settings),
     ]
     if settings.api.rest.enabled and "*" in settings.api.rest.cors_origins:
         text = "every web page that a user on this network opens can call the REST API"
@@ -76,6 +78,21 @@ def _warn_unauthenticated_etcd(settings: Settings) -> Iterator[ConfigWarning]:
         text = "every client that reaches etcd can take over the Kubernetes cluster"
         hint = "let etcd require client certificates: see docs/howto/tls.md"
         yield ConfigWarning(text, {"setting": "store.backend", "hint": hint})
+
+
+def _warn_missing_snapshot_directory(settings: Settings) -> Iterator[ConfigWarning]:
+    """Warn if a cluster lacks its directory. It creates none, because a disk may be unmounted."""
+    location = settings.snapshot.location
+    if settings.store.backend != "cluster" or not location or "://" in location:
+        return
+    try:
+        Path(location).expanduser().stat()
+    except FileNotFoundError:
+        text = "the directory of snapshot.location does not exist"
+        hint = "mount or create it: a new cluster waits for it, and backups fail without it"
+        yield ConfigWarning(text, {"path": location, "hint": hint})
+    except (OSError, RuntimeError):
+        return  # The server can run as another user.
 
 
 def _warn_unreachable_server(settings: Settings) -> Iterator[ConfigWarning]:

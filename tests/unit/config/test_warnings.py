@@ -82,3 +82,15 @@ def test_a_server_with_access_control_warns_about_what_it_does_not_protect() -> 
     assert "api.rest.address" not in unchecked
     assert "tokens" in unencrypted
     assert "api.rest.address" in unencrypted
+
+
+def test_a_cluster_warns_about_a_missing_snapshot_directory(tmp_path: Path) -> None:
+    """`config check` had no objection, and the cluster then waited for that directory."""
+    location = {"snapshot.location": str(tmp_path / "backups")}
+    cluster = {"store.backend": "cluster", "node.peer_addresses": "127.0.0.1:2380", **location}
+    assert warned(location) == []  # The first snapshot creates it.
+    assert warned({**cluster, "snapshot.location": "s3://backups"}) == []
+    [warning] = warned(cluster)
+    assert f"does not exist: {tmp_path / 'backups'}; " in warning
+    (tmp_path / "backups").mkdir()
+    assert warned(cluster) == []
