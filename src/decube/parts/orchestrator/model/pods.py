@@ -19,6 +19,7 @@ if TYPE_CHECKING:
         PodCondition,
         PodSpec,
         Volume,
+        VolumeProjection,
     )
 
 TERMINAL_PHASES: Final = ("Succeeded", "Failed")
@@ -142,6 +143,12 @@ def objects_referenced_by_pod(pod: Pod) -> set[tuple[str, str, str]]:
     for container in all_containers(spec):
         references.update(_objects_referenced_by_env_vars(container))
     return {(resource, namespace_of(pod), name) for resource, name in references}
+
+
+def projected_volume_sources(pod: Pod) -> Iterator[VolumeProjection]:
+    """Yield the sources of all projected volumes of a pod."""
+    for volume in pod["spec"].get("volumes", ()):
+        yield from volume.get("projected", {}).get("sources") or ()
 
 
 def _objects_referenced_by_volume(volume: Volume) -> Iterator[tuple[str, str]]:

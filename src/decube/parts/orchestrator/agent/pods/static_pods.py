@@ -34,6 +34,7 @@ from decube.parts.orchestrator.model.pods import (
     MIRROR_ANNOTATION,
     is_terminal,
     objects_referenced_by_pod,
+    projected_volume_sources,
 )
 from decube.parts.orchestrator.node_state.pod_status import force_delete_terminated_pod
 
@@ -264,4 +265,6 @@ def _build_static_pod(manifest: Object, uid: str, node: str, now: datetime) -> P
     if references := objects_referenced_by_pod(pod):
         resource, _, name = min(references)
         raise Invalid(f"a static pod runs without the API, so it cannot refer to {resource}/{name}")
+    if any("serviceAccountToken" in source for source in projected_volume_sources(pod)):
+        raise Invalid("a static pod has no service account, so it cannot project a token")
     return pod

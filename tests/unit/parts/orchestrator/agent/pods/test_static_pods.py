@@ -61,3 +61,10 @@ def test_a_file_that_cannot_be_read_fails_alone(tmp_path: Path) -> None:
     (tmp_path / "broken.yaml").symlink_to("/proc/self/mem")  # reading its start gives EIO
     (tmp_path / "pod.yaml").write_text(POD)
     assert len(StaticPodManifestReader(tmp_path, "node", ManualClock()).read()) == 1
+
+
+def test_a_static_pod_cannot_project_a_service_account_token(tmp_path: Path) -> None:
+    """It waited for ever for the token. Its denied mirror pod would hold up those of others."""
+    volumes = "  volumes: [{name: a, projected: {sources: [{serviceAccountToken: {path: a}}]}}]\n"
+    (tmp_path / "pod.yaml").write_text(POD + volumes)
+    assert StaticPodManifestReader(tmp_path, "node", ManualClock()).read() == {}

@@ -33,19 +33,17 @@ from decube.parts.orchestrator.model.nodes import LABEL_ARCH, LABEL_HOSTNAME, LA
 from decube.parts.orchestrator.model.pods import (
     MIRROR_ANNOTATION,
     objects_referenced_by_pod,
+    projected_volume_sources,
     pvc_name_of_pod_volume,
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
-
     from decube.parts.orchestrator.model.api import (
         Node,
         PersistentVolume,
         Pod,
         PodCertificateRequest,
         Volume,
-        VolumeProjection,
     )
     from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
     from decube.parts.orchestrator.registry.cache.listers import ObjectLister
@@ -138,7 +136,7 @@ async def validate_node_token_request(
 
 async def _pod_references_audience(pod: Pod, audience: str, listers: ObjectLister) -> bool:
     """Return whether a projected volume of a pod, or one of its CSI drivers, uses an audience."""
-    tokens = (source.get("serviceAccountToken") for source in _projected_sources(pod))
+    tokens = (source.get("serviceAccountToken") for source in projected_volume_sources(pod))
     if any(token and token.get("audience", "") == audience for token in tokens):
         return True
     for volume in pod["spec"].get("volumes", ()):
@@ -159,11 +157,6 @@ async def _csi_driver_name(pod: Pod, volume: Volume, listers: ObjectLister) -> s
         return ""
     bound = await listers.get_from_cache_or_store(PERSISTENT_VOLUMES, "", name)
     return bound["spec"].get("csi", {}).get("driver", "") if bound else ""
-
-
-def _projected_sources(pod: Pod) -> Iterator[VolumeProjection]:
-    for volume in pod["spec"].get("volumes", ()):
-        yield from volume.get("projected", {}).get("sources") or ()
 
 
 async def validate_pod_certificate_request(
@@ -205,7 +198,7 @@ async def _pod_certificate_denial_reason(
     for label, uid, owner in owners:
         if owner is None or uid_of(owner) != uid:
             return f'the {label} in the request for {subject} does not have the UID "{uid}"'
-    sources = (source.get("podCertificate", {}) for source in _projected_sources(pod))
+    sources = (source.get("podCertificate", {}) for source in projected_volume_sources(pod))
     signer = spec["signerName"]
     if all(source.get("signerName") != signer for source in sources):
         return f'{subject} does not mount a podCertificate projected volume for signer "{signer}"'

@@ -9,7 +9,11 @@ import msgspec
 
 from decube.parts.orchestrator.model.errors import forbidden
 from decube.parts.orchestrator.model.kinds import PODS, SERVICE_ACCOUNTS
-from decube.parts.orchestrator.model.pods import MIRROR_ANNOTATION, objects_referenced_by_pod
+from decube.parts.orchestrator.model.pods import (
+    MIRROR_ANNOTATION,
+    objects_referenced_by_pod,
+    projected_volume_sources,
+)
 from decube.parts.orchestrator.model.service_accounts import build_token_volume
 from decube.parts.orchestrator.registry.admission.attributes import name_or_generate_name
 from decube.parts.orchestrator.validation.metadata import generate_name
@@ -58,6 +62,9 @@ async def admit_service_account(pod: Pod, listers: ObjectLister | None) -> None:
         named: Pod = {"metadata": {"name": "", **metadata}, "spec": spec}
         if any(resource == "secrets" for resource, _, _ in objects_referenced_by_pod(named)):
             message = "a mirror pod may not reference secrets"
+            raise forbidden(PODS, name_or_generate_name(pod), message)
+        if any("serviceAccountToken" in source for source in projected_volume_sources(pod)):
+            message = "a mirror pod may not use ServiceAccountToken volume projections"
             raise forbidden(PODS, name_or_generate_name(pod), message)
         return
     if not spec.get("serviceAccountName"):

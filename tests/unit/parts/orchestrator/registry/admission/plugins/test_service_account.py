@@ -58,3 +58,16 @@ async def test_an_ephemeral_container_uses_only_mountable_secrets() -> None:
         with pytest.raises(StatusError, match=DENIAL):
             await registry.update(PODS, key, lambda _: with_secret(SPEC, field, "other"), options)
         await registry.update(PODS, key, lambda _: with_secret(SPEC, field, "own"), options)
+
+
+async def test_a_mirror_pod_cannot_project_a_service_account_token() -> None:
+    """It was admitted, although it has no ServiceAccount."""
+    volume = {"name": "a", "projected": {"sources": [{"serviceAccountToken": {"path": "token"}}]}}
+    pod = {
+        "metadata": {**METADATA, "annotations": {"kubernetes.io/config.mirror": "a"}},
+        "spec": {**SPEC, "nodeName": "a", "volumes": [volume]},
+    }
+    async with registry_with_admission() as registry:
+        with pytest.raises(StatusError, match="may not use ServiceAccountToken volume") as denial:
+            await registry.create(PODS, pod, WriteOptions())
+    assert denial.value.reason == "Forbidden"
