@@ -45,6 +45,7 @@ from decube.parts.orchestrator.model.api import (
     PersistentVolumeClaim,
     PersistentVolumeClaimStatus,
     PersistentVolumeStatus,
+    StorageClass,
 )
 from decube.parts.orchestrator.model.kinds import (
     PERSISTENT_VOLUME_CLAIMS,
@@ -54,6 +55,7 @@ from decube.parts.orchestrator.model.kinds import (
 from decube.parts.orchestrator.model.metadata import (
     ObjectKey,
     annotations_of,
+    key_of,
     name_of,
     object_reference,
     uid_of,
@@ -80,6 +82,8 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.registry.service import Registry
 
 _LOST_RACE_RETRY_S: Final = 0.05
+_RETRY_S_MAX: Final = 15.0
+"""Upstream's `pvclaimbinder-sync-period`."""
 _EVENT_SOURCE: Final = "persistentvolume-controller"
 _PROVISIONER_ANNOTATIONS: Final = (
     "volume.beta.kubernetes.io/storage-provisioner",
@@ -111,14 +115,23 @@ class ClaimBindingController(Controller[PersistentVolumeClaim]):
         Watch(STORAGE_CLASSES, _map_to_unbound_claims),
     )
 
+    def __init__(self) -> None:
+        # By unbound claim: the volume that it tried last, and the delay after that try.
+        self._last_tries: dict[ObjectKey, tuple[str, float]] = {}
+
+    @override
+    def drop_state_of_deleted_object(self, key: ObjectKey) -> None:
+        self._last_tries.pop(key, None)
+
     @override
     def plan(self, claim: PersistentVolumeClaim, snapshot: CacheSnapshot) -> ReconcilePlan:
+        last_try = self._last_tries.pop(key_of(claim), None)
         volume_name = claim["spec"].get("volumeName", "")
         volume = snapshot.get(PERSISTENT_VOLUMES, "", volume_name) if volume_name else None
         if BIND_COMPLETED in annotations_of(claim):
             return _plan_bound_claim_sync(claim, volume)
         if not volume_name:
-            return _plan_unbound_claim_sync(claim, snapshot)
+            return self._plan_unbound_claim_sync(claim, snapshot, last_try)
         if volume is None:
             return ReconcilePlan()
         if "claimRef" in volume["spec"] and not is_reserved_for_claim(volume, claim):
@@ -129,34 +142,49 @@ class ClaimBindingController(Controller[PersistentVolumeClaim]):
             return ReconcilePlan(events=[warning_event("VolumeMismatch", message)])
         return _plan_next_binding_write(claim, volume)
 
+    def _plan_unbound_claim_sync(
+        self,
+        claim: PersistentVolumeClaim,
+        snapshot: CacheSnapshot,
+        last_try: tuple[str, float] | None,
+    ) -> ReconcilePlan:
+        """Plan binding a PVC without `volumeName` to the best PV, if there is one."""
+        class_name = storage_class_of(claim)
+        storage_class = snapshot.get(STORAGE_CLASSES, "", class_name) if class_name else None
+        volume = find_reserved_volume(claim, snapshot)
+        if volume is None and not _is_delayed(storage_class):  # otherwise the scheduler chooses
+            volume = find_available_volume(claim, snapshot)
+        if volume is None:
+            return _plan_claim_without_volume(claim, storage_class, snapshot)
+        # If another claim gets the volume first, no event names this one. The same volume again
+        # can mean that a webhook undoes the write.
+        delay_s = _LOST_RACE_RETRY_S
+        if last_try and last_try[0] == name_of(volume):
+            delay_s = min(2 * last_try[1], _RETRY_S_MAX)
+        self._last_tries[key_of(claim)] = name_of(volume), delay_s
+        return ReconcilePlan(_plan_next_binding_write(claim, volume).steps, requeue_after_s=delay_s)
 
-def _plan_unbound_claim_sync(
-    claim: PersistentVolumeClaim, snapshot: CacheSnapshot
+
+def _is_delayed(storage_class: StorageClass | None) -> bool:
+    return (storage_class or {}).get("volumeBindingMode") == "WaitForFirstConsumer"
+
+
+def _plan_claim_without_volume(
+    claim: PersistentVolumeClaim, storage_class: StorageClass | None, snapshot: CacheSnapshot
 ) -> ReconcilePlan:
-    """Plan binding a PVC without `volumeName` to the best PV, or report why it stays Pending."""
-    class_name = storage_class_of(claim)
-    storage_class = snapshot.get(STORAGE_CLASSES, "", class_name) if class_name else None
-    is_delayed = (storage_class or {}).get("volumeBindingMode") == "WaitForFirstConsumer"
-    volume = find_reserved_volume(claim, snapshot)
-    if volume is None and not is_delayed:  # otherwise the scheduler chooses
-        volume = find_available_volume(claim, snapshot)
-    if volume is not None:
-        # If another claim gets the volume first, no event names this one.
-        return ReconcilePlan(
-            _plan_next_binding_write(claim, volume).steps, requeue_after_s=_LOST_RACE_RETRY_S
-        )
+    """Plan a default StorageClass or provisioning for a PVC, or report why it stays Pending."""
     if needs_default_storage_class(claim):
         classes = snapshot.list_all_objects(STORAGE_CLASSES)
         if default := newest_default_class_name(classes, DEFAULT_STORAGE_CLASS_ANNOTATIONS):
             return ReconcilePlan(
                 [plan_update(claim, partial(_with_default_storage_class, name=default))]
             )
-    if is_delayed and SELECTED_NODE not in annotations_of(claim):
+    if _is_delayed(storage_class) and SELECTED_NODE not in annotations_of(claim):
         message = "waiting for first consumer to be created before binding"
         return ReconcilePlan(events=[EventToRecord("WaitForFirstConsumer", message)])
     if storage_class is not None:
         return _plan_provisioner_annotation(claim, storage_class["provisioner"])
-    if class_name:
+    if class_name := storage_class_of(claim):
         message = f'storageclass.storage.k8s.io "{class_name}" not found'
         return ReconcilePlan(events=[warning_event("ProvisioningFailed", message)])
     message = "no persistent volumes available for this claim and no storage class is set"

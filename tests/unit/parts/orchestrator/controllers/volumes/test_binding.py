@@ -184,3 +184,15 @@ def test_a_volume_that_got_another_claim_meanwhile_is_not_released() -> None:
     (step,) = VolumeStatusController().plan(cached, snapshot_of(NOW, cached)).steps
     assert isinstance(step, UpdateStep)
     assert step.mutate(stored) == stored
+
+
+def test_a_claim_backs_off_while_its_volume_stays_free() -> None:
+    """If a webhook removed `claimRef`, the write was repeated 20 times a second."""
+    controller = ClaimBindingController()
+
+    def requeue_after_s(free: Json) -> float | None:
+        return controller.plan(claim(), snapshot_of(NOW, claim(), free)).requeue_after_s
+
+    delays_s = [requeue_after_s(volume("a")) for _ in range(12)]
+    assert (delays_s[:3], delays_s[-1]) == ([0.05, 0.1, 0.2], 15)
+    assert requeue_after_s(volume("b")) == 0.05  # Another claim has taken the first volume.
