@@ -52,6 +52,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.apiserver.handlers.machine_join import MachineRegistrar
     from decube.parts.orchestrator.controllers.runtime.controller import AnyController
     from decube.parts.orchestrator.node_registry.configuration import NodeInventory
+    from decube.parts.orchestrator.registry.quotas.enforcer import QuotaEnforcer
     from decube.serving.node_info import NodeInfoSource
     from decube.serving.rest.asgi import ASGIApp
     from decube.serving.rest.routing import RestRoutes, RestStreams
@@ -290,9 +291,9 @@ class KubernetesControlPlanePart(Part):
         return controllers
 
     def _new_registry_for_controllers(self, store: Store) -> Registry:
-        return self._new_registry(EncryptingStore(store, self._encryption))
+        return self._new_registry(EncryptingStore(store, self._encryption), self._registry.quotas)
 
-    def _new_registry(self, store: Store) -> Registry:
+    def _new_registry(self, store: Store, quotas: QuotaEnforcer | None = None) -> Registry:
         return Registry(
             store,
             self._clock,
@@ -303,6 +304,7 @@ class KubernetesControlPlanePart(Part):
             disabled_plugins=self._options.disabled_plugins,
             guard=self._guard,
             is_store_remote=self._is_store_remote,
+            quotas=quotas,
         )
 
     async def _bootstrap_and_run_controllers(self, registry: Registry, store: Store) -> None:

@@ -1,7 +1,8 @@
 """The resource quota controller: recomputes `status.used` of each ResourceQuota.
 
 Admission charges new objects to a quota. This controller gives back the usage of deleted and
-changed ones. It writes a status only if the caches have all objects that were charged so far.
+changed ones. It writes a status only if the caches have all objects that were charged so far, and
+pauses further charges meanwhile: under load they would outdate every count.
 """
 
 from __future__ import annotations
@@ -17,17 +18,19 @@ from decube.parts.orchestrator.controllers.runtime.indexes import ObjectIndex
 from decube.parts.orchestrator.controllers.runtime.plan import (
     ReconcilePlan,
     plan_status_update_unless_stale,
+    send_api_writes,
 )
 from decube.parts.orchestrator.controllers.runtime.watches import (
     Watch,
     map_to_all_objects_in_namespace,
 )
 from decube.parts.orchestrator.model.api import ResourceQuota, ResourceQuotaStatus
+from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import (
     RESOURCE_QUOTAS,
     ResourceKind,
 )
-from decube.parts.orchestrator.model.metadata import AnyObject, is_terminating, namespace_of
+from decube.parts.orchestrator.model.metadata import AnyObject, is_terminating, key_of, namespace_of
 from decube.parts.orchestrator.model.quantities import Quantity
 from decube.parts.orchestrator.model.resource_lists import (
     ResourceList,
@@ -45,11 +48,15 @@ from decube.parts.orchestrator.registry.quotas.evaluator import (
 from decube.store.types import Revision
 
 if TYPE_CHECKING:
+    from decube.parts.orchestrator.controllers.runtime.controller import ControllerContext
     from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, CacheSnapshot
+    from decube.parts.orchestrator.model.metadata import ObjectKey
     from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
     from decube.parts.orchestrator.registry.service import Registry
 
 _RECOUNT_S: Final = 5.0
+_DEBOUNCE_TO_PAUSE: Final = 10
+"""Limits the share of the time in which the writes of a namespace wait for this controller."""
 _ANY_TIME: Final = datetime.fromtimestamp(0, UTC)
 
 
@@ -103,22 +110,42 @@ class ResourceQuotaController(Controller[ResourceQuota]):
     @override
     def plan(self, quota: ResourceQuota, snapshot: CacheSnapshot) -> ReconcilePlan:
         status = self._calculate_status(quota, snapshot)
-        if status == quota.get("status"):
-            watched_counts = {name for kind in EVALUATED_KINDS for name in object_count_usage(kind)}
-            needs_polling = not status["hard"].keys() <= watched_counts
-            return ReconcilePlan(requeue_after_s=_RECOUNT_S if needs_polling else None)
+        if status != quota.get("status"):
+            return ReconcilePlan([plan_status_update_unless_stale(quota, status)])
+        watched_counts = {name for kind in EVALUATED_KINDS for name in object_count_usage(kind)}
+        needs_polling = not status["hard"].keys() <= watched_counts
+        return ReconcilePlan(requeue_after_s=_RECOUNT_S if needs_polling else None)
 
-        async def is_quota_usage_still_current(_: Registry) -> bool:
-            revision = Revision(int(quota["metadata"]["resourceVersion"]))
-            for kind in EVALUATED_KINDS:
-                await self._caches.for_kind(kind).cache.wait_until(revision)
-            await self._caches.owner_graph.wait_for_revision(revision)
-            return self._calculate_status(quota, snapshot) == status
+    @override
+    async def reconcile(
+        self, quota: ResourceQuota, snapshot: CacheSnapshot, context: ControllerContext
+    ) -> ReconcilePlan:
+        if not (plan := self.plan(quota, snapshot)).steps:
+            return plan
+        registry, started_s = context.registry, context.clock.monotonic_s()
+        async with registry.quotas.paused(namespace_of(quota)):
+            if current := await self._read_quota_and_sync_caches(registry, key_of(quota)):
+                result = await send_api_writes(registry, self.plan(current, snapshot).steps)
+                result.raise_if_any_write_failed()
+        paused_s = context.clock.monotonic_s() - started_s
+        debounce_s = min(paused_s * _DEBOUNCE_TO_PAUSE, _RECOUNT_S)
+        return ReconcilePlan(requeue_after_s=_RECOUNT_S, debounce_s=debounce_s)
 
-        return ReconcilePlan(
-            [plan_status_update_unless_stale(quota, status, is_quota_usage_still_current)],
-            _RECOUNT_S,
-        )
+    async def _read_quota_and_sync_caches(
+        self, registry: Registry, key: ObjectKey
+    ) -> ResourceQuota | None:
+        """Return the stored quota, once the caches have all objects that were charged to it."""
+        try:
+            quota = await registry.get(RESOURCE_QUOTAS, *key)
+        except StatusError as error:
+            if error.reason == "NotFound":
+                return None
+            raise
+        revision = Revision(int(quota["metadata"]["resourceVersion"]))
+        for kind in EVALUATED_KINDS:
+            await self._caches.for_kind(kind).cache.wait_until(revision)
+        await self._caches.owner_graph.wait_for_revision(revision)
+        return quota
 
     def _calculate_status(
         self, quota: ResourceQuota, snapshot: CacheSnapshot

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import nullcontext
 from typing import TYPE_CHECKING, Final, cast
 
 import msgspec
@@ -16,6 +17,7 @@ from decube.parts.orchestrator.model.errors import (
 from decube.parts.orchestrator.model.kinds import (
     NAMESPACES,
     PRIORITY_CLASSES,
+    RESOURCE_QUOTAS,
     ObjectT,
     built_in_kinds,
 )
@@ -106,6 +108,7 @@ class Registry:
         disabled_plugins: DisabledPlugins = frozenset(),
         guard: Guard | None = None,
         is_store_remote: Callable[[], bool] = lambda: False,
+        quotas: QuotaEnforcer | None = None,
     ) -> None:
         self.networks = networks
         self.disabled_plugins = disabled_plugins
@@ -116,9 +119,8 @@ class Registry:
         self._clock = clock
         event_leases = EventTtlLeaseManager(store, clock)
         self._admission = AdmissionChain(listers, guard or OpenGuard(), disabled_plugins)
-        quotas = QuotaEnforcer(
-            None if "ResourceQuota" in disabled_plugins else listers, clock, is_store_remote
-        )
+        quota_listers = None if "ResourceQuota" in disabled_plugins else listers
+        self.quotas = quotas = quotas or QuotaEnforcer(quota_listers, clock, is_store_remote)
         retrier = ConflictRetrier(clock)
         self._deleter = ObjectDeleter(store, clock, retrier, self._converter)
         self._creator = ObjectCreator(
@@ -198,7 +200,8 @@ class Registry:
         After a concurrent write, `change` is called again with the latest object. The object that
         `change` returns must have the current `resourceVersion`, or none. Raises `StatusError`.
         """
-        return cast("ObjectT", await self._updater.update(kind, key, change, options))
+        async with self.quotas.paused(key[0]) if kind is RESOURCE_QUOTAS else nullcontext():
+            return cast("ObjectT", await self._updater.update(kind, key, change, options))
 
     async def delete(  # noqa: PLR0913 - the parts of a request
         self,
@@ -253,7 +256,8 @@ class Registry:
         cached = None
         if self._listers is not None and not is_observed:
             cached = self._listers.get_raw_from_cache(kind, request.key)
-        deleted, is_gone, client.stored_json = await self._deleter.delete(request, cached)
+        async with self.quotas.paused(namespace) if kind is RESOURCE_QUOTAS else nullcontext():
+            deleted, is_gone, client.stored_json = await self._deleter.delete(request, cached)
         return cast("ObjectT", deleted), is_gone
 
     async def _empty_namespace_in_full_store(self, namespace: str) -> None:

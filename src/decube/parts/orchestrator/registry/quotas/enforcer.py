@@ -6,6 +6,7 @@ transaction requires each quota to be unchanged, so two servers cannot both use 
 
 from __future__ import annotations
 
+from contextlib import nullcontext
 from typing import TYPE_CHECKING, Final, NamedTuple
 from weakref import WeakValueDictionary
 
@@ -41,6 +42,7 @@ from decube.parts.orchestrator.registry.quotas.write_queue import QuotaUpdate, Q
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
+    from contextlib import AbstractAsyncContextManager
     from datetime import datetime
 
     from decube.kit.clock import Clock
@@ -64,7 +66,7 @@ class _RequestedUsage(NamedTuple):
 
 
 class QuotaEnforcer:
-    """Checks writes against quotas, like the ResourceQuota admission plugin."""
+    """Checks writes against quotas, like the ResourceQuota admission plugin. One per server."""
 
     def __init__(
         self, listers: ObjectLister | None, clock: Clock, is_store_remote: Callable[[], bool]
@@ -98,6 +100,17 @@ class QuotaEnforcer:
             return store.txn(txn)
         return self._charge_and_commit(self._listers, store, txn, kind, item, old=old)
 
+    def paused(self, namespace: str) -> AbstractAsyncContextManager[None]:
+        """Briefly keep this server from charging a namespace's quotas, in order to write one."""
+        if self._listers is None:
+            return nullcontext()
+        return self._queue_of(self._listers, namespace).paused()
+
+    def _queue_of(self, listers: ObjectLister, namespace: str) -> QuotaWriteQueue:
+        if (queue := self._queues.get(namespace)) is None:
+            queue = self._queues[namespace] = QuotaWriteQueue(listers)
+        return queue
+
     async def _charge_and_commit(  # noqa: PLR0913 - those of `commit`
         self,
         listers: ObjectLister,
@@ -112,8 +125,7 @@ class QuotaEnforcer:
             return await store.txn(txn)
         weight = await _estimate_cpu_cost(kind, item)
         usage = await offload(weight, _requested_usage, kind, item, old, self._clock.now())
-        if (queue := self._queues.get(namespace_of(item))) is None:
-            queue = self._queues[namespace_of(item)] = QuotaWriteQueue(listers)
+        queue = self._queue_of(listers, namespace_of(item))
 
         async def charge() -> list[QuotaUpdate]:
             latest = list(map(queue.latest, await _quotas_limiting(listers, kind, item)))

@@ -4,15 +4,19 @@ Each transaction stores an object with its charged quotas, and requires that the
 a write starts from the quotas of its predecessor. A pipelined write does not wait for that one's
 commit, and compares their values because their revisions are still unknown. Such writes share a
 sync. If one fails, those behind it fail too, and are repeated one at a time.
+
+Under load a quota changes all the time, so whoever else wants to write it must pause the queue.
 """
 
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, NamedTuple
+from contextlib import asynccontextmanager
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 
+from decube.kit.tasks import wait_at_most
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import RESOURCE_QUOTAS
 from decube.parts.orchestrator.model.metadata import key_of, name_of, with_metadata
@@ -20,7 +24,7 @@ from decube.parts.orchestrator.registry.storage.rows import encode_for_storage
 from decube.store.types import Compare, CompareOperator, CompareTarget, KeyRange, Put, has_revision
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Sequence
+    from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 
     from decube.parts.orchestrator.model.api import ResourceQuota
     from decube.parts.orchestrator.registry.cache.listers import ObjectLister
@@ -28,6 +32,11 @@ if TYPE_CHECKING:
     from decube.store.types import Txn, TxnResult
 
     Charge = Callable[[], Awaitable[Sequence["QuotaUpdate"]]]
+
+_UNCOMMITTED: Final = "0"
+"""The `resourceVersion` of a quota whose transaction is in flight."""
+_PAUSE_S_MAX: Final = 1.0
+"""Then writes continue: the pause may wait for a webhook, which can write to the same namespace."""
 
 
 class QuotaUpdate(NamedTuple):
@@ -38,42 +47,62 @@ class QuotaUpdate(NamedTuple):
 
 
 class QuotaWriteQueue:
-    """The writes that are charged to the quotas of one namespace. It exists while there are any."""
+    """The writes that are charged to the quotas of one namespace. It exists while it is in use."""
 
     def __init__(self, listers: ObjectLister) -> None:
         self._listers = listers
         self._lock = asyncio.Lock()
-        self._length = 0
-        self._commits = 0
+        self._write_count = 0
+        self._in_flight_count = 0
         self._is_drained = asyncio.Event()
         self._is_drained.set()
-        # By name, because the watch cache gets them later. Uncommitted ones have the version 0.
+        self._pause_ends: set[asyncio.Event] = set()
         self._charged: dict[str, ResourceQuota] = {}
+        """The quotas as these writes store them, by name. The watch cache gets them later."""
 
     def latest(self, cached: ResourceQuota) -> ResourceQuota:
         """Return the version of a quota from which the next write starts."""
         own = self._charged.get(name_of(cached), cached)
-        return max(cached, own, key=_revision_of) if _revision_of(own) else own
+        return own if _is_uncommitted(own) else max(cached, own, key=_revision_of)
 
     async def write(
         self, store: Store, txn: Txn, charge: Charge, *, is_pipelined: bool
     ) -> TxnResult:
         """Run a transaction together with the updates that `charge` derives from `latest`."""
-        self._length += 1
+        self._write_count += 1
         try:
             if is_pipelined and (result := await self._try_pipelined(store, txn, charge)):
                 return result
             async with self._lock:
                 await self._is_drained.wait()
-                return await self._commit(store, txn, await charge())
+                return await self._commit(store, txn, await self._charge_after_pauses(charge))
         finally:
-            self._length -= 1
+            self._write_count -= 1
+
+    @asynccontextmanager
+    async def paused(self) -> AsyncIterator[None]:
+        """Let the transactions in flight finish, and hold back further ones. Can be nested."""
+        end = asyncio.Event()
+        self._pause_ends.add(end)
+        expiry = asyncio.get_running_loop().call_later(_PAUSE_S_MAX, end.set)
+        try:
+            await wait_at_most(self._is_drained.wait(), _PAUSE_S_MAX)
+            yield
+        finally:
+            expiry.cancel()
+            end.set()
+            self._pause_ends.remove(end)
+
+    async def _charge_after_pauses(self, charge: Charge) -> Sequence[QuotaUpdate]:
+        for end in tuple(self._pause_ends):
+            await end.wait()
+        return await charge()
 
     async def _try_pipelined(self, store: Store, txn: Txn, charge: Charge) -> TxnResult | None:
         """Return None for a rejection or failure, whose cause may be an uncommitted write."""
         try:
             async with self._lock:
-                updates = await charge()
+                updates = await self._charge_after_pauses(charge)
         except StatusError:
             return None
         result = await self._commit(store, txn, updates)
@@ -82,9 +111,9 @@ class QuotaWriteQueue:
     async def _commit(self, store: Store, txn: Txn, updates: Sequence[QuotaUpdate]) -> TxnResult:
         if not updates:
             return await store.txn(txn)
-        quotas = [with_metadata(update.new, {"resourceVersion": "0"}) for update in updates]
+        quotas = [with_metadata(new, {"resourceVersion": _UNCOMMITTED}) for _, new in updates]
         self._charged |= {name_of(quota): quota for quota in quotas}
-        self._commits += 1
+        self._in_flight_count += 1
         self._is_drained.clear()
         try:
             result = await store.txn(_with_quota_updates(txn, updates))
@@ -92,16 +121,16 @@ class QuotaWriteQueue:
             self._charged.clear()
             raise
         finally:
-            self._commits -= 1
-            if not self._commits:
+            self._in_flight_count -= 1
+            if not self._in_flight_count:
                 self._is_drained.set()
         if result.succeeded:
-            for quota in quotas:
+            for quota in quotas:  # In place, because a later write may have replaced it.
                 quota["metadata"]["resourceVersion"] = str(result.revision)
         else:
             self._charged.clear()
-        # Later reads wait for a recorded revision, which the next in the queue need not do.
-        if self._length == 1 or not self._charged:
+        # Reads wait for a recorded revision. The next write need not, if `_charged` has its quotas.
+        if self._write_count == 1 or not self._charged:
             self._listers.record_write_revision(RESOURCE_QUOTAS, result.revision)
         return result
 
@@ -116,10 +145,14 @@ def _with_quota_updates(txn: Txn, updates: Sequence[QuotaUpdate]) -> Txn:
 
 
 def _is_unchanged(key: bytes, quota: ResourceQuota) -> Compare:
-    if revision := _revision_of(quota):
-        return has_revision(key, revision)
+    if not _is_uncommitted(quota):
+        return has_revision(key, _revision_of(quota))
     value = encode_for_storage(RESOURCE_QUOTAS, quota)
     return Compare(KeyRange(key), CompareTarget.VALUE, CompareOperator.EQUAL, value)
+
+
+def _is_uncommitted(quota: ResourceQuota) -> bool:
+    return quota["metadata"]["resourceVersion"] == _UNCOMMITTED
 
 
 def _revision_of(quota: ResourceQuota) -> int:
