@@ -234,8 +234,9 @@ def apply_with_client_side_migration(
         if remaining:
             raise ApplyConflict(remaining) from None
         result = apply_to_live_object(live, config, object_type, writer, is_forced=True)
-    annotations = annotations_of(result.item)
-    if not annotations.get(LAST_APPLIED_ANNOTATION):
+    annotations = result.item["metadata"].get("annotations")
+    # Other types than a map are rejected later.
+    if not isinstance(annotations, dict) or not annotations.get(LAST_APPLIED_ANNOTATION):
         return result
     annotations = {**annotations, LAST_APPLIED_ANNOTATION: _encode_last_applied_annotation(config)}
     size = sum(len(f"{name}{value}".encode()) for name, value in annotations.items())

@@ -128,7 +128,7 @@ def list_item_path_element(prefix: str, value: object) -> str:
     """Return the `FieldsV1` key for a list item: `k:` with its keys, or `v:` with its value."""
     # An applied 80.0 must find the item that was stored with 80.
     if isinstance(value, dict):
-        value = {name: whole_float_as_int(key) for name, key in value.items()}
+        value = {name: whole_float_as_int(field) for name, field in value.items()}
     return f"{prefix}:{encode_json_like_go(whole_float_as_int(value))}"
 
 
