@@ -106,11 +106,23 @@ def _resolve_container_port(port: int | str, container: Container) -> int:
     raise Invalid(f"the container has no port named {port}")
 
 
+async def _dial(
+    address: Address, *, is_tls: bool = False
+) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+    """Open a connection. A refusal has the kubelet's words, for which people search."""
+    try:
+        return await asyncio.open_connection(
+            address.host, address.port, ssl=insecure_tls_context() if is_tls else None
+        )
+    except ConnectionRefusedError as error:
+        raise OSError(f"dial tcp {address}: connect: connection refused") from error
+
+
 async def _run_tcp_socket_action(action: TCPSocketAction, target: ProbeOrHookTarget) -> str:
     """Run a `tcpSocket` action: open a connection and close it."""
     host = action.get("host") or target.pod_ip
-    _, writer = await asyncio.open_connection(
-        host, _resolve_container_port(action["port"], target.container)
+    _, writer = await _dial(
+        Address(host, _resolve_container_port(action["port"], target.container))
     )
     writer.close()
     return ""
@@ -155,11 +167,8 @@ async def _send_http_get(url: SplitResult, custom_headers: Headers) -> tuple[int
         ("connection", "close"),
     ]
     target = (url.path or "/") + (f"?{url.query}" if url.query else "")
-    reader, writer = await asyncio.open_connection(
-        url.hostname,
-        url.port or _DEFAULT_PORTS[url.scheme],
-        ssl=insecure_tls_context() if url.scheme == "https" else None,
-    )
+    address = Address(url.hostname or "", url.port or _DEFAULT_PORTS[url.scheme])
+    reader, writer = await _dial(address, is_tls=url.scheme == "https")
     try:
         writer.write(encode_request_head("GET", quote(target, safe=_URL_CHARACTERS), headers))
         status, response_headers = await read_response_head(reader)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import socket
 from typing import TYPE_CHECKING, cast
 from unittest.mock import Mock
 
@@ -55,6 +56,16 @@ async def test_the_last_response_counts(path: str, failure: str, warning_count: 
         )
     assert result == failure
     assert warnings == ["Probe terminated redirects, Response body: Found"] * warning_count
+
+
+@pytest.mark.parametrize("action", ["httpGet", "tcpSocket"])
+async def test_a_closed_port_is_reported_as_by_the_kubelet(action: str) -> None:
+    target = ProbeOrHookTarget(cast("ContainerRuntime", None), "", "127.0.0.1", {})
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        port = closed.getsockname()[1]
+        result = await run_probe_or_hook({action: {"port": port}}, target, 30)
+    assert result == f"dial tcp 127.0.0.1:{port}: connect: connection refused"
 
 
 async def test_any_response_completes_a_hook() -> None:
