@@ -111,7 +111,7 @@ def slack_body(run: Run, awaited: AwaitedApproval | None = None) -> bytes:
 def mail_message(
     run: Run, sender: str, receiver: str, message_id: str, awaited: AwaitedApproval | None = None
 ) -> EmailMessage:
-    """Return the mail that announces an approval or the end of a run, as RFC 5322 specifies it.
+    """Return the mail that announces an approval, or a run's end or loss, as in RFC 5322.
 
     Retries have the same `Message-ID` and `Date`, so that mail programs drop a duplicate.
     """
@@ -143,6 +143,8 @@ def _title_and_details(run: Run, awaited: AwaitedApproval | None) -> tuple[str, 
 
 def _format_title(run: Run) -> str:
     state = run.status.state.lower().replace("_", " ")
+    if run.status.state == "LOST" and not run.status.finished_at:
+        state += ", may still be running"
     code = run.status.exit_code
     return f"{run.spec.job}: {state}" + (f" with exit code {code}" if code else "")
 

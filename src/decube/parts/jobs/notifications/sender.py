@@ -151,8 +151,12 @@ class NotificationSender:
 
     @property
     def pending(self) -> int:
-        """The number of notifications in the outbox; 0 unless this server is the leader."""
-        return len(self._outbox) if self._is_leader() else 0
+        """The number of notifications in the outbox; 0 unless this server is the leader.
+
+        That of a loss counts only after a failure, because it first waits on purpose.
+        """
+        entries = self._outbox.entries() if self._is_leader() else ()
+        return sum(not entry.view.is_loss or entry.row.key in self._reported for entry in entries)
 
     async def run(self) -> None:
         """Send notifications while this server is the leader, until cancelled."""

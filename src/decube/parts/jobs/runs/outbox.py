@@ -22,14 +22,23 @@ if TYPE_CHECKING:
 OUTBOX_PREFIX: Final = f"{ROOT}notifications/"
 OUTBOX_KEYS: Final = KeyRange.prefix(OUTBOX_PREFIX.encode())
 _VALUE: Final = b"{}"
+_LOSS_PREFIX: Final = "_lost-"
 
 
 class OutboxItem(NamedTuple):
-    """A queued notification. `receiver` is an index; `step` is "" for the end of the run."""
+    """A queued notification. `receiver` is an index.
+
+    `step` is the name of an approval, a `loss_id`, or "" for the end of the run.
+    """
 
     run_id: str
     receiver: int
     step: str = ""
+
+    @property
+    def is_loss(self) -> bool:
+        """Whether it announces that a run is kept as LOST."""
+        return self.step.startswith(_LOSS_PREFIX)
 
     @property
     def id(self) -> str:
@@ -73,7 +82,7 @@ def loss_id(run: Run) -> str:
     status = run.status
     if status.state != "LOST" or status.finished_at:
         return ""
-    return "_lost-" + "".join(filter(str.isdigit, status.lost_at))
+    return _LOSS_PREFIX + "".join(filter(str.isdigit, status.lost_at))
 
 
 def loss_writes(run: Run) -> tuple[Put, ...]:

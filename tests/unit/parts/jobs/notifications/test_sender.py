@@ -81,7 +81,7 @@ class Scene:
         self.runs[run_id] = await storage.update(RunUpdate(run_id, transition))
 
     @asynccontextmanager
-    async def sender(self) -> AsyncIterator[None]:
+    async def sender(self) -> AsyncIterator[NotificationSender]:
         async def read_run(run_id: str) -> Run:
             return self.runs[run_id]
 
@@ -94,7 +94,7 @@ class Scene:
         )
         task = asyncio.create_task(sender.run())
         try:
-            yield
+            yield sender
         finally:
             task.cancel()
             await asyncio.wait([task])
@@ -252,13 +252,16 @@ async def test_people_are_told_of_a_kept_run_that_stays_lost(
     await scene.update(run_id, partial(assign, executor="e1", session="s1", now=now))
     await scene.update(run_id, partial(lose, session="s1", now=now))
     assert (await scene.store.range(RangeRequest(range=OUTBOX_KEYS))).count == 1
-    async with scene.sender():
+    async with scene.sender() as sender:
         await wait_until_asleep(scene.clock)
+        assert sender.pending == 0  # or a rolling restart of executors would raise the alert
         if is_back:
             await scene.update(run_id, partial(resume, session="s2"))
         await scene.wait_for_outbox(0, step_s=60)
     assert scene.receivers.tries == ([] if is_back else ["chat.test"])
-    assert all(f"decube jobs cancel {run_id}" in body.decode() for body in scene.receivers.bodies)
+    for body in map(bytes.decode, scene.receivers.bodies):
+        assert "lost, may still be running" in body
+        assert f"decube jobs cancel {run_id}" in body
 
 
 async def test_a_failure_is_listed_without_secrets_until_its_receiver_works(scene: Scene) -> None:
