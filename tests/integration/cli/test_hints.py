@@ -136,3 +136,10 @@ def test_a_leases_name_is_accepted_instead_of_its_id(tmp_path: Path) -> None:
             assert cli("leases", command, "leader").returncode == 0
         assert cli("leases", "get", "leader").returncode == 3
         assert cli("leases", "delete", "leader", "--ignore-not-found").returncode == 0
+
+
+def test_a_restore_from_a_downloaded_file_says_to_unpack_it(tmp_path: Path) -> None:
+    (file := tmp_path / "backup.tar").touch()
+    new = str(tmp_path / "new")
+    done = InnerCli({})("snapshots", "restore", "--from", str(file), "--data-dir", new)
+    assert (done.returncode, "tar -C snapshots" in hint_of(done)) == (2, True)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import os
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Any, Final
 
@@ -304,6 +305,13 @@ async def _find_snapshots(
     source: str, accepts: Callable[[Manifest], bool] | None = None
 ) -> tuple[SnapshotIndex, list[Manifest]]:
     """Return the snapshots of `--from LOCATION`, `LOCATION/ID` or `LOCATION/NAME`."""
+    if await asyncio.to_thread(os.path.isfile, source):
+        raise Invalid(
+            f"{source} is a file, but --from needs a folder or a bucket",
+            field="from",
+            hint="unpack a downloaded snapshot: `mkdir snapshots && tar -C snapshots -xf FILE`; "
+            "a file of etcdctl needs --from-etcd",
+        )
     try:
         return await find_snapshots(source, accepts)
     except (Invalid, NotFound) as error:
