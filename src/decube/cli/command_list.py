@@ -28,7 +28,7 @@ _COMMANDS: Final = {
             "Create the objects and jobs of files, or change them to match.",
         ),
         "diff": (
-            "orchestrator.apply:diff_app",
+            "orchestrator.diff:app",
             "Show what `decube apply` would change. Exit code 1 if there are differences.",
         ),
         "run": ("orchestrator.run", "Run an image in a pod, or in several with --replicas."),

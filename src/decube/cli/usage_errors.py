@@ -46,6 +46,8 @@ def _reject_unknown_option_of_run(parser: cyclopts.App, arguments: Sequence[str]
 def _hint_for_usage_error(error: CycloptsError) -> str:
     command = " ".join(error.command_chain or ())
     hint = f"`{f'decube {command}'.rstrip()} --help` lists what it accepts"
+    if isinstance(error, UnusedCliTokensError) and command in ("apply", "diff"):
+        return f"a file or directory stands after -f: `decube {command} -f FILE`"
     # Such as `jobs run --replicas`, which is meant for `run`.
     if isinstance(error, UnknownOptionError) and command in ("jobs run", "jobs logs", "logs"):
         return join_hints(hint, pointer_for_command(command))

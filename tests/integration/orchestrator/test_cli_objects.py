@@ -173,6 +173,8 @@ def test_a_directory_is_applied_and_a_wrong_file_is_named(cli: InnerCli, tmp_pat
         (("get", "pods", "a", "svc/b"), 2, '"pods" is not TYPE/NAME'),
         (("delete", "pods"), 2, "--all"),
         (("apply",), 2, "--file is required"),
+        (("apply", "web.yaml"), 2, "`decube apply -f FILE`"),
+        (("get", "pods", "--address", "127.0.0.1:1"), 7, "`decube up --orchestrator`"),
         (("edit", "web"), 2, "use kubectl edit"),
     ],
 )

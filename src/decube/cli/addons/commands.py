@@ -151,7 +151,7 @@ async def _apply(session: Session, addon: Addon, *, dry_run: bool, is_shown: boo
         except DecubeError as error:
             raise error_with_manifest_source(error, manifest) from error
         if is_shown:
-            result = describe_apply_result(current, applied, dry_run=dry_run)
+            result = describe_apply_result(current, applied)
             print_line(f"{manifest.reference} {result}" + " (dry run)" * dry_run)
 
 

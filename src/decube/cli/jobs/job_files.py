@@ -85,11 +85,15 @@ def parse_jobs(name: str, documents: Sequence[Any]) -> list[JobFromFile]:
         )
     jobs = []
     for number, job in enumerate(definitions, start=1):
-        location = f"{name}, job {number} ({job.get('name')})" if len(definitions) > 1 else name
+        label = f"job {number} ({job['name']})" if job.get("name") else f"job {number}"
+        location = f"{name}, {label}" if len(definitions) > 1 else name
         jobs.append(
             JobFromFile({key: value for key, value in job.items() if value is not None}, location)
         )
         with jobs[-1].prefix_errors_with_source():
+            if job.keys() >= {"apiVersion", "kind"} and "name" not in job:
+                message = "this is a Kubernetes manifest, not a job"
+                raise Invalid(message, field="file", hint="`decube apply -f FILE` accepts both")
             _validate_json_types(jobs[-1].job, "")
             if not isinstance(job.get("name"), str) or not job["name"]:
                 raise Invalid("name is missing", field="name")

@@ -1,6 +1,7 @@
-"""`decube apply` and `decube diff`: server-side apply of manifests and jobs, and its dry run."""
+"""`decube apply`: server-side apply of manifests, and the same for jobs."""
 
-import difflib
+import json
+from base64 import b64encode
 from contextlib import suppress
 from typing import TYPE_CHECKING, Annotated, Any, Final, cast
 from urllib.parse import urlencode
@@ -16,10 +17,9 @@ from decube.cli.orchestrator.manifests import (
 )
 from decube.cli.orchestrator.options import Cluster, Session
 from decube.cli.parsing.declarations import App, Parameter
-from decube.cli.terminal.diffs import color_diff_line
 from decube.cli.terminal.errors import report, report_error
-from decube.cli.terminal.output import as_yaml, print_line, print_object
-from decube.kit.errors import Conflict, DecubeError, NotFound, Unavailable
+from decube.cli.terminal.output import print_line, print_object
+from decube.kit.errors import Conflict, DecubeError, Invalid, NotFound, Unavailable
 
 if TYPE_CHECKING:
     from decube.client.kubernetes.client import KubernetesClient
@@ -34,8 +34,6 @@ FIELD_MANAGER: Final = "decube"
 DryRun = Annotated[
     bool, Parameter(negative=(), help="The server checks everything, and changes nothing.")
 ]
-diff_app = App(name="diff")
-DIFFERENT: Final = 1
 
 
 @app.default
@@ -83,7 +81,7 @@ def apply(
             except DecubeError as error:
                 codes.append(report_error(error_with_manifest_source(error, manifest)))
                 continue
-            record(manifest.reference, describe_apply_result(current, obj, dry_run=dry_run), obj)
+            record(manifest.reference, describe_apply_result(current, obj), obj)
 
     if objects:
         cluster.run(work)
@@ -97,51 +95,6 @@ def apply(
     if output in ("json", "yaml"):
         print_object({"applied": applied, "count": len(applied)}, output)
     return codes[0] if codes else 0
-
-
-@diff_app.default
-def diff(
-    *,
-    file: Files = (),
-    recursive: Recursive = False,
-    cluster: Cluster = Cluster(),
-    output: Output = "table",
-) -> int:
-    """Show what `decube apply` would change. Exit code 1 if there are differences.
-
-    For example:
-
-        decube diff -f manifests/
-    """
-    definitions = read_definitions(file, recursive=recursive)
-    objects, jobs = definitions.objects, bind_jobs(definitions, cluster)
-    changed = []
-
-    def compare(reference: str, old: "Object | None", new: "Object") -> None:
-        if lines := _unified_diff(old, new, reference):
-            changed.append({"object": reference, "diff": "\n".join(lines)})
-            _print_diff(reference, lines, output)
-
-    async def work(session: Session) -> None:
-        kinds = await session.kinds()
-        for manifest in resolve_manifests(kinds, objects, cluster.namespace, session.namespace):
-            try:
-                current, applied = await read_and_apply(
-                    session.api, manifest, force=True, dry_run=True
-                )
-            except DecubeError as error:
-                raise error_with_manifest_source(error, manifest) from error
-            old = current and without_server_metadata(current)
-            compare(manifest.reference, old, without_server_metadata(applied))
-
-    if objects:
-        cluster.run(work)
-    for job in jobs:
-        old, new = job.apply(dry_run=True)
-        compare(job.reference, old and definition_of(old), definition_of(new))
-    if output in ("json", "yaml"):
-        print_object({"changed": changed, "count": len(changed)}, output)
-    return DIFFERENT if changed else 0
 
 
 async def get_or_none(api: "KubernetesClient", path: str) -> "Object | None":
@@ -163,7 +116,9 @@ async def read_and_apply(
     current = await get_or_none(api, manifest.path)
     for _ in range(_CONDITIONAL_APPLIES_MAX):
         # The server would store the condition in the annotation of `kubectl apply`.
-        if current is None or (not dry_run and _has_last_applied(current, manifest.obj)):
+        if current is None or (
+            not dry_run and any(map(_has_last_applied, (current, manifest.obj)))
+        ):
             break
         version = _resource_version(current)
         metadata = {"resourceVersion": version, **manifest.obj["metadata"]}
@@ -178,12 +133,11 @@ async def read_and_apply(
     return current, await apply_manifest(api, manifest, force=force, dry_run=dry_run)
 
 
-def _has_last_applied(*objects: "Object") -> bool:
+def _has_last_applied(obj: "Object") -> bool:
     from decube.parts.orchestrator.model.metadata import LAST_APPLIED_ANNOTATION
 
-    return any(
-        LAST_APPLIED_ANNOTATION in (obj["metadata"].get("annotations") or ()) for obj in objects
-    )
+    annotations = obj["metadata"].get("annotations")
+    return isinstance(annotations, dict) and LAST_APPLIED_ANNOTATION in annotations
 
 
 def _resource_version(obj: "Object | None") -> str:
@@ -194,9 +148,10 @@ async def apply_manifest(
     api: "KubernetesClient", manifest: Manifest, *, force: bool, dry_run: bool
 ) -> "Object":
     """Apply one manifest with server-side apply, and return the resulting object."""
+    obj = _without_string_data(manifest.obj) if manifest.is_secret else manifest.obj
     if manifest.crd is not None:
         if dry_run:
-            return manifest.obj  # The server cannot validate a kind that it does not serve.
+            return obj  # The server cannot validate a kind that it does not serve.
         await _wait_until_established(api, manifest.crd)
     query = {
         "fieldManager": FIELD_MANAGER,
@@ -206,7 +161,29 @@ async def apply_manifest(
     if dry_run:
         query["dryRun"] = "All"
     path = f"{manifest.path}?{urlencode(query)}"
-    return cast("Object", await api.call("PATCH", path, manifest.obj, media_type=_APPLY_PATCH))
+    try:
+        return cast("Object", await api.call("PATCH", path, obj, media_type=_APPLY_PATCH))
+    except NotFound as error:
+        if dry_run and manifest.follows_its_namespace and _is_namespace_missing(error):
+            return obj  # Nor an object in a namespace that the dry run has not created.
+        raise
+
+
+def _without_string_data(secret: "Object") -> "Object":
+    """Move `stringData` into `data`: the server would never remove a key that it has moved."""
+    texts, data = secret.get("stringData"), secret.get("data") or {}
+    try:
+        encoded = {key: b64encode(text.encode()).decode() for key, text in (texts or {}).items()}
+        moved = {**secret, "data": {**data, **encoded}}
+    except (AttributeError, TypeError, UnicodeError):
+        return secret  # The server names the wrong field.
+    return (
+        {name: value for name, value in moved.items() if name != "stringData"} if texts else secret
+    )
+
+
+def _is_namespace_missing(error: DecubeError) -> bool:
+    return isinstance(error, NotFound) and "namespaces" in error.message
 
 
 async def _wait_until_established(api: "KubernetesClient", crd: Manifest) -> None:
@@ -226,17 +203,12 @@ async def _wait_until_established(api: "KubernetesClient", crd: Manifest) -> Non
     )
 
 
-def describe_apply_result(old: dict[str, Any] | None, new: dict[str, Any], *, dry_run: bool) -> str:
-    """Return `created`, `configured` or `unchanged`, as kubectl does."""
+def describe_apply_result(old: "Object | None", new: "Object") -> str:
+    """Return `created`, `configured` or `unchanged`. New owners of fields are no change."""
     if old is None:
         return "created"
-    if dry_run:
-        return (
-            "unchanged"
-            if without_server_metadata(old) == without_server_metadata(new)
-            else "configured"
-        )
-    return "unchanged" if _resource_version(old) == _resource_version(new) else "configured"
+    before, after = (json.dumps(without_server_metadata(obj), sort_keys=True) for obj in (old, new))
+    return "unchanged" if before == after else "configured"
 
 
 def _describe_job_result(old: "Object | None", new: "Object") -> str:
@@ -251,8 +223,10 @@ def without_server_metadata(obj: dict[str, Any]) -> dict[str, Any]:
 
     server_set = ("managedFields", "resourceVersion", "generation", "uid", "creationTimestamp")
     metadata = {name: value for name, value in obj["metadata"].items() if name not in server_set}
-    annotations = {**metadata.pop("annotations", {})}
-    annotations.pop(LAST_APPLIED_ANNOTATION, None)
+    annotations = metadata.pop("annotations", None)
+    if isinstance(annotations, dict):
+        annotations = {**annotations}
+        annotations.pop(LAST_APPLIED_ANNOTATION, None)
     if annotations:
         metadata["annotations"] = annotations
     return {**obj, "metadata": metadata}
@@ -260,22 +234,12 @@ def without_server_metadata(obj: dict[str, Any]) -> dict[str, Any]:
 
 def error_with_manifest_source(error: DecubeError, manifest: Manifest) -> DecubeError:
     """Prefix an error with the manifest's file and name, and add a hint."""
+    # Kubernetes reports an unknown field or a wrong type as an internal error.
+    if error.message.startswith("failed to create typed patch object"):
+        error = Invalid(error.message.partition("): ")[2])
     if isinstance(error, Conflict) and "conflict" in error.message:
         error.details = {"hint": "--force-conflicts changes these fields anyway"}
-    if isinstance(error, NotFound) and "namespaces" in error.message:
+    if _is_namespace_missing(error):
         error.details = {"hint": "create the namespace first, or apply a file that has it"}
     error.message = f"{manifest.source}: {manifest.reference}: {error.message}"
     return error
-
-
-def _unified_diff(current: dict[str, Any] | None, applied: dict[str, Any], name: str) -> list[str]:
-    old, new = (as_yaml(obj).splitlines() if obj else [] for obj in (current, applied))
-    return list(difflib.unified_diff(old, new, f"{name} (now)", f"{name} (file)", lineterm=""))
-
-
-def _print_diff(reference: str, lines: list[str], output: str) -> None:
-    if output == "name":
-        print_line(reference)
-    elif output == "table":
-        for line in lines:
-            print_line(color_diff_line(line))

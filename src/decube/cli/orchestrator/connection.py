@@ -15,7 +15,14 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol
 
 from decube.client.rest import DEFAULT_ADDRESS
 from decube.client.routes import USER
-from decube.kit.errors import Denied, NotFound, Unauthenticated, Unimplemented, system_reason
+from decube.kit.errors import (
+    Denied,
+    NotFound,
+    Unauthenticated,
+    Unavailable,
+    Unimplemented,
+    system_reason,
+)
 
 if TYPE_CHECKING:
     from decube.client.kubernetes.kubeconfig import ClientConfig
@@ -25,6 +32,10 @@ MOUNT: Final = "/kubernetes"
 """The path prefix of the Kubernetes API on the REST port."""
 _ADMIN_KUBECONFIG: Final = Path("kubernetes") / "kubeconfig"
 _START_HINT: Final = "start it with `decube up --orchestrator`, and wait until it logs `ready`"
+_NO_SERVER_HINT: Final = (
+    "is the server running? `decube up --orchestrator` starts one; --address or DECUBE_ADDRESS "
+    "selects another"
+)
 _LOGIN_HINT: Final = "`decube login` stores your token; an administrator creates one for you"
 
 
@@ -161,6 +172,9 @@ def _discover_kubernetes_api(client: "RestClient") -> tuple[Connection, Path | N
         details = read_connection_details(client)
     except Unimplemented as error:
         raise NotFound(f"{client.address} has no Kubernetes API", hint=_START_HINT) from error
+    except Unavailable as error:
+        error.details = error.details or {"hint": _NO_SERVER_HINT}
+        raise
     servers: dict[str, str] = {}
     for entry in details.get("servers", ()):
         address = entry["kubernetes_address"]

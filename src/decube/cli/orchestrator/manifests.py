@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, NamedTuple
+from typing import TYPE_CHECKING, Annotated, Final, NamedTuple
 
 from decube.cli.jobs.job_files import JobFromFile, is_job_document, parse_jobs
 from decube.cli.parsing.declarations import Parameter
@@ -13,6 +13,7 @@ if TYPE_CHECKING:
     from decube.client.kubernetes.discovery import ApiResource, ResourceMapper
     from decube.client.kubernetes.resource import Object
 
+_IDENTIFYING_FIELDS: Final = {"name", "apiVersion", "kind", "metadata"}
 Files = Annotated[
     tuple[Path, ...],
     Parameter(
@@ -36,6 +37,13 @@ class Manifest(NamedTuple):
     source: str
     crd: "Manifest | None" = None
     """The earlier manifest that defines its kind, if the server does not serve that yet."""
+    follows_its_namespace: bool = False
+    """Whether an earlier manifest is its Namespace."""
+
+    @property
+    def is_secret(self) -> bool:
+        """Whether the object is a Secret."""
+        return (self.obj["apiVersion"], self.obj["kind"]) == ("v1", "Secret")
 
     @property
     def name(self) -> str:
@@ -72,6 +80,8 @@ def read_definitions(files: Sequence[Path], *, recursive: bool) -> Definitions:
         source = InputFile.read(path)
         documents = source.manifests()
         job_indexes = [at for at, document in enumerate(documents) if is_job_document(document)]
+        for document in documents:
+            _reject_incomplete_job(document, source.name)
         found.objects.extend(objects_in_documents(documents, source.name, skipped=job_indexes))
         if job_indexes:
             # Jobs have other rules for scalars than kubectl: `default: 1.10` and `y` are strings.
@@ -80,6 +90,17 @@ def read_definitions(files: Sequence[Path], *, recursive: bool) -> Definitions:
     if not found.objects and not found.jobs:
         raise Invalid(f"{', '.join(map(str, files))}: there are no objects", field="file")
     return found
+
+
+def _reject_incomplete_job(document: object, source: str) -> None:
+    """Raise `Invalid` for a document that resembles a job more than a manifest."""
+    is_named = isinstance(document, dict) and document.keys() & _IDENTIFYING_FIELDS == {"name"}
+    if is_named and not is_job_document(document):
+        raise Invalid(
+            f"{source} has a document that is neither a manifest nor a job",
+            field="file",
+            hint="a job needs command, image_name or steps; a manifest needs apiVersion and kind",
+        )
 
 
 def read_objects(files: Sequence[Path], *, recursive: bool) -> list[tuple[str, "Object"]]:
@@ -97,6 +118,7 @@ def resolve_manifests(
     from decube.client.kubernetes.discovery import resources_of_crd
 
     manifests = []
+    namespaces: set[str] = set()
     defined: dict[tuple[str, str], tuple[ApiResource, Manifest]] = {}
     for source, obj in objects:
         kind, crd = kinds.of(obj), None
@@ -114,7 +136,9 @@ def resolve_manifests(
                 hint="change the file, or leave --namespace out",
             )
         namespace = (namespace or explicit or default) if kind.is_namespaced else ""
-        manifests.append(Manifest(kind, namespace, obj, source, crd))
+        manifests.append(Manifest(kind, namespace, obj, source, crd, namespace in namespaces))
+        if kind.name == "Namespace":
+            namespaces.add(manifests[-1].name)
         if kind.name == "CustomResourceDefinition":
             for custom in resources_of_crd(obj):
                 defined[custom.resource.api_version, custom.name] = custom, manifests[-1]
