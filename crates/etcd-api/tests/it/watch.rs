@@ -1,6 +1,6 @@
 //! The Watch service.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use decube_etcd_api::wire::etcdserverpb::watch_create_request::FilterType;
 use decube_etcd_api::wire::etcdserverpb::watch_request::RequestUnion;
@@ -10,6 +10,7 @@ use decube_etcd_api::wire::etcdserverpb::{
 };
 use decube_etcd_api::wire::mvccpb::event::EventType;
 use tokio::sync::mpsc;
+use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Streaming};
 
