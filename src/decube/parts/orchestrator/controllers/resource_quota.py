@@ -8,6 +8,7 @@ pauses further charges meanwhile: under load they would outdate every count.
 from __future__ import annotations
 
 from collections import Counter
+from contextlib import asynccontextmanager
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Final, NamedTuple
 
@@ -48,6 +49,8 @@ from decube.parts.orchestrator.registry.quotas.evaluator import (
 from decube.store.types import Revision
 
 if TYPE_CHECKING:
+    from collections.abc import AsyncIterator
+
     from decube.parts.orchestrator.controllers.runtime.controller import ControllerContext
     from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, CacheSnapshot
     from decube.parts.orchestrator.model.metadata import ObjectKey
@@ -55,8 +58,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.registry.service import Registry
 
 _RECOUNT_S: Final = 5.0
-_DEBOUNCE_TO_PAUSE: Final = 10
-"""Limits the share of the time in which the writes of a namespace wait for this controller."""
+_INTERVAL_TO_PAUSE: Final = 10
 _ANY_TIME: Final = datetime.fromtimestamp(0, UTC)
 
 
@@ -106,6 +108,7 @@ class ResourceQuotaController(Controller[ResourceQuota]):
 
     def __init__(self, caches: WatchCacheManager) -> None:
         self._caches = caches
+        self._next_pause_s: dict[str, float] = {}
 
     @override
     def plan(self, quota: ResourceQuota, snapshot: CacheSnapshot) -> ReconcilePlan:
@@ -122,14 +125,30 @@ class ResourceQuotaController(Controller[ResourceQuota]):
     ) -> ReconcilePlan:
         if not (plan := self.plan(quota, snapshot)).steps:
             return plan
-        registry, started_s = context.registry, context.clock.monotonic_s()
-        async with registry.quotas.paused(namespace_of(quota)):
+        registry = context.registry
+        async with self._charges_paused_if_due(namespace_of(quota), context):
             if current := await self._read_quota_and_sync_caches(registry, key_of(quota)):
                 result = await send_api_writes(registry, self.plan(current, snapshot).steps)
                 result.raise_if_any_write_failed()
-        paused_s = context.clock.monotonic_s() - started_s
-        debounce_s = min(paused_s * _DEBOUNCE_TO_PAUSE, _RECOUNT_S)
-        return ReconcilePlan(requeue_after_s=_RECOUNT_S, debounce_s=debounce_s)
+        return ReconcilePlan(requeue_after_s=_RECOUNT_S)
+
+    @asynccontextmanager
+    async def _charges_paused_if_due(
+        self, namespace: str, context: ControllerContext
+    ) -> AsyncIterator[None]:
+        """Pause a namespace's charges, but only for a small share of the time."""
+        started_s = context.clock.monotonic_s()
+        if started_s < self._next_pause_s.get(namespace, started_s):
+            yield
+            return
+        try:
+            async with context.registry.quotas.paused(namespace):
+                yield
+        finally:
+            now_s = context.clock.monotonic_s()
+            self._next_pause_s = {name: at for name, at in self._next_pause_s.items() if at > now_s}
+            interval_s = min((now_s - started_s) * _INTERVAL_TO_PAUSE, _RECOUNT_S)
+            self._next_pause_s[namespace] = now_s + interval_s
 
     async def _read_quota_and_sync_caches(
         self, registry: Registry, key: ObjectKey

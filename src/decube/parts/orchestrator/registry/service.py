@@ -200,7 +200,9 @@ class Registry:
         After a concurrent write, `change` is called again with the latest object. The object that
         `change` returns must have the current `resourceVersion`, or none. Raises `StatusError`.
         """
-        async with self.quotas.paused(key[0]) if kind is RESOURCE_QUOTAS else nullcontext():
+        # For the status, the quota controller decides about a pause.
+        is_quota = kind is RESOURCE_QUOTAS and not options.subresource
+        async with self.quotas.paused(key[0]) if is_quota else nullcontext():
             return cast("ObjectT", await self._updater.update(kind, key, change, options))
 
     async def delete(  # noqa: PLR0913 - the parts of a request

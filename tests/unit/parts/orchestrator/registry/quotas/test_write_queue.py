@@ -12,6 +12,7 @@ from tests.support.store.backends import embedded
 from tests.support.waiting import WAIT_S_MAX
 
 from decube.kit.clock import SystemClock
+from decube.kit.errors import Unavailable
 from decube.kit.ids import RandomIds
 from decube.kit.tasks import wait_at_most
 from decube.parts.orchestrator.controllers.resource_quota import ResourceQuotaController
@@ -40,6 +41,8 @@ class ChargesFirstStore(DelegatingStore):
     def __init__(self, store: Store) -> None:
         super().__init__(store)
         self.charged = asyncio.Event()
+        self.were_reads_paused: asyncio.Queue[bool] | None = None
+        """If set, reads of the quota fail, and report whether charges were paused meanwhile."""
 
     async def _wait_for_a_charge(self) -> None:
         self.charged.clear()
@@ -49,6 +52,9 @@ class ChargesFirstStore(DelegatingStore):
         result = await super().range(request)
         if request.range.key == RESOURCE_QUOTAS.key(*KEY):
             await self._wait_for_a_charge()
+            if self.were_reads_paused is not None:
+                self.were_reads_paused.put_nowait(not self.charged.is_set())
+                raise Unavailable("failed by the test")
         return result
 
     async def txn(self, request: Txn) -> TxnResult:
@@ -62,6 +68,7 @@ class ChargesFirstStore(DelegatingStore):
 
 
 class Load(NamedTuple):
+    store: ChargesFirstStore
     registry: Registry
     start_controller: Callable[[], None]
     was_rejected: asyncio.Event
@@ -96,7 +103,7 @@ async def load_under_a_quota(*, is_remote: bool = False) -> AsyncIterator[Load]:
         )
         tasks = list(map(group.create_task, [caches.run(), *(create_forever() for _ in range(8))]))
         await store.charged.wait()
-        yield Load(registry, start_controller, was_rejected)
+        yield Load(store, registry, start_controller, was_rejected)
         for task in tasks:
             task.cancel()
 
@@ -120,6 +127,18 @@ async def test_a_lower_limit_is_stored_and_enforced(*, is_remote: bool) -> None:
         assert not load.was_rejected.is_set()
         load.start_controller()
         await asyncio.wait_for(load.was_rejected.wait(), WAIT_S_MAX)
+
+
+async def test_a_recount_that_hangs_and_fails_pauses_only_a_share_of_the_writes() -> None:
+    """As with a webhook for the status of quotas that times out. It paused them all the time."""
+    lower = {"spec": {"hard": {"configmaps": "1"}}}
+    async with load_under_a_quota() as load:
+        await load.registry.update(RESOURCE_QUOTAS, KEY, lambda old: old | lower, WriteOptions())
+        load.store.were_reads_paused = paused = asyncio.Queue()
+        load.start_controller()
+        async with asyncio.timeout(WAIT_S_MAX):
+            while await paused.get():
+                pass
 
 
 async def test_a_quota_can_be_deleted() -> None:
