@@ -195,10 +195,7 @@ def _check_origin_of_data(
             "`decube snapshots restore` restores in place; `decube uninstall --purge` deletes it",
         )
     elif is_new_restore and (file := server_data.find_store_file(layout, server.settings)):
-        yield Finding(
-            f"{file.parent} is not empty: it has {file.name}",
-            "move its files away, or set etcd.data_dir and etcd.wal_dir to empty directories",
-        )
+        yield Finding(f"{file.parent} is not empty: it has {file.name}", server_data.EMPTY_HINT)
     if not has_data and installation.joined:
         yield Finding(
             f"this machine has joined the cluster at {installation.joined}",
@@ -214,7 +211,8 @@ def _check_origin_of_data(
 def _check_membership(credentials: Credentials, cluster: str) -> Iterator[Finding]:
     layout = credentials.layout
     has_own_store = server_data.has_store(layout) and not read_server_state(layout.server_data)
-    if credentials.known_clusters() - {cluster} or (credentials.role == "server" and has_own_store):
+    has_own_data = has_own_store or server_data.is_restore_unfinished(layout)
+    if credentials.known_clusters() - {cluster} or (credentials.role == "server" and has_own_data):
         yield Finding(
             "this machine has the credentials or the data of another cluster",
             "`decube uninstall --purge` deletes them",

@@ -8,11 +8,12 @@ import pytest
 
 from decube.config.load import load
 from decube.installation.configuration import ServerSettings
+from decube.installation.credentials import Credentials
 from decube.installation.layout import Installation, Layout
-from decube.installation.plan import _check_origin_of_data
+from decube.installation.plan import _check_membership, _check_origin_of_data
 from decube.installation.server_data import Restore, has_store, move_restored_step, restore_step
 from decube.installation.steps import run_steps
-from decube.kit.errors import Damaged
+from decube.kit.errors import Conflict, Damaged, DecubeError
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -95,13 +96,25 @@ def test_a_restore_goes_to_the_configured_directories(
     }
 
 
-def test_an_interrupted_move_to_a_configured_directory_continues(tmp_path: Path) -> None:
+def test_a_failed_move_can_be_repeated_with_other_directories(tmp_path: Path) -> None:
+    """The log stayed on the first disk, and the checkpoints went to the second."""
+    layout, first, second = Layout(tmp_path), tmp_path / "first", tmp_path / "second"
+    (first / "1.checkpoint").mkdir(parents=True)
+    with pytest.raises((OSError, DecubeError), match=r"(?i)exists"):
+        restore(layout, write_store, data_dir=first)
+    assert restore(layout, fail_halfway, data_dir=second) == "done"
+    files = {file for file in tmp_path.rglob("1.*") if file.is_file()}
+    assert files == {second / "1.checkpoint", second / "wal/1.log"}
+
+
+def test_a_repeated_move_replaces_no_file(tmp_path: Path) -> None:
     layout, disk = Layout(tmp_path), tmp_path / "disk"
     restore_step(layout, Restore("/srv/backups", write_store)).apply()
     (disk / "wal").mkdir(parents=True)
-    (disk / "wal/1.log").write_text("l")
-    assert restore(layout, fail_halfway, data_dir=disk) == "done"
-    assert (disk / "wal/1.log").read_text() == "log"
+    (disk / "wal/1.log").write_text("another store")
+    with pytest.raises(Conflict, match="is not empty"):
+        restore(layout, fail_halfway, data_dir=disk)
+    assert (disk / "wal/1.log").read_text() == "another store"
 
 
 def test_a_restore_is_rejected_if_a_configured_directory_has_files(tmp_path: Path) -> None:
@@ -114,3 +127,14 @@ def test_a_restore_is_rejected_if_a_configured_directory_has_files(tmp_path: Pat
     write_store(disk)
     [finding] = _check_origin_of_data(*arguments)
     assert "is not empty: it has 1.log" in str(finding)
+
+
+def test_a_server_cannot_join_during_a_restore(tmp_path: Path) -> None:
+    """A later `install --restore` moved the snapshot over the data of the joined server."""
+    layout = Layout(tmp_path)
+    installation = Installation(name="m1", host="10.0.0.1", roles=("server",))
+    credentials = Credentials(layout, installation, "server")
+    assert not list(_check_membership(credentials, "a cluster"))
+    restore_step(layout, Restore("/srv/backups", write_store)).apply()
+    [finding] = _check_membership(credentials, "a cluster")
+    assert "the data of another cluster" in str(finding)

@@ -108,7 +108,7 @@ def _prepare_restore(snapshot: RestoreOptions) -> "Restore | None":
         try:
             result = restore_without_server(options)
         except DecubeError as error:
-            hint = str(error.details.get("hint", "")).replace("--from", "--restore")
+            hint = str(error.details.get("hint", "")).replace("--from ", "--restore ")
             error.details = {**error.details, "hint": hint}
             raise
         report(f"restored the snapshot {result['snapshot']}, with {result['keys']} keys")

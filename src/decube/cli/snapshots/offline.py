@@ -307,10 +307,10 @@ async def _find_snapshots(
     """Return the snapshots of `--from LOCATION`, `LOCATION/ID` or `LOCATION/NAME`."""
     if await asyncio.to_thread(os.path.isfile, source):
         raise Invalid(
-            f"{source} is a file, but --from needs a folder or a bucket",
+            f"{source} is a file, not a folder or a bucket",
             field="from",
             hint="unpack a downloaded snapshot: `mkdir snapshots && tar -C snapshots -xf FILE`; "
-            "a file of etcdctl needs --from-etcd",
+            "a file of etcdctl needs `decube snapshots restore --from-etcd`",
         )
     try:
         return await find_snapshots(source, accepts)
