@@ -68,6 +68,16 @@ def test_values_of_a_secret_are_hidden_and_its_keys_follow_the_file(
     assert json.loads(stored).keys() == {"added", "changed", "kept"}
 
 
+def test_string_data_replaces_the_value_of_another_program(
+    cli: InnerCli, server: Orchestrator
+) -> None:
+    server.kubectl("create", "secret", "generic", "rotated", "--from-literal=key=old")
+    done = cli("apply", "-f", "-", typed=secret("rotated", key="new"))
+    assert done.stdout == "secret/rotated configured\n", done.stderr
+    stored = server.kubectl("get", "secret", "rotated", "-o", "jsonpath={.data.key}")
+    assert stored == b64encode(b"new").decode()
+
+
 def test_a_wrong_value_of_a_secret_is_named(cli: InnerCli) -> None:
     done = cli("apply", "-f", "-", typed=secret("wrong", port=80))
     assert (done.returncode, "stringData" in done.stderr) == (2, True), done.stderr

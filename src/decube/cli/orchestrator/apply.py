@@ -161,8 +161,15 @@ async def apply_manifest(
     if dry_run:
         query["dryRun"] = "All"
     path = f"{manifest.path}?{urlencode(query)}"
+
+    async def patch(sent: "Object") -> "Object":
+        return cast("Object", await api.call("PATCH", path, sent, media_type=_APPLY_PATCH))
+
     try:
-        return cast("Object", await api.call("PATCH", path, obj, media_type=_APPLY_PATCH))
+        if obj is not manifest.obj:
+            with suppress(Conflict):  # Unlike `data`, `stringData` replaces the values of others.
+                return await patch(obj)
+        return await patch(manifest.obj)
     except NotFound as error:
         if dry_run and manifest.follows_its_namespace and _is_namespace_missing(error):
             return obj  # Nor an object in a namespace that the dry run has not created.
