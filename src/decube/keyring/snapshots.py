@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import aclosing, suppress
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from decube.keyring import row as rows
 from decube.keyring.keys import Keys
@@ -35,6 +35,9 @@ if TYPE_CHECKING:
     Restore = Callable[[AsyncIterator[DumpPiece]], Awaitable[Revision]]
     OpenDump = Callable[[], AsyncGenerator[bytes, None]]
 
+_ROTATION_WAIT_S_MAX: Final = 5.0
+_POLL_S: Final = 0.05
+
 
 class SnapshotKeys:
     """Checks snapshots against a server's keyring, and preserves its keys in a restore."""
@@ -42,6 +45,16 @@ class SnapshotKeys:
     def __init__(self, keyring: Keyring) -> None:
         self._keyring = keyring
         self.add_snapshot_keys = keyring.add_snapshot_keys
+
+    async def wait_for_rotation(self) -> None:
+        """Let the server apply a secret that is new in its file, so that a snapshot needs that one.
+
+        If it cannot, a snapshot with the old secret is better than none.
+        """
+        for _ in range(round(_ROTATION_WAIT_S_MAX / _POLL_S)):
+            if not self._keyring.has_pending_changes:
+                return
+            await asyncio.sleep(_POLL_S)
 
     async def keyring_ids_at_revision(self, revision: Revision) -> rows.KeyringIds | None:
         """Return the ids of the store's keyring at a revision; None if they are not known."""

@@ -167,7 +167,8 @@ def test_restores_in_place_keep_the_keys(lost: Orchestrator, tmp_path: Path) -> 
 
         before = secret_id(server)
         run(server, "cluster-secret", "rotate")
-        server.wait_until_written(server.log, f'"encrypted_by": "{secret_id(server)}"')
+        # The server looks at its file only once a second, so this needed the old secret.
+        assert secret_id(server) in run(server, "snapshots", "create", "rotated")
         file.write_text(run(server, "cluster-secret", "show"))
         assert before in run(server, "snapshots", "verify", "own")
         run(server, "snapshots", "restore", "own", "--yes")

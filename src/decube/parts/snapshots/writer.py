@@ -36,6 +36,8 @@ class SnapshotWriter:
 
     async def run(self, activity: Activity) -> Manifest:
         """Create a snapshot. After an error or a cancel, its chunks are removed if possible."""
+        if self.keys:
+            await self.keys.wait_for_rotation()
         status = await self.source.status()
         activity.bytes_total = status.db_size_in_use_bytes
         activity.chunks_total = -(-activity.bytes_total // self.form.plain_bytes_max)
