@@ -168,6 +168,11 @@ def has_revision(key: bytes, mod_revision: int) -> Compare:
     return Compare(KeyRange(key), _MOD_REVISION, _EQUAL, mod_revision)
 
 
+def has_value(key: bytes, value: bytes) -> Compare:
+    """Return the condition that a key exists with a value."""
+    return Compare(KeyRange(key), CompareTarget.VALUE, _EQUAL, value)
+
+
 def is_absent(key: bytes) -> Compare:
     """Return the condition that a key does not exist."""
     return Compare(KeyRange(key), _MOD_REVISION, _EQUAL, 0)

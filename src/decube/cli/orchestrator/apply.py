@@ -3,7 +3,7 @@
 import json
 from base64 import b64encode
 from contextlib import suppress
-from typing import TYPE_CHECKING, Annotated, Any, Final, cast
+from typing import TYPE_CHECKING, Annotated, Final, cast
 from urllib.parse import urlencode
 
 from decube.cli.options import Output
@@ -178,15 +178,14 @@ async def apply_manifest(
 
 def _without_string_data(secret: "Object") -> "Object":
     """Move `stringData` into `data`: the server would never remove a key that it has moved."""
-    texts, data = secret.get("stringData"), secret.get("data") or {}
+    moved = {**secret}
+    if not (texts := moved.pop("stringData", None)):
+        return secret
     try:
-        encoded = {key: b64encode(text.encode()).decode() for key, text in (texts or {}).items()}
-        moved = {**secret, "data": {**data, **encoded}}
+        encoded = {key: b64encode(text.encode()).decode() for key, text in texts.items()}
+        return {**moved, "data": {**(secret.get("data") or {}), **encoded}}
     except (AttributeError, TypeError, UnicodeError):
         return secret  # The server names the wrong field.
-    return (
-        {name: value for name, value in moved.items() if name != "stringData"} if texts else secret
-    )
 
 
 def _is_namespace_missing(error: DecubeError) -> bool:
@@ -214,8 +213,7 @@ def describe_apply_result(old: "Object | None", new: "Object") -> str:
     """Return `created`, `configured` or `unchanged`. New owners of fields are no change."""
     if old is None:
         return "created"
-    before, after = (json.dumps(without_server_metadata(obj), sort_keys=True) for obj in (old, new))
-    return "unchanged" if before == after else "configured"
+    return "unchanged" if comparable_json(old) == comparable_json(new) else "configured"
 
 
 def _describe_job_result(old: "Object | None", new: "Object") -> str:
@@ -224,8 +222,8 @@ def _describe_job_result(old: "Object | None", new: "Object") -> str:
     return "unchanged" if definition_of(old) == definition_of(new) else "configured"
 
 
-def without_server_metadata(obj: dict[str, Any]) -> dict[str, Any]:
-    """Return an object without the metadata that the server sets."""
+def comparable_json(obj: "Object") -> str:
+    """Encode an object without the server's metadata. Keys are sorted, as their order varies."""
     from decube.parts.orchestrator.model.metadata import LAST_APPLIED_ANNOTATION
 
     server_set = ("managedFields", "resourceVersion", "generation", "uid", "creationTimestamp")
@@ -236,7 +234,7 @@ def without_server_metadata(obj: dict[str, Any]) -> dict[str, Any]:
         annotations.pop(LAST_APPLIED_ANNOTATION, None)
     if annotations:
         metadata["annotations"] = annotations
-    return {**obj, "metadata": metadata}
+    return json.dumps({**obj, "metadata": metadata}, sort_keys=True)
 
 
 def error_with_manifest_source(error: DecubeError, manifest: Manifest) -> DecubeError:

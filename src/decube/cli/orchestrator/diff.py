@@ -6,9 +6,9 @@ from typing import TYPE_CHECKING, Final
 
 from decube.cli.options import Output
 from decube.cli.orchestrator.apply import (
+    comparable_json,
     error_with_manifest_source,
     read_and_apply,
-    without_server_metadata,
 )
 from decube.cli.orchestrator.job_definitions import bind_jobs, definition_of
 from decube.cli.orchestrator.manifests import Files, Recursive, read_definitions, resolve_manifests
@@ -55,7 +55,7 @@ def diff(
                 versions = await read_and_apply(session.api, manifest, force=True, dry_run=True)
             except DecubeError as error:
                 raise error_with_manifest_source(error, manifest) from error
-            old, new = map(_comparable, versions)
+            old, new = (json.loads(comparable_json(obj)) if obj else {} for obj in versions)
             if manifest.is_secret:
                 old, new = _masked(old, new, "before"), _masked(new, old, "after")
             compare(manifest.reference, old, new)
@@ -68,11 +68,6 @@ def diff(
     if output in ("json", "yaml"):
         print_object({"changed": changed, "count": len(changed)}, output)
     return DIFFERENT if changed else 0
-
-
-def _comparable(obj: "Object | None") -> "Object":
-    """Return an object with sorted keys, because their order depends on its last writer."""
-    return json.loads(json.dumps(without_server_metadata(obj), sort_keys=True)) if obj else {}
 
 
 def _masked(secret: "Object", other: "Object", side: str) -> "Object":

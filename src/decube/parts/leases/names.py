@@ -29,6 +29,7 @@ from decube.store.types import (
     RangeRequest,
     Txn,
     has_revision,
+    has_value,
 )
 
 if TYPE_CHECKING:
@@ -92,7 +93,7 @@ def move_lease_ops(name: str, lease_id: str, store_lease: LeaseId) -> Companions
     if not name:
         return Companions(lease=store_lease)
     key, value = name_key(name), lease_id.encode()
-    is_still_owned = Compare(KeyRange(key), CompareTarget.VALUE, CompareOperator.EQUAL, value)
+    is_still_owned = has_value(key, value)
     return Companions(
         lease=store_lease, compares=(is_still_owned,), writes=(Put(key, value, store_lease),)
     )

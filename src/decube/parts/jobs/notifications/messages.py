@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from decube.parts.jobs.notifications.events import event_time
+from decube.parts.jobs.runs.states import is_kept_as_lost
 
 if TYPE_CHECKING:
     from decube.parts.jobs.notifications.events import AwaitedApproval
@@ -143,7 +144,7 @@ def _title_and_details(run: Run, awaited: AwaitedApproval | None) -> tuple[str, 
 
 def _format_title(run: Run) -> str:
     state = run.status.state.lower().replace("_", " ")
-    if run.status.state == "LOST" and not run.status.finished_at:
+    if is_kept_as_lost(run):
         state += ", may still be running"
     code = run.status.exit_code
     return f"{run.spec.job}: {state}" + (f" with exit code {code}" if code else "")

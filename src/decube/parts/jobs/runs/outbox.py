@@ -13,6 +13,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.objects.kind import ROOT
+from decube.parts.jobs.runs.states import is_kept_as_lost
 from decube.parts.jobs.types import Notification
 from decube.store.types import KeyRange, Put
 
@@ -79,10 +80,9 @@ def approval_writes(old: Run, new: Run) -> tuple[Put, ...]:
 
 def loss_id(run: Run) -> str:
     """Return the id of the current loss of a kept run, or "". No step can have such a name."""
-    status = run.status
-    if status.state != "LOST" or status.finished_at:
+    if not is_kept_as_lost(run):
         return ""
-    return _LOSS_PREFIX + "".join(filter(str.isdigit, status.lost_at))
+    return _LOSS_PREFIX + "".join(filter(str.isdigit, run.status.lost_at))
 
 
 def loss_writes(run: Run) -> tuple[Put, ...]:

@@ -46,6 +46,11 @@ def is_finished(run: Run) -> bool:
     return bool(run.status.finished_at)
 
 
+def is_kept_as_lost(run: Run) -> bool:
+    """Return whether a run is LOST, but still waits for its executor."""
+    return run.status.state == "LOST" and not is_finished(run)
+
+
 def assign(  # noqa: PLR0913 - the fields of one attempt
     run: Run,
     *,

@@ -59,6 +59,7 @@ if TYPE_CHECKING:
 
 _RECOUNT_S: Final = 5.0
 _INTERVAL_TO_PAUSE: Final = 10
+"""After a pause, a namespace has no other one for this many times its duration."""
 _ANY_TIME: Final = datetime.fromtimestamp(0, UTC)
 
 

@@ -6,7 +6,7 @@ import msgspec
 
 from decube._native import deep_copy, join_list_items
 
-__all__ = ["deep_copy", "join_list_items", "json_equal", "whole_float_as_int"]
+__all__ = ["deep_copy", "is_int64", "join_list_items", "json_equal", "whole_float_as_int"]
 
 _INT64: Final = 1 << 63
 _encode = msgspec.json.Encoder(order="sorted").encode
@@ -27,6 +27,9 @@ def json_equal(left: object, right: object) -> bool:
 
 def whole_float_as_int(value: object) -> object:
     """Return 2 for 2.0, as Go writes it. Floats beyond int64 and other values are kept."""
-    if type(value) is float and value.is_integer() and -_INT64 <= value < _INT64:
-        return int(value)
-    return value
+    return int(value) if type(value) is float and is_int64(value) else value
+
+
+def is_int64(number: float) -> bool:
+    """Return whether a number is whole and within the range of int64."""
+    return -_INT64 <= number < _INT64 and number % 1 == 0

@@ -21,7 +21,7 @@ from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import RESOURCE_QUOTAS
 from decube.parts.orchestrator.model.metadata import key_of, name_of, with_metadata
 from decube.parts.orchestrator.registry.storage.rows import encode_for_storage
-from decube.store.types import Compare, CompareOperator, CompareTarget, KeyRange, Put, has_revision
+from decube.store.types import Put, has_revision, has_value
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import ResourceQuota
     from decube.parts.orchestrator.registry.cache.listers import ObjectLister
     from decube.store.protocol import Store
-    from decube.store.types import Txn, TxnResult
+    from decube.store.types import Compare, Txn, TxnResult
 
     Charge = Callable[[], Awaitable[Sequence["QuotaUpdate"]]]
 
@@ -145,10 +145,9 @@ def _with_quota_updates(txn: Txn, updates: Sequence[QuotaUpdate]) -> Txn:
 
 
 def _is_unchanged(key: bytes, quota: ResourceQuota) -> Compare:
-    if not _is_uncommitted(quota):
-        return has_revision(key, _revision_of(quota))
-    value = encode_for_storage(RESOURCE_QUOTAS, quota)
-    return Compare(KeyRange(key), CompareTarget.VALUE, CompareOperator.EQUAL, value)
+    if _is_uncommitted(quota):
+        return has_value(key, encode_for_storage(RESOURCE_QUOTAS, quota))
+    return has_revision(key, _revision_of(quota))
 
 
 def _is_uncommitted(quota: ResourceQuota) -> bool:

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Final
 from decube.kit.documents.limits import shorten_for_message
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.field_errors import FieldError, FieldErrorList
-from decube.parts.orchestrator.model.schema.json_values import json_equal
+from decube.parts.orchestrator.model.schema.json_values import is_int64, json_equal
 from decube.parts.orchestrator.registry.custom.schema.warnings import recognized_format
 from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.string_formats import (
@@ -43,7 +43,6 @@ _JSON_TYPES: Final = {
     list: "array",
 }
 _INT32: Final = 1 << 31
-_INT64: Final = 1 << 63
 _FLOAT_MAX: Final = 3.4028235677973366e38
 _EXPONENT_FORMAT_MIN: Final = 1e21
 
@@ -220,7 +219,7 @@ def _find_type_mismatch(value: JsonValue, schema: Object) -> tuple[str, str] | N
         return None if not expected[0] or schema.get("nullable") else (",".join(expected), "null")
     actual = _JSON_TYPES.get(type(value), "object")
     if actual in ("integer", "number") and "integer" in expected:
-        actual = "integer" if -_INT64 <= value < _INT64 and value % 1 == 0 else "number"
+        actual = "integer" if is_int64(value) else "number"
     if actual in expected or (actual == "integer" and "number" in expected):
         return None
     format_name = recognized_format(schema)
