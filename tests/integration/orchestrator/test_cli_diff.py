@@ -7,11 +7,10 @@ from base64 import b64encode
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.cli import InnerCli
-from tests.support.orchestrator.server import Orchestrator
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from tests.support.cli import InnerCli
+    from tests.support.orchestrator.server import Orchestrator
 
 SERVICE = """
 apiVersion: v1
@@ -19,18 +18,6 @@ kind: Service
 metadata: {name: web}
 spec: {selector: {app: web}, ports: [{port: 80}]}
 """
-
-
-@pytest.fixture(scope="module")
-def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Orchestrator]:
-    with Orchestrator(tmp_path_factory.mktemp("orchestrator")) as opened:
-        opened.ensure_started()
-        yield opened
-
-
-@pytest.fixture
-def cli(server: Orchestrator) -> InnerCli:
-    return InnerCli({"DECUBE_ADDRESS": server.rest_address})
 
 
 def secret(name: str, namespace: str = "default", **values: object) -> str:

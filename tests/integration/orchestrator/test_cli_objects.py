@@ -7,7 +7,6 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.cli import InnerCli
 from tests.support.orchestrator.server import Orchestrator
 from tests.support.waiting import wait_until
 
@@ -16,6 +15,8 @@ from decube.cli.orchestrator import apply
 if TYPE_CHECKING:
     from collections.abc import Iterator
     from pathlib import Path
+
+    from tests.support.cli import InnerCli
 
     from decube.client.kubernetes.client import KubernetesClient
 
@@ -59,11 +60,6 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Orchestrator]:
         opened.ensure_started()
         with opened.simulated_nodes(2):
             yield opened
-
-
-@pytest.fixture
-def cli(server: Orchestrator) -> InnerCli:
-    return InnerCli({"DECUBE_ADDRESS": server.rest_address})
 
 
 def test_objects_are_applied_and_changed(cli: InnerCli) -> None:

@@ -7,11 +7,11 @@ from typing import TYPE_CHECKING
 
 import pytest
 from tests.support.cli import InnerCli
-from tests.support.orchestrator.server import Orchestrator
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
     from pathlib import Path
+
+    from tests.support.orchestrator.server import Orchestrator
 
 SETTINGS = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: settings}\n"
 BACKUP = """\
@@ -19,18 +19,6 @@ name: backup
 command: [echo, y, 1.10]
 env_vars: {args: [{name: to, default: 1.10}]}
 """
-
-
-@pytest.fixture(scope="module")
-def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Orchestrator]:
-    with Orchestrator(tmp_path_factory.mktemp("orchestrator")) as opened:
-        opened.ensure_started()
-        yield opened
-
-
-@pytest.fixture
-def cli(server: Orchestrator) -> InnerCli:
-    return InnerCli({"DECUBE_ADDRESS": server.rest_address})
 
 
 def test_jobs_and_manifests_of_a_directory_are_applied_compared_and_deleted(
