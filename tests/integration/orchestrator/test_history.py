@@ -5,22 +5,13 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING, Any
 
-import pytest
-from tests.support.cli import Cli
-from tests.support.orchestrator.server import Orchestrator
+from tests.support.cli import Cli, InnerCli
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from tests.support.orchestrator.server import Orchestrator
 
 PATH = "/decube/v1/history/api/v1/namespaces/default"
 AS_ANN = "--as=ann"
-
-
-@pytest.fixture(scope="module")
-def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Orchestrator]:
-    with Orchestrator(tmp_path_factory.mktemp("server")) as opened:
-        opened.ensure_started()
-        yield opened
 
 
 def decube(server: Orchestrator, *arguments: str, is_ok: bool = True) -> str:
@@ -48,6 +39,13 @@ def test_a_change_is_shown_with_its_manager_and_reverted(server: Orchestrator) -
     assert "web:2" in server.kubectl("get", "deployment/web", "-o", "json")
     assert "reverted to revision" in decube(server, *revert, "--yes")
     assert "web:2" not in server.kubectl("get", "deployment/web", "-o", "json")
+
+
+def test_the_end_of_a_timeline_is_no_error(cli: InnerCli, server: Orchestrator) -> None:
+    """Each timeline ended with `decube:` and a setting on stderr, also a complete one."""
+    server.kubectl("create", "configmap", "new")
+    done = cli("history", "cm/new")
+    assert (done.stderr, "retention" in done.stdout) == ("", False)
 
 
 def test_a_deleted_secret_comes_back_and_its_values_are_never_shown(server: Orchestrator) -> None:
@@ -95,5 +93,6 @@ def test_a_restore_begins_the_timeline_anew(server: Orchestrator) -> None:
     server.kubectl("label", "configmap", "restored", "later=yes")
     changed, oldest = entries(server, f"{PATH}/configmaps/restored")
     assert (changed["previousRevision"], oldest["type"]) == (oldest["revision"], "Oldest")
+    assert "\nHistory up to revision " in decube(server, "history", "cm/restored")
     decube(server, "history", "cm/restored", "--revert", str(oldest["revision"]), "--yes")
     assert server.kubectl("get", "cm/restored", "-o", "jsonpath={.metadata.labels}") == ""

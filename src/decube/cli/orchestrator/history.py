@@ -5,11 +5,10 @@ from typing import TYPE_CHECKING, Annotated, Final, Literal, NamedTuple
 from urllib.parse import urlencode
 
 from decube.cli.options import OUTPUT
-from decube.cli.orchestrator.history_output import describe_extent, print_changes, print_entry
+from decube.cli.orchestrator.history_output import print_changes, print_entry, print_extent
 from decube.cli.orchestrator.options import Cluster, Session, parse_named_targets
 from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.confirmation import Yes, confirm
-from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import print_line, print_object
 from decube.kit.errors import Invalid, NotFound
 
@@ -75,8 +74,7 @@ def history(
         return
     for entry in timeline["items"]:
         print_entry(entry)
-    for note in describe_extent(timeline):
-        report(note)
+    print_extent(timeline)
 
 
 async def _resolve(arguments: tuple[str, ...], session: Session) -> _Subject:

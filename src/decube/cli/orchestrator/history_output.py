@@ -4,6 +4,7 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Any, Final
 
 from decube.cli.terminal.diffs import color_diff_line, diff_lines, styled
+from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import as_json, as_yaml, print_line
 from decube.cli.terminal.table import escape_controls
 
@@ -21,10 +22,6 @@ _ACTIONS: Final = {
 _OPERATIONS: Final = {"add": "added", "replace": "changed", "remove": "removed"}
 _WHOLE_OBJECTS: Final = ("Created", "Deleted", "Oldest")
 _LINES_MAX: Final = 100
-_RETENTION: Final = (
-    "etcd.auto_compaction_retention sets how long history is kept (by default one to two hours; "
-    "an external etcd has its own flag). A restore also discards it."
-)
 
 
 def print_entry(entry: "Object") -> None:
@@ -62,18 +59,17 @@ def print_changes(result: "Object") -> None:
         print_line(f"  ({omitted} more fields)")
 
 
-def describe_extent(timeline: "Object") -> list[str]:
-    """Return notes on what a timeline does not show."""
-    notes = []
+def print_extent(timeline: "Object") -> None:
+    """Say what a timeline omits. The start of the retained history is part of the timeline."""
     if forbidden := timeline.get("forbiddenResources"):
-        notes.append(f"Not shown: {len(forbidden)} resources that you may not watch.")
+        report(f"Not shown: {len(forbidden)} resources that you may not watch.")
     if "continue" in timeline:
-        return [*notes, "There can be earlier changes: raise --limit."]
-    if revision := timeline.get("compactedRevision"):
+        report("There can be earlier changes: raise --limit.")
+    elif revision := timeline.get("compactedRevision"):
         since = timeline.get("completeSince")
-        complete = f", and complete since {_format_time(since)}" if since else ""
-        notes.append(f"History is compacted up to revision {revision}{complete}.")
-    return [*notes, _RETENTION]
+        complete = f"; it is complete since {_format_time(since)}" if since else ""
+        print_line(styled(f"History up to revision {revision} is compacted{complete}.", "2"))
+        print_line(styled("etcd.auto_compaction_retention sets how long it is kept.", "2"))
 
 
 def _lines_of_sides(change: "Object") -> tuple[list[str], list[str]]:
