@@ -13,6 +13,7 @@ import os
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol
 
+from decube.cli.terminal.errors import NO_SERVER_HINT
 from decube.client.rest import DEFAULT_ADDRESS
 from decube.client.routes import USER
 from decube.kit.errors import (
@@ -32,10 +33,6 @@ MOUNT: Final = "/kubernetes"
 """The path prefix of the Kubernetes API on the REST port."""
 _ADMIN_KUBECONFIG: Final = Path("kubernetes") / "kubeconfig"
 _START_HINT: Final = "start it with `decube up --orchestrator`, and wait until it logs `ready`"
-_NO_SERVER_HINT: Final = (
-    "is the server running? `decube up --orchestrator` starts one; --address or DECUBE_ADDRESS "
-    "selects another"
-)
 _LOGIN_HINT: Final = "`decube login` stores your token; an administrator creates one for you"
 
 
@@ -173,7 +170,7 @@ def _discover_kubernetes_api(client: "RestClient") -> tuple[Connection, Path | N
     except Unimplemented as error:
         raise NotFound(f"{client.address} has no Kubernetes API", hint=_START_HINT) from error
     except Unavailable as error:
-        error.details = error.details or {"hint": _NO_SERVER_HINT}
+        error.details = error.details or {"hint": NO_SERVER_HINT.format("decube up --orchestrator")}
         raise
     servers: dict[str, str] = {}
     for entry in details.get("servers", ()):

@@ -26,13 +26,15 @@ RUN_MEANINGS: Final = {
 }
 """Exit codes of `decube leases run` in addition to those of the command that it runs."""
 
+NO_SERVER_HINT: Final = (
+    "is the server running? `{}` starts one; --address or DECUBE_ADDRESS selects another"
+)
 _NOT_LEADER_HINT: Final = (
     "`decube replication status` shows whether a server is the primary; `decube pods list "
     "--consistency local` reads the copy of this server"
 )
 _HINTS: Final[dict[type[DecubeError], str]] = {
-    Unavailable: "is the server running? `decube up` starts one; --address or DECUBE_ADDRESS "
-    "selects another",
+    Unavailable: NO_SERVER_HINT.format("decube up"),
     Damaged: "`decube snapshots list` shows the other snapshots",
     NotLeader: _NOT_LEADER_HINT,
 }
