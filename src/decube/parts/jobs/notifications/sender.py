@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 from contextlib import suppress
 from datetime import datetime, timedelta
+from functools import partial
 from typing import TYPE_CHECKING, Final, Protocol
 from urllib.parse import urlsplit
 
@@ -198,7 +199,8 @@ class NotificationSender:
         """Try to deliver a notification, and delete it unless it is to be retried."""
         key = failure_key(run.spec.job, entry.view.receiver)
         destination = _destination_of(run, receiver)
-        error, wait_s = await self._deliver_with_backoff(entry.view.id, run, receiver, awaited)
+        send = partial(self._delivery.send, run, receiver, entry.view.id, awaited=awaited)
+        error, wait_s = await self._deliver_with_backoff(destination, send)
         if error is None:
             self._logged.pop(destination, None)
             await self._delete_notification(entry.row, Delete(KeyRange(key)))
@@ -231,14 +233,13 @@ class NotificationSender:
         return wait_s
 
     async def _deliver_with_backoff(
-        self, message_id: str, run: Run, receiver: Notification, awaited: AwaitedApproval | None
+        self, destination: str, send: Callable[[datetime], Awaitable[None]]
     ) -> tuple[DecubeError | None, float]:
         """Return why a delivery fails, if it does, and the seconds until its retry: 0 for never."""
-        destination = _destination_of(run, receiver)
         if wait_s := self._remaining_backoff_s(destination):
             return self._backoffs[destination].error, wait_s
         try:
-            await self._delivery.send(run, receiver, message_id, self._clock.now(), awaited)
+            await send(self._clock.now())
         except (Invalid, Denied) as error:
             return error, 0.0
         except ReceiverUnavailable as error:
