@@ -28,7 +28,7 @@ from decube.objects.kind import ROOT
 from decube.objects.unknown_fields import keep_unknown_fields
 from decube.parts.jobs.runs.dispatch.sessions import EXECUTORS
 from decube.parts.jobs.runs.index import index_entries
-from decube.parts.jobs.runs.outbox import OUTBOX_PREFIX
+from decube.parts.jobs.runs.outbox import LOSS_PREFIX, OUTBOX_PREFIX
 from decube.parts.jobs.runs.revisions import REVISIONS_PREFIX, revision_key
 from decube.parts.jobs.runs.states import (
     DISPATCHED_STATES,
@@ -42,7 +42,7 @@ from decube.parts.jobs.schedules.types import SCHEDULES, Schedule, due_time
 from decube.parts.jobs.triggers.recovery import TRIGGER_PREFIXES, plan_triggers
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
+    from collections.abc import Iterable
     from datetime import datetime
 
 
@@ -198,12 +198,18 @@ def _format_due_launch_time(schedule: Schedule, now: datetime) -> str:
 
 
 def _plan_notification_cleanup(rollback: Rollback, plan: RecoveryPlan) -> None:
-    """Plan to drop probably sent notifications after a restore; a failover keeps them."""
+    """Plan to drop probably sent notifications after a restore; a failover keeps them.
+
+    Those of a loss stay: they wait on purpose, and the sender drops them if the loss is over.
+    """
     if rollback.cause == "promotion":
         return
-    unsent: Mapping[bytes, bytes] = (
-        rows_with_prefix(_OUTBOX, rollback.later) if rollback.is_complete else {}
-    )
+    newest = rollback.restored if rollback.later is None else rollback.later
+    unsent = {
+        key: value
+        for key, value in rows_with_prefix(_OUTBOX, newest).items()
+        if rollback.is_complete or f".{LOSS_PREFIX}".encode() in key
+    }
     plan.writes |= unsent
     for key in rows_with_prefix(_OUTBOX, rollback.restored).keys() - unsent.keys():
         plan.writes[key] = None

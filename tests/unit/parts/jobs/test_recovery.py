@@ -101,6 +101,15 @@ def test_notifications_are_sent_again_only_after_a_promotion() -> None:
     assert NOTIFICATION not in plan_of(unsent, cause="promotion").writes
 
 
+def test_a_restore_keeps_the_waiting_announcement_of_a_lost_run() -> None:
+    """It was dropped as probably sent, so the run waited for a person who was never told."""
+    key = NOTIFICATION + b"._lost-20260131122900"
+    waiting = {key: b"{}"}
+    for plan in (plan_of(waiting), plan_of({}, later=waiting)):
+        assert (plan.writes[key], plan.consequences) == (b"{}", [])
+    assert plan_of(waiting, later={}).writes[key] is None
+
+
 async def roll_back(store: Store) -> None:
     rows = await RowCollector().read_store(store)
     await apply_plan(plan_recovery(Rollback(restored=rows, now=SystemClock().now())), store.txn)
