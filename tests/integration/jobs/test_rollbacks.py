@@ -152,7 +152,9 @@ def test_a_restore_on_a_new_machine_asks_the_executors(tmp_path: Path) -> None:
             jobs.wait("RUNNING", "started", "new")
             jobs.finish("started", "new")
             assert jobs.run("new")["job"] == "free"
-            assert decube("jobs", "retry", jobs.ids["new"]).returncode == 5, "no parameters"
+            retried = decube("jobs", "retry", jobs.ids["new"])
+            assert retried.returncode == 5, "no parameters"
+            assert "`decube jobs run free`" in retried.stderr
             held = decube("jobs", "runs", "--state", "in_doubt")
             assert [line.split()[0] for line in held.stdout.splitlines()[1:]] == [
                 jobs.ids["waiting"]

@@ -147,7 +147,7 @@ class RunService:
         if spec.is_recreated:
             raise Conflict(
                 f"the parameters of run {run_id} were lost when the store went back in time",
-                hint=f"`decube jobs execute {spec.job}` starts a new run",
+                hint=f"`decube jobs run {spec.job}` starts a new run",
             )
         request = RunRequest(
             job=spec.job,
