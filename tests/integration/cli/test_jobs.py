@@ -66,6 +66,35 @@ def test_the_commands_of_octavius_work(decube: InnerCli, metadata: Path) -> None
     assert (missing.returncode, missing.stdout) == (3, "")
 
 
+def test_describe_shows_every_setting_of_a_job(decube: InnerCli) -> None:
+    """Receivers, limits, retries and labels were only in `-o yaml`."""
+    job = """
+        name: full
+        command: ["true"]
+        labels: {database: orders}
+        requires: {zone: a}
+        timeout_seconds: 0
+        retries: {max: 2, exit_codes: [3, 4]}
+        max_running_by_label: {database: 1}
+        outputs: [A, B]
+        notify: [{type: mail, to: ops@example.test, when: failure}, {type: mail, to: a@b.test}]
+    """
+    assert decube("jobs", "create", "-f", "-", typed=job).returncode == 0
+    assert decube("jobs", "describe", "full").stdout.splitlines()[2:-2] == [
+        "Command: true",
+        "Requires: zone=a",
+        "Timeout seconds: no limit",
+        "On lost: retry",
+        "Retries: max=2, exit_codes=[3, 4]",
+        "Outputs: A, B",
+        "Notify: type=mail, to=ops@example.test, when=failure",
+        "Notify: type=mail, to=a@b.test",
+        "Priority: 50",
+        "Max running by label: database=1",
+        "Labels: database=orders",
+    ]
+
+
 def test_what_describe_prints_can_be_changed_and_sent_back(
     decube: InnerCli, metadata: Path
 ) -> None:

@@ -10,7 +10,7 @@ from typing import Annotated, Final, Literal
 
 from decube.cli.jobs.client import job_client
 from decube.cli.jobs.job_files import JobFile, read_jobs
-from decube.cli.jobs.output import JOB
+from decube.cli.jobs.output import JOB, format_value
 from decube.cli.options import Output, Server
 from decube.cli.other_meanings import report_empty_list
 from decube.cli.parsing.declarations import Parameter
@@ -31,6 +31,10 @@ from decube.kit.errors import (
 )
 
 _STEP_COLUMNS: Final = Columns(("Step", "Needs", "When", "Does"), required=3, free_text="Does")
+_NOT_IN_DETAILS: Final = (
+    *("name", "description", "image_name", "command", "env_vars", "steps"),
+    *("created_at", "updated_at", "resource_version", "uid", "generation"),
+)
 
 
 def create(*, job_path: JobFile, server: Server = Server(), output: Output = "table") -> int:
@@ -195,7 +199,7 @@ def describe(
     server: Server = Server(),
     output: Output = "table",
 ) -> None:
-    """Show a job and its parameters. Exit code 3 if it does not exist.
+    """Show a job, its settings and its parameters. Exit code 3 if it does not exist.
 
     For example:
 
@@ -230,18 +234,21 @@ def _escape_multiline_text(text: str) -> str:
 
 
 def _job_detail_fields(job: Object) -> Iterator[tuple[str, str]]:
-    secrets = [secret["name"] for secret in job["env_vars"].get("secrets") or ()]
-    for title, value in (
-        ("Image", job["image_name"]),
-        ("Command", shlex.join(job["command"])),
-        ("Secrets", ", ".join(secrets)),
-        ("Authorized groups", ", ".join(job["authorized_groups"])),
-        ("Author", job["author"]),
-        ("Contributors", job["contributors"]),
-        ("Organization", job["organization"]),
-    ):
-        if value:
-            yield title, value
+    """Yield the title and text of each setting that has a value, also those of a newer server."""
+    settings = {
+        "image": job["image_name"],
+        "command": shlex.join(job["command"]),
+        "secrets": [secret["name"] for secret in job["env_vars"].get("secrets") or ()],
+        **{name: value for name, value in job.items() if name not in _NOT_IN_DETAILS},
+        "timeout_seconds": job["timeout_seconds"] or "no limit",
+        "priority": str(job["priority"]),
+    }
+    for name, value in settings.items():
+        title = name.replace("_", " ").capitalize()
+        if name == "notify":
+            yield from ((title, format_value(receiver)) for receiver in value)
+        elif value:
+            yield title, value if isinstance(value, str) else format_value(value)
 
 
 def _step_row(step: Object) -> tuple[str, str, str, str]:

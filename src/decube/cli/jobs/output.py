@@ -1,9 +1,9 @@
-"""The table columns and the name syntax of jobs in the CLI."""
+"""The table columns, the name syntax and the field values of jobs in the CLI."""
 
 from typing import Final
 
 from decube.cli.resources import Object, RestResource
-from decube.cli.terminal.table import Columns
+from decube.cli.terminal.table import Columns, escape_controls
 from decube.client.routes import JOBS
 
 _COLUMNS: Final = ("NAME", "DESCRIPTION", "GROUPS", "UPDATED", "VERSION")
@@ -24,3 +24,10 @@ JOB: Final = RestResource(
     row=_job_table_row,
     key_prefix="/decube/jobs/",
 )
+
+
+def format_value(value: object) -> str:
+    """Format a field of a job or run as one printable line."""
+    if isinstance(value, dict):
+        return ", ".join(f"{name}={escape_controls(str(item))}" for name, item in value.items())
+    return escape_controls(", ".join(map(str, value)) if isinstance(value, list) else str(value))

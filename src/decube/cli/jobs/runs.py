@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from typing import Annotated, Any, Final
 
 from decube.cli.jobs.client import job_client
+from decube.cli.jobs.output import format_value
 from decube.cli.jobs.step_tree import print_tree
 from decube.cli.jobs.workflow import read_workflow
 from decube.cli.options import Output, Server
@@ -138,13 +139,13 @@ def status(run: str, /, *, server: Server = Server(), output: Output = "table") 
         return
     for name, value in details.items():
         if value not in ("", None, {}, []) and name not in _NOT_IN_STATUS:
-            print_line(f"{name.replace('_', ' ') + ':':<15} {_format_value(value)}")
+            print_line(f"{name.replace('_', ' ') + ':':<15} {format_value(value)}")
     for file in details.get("files", ()):
         print_line(
             f"{'file:':<15} {escape_controls(file['name'])} ({format_size(file['size_bytes'])})"
         )
     for attempt in details["attempts"]:
-        print_line(f"{'attempt ' + str(attempt['number']) + ':':<15} {_format_value(attempt)}")
+        print_line(f"{'attempt ' + str(attempt['number']) + ':':<15} {format_value(attempt)}")
     if details.get("is_workflow"):
         print_line("")
         print_tree(read_workflow(client, details["id"]))
@@ -234,9 +235,3 @@ def _select_runs(runs: Sequence[str], server: Server, *, in_doubt: bool) -> Sequ
     if not identities:
         report("no run waits for a decision")
     return identities
-
-
-def _format_value(value: object) -> str:
-    if isinstance(value, dict):
-        return ", ".join(f"{name}={_format_value(element)}" for name, element in value.items())
-    return escape_controls(str(value))
