@@ -95,6 +95,17 @@ def test_describe_shows_every_setting_of_a_job(decube: InnerCli) -> None:
     ]
 
 
+@pytest.mark.parametrize(
+    "command",
+    ["run helo", "describe helo", "schedule create a helo --cron @daily"],
+)
+def test_a_misspelled_job_leads_to_the_list_of_jobs(decube: InnerCli, command: str) -> None:
+    """The only hint was about pods, or Kubernetes' Jobs."""
+    done = decube("jobs", *command.split())
+    assert done.returncode == 3
+    assert done.stderr.startswith("decube: job helo not found\n  `decube jobs list` shows")
+
+
 def test_what_describe_prints_can_be_changed_and_sent_back(
     decube: InnerCli, metadata: Path
 ) -> None:

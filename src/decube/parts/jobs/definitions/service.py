@@ -60,7 +60,11 @@ class DefinitionService:
 
     async def get(self, name: str) -> Job:
         """Read a job. Raises `NotFound`, `Invalid` and `Corrupt`."""
-        return await self._objects.get(_NO_NAMESPACE, name)
+        try:
+            return await self._objects.get(_NO_NAMESPACE, name)
+        except NotFound as error:
+            error.details = {"hint": "`decube jobs list` shows the published jobs"}
+            raise
 
     async def list(
         self, selector: Selector = EVERYTHING, *, limit: int = 0, continue_token: str = ""
