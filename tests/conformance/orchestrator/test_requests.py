@@ -208,3 +208,13 @@ async def test_a_patch_cannot_remove_the_name(real: RealApiServer, own: OwnApi) 
     patched = Request("PATCH", f"{MAPS}/named", patch, "application/json-patch+json")
     assert (await own.send(created)).status == real.send(created).status == 201
     assert await own.send(patched) == real.send(patched)
+
+
+@pytest.mark.parametrize("method", ["PUT", "PATCH"])
+async def test_a_write_needs_a_body(real: RealApiServer, own: OwnApi, method: str) -> None:
+    """A PUT without one replaced the object with an empty one."""
+    name = f"filled-{method.lower()}"
+    created = Request("POST", MAPS, {"metadata": {"name": name}, "data": {"a": "b"}})
+    empty = Request(method, f"{MAPS}/{name}", b"", MERGE if method == "PATCH" else "")
+    assert (await own.send(created)).status == real.send(created).status == 201
+    assert (await own.send(empty)).status == real.send(empty).status == 400

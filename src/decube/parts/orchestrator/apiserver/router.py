@@ -307,8 +307,11 @@ class Router:
     async def _serve_delete_request(
         self, target: ResourceRequest, request: ApiRequest, options: WriteOptions
     ) -> Response | ChunkedResponse:
-        body = await decode_body(request.content, request.header(b"content-type"))
-        return await self._deletions.handle(target, request, body, options)
+        sent = {}
+        if request.content:
+            body = await decode_body(request.content, request.header(b"content-type"))
+            sent = body.as_json_object()
+        return await self._deletions.handle(target, request, sent, options)
 
     async def _serve_auth_review_or_token_request(
         self, target: ResourceRequest, request: ApiRequest, user: User, options: WriteOptions

@@ -28,7 +28,6 @@ from decube.parts.orchestrator.registry.storage.versioned_store import (
 
 if TYPE_CHECKING:
     from decube.kit.clock import Clock
-    from decube.parts.orchestrator.apiserver.http.content import DecodedRequestBody
     from decube.parts.orchestrator.apiserver.http.request import ApiRequest
     from decube.parts.orchestrator.apiserver.http.request_info import (
         QueryParameters,
@@ -83,7 +82,7 @@ class DeleteHandler:
         self,
         target: ResourceRequest,
         request: ApiRequest,
-        body: DecodedRequestBody,
+        body: Object,
         write_options: WriteOptions,
     ) -> Response | ChunkedResponse:
         """Serve a `delete` or `deletecollection` request. Raises `StatusError`."""
@@ -169,9 +168,9 @@ class EvictionHandler:
         return json_response({**success_status(), "code": _CREATED}, _CREATED)
 
 
-def _parse_delete_options(query: QueryParameters, body: DecodedRequestBody) -> DeleteOptions:
+def _parse_delete_options(query: QueryParameters, body: Object) -> DeleteOptions:
     """Parse and validate the `DeleteOptions` in the body and query. Raises `StatusError`."""
-    options = _decode_delete_options(body.as_json_object())
+    options = _decode_delete_options(body)
     if "gracePeriodSeconds" in query:
         options.grace_period_seconds = query.get_int("gracePeriodSeconds")
     options.propagation_policy = query.get("propagationPolicy", options.propagation_policy)

@@ -52,7 +52,7 @@ async def decode_body(content: bytes, content_type: str) -> DecodedRequestBody:
     """Decode a body by its content type, in a thread if it is large. Raises `StatusError`."""
     media_type = content_type.partition(";")[0].strip().lower()
     if not content:
-        return DecodedRequestBody({}, [])
+        raise bad_request("the request has no body")
     try:
         if media_type == _PROTOBUF:
             weight = len(content) // _PROTOBUF_BYTES
