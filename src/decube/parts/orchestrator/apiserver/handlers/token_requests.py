@@ -81,14 +81,14 @@ class TokenRequestHandler:
         account = await self._listers.get_from_cache_or_store(target.kind, *target.key)
         if account is None:
             raise not_found(target.kind, target.name)
-        metadata = request["metadata"] = _complete_token_request_metadata(
-            request["metadata"], account
-        )
+        request["metadata"] = _complete_token_request_metadata(request["metadata"], account)
         audiences = request["spec"].get("audiences") or [""]
         self._set_defaults(request["spec"])
         request = await self._registry.admit_subresource_create(target.kind, request, options)
         now, spec = self._clock.now(), request["spec"]
-        self._set_defaults(spec)  # A mutation can remove fields.
+        # A mutation can change and remove fields.
+        metadata = _complete_token_request_metadata(request["metadata"], account)
+        self._set_defaults(spec)
         duration_s = spec["expirationSeconds"]
         _validate_token_request(request)
         bound = await self._jwt_claims_for_bound_object(target, spec.get("boundObjectRef") or {})

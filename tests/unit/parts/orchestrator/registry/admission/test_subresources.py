@@ -135,3 +135,14 @@ async def test_a_mutation_cannot_change_the_kind_of_a_token_request(api: OwnApi)
     """The result was decoded as a ServiceAccount, and the request failed with a 500."""
     await add_mutation(api, "serviceaccounts/token", "/kind", "'ServiceAccount'")
     assert (await create(api, TOKEN, "default", spec={}))["kind"] == "TokenRequest"
+
+
+async def test_the_response_has_the_mutated_metadata_of_a_token_request(api: OwnApi) -> None:
+    """It had the metadata from before admission."""
+    await add_mutation(api, "serviceaccounts/token", "/metadata/labels", {"a": "b"})
+    assert (await create(api, TOKEN, "default", spec={}))["metadata"]["labels"] == {"a": "b"}
+
+
+async def test_a_mutation_cannot_name_another_service_account(api: OwnApi) -> None:
+    await add_mutation(api, "serviceaccounts/token", "/metadata/name", "'other'")
+    assert (await api.send(Request("POST", TOKEN, {"spec": {}}))).status == 422
