@@ -24,6 +24,13 @@ OLD = "/apis/example.com/v1beta1/namespaces/default/boxes"
 MERGE = "application/merge-patch+json"
 SERVERS_OWN = ("uid", "resourceVersion", "creationTimestamp", "managedFields", "continue", "reason")
 NAMES = {"plural": "boxes", "singular": "box", "kind": "Box", "listKind": "BoxList"}
+INVALID_METADATA: dict[str, dict[str, object]] = {
+    "label-type": {"labels": {"a": 1}},
+    "label-value": {"labels": {"a": "b c"}},
+    "annotations-type": {"annotations": "a"},
+    "annotation-key": {"annotations": {"a b": "c"}},
+}
+"""What the webhook sets in the boxes with these names."""
 
 
 @pytest.fixture(scope="module")
@@ -51,6 +58,7 @@ def converted(item: dict[str, Any], version: str) -> dict[str, Any]:
     else:
         new["spec"]["size"] = f"{new['spec'].pop('width')}x{new['spec'].pop('height')}"
     new["metadata"]["labels"] = {"converted": version.rpartition("/")[2]}
+    new["metadata"] |= INVALID_METADATA.get(new["metadata"]["name"], {})
     return {**new, "apiVersion": version}
 
 
@@ -132,6 +140,12 @@ async def test_objects_are_converted_for_reads_and_writes(
                 expected.status,
                 compared(expected.item),
             ), request
+        # These were stored, and those of a wrong type were then unreadable.
+        for name in INVALID_METADATA:
+            sent = Request(
+                "POST", OLD, {**box, "metadata": {"name": name}, "spec": {"size": "1x2"}}
+            )
+            assert (await own.send(sent)).status == real.send(sent).status == 500, name
         lines = await own.watch(OLD)
         assert json.loads(await anext(lines))["object"]["spec"] == {"size": "3x5"}
         await own.send(Request("PATCH", f"{NEW}/a", {"spec": {"height": 6}}, MERGE))

@@ -120,14 +120,15 @@ def validate_object_meta(
     if labels := metadata.get("labels"):
         validate_labels(labels, "metadata.labels", errors)
     if annotations := metadata.get("annotations"):
-        _validate_annotations(annotations, errors)
+        validate_annotations(annotations, errors)
     if owners := metadata.get("ownerReferences"):
         _validate_owner_references(owners, errors)
     if finalizers := metadata.get("finalizers"):
         _validate_finalizers(finalizers, errors)
 
 
-def _validate_annotations(annotations: dict[str, str], errors: FieldErrorList) -> None:
+def validate_annotations(annotations: dict[str, str], errors: FieldErrorList) -> None:
+    """Validate the keys and the total size of annotations, like `ValidateAnnotations`."""
     size = 0
     for key, value in annotations.items():
         size += len(key.encode()) + len(value.encode())

@@ -8,11 +8,13 @@ import msgspec
 
 from decube.kit.ids import RandomIds
 from decube.parts.orchestrator.model.errors import StatusError
+from decube.parts.orchestrator.model.field_errors import FieldErrorList
 from decube.parts.orchestrator.registry.webhooks.client import (
     WebhookFailed,
     pick_review_version,
     post_review_to_webhook,
 )
+from decube.parts.orchestrator.validation.metadata import validate_annotations, validate_labels
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.kinds import ResourceKind
@@ -102,7 +104,8 @@ class CustomResourceConverter:
 def _restore_metadata_after_conversion(original: Object, converted: Object, version: str) -> Object:
     """Undo a conversion webhook's changes to metadata, except to labels and annotations.
 
-    Raises `WebhookFailed` if the webhook changed the object's identity, such as its kind or name.
+    Raises `WebhookFailed` if the webhook changed the object's identity, such as its kind or name,
+    or made its labels or annotations invalid.
     """
     metadata = converted.get("metadata")
     if not isinstance(metadata, dict):
@@ -121,4 +124,19 @@ def _restore_metadata_after_conversion(original: Object, converted: Object, vers
         name: value for name, value in original["metadata"].items() if name not in _MUTABLE_METADATA
     }
     changed = {name: metadata[name] for name in _MUTABLE_METADATA if metadata.get(name)}
+    _validate_changed_metadata(
+        {name: value for name, value in changed.items() if value != original["metadata"].get(name)}
+    )
     return {**converted, "metadata": {**kept, **changed}}
+
+
+def _validate_changed_metadata(changed: Object) -> None:
+    """Validate the labels and annotations that a webhook has set. Raises `WebhookFailed`."""
+    for name, values in changed.items():
+        if not isinstance(values, dict) or not all(isinstance(v, str) for v in values.values()):
+            raise WebhookFailed(f"invalid metadata: metadata.{name} must be a map of strings")
+    errors = FieldErrorList()
+    validate_labels(changed.get("labels"), "metadata.labels", errors)
+    validate_annotations(changed.get("annotations", {}), errors)
+    if errors:
+        raise WebhookFailed(f"invalid metadata: {errors}")
