@@ -16,6 +16,8 @@ from decube.kit.net.ip_families import IPV4, ip_family_of
 if TYPE_CHECKING:
     from collections.abc import Container, Iterable
 
+    from decube.parts.orchestrator.model.api import ServiceSpec
+
 _WILDCARD_HOST_IPS: Final = ("", "0.0.0.0")  # noqa: S104 - compared, not listened on
 
 
@@ -111,3 +113,15 @@ def cluster_ip_range(service_cidr: str) -> ClusterIpOrNodePortRange:
 def host_ips_overlap(left: str, right: str) -> bool:
     """Return whether two `hostIP`s conflict on the same host port: equal, or one a wildcard."""
     return left in _WILDCARD_HOST_IPS or right in _WILDCARD_HOST_IPS or left == right
+
+
+def allocates_node_ports(spec: ServiceSpec) -> bool:
+    """Return whether each port of a Service gets a node port, also without asking for one."""
+    if spec["type"] == "LoadBalancer":
+        return spec.get("allocateLoadBalancerNodePorts", True)
+    return spec["type"] == "NodePort"
+
+
+def needs_health_check_node_port(spec: ServiceSpec) -> bool:
+    """Return whether a Service has a `healthCheckNodePort`, like `NeedsHealthCheck`."""
+    return spec["type"] == "LoadBalancer" and spec.get("externalTrafficPolicy") == "Local"

@@ -34,6 +34,8 @@ from decube.parts.orchestrator.model.networks import (
     CLUSTER_IPS,
     NODE_PORTS,
     ClusterIpOrNodePortRange,
+    allocates_node_ports,
+    needs_health_check_node_port,
 )
 from decube.parts.orchestrator.registry.cluster_ip_ranges import ClusterIpRanges
 from decube.parts.orchestrator.registry.storage.rows import encode_for_storage
@@ -278,7 +280,7 @@ class _ServiceIpAndPortAllocator:
             self._allocate_cluster_ips(spec)
         if spec["type"] in ("NodePort", "LoadBalancer"):
             self._allocate_node_ports(spec, is_new=is_new)
-        if spec["type"] == "LoadBalancer" and spec.get("externalTrafficPolicy") == "Local":
+        if needs_health_check_node_port(spec):
             self._allocate_health_check_port(spec)
 
     def _allocate_cluster_ips(self, spec: ServiceSpec) -> None:
@@ -304,7 +306,7 @@ class _ServiceIpAndPortAllocator:
             node_port = port.get("nodePort")
             if node_port and (problem := self._reserve_or_return_error(NODE_PORTS, node_port)):
                 self._raise_invalid_field(f"spec.ports[{index}].nodePort", node_port, problem)
-        if spec["type"] == "LoadBalancer" and not spec.get("allocateLoadBalancerNodePorts"):
+        if not allocates_node_ports(spec):
             return
         # The protocols of one port, such as TCP and UDP of DNS, share the node port.
         shared = {port["port"]: port["nodePort"] for port in ports if port.get("nodePort")}

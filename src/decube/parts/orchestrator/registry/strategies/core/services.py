@@ -6,9 +6,13 @@ from typing import TYPE_CHECKING, Final, cast
 
 from decube.kit.net.ip_families import ip_family_of
 from decube.parts.orchestrator.model.api import Service
-from decube.parts.orchestrator.model.field_errors import FieldErrorList
+from decube.parts.orchestrator.model.field_errors import IMMUTABLE, FieldErrorList
 from decube.parts.orchestrator.model.metadata import annotations_of
-from decube.parts.orchestrator.model.networks import SOURCE_RANGES_ANNOTATION
+from decube.parts.orchestrator.model.networks import (
+    SOURCE_RANGES_ANNOTATION,
+    allocates_node_ports,
+    needs_health_check_node_port,
+)
 from decube.parts.orchestrator.model.protocols import PROTOCOLS
 from decube.parts.orchestrator.registry.strategies.base import (
     CoreV1BaseStrategy,
@@ -93,10 +97,10 @@ class ServiceStrategy(CoreV1BaseStrategy[Service]):
         _drop_type_dependent_fields(spec, old_spec)
         if "ExternalName" not in (spec["type"], old_spec["type"]):
             _restore_omitted_cluster_ips(spec, old_spec)
-        if spec["type"] in _TYPES_WITH_NODE_PORTS and old_spec["type"] in _TYPES_WITH_NODE_PORTS:
+        if allocates_node_ports(spec) and allocates_node_ports(old_spec):
             _restore_omitted_node_ports(spec, old_spec)
-            if spec.get("externalTrafficPolicy") == "Local" and "healthCheckNodePort" in old_spec:
-                spec.setdefault("healthCheckNodePort", old_spec["healthCheckNodePort"])
+        if needs_health_check_node_port(spec):
+            copy_missing_fields(spec, old_spec, "healthCheckNodePort")
         if spec["type"] != "LoadBalancer":
             service["status"] = {"loadBalancer": {}}
         _default_cluster_ips_from_cluster_ip(spec)
@@ -132,7 +136,7 @@ class ServiceStrategy(CoreV1BaseStrategy[Service]):
     def validate_against_old_object(
         self, service: Service, old: Service, errors: FieldErrorList
     ) -> None:
-        """Validate that the cluster IPs and `loadBalancerClass` are unchanged."""
+        """Validate that the immutable fields are unchanged."""
         _validate_service_update(service["spec"], old["spec"], errors)
 
     def warnings(self, service: Service) -> Iterator[str]:
@@ -158,7 +162,7 @@ def _restore_omitted_cluster_ips(spec: ServiceSpec, old_spec: ServiceSpec) -> No
 
 def _restore_omitted_node_ports(spec: ServiceSpec, old_spec: ServiceSpec) -> None:
     ports = {port.get("name", ""): port.get("nodePort") for port in old_spec.get("ports", ())}
-    used = {port.get("nodePort") for port in spec.get("ports", ())}
+    used = _node_ports(spec)
     for port in spec.get("ports", ()):
         old_port = ports.get(port.get("name", ""))
         if "nodePort" not in port and old_port and old_port not in used:
@@ -173,18 +177,20 @@ def _drop_type_dependent_fields(spec: ServiceSpec, old_spec: ServiceSpec) -> Non
         unused.append("internalTrafficPolicy")
     if spec["type"] != "LoadBalancer":
         unused += ("allocateLoadBalancerNodePorts", "loadBalancerClass")
-    if spec["type"] != "LoadBalancer" or spec.get("externalTrafficPolicy") != "Local":
+    if not needs_health_check_node_port(spec):
         unused.append("healthCheckNodePort")
     if not _is_externally_accessible(spec):
         unused.append("externalTrafficPolicy")
     for name in unused:
         if name in old_spec and spec.get(name) == old_spec.get(name):
             del cast("Object", spec)[name]
-    if spec["type"] not in _TYPES_WITH_NODE_PORTS:
-        old_ports = [port.get("nodePort") for port in old_spec.get("ports", ())]
-        if [port.get("nodePort") for port in spec.get("ports", ())] == old_ports:
-            for port in spec.get("ports", ()):
-                port.pop("nodePort", None)
+    if spec["type"] not in _TYPES_WITH_NODE_PORTS and _node_ports(spec) <= _node_ports(old_spec):
+        for port in spec.get("ports", ()):
+            port.pop("nodePort", None)
+
+
+def _node_ports(spec: ServiceSpec) -> set[int]:
+    return {port["nodePort"] for port in spec.get("ports", ()) if "nodePort" in port}
 
 
 def _is_externally_accessible(spec: ServiceSpec) -> bool:
@@ -309,8 +315,7 @@ def _validate_traffic_policies(spec: ServiceSpec, errors: FieldErrorList) -> Non
         errors.invalid(path, policy, "may only be set for externally-accessible services")
     elif policy and policy not in _TRAFFIC_POLICIES:
         errors.unsupported(path, policy, _TRAFFIC_POLICIES)
-    needs_health_check = spec["type"] == "LoadBalancer" and policy == "Local"
-    if "healthCheckNodePort" in spec and not needs_health_check:
+    if "healthCheckNodePort" in spec and not needs_health_check_node_port(spec):
         detail = (
             "may only be set when `type` is 'LoadBalancer' and `externalTrafficPolicy` is 'Local'"
         )
@@ -324,7 +329,10 @@ def _validate_traffic_policies(spec: ServiceSpec, errors: FieldErrorList) -> Non
 
 
 def _validate_service_update(spec: ServiceSpec, old: ServiceSpec, errors: FieldErrorList) -> None:
-    """Validate that the cluster IPs and `loadBalancerClass` are unchanged."""
+    """Validate that the cluster IPs, `loadBalancerClass` and `healthCheckNodePort` stay."""
+    port = old.get("healthCheckNodePort")
+    if port and needs_health_check_node_port(spec) and spec.get("healthCheckNodePort") != port:
+        errors.forbidden("spec.healthCheckNodePort", IMMUTABLE)
     if spec["type"] == old["type"] == "LoadBalancer":
         value = spec.get("loadBalancerClass")
         if value != old.get("loadBalancerClass"):
