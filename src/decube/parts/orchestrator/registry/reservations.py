@@ -233,6 +233,8 @@ async def _read_reserved_ips_and_ports(store: Store) -> set[str]:
 def _ip_and_port_reservations_of(service: Service) -> set[str]:
     """Return a Service's cluster IPs and node ports, as `cluster-ips/IP` and `node-ports/PORT`."""
     spec = service["spec"]
+    if spec.get("type") == "ExternalName":
+        return set()  # It may name node ports, but they are not reserved for it.
     ports = [port.get("nodePort") for port in spec.get("ports", ())]
     return {
         *(

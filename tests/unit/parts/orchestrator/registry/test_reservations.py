@@ -236,3 +236,14 @@ async def test_stored_objects_with_two_ipv4_values_can_be_updated(
     assert cordoned["spec"] == spec
     with pytest.raises(StatusError, match="no more than one CIDR"):
         await registry.create(NODES, {"metadata": {"name": "b"}, "spec": spec}, WriteOptions())
+
+
+async def test_an_external_name_holds_no_node_port(store: Store, registry: Registry) -> None:
+    """It never reserved its `nodePort`, but released and used that of another Service."""
+    ports = [{**PORT, "nodePort": 30080}]
+    await create(registry, "holder", type="NodePort", ports=ports)
+    await create(registry, "name", type="ExternalName", externalName="example.com", ports=ports)
+    with pytest.raises(StatusError, match="already allocated"):
+        await change(registry, "name", type="NodePort")
+    await registry.delete(SERVICES, "default", "name", DeleteOptions())
+    assert "node-ports/30080" in await reserved(store)
