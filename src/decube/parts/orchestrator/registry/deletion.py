@@ -207,13 +207,17 @@ class ObjectDeleter:
         """Return the write that removes the object or marks it as terminating; None for a no-op."""
         metadata = item["metadata"]
         finalizers = _finalizers_for_deletion(kind, metadata, options)
-        grace_s = strategy_of(kind).deletion_grace_period_s(item, options.grace_period_seconds)
         old_grace_s = metadata.get("deletionGracePeriodSeconds")
+        requested_s = options.grace_period_seconds
+        grace_s = strategy_of(kind).deletion_grace_period_s(
+            item, old_grace_s if requested_s is None else requested_s
+        )
         if old_grace_s is not None:
             grace_s = min(grace_s, old_grace_s)
         if not grace_s and not finalizers and not _has_namespace_finalizers(item):
             return Delete(KeyRange(row.key))
-        if old_grace_s == grace_s and finalizers == metadata.get("finalizers", []):
+        # During a grace period, only a deletion that shortens it has an effect.
+        if old_grace_s == grace_s and (grace_s or finalizers == metadata.get("finalizers", [])):
             return None
         if old_grace_s is None and "generation" in metadata:
             metadata["generation"] += 1
