@@ -57,6 +57,14 @@ def test_a_schedule_can_be_created_paused_started_and_removed(cli: Cli, job: str
     schedule(cli, "describe", "nightly", code=3)
 
 
+def test_a_date_at_the_end_of_the_calendar_leaves_the_list_readable(cli: Cli, job: str) -> None:
+    """Its local time overflowed after it was stored, and then no user could list schedules."""
+    date = ("--at", "9999-12-31T23:00Z", "--time-zone", "Asia/Tokyo")
+    assert "next: 9999-12-31T23:00:00+00:00" in schedule(cli, "create", "never", job, "to=a", *date)
+    assert "never" in schedule(cli, "list")
+    schedule(cli, "remove", "never")
+
+
 def test_a_deleted_job_names_its_schedules_and_triggers(cli: Cli, tmp_path: Path) -> None:
     """Nothing said that they start no more runs."""
     file = tmp_path / "report.json"

@@ -73,10 +73,10 @@ def parse_date(text: str, zone: str) -> datetime:
         raise Invalid(f"at {quoted(text)} is not a date and time: {example}", field="at") from error
     if date.tzinfo is None:
         date = date.replace(tzinfo=parse_zone(zone))
+    try:
         if date.astimezone(UTC).astimezone(date.tzinfo) != date:
             reason = f"the clocks of {zone} skip it on this day"
             raise Invalid(f"at {quoted(text)} does not exist: {reason}", field="at")
-    try:
         return date.astimezone(UTC).replace(microsecond=0)
     except OverflowError as error:
         raise Invalid(f"at {quoted(text)} is out of range", field="at") from error

@@ -173,7 +173,10 @@ class ScheduleService:
         """Return a schedule's next launch times, in its time zone."""
         zone = parse_zone(schedule.spec.time_zone)
         times = next_times(schedule, self._clock.now(), count)
-        return [time.astimezone(zone) for time in times]
+        try:
+            return [time.astimezone(zone) for time in times]
+        except OverflowError:  # the local date is after the year 9999
+            return times
 
     async def _prepare_update(
         self, schedule: Schedule, change: ScheduleChange, user: User

@@ -182,8 +182,9 @@ def test_a_local_date_is_read_in_its_time_zone() -> None:
     for text in ("tomorrow", "", "2026-13-01"):
         with pytest.raises(Invalid, match="is not a date and time"):
             parse_date(text, BERLIN)
-    with pytest.raises(Invalid, match="out of range"):
-        parse_date("0001-01-01T00:00:00+05:00", BERLIN)
+    for text in ("0001-01-01T00:00:00+05:00", "0001-01-01T00:00"):
+        with pytest.raises(Invalid, match="out of range"):
+            parse_date(text, BERLIN)
 
 
 def test_every_short_form_has_times() -> None:
