@@ -106,6 +106,22 @@ def test_a_misspelled_job_leads_to_the_list_of_jobs(decube: InnerCli, command: s
     assert done.stderr.startswith("decube: job helo not found\n  `decube jobs list` shows")
 
 
+def test_a_job_can_be_named_as_its_list_prints_it(decube: InnerCli) -> None:
+    """Commands that start runs rejected `job/NAME`, and a list of runs was empty."""
+    decube("jobs", "create", "-f", "-", typed='{name: listed, command: ["true"]}')
+    job = decube("jobs", "list", "-o", "name").stdout.strip()
+    for command in (
+        f"run {job}",
+        f"execute --job-name {job}",
+        f"schedule create listed {job} --cron @yearly",
+        f"triggers create listed {job}",
+        f"triggers update listed {job}",
+    ):
+        done = decube("jobs", *command.split())
+        assert done.returncode == 0, done.stderr
+    assert len(decube("jobs", "runs", "--job", job, "-o", "name").stdout.split()) == 2
+
+
 def test_what_describe_prints_can_be_changed_and_sent_back(
     decube: InnerCli, metadata: Path
 ) -> None:

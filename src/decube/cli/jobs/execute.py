@@ -10,6 +10,7 @@ from typing import Annotated, Final, TextIO
 from decube.cli.jobs.arguments import parse_argument_lists, parse_arguments, read_argument_file
 from decube.cli.jobs.client import job_client
 from decube.cli.jobs.logs import follow_to_end
+from decube.cli.jobs.output import JOB
 from decube.cli.jobs.runs import RUN, exit_code_for_run, report_failure
 from decube.cli.jobs.steps import follow_workflow
 from decube.cli.options import Output, Server
@@ -78,7 +79,7 @@ def run(
         decube jobs run backup -f parameters.yaml --wait
         decube jobs run import --upload orders=orders.csv
     """
-    client = job_client(server)
+    client, job = job_client(server), JOB.parse(job)
     body = {
         "job": job,
         "arguments": _collect_arguments(client, job, file, arguments, upload),
@@ -124,7 +125,7 @@ def execute(
     arguments = parse_argument_lists(args)
     if output == "table":
         report(f"Job {job_name} is being added to pending list")
-    body = {"job": job_name, "arguments": arguments}
+    body = {"job": JOB.parse(job_name), "arguments": arguments}
     queued = client.call("POST", RUNS, body=body)["run"]
     if output != "table":
         RUN.print_item(queued, output)

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from typing import Annotated, Any, Final
 
 from decube.cli.jobs.client import job_client
-from decube.cli.jobs.output import format_value
+from decube.cli.jobs.output import JOB, format_value
 from decube.cli.jobs.step_tree import print_tree
 from decube.cli.jobs.workflow import read_workflow
 from decube.cli.options import Output, Server
@@ -110,7 +110,7 @@ def runs(
         if user:
             raise Invalid("give either --user or --mine", field="user")
         user = _caller_name(client)
-    query = {"job": job, "state": state.upper(), "user": user}
+    query = {"job": job and JOB.parse(job), "state": state.upper(), "user": user}
     listing = read_all_pages(
         client, RUNS, {name: value for name, value in query.items() if value}, limit
     )

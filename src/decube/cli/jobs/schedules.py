@@ -93,7 +93,7 @@ def create(
     """
     body = {
         "name": SCHEDULE.parse(name),
-        "job": job,
+        "job": JOB.parse(job),
         "arguments": parse_arguments(arguments),
         "cron": cron,
         "at": at,

@@ -7,6 +7,7 @@ from typing import Annotated, Final, Literal
 from decube.cli.arguments import parse_ttl_seconds
 from decube.cli.jobs.arguments import parse_arguments
 from decube.cli.jobs.client import job_client
+from decube.cli.jobs.output import JOB
 from decube.cli.options import Output, Server
 from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.resources import Object, RestResource, read_all_pages
@@ -102,7 +103,7 @@ def create(
     client = job_client(server)
     body = {
         "name": TRIGGER.parse(name),
-        "job": job,
+        "job": JOB.parse(job),
         "scheme": scheme,
         "arguments": parse_arguments(arguments),
         "from_payload": parse_arguments(from_payload),
@@ -183,7 +184,7 @@ def update(
         decube jobs triggers update on-push deploy --if ref=refs/heads/main
     """
     body = {
-        "job": job,
+        "job": JOB.parse(job),
         "arguments": parse_arguments(arguments),
         "from_payload": parse_arguments(from_payload),
         "conditions": _parse_conditions(conditions),
