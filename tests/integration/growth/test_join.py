@@ -87,6 +87,12 @@ def test_the_released_command_stays_alone_on_stdout(server: Orchestrator) -> Non
     assert create_token(server, "--as", "server")[0].endswith(" --as server")
 
 
+@pytest.mark.parametrize("address", ["https://127.0.0.1:6443", "[::1]:6443", "localhost"])
+def test_each_form_of_a_loopback_address_gets_a_warning(server: Orchestrator, address: str) -> None:
+    """A URL, as copied from a kubeconfig, got none."""
+    assert "other machines cannot reach" in create_token(server, "--server", address)[1]
+
+
 def test_a_token_yields_only_what_its_role_needs(server: Orchestrator, tmp_path: Path) -> None:
     for_nodes, for_executors = token_for(server, "node"), token_for(server, "executor")
     node = join(server, for_nodes, "node", "a")

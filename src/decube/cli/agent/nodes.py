@@ -110,7 +110,8 @@ def _print_token(token: dict[str, Any], address: str, role: Role | None, output:
         print_line(join)
         if role == "node":
             report(f"or, to run the agent in the foreground: {agent}")
-    if Address(address.rpartition(":")[0].strip("[]") or address, 0).is_loopback:
+    host_port = address.removeprefix("https://")
+    if Address(host_port.rpartition(":")[0].strip("[]") or host_port, 0).is_loopback:
         report(
             f"warning: other machines cannot reach {address}: let the server listen on all "
             "interfaces with orchestrator.address=:6443, or name its address with --server"
