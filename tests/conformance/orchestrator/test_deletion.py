@@ -45,3 +45,23 @@ async def test_only_a_shorter_grace_period_changes_a_terminating_pod(
 ) -> None:
     """A second deletion cut the grace period down to that of the pod's spec."""
     await check(real, ("", {"gracePeriodSeconds": 60}), ("", second))
+
+
+@pytest.mark.parametrize(
+    ("query", "body"),
+    [
+        ("", {"propagationPolicy": None, "dryRun": None, "preconditions": {"uid": None}}),
+        ("uid=other", None),
+        ("resourceVersion=1", None),
+        ("gracePeriodSeconds=", None),
+        ("gracePeriodSeconds=-5", None),
+        ("gracePeriodSeconds=0", {"gracePeriodSeconds": 7}),
+        ("dryRun=", None),
+        ("propagationPolicy=Orphan", None),
+        ("propagationPolicy=Orphan", {"propagationPolicy": "Foreground"}),
+    ],
+    ids=str,
+)
+async def test_options_are_read_alike(real: RealApiServer, query: str, body: Object | None) -> None:
+    """Preconditions in the query were ignored, and an empty grace period forced the deletion."""
+    await check(real, (query, body))

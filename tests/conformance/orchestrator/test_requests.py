@@ -26,6 +26,7 @@ REJECTED = [
     ),
     Request("DELETE", f"{MAPS}/a", {"propagationPolicy": "orphan"}),
     Request("DELETE", f"{MAPS}/a?propagationPolicy=Orphan&orphanDependents=true"),
+    Request("DELETE", f"{MAPS}?resourceVersionMatch=Exact"),
     Request("GET", f"{MAPS}?resourceVersionMatch=Exact"),
     Request("GET", f"{MAPS}?resourceVersionMatch=Exact&resourceVersion=0"),
     Request("GET", f"{MAPS}?resourceVersionMatch=Newest&resourceVersion=1"),

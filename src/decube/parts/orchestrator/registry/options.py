@@ -9,6 +9,10 @@ from typing import Any, Final, Literal
 import msgspec
 
 from decube.access.users import User
+from decube.parts.orchestrator.model.schema.decoder import (
+    UnknownFieldCollector,
+    normalize_json_as_go_struct,
+)
 
 FieldValidation = Literal["Strict", "Warn", "Ignore"]
 
@@ -73,8 +77,9 @@ class DeleteOptions(msgspec.Struct, kw_only=True):
 
 
 def parse_delete_options(body: dict[str, Any]) -> DeleteOptions:
-    """Parse the body of a DELETE request. Raises `msgspec.ValidationError`."""
-    return msgspec.convert(body, DeleteOptions)
+    """Parse the body of a DELETE request. Raises `JsonUnmarshalError`."""
+    known = normalize_json_as_go_struct(body, "meta/v1.DeleteOptions", UnknownFieldCollector())
+    return msgspec.convert(known, DeleteOptions)
 
 
 def encode_delete_options(options: DeleteOptions) -> dict[str, Any]:

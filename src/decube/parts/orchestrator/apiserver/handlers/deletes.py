@@ -8,7 +8,10 @@ import msgspec
 
 from decube.parts.orchestrator.apiserver.handlers.lists import list_response
 from decube.parts.orchestrator.apiserver.handlers.reads import parse_list_query
-from decube.parts.orchestrator.apiserver.http.options import validate_delete_options
+from decube.parts.orchestrator.apiserver.http.options import (
+    validate_delete_options,
+    validate_list_options,
+)
 from decube.parts.orchestrator.apiserver.http.responses import (
     ChunkedResponse,
     Response,
@@ -19,6 +22,7 @@ from decube.parts.orchestrator.apiserver.http.responses import (
 from decube.parts.orchestrator.model.errors import StatusError, bad_request
 from decube.parts.orchestrator.model.kinds import JOBS
 from decube.parts.orchestrator.model.metadata import Object, uid_of
+from decube.parts.orchestrator.model.schema.values import JsonUnmarshalError
 from decube.parts.orchestrator.registry.eviction import evict
 from decube.parts.orchestrator.registry.options import parse_delete_options
 from decube.parts.orchestrator.registry.storage.listing import ListIterator
@@ -64,6 +68,7 @@ _JOBS_ORPHAN_PODS: Final = (
     "child pods are preserved by default when jobs are deleted; set propagationPolicy=Background "
     "to remove them or set propagationPolicy=Orphan to suppress this warning"
 )
+_PRECONDITIONS: Final = frozenset({"uid", "resourceVersion"})
 _CREATED, _ACCEPTED = 201, 202
 
 
@@ -86,7 +91,7 @@ class DeleteHandler:
         write_options: WriteOptions,
     ) -> Response | ChunkedResponse:
         """Serve a `delete` or `deletecollection` request. Raises `StatusError`."""
-        options = _parse_delete_options(request.query, body)
+        options = _parse_delete_options(target, request.query, body)
         if (
             target.kind is JOBS
             and not options.propagation_policy
@@ -121,6 +126,7 @@ class DeleteHandler:
 
         To save memory, the deleted objects are not kept, but listed again at the old revision.
         """
+        validate_list_options(request.query, is_watch=False)
         kind, query = target.kind, parse_list_query(target, request.query)
         store = store_with_version_conversion(self._store, kind, self._converter)
         listing = ListIterator(store, kind, query)
@@ -168,16 +174,21 @@ class EvictionHandler:
         return json_response({**success_status(), "code": _CREATED}, _CREATED)
 
 
-def _parse_delete_options(query: QueryParameters, body: Object) -> DeleteOptions:
-    """Parse and validate the `DeleteOptions` in the body and query. Raises `StatusError`."""
+def _parse_delete_options(
+    target: ResourceRequest, query: QueryParameters, body: Object
+) -> DeleteOptions:
+    """Parse and validate `DeleteOptions`. The body overrides the query. Raises `StatusError`."""
     options = _decode_delete_options(body)
-    if "gracePeriodSeconds" in query:
-        options.grace_period_seconds = query.get_int("gracePeriodSeconds")
-    options.propagation_policy = query.get("propagationPolicy", options.propagation_policy)
-    if "orphanDependents" in query:
-        options.orphan_dependents = query.get_bool("orphanDependents")
-    if query.get("dryRun"):
+    if "gracePeriodSeconds" in query and options.grace_period_seconds is None:
+        options.grace_period_seconds = query.get_signed_int("gracePeriodSeconds")
+    if not options.propagation_policy and options.orphan_dependents is None:
+        options.propagation_policy = query.get("propagationPolicy", "")
+        if "orphanDependents" in query:
+            options.orphan_dependents = query.get_bool("orphanDependents")
+    if "dryRun" in query:
         options.dry_run.append(query["dryRun"])
+    if target.name and not body:  # For a collection, `resourceVersion` is an option of its list.
+        options.preconditions = {name: query[name] for name in query.keys() & _PRECONDITIONS}
     validate_delete_options(options)
     return options
 
@@ -185,5 +196,5 @@ def _parse_delete_options(query: QueryParameters, body: Object) -> DeleteOptions
 def _decode_delete_options(sent: Object) -> DeleteOptions:
     try:
         return parse_delete_options(sent)
-    except msgspec.ValidationError as error:
+    except JsonUnmarshalError as error:
         raise bad_request(f"the options of the deletion cannot be read: {error}") from error

@@ -36,10 +36,17 @@ class QueryParameters(dict[str, str]):
 
     def get_int(self, name: str) -> int:
         """Return a non-negative integer parameter, 0 if it is absent. Raises `StatusError`."""
-        value = self.get(name, "") or "0"
-        if not value.isdecimal() or not value.isascii() or len(value) > DIGITS_MAX:
-            raise bad_request(f'the parameter {name} is not a number: "{value}"')
-        return int(value)
+        number = self.get_signed_int(name) if self.get(name) else 0
+        if number < 0:
+            raise bad_request(f"the parameter {name} is negative: {number}")
+        return number
+
+    def get_signed_int(self, name: str) -> int:
+        """Return an integer parameter that is present. Raises `StatusError`."""
+        digits = self[name].removeprefix("-")
+        if not digits.isdecimal() or not digits.isascii() or len(digits) > DIGITS_MAX:
+            raise bad_request(f'the parameter {name} is not a number: "{self[name]}"')
+        return int(self[name])
 
 
 class ResourceRequest(NamedTuple):
