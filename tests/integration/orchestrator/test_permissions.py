@@ -81,6 +81,20 @@ def test_users_grant_only_what_they_may_do(server: Orchestrator) -> None:
     server.kubectl("create", "--as=cleo", "-f-", given=everything)
 
 
+def test_the_right_to_escalate_one_role_does_not_cover_its_creation(server: Orchestrator) -> None:
+    """The name in the body counted, though RBAC sees no name in a POST."""
+    escalator = role("escalator", rule("escalate", "roles", "free", group=GROUP))
+    granted = binding("eve", "ClusterRole", "admin"), escalator, binding("eve", "Role", "escalator")
+    server.kubectl("create", "-f-", given=listed(*granted))
+    asked = ("auth", "can-i", "--list", "-n=team", "--as=eve")
+    wait_until(lambda: "escalate" in server.kubectl(*asked), "the bindings are known")
+    free = listed(role("free", rule("update", "resourcequotas")))
+    assert "not currently held" in server.kubectl(
+        "create", "--as=eve", "-f-", given=free, is_ok=False
+    )
+    server.kubectl("apply", "--server-side", "--as=eve", "-f-", given=free)
+
+
 def test_a_rule_with_names_allows_lists_of_one_object(server: Orchestrator) -> None:
     """Programs could not watch their own ConfigMap with such a rule."""
     maps = ("get", "configmaps", "-n=team", "--as=bob")

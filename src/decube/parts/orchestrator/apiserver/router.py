@@ -275,7 +275,7 @@ class Router:
             user, target._replace(verb="create")
         )
         if target.kind.group == RBAC_GROUP and ADMINISTRATORS not in user.groups:
-            options.authorize_grant = partial(self._escalation.authorize, user)
+            options.authorize_grant = partial(self._escalation.authorize, user, target.name)
         elif target.kind.group == CERTIFICATES_GROUP:
             options.authorize_grant = partial(self.access.signers.authorize_write, user, target)
         elif target.kind.group_resource == "secrets":

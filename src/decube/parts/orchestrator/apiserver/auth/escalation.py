@@ -49,8 +49,11 @@ class RbacEscalationChecker:
         self._registry = registry
         self._listers = listers
 
-    async def authorize(self, user: User, obj: Object, old: Object | None) -> None:
-        """Reject writing a role or binding that grants more than the user has (`StatusError`)."""
+    async def authorize(self, user: User, url_name: str, obj: Object, old: Object | None) -> None:
+        """Reject writing a role or binding that grants more than the user has (`StatusError`).
+
+        `url_name` is "" for a POST, which a rule with `resourceNames` therefore does not cover.
+        """
         if old is not None and _without_gc_metadata_fields(obj) == _without_gc_metadata_fields(old):
             return
         kind, metadata = built_in_kind(obj["apiVersion"], obj["kind"]), obj["metadata"]
@@ -72,7 +75,7 @@ class RbacEscalationChecker:
                 ],
             )
             granted = _parse_policy_rules(rules)
-        elif held.allows(Attributes(Permission("escalate", kind.resource, GROUP), name=name)):
+        elif held.allows(Attributes(Permission("escalate", kind.resource, GROUP), name=url_name)):
             return
         else:
             granted = _parse_policy_rules(obj.get("rules"))
