@@ -1,11 +1,12 @@
-"""Validation of a CertificateSigningRequest's spec, and of the PKCS #10 request in it."""
+"""Validation of a CertificateSigningRequest's spec, its PKCS #10 request and its certificate."""
 
 from __future__ import annotations
 
 import base64
+import re
 from typing import TYPE_CHECKING, Final
 
-from cryptography.x509 import InvalidVersion, load_pem_x509_csr
+from cryptography.x509 import InvalidVersion, load_pem_x509_certificates, load_pem_x509_csr
 from cryptography.x509.oid import NameOID
 
 from decube.access.users import ADMINISTRATORS
@@ -23,6 +24,7 @@ if TYPE_CHECKING:
 CLIENT_SIGNER: Final = "kubernetes.io/kube-apiserver-client"
 _LEGACY_SIGNER: Final = "kubernetes.io/legacy-unknown"
 _LIFETIME_S_MIN: Final = 600
+_PEM_LABEL: Final = re.compile(rb"^-----BEGIN ([ -~]{0,64})-----", re.MULTILINE)
 _USAGES: Final = frozenset(
     {
         "any", "cert sign", "client auth", "code signing", "content commitment", "crl sign",
@@ -66,6 +68,22 @@ def _csr_parse_error(pem: bytes) -> str:
         load_pem_x509_csr(pem)
     except (ValueError, InvalidVersion):
         return "PEM block type must be CERTIFICATE REQUEST"
+    return ""
+
+
+def issued_certificate_error(encoded: str) -> str:
+    """Return why a `status.certificate` is not a chain of PEM certificates, or ""."""
+    pem = base64.b64decode(encoded)
+    labels = _PEM_LABEL.findall(pem)
+    if not labels:
+        return "must contain at least one CERTIFICATE PEM block"
+    for label in labels:
+        if label != b"CERTIFICATE":
+            return f'only CERTIFICATE PEM blocks are allowed, found "{label.decode()}"'
+    try:
+        load_pem_x509_certificates(pem)
+    except (ValueError, InvalidVersion):
+        return "x509: malformed certificate"
     return ""
 
 

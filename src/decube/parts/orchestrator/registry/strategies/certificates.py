@@ -20,6 +20,7 @@ from decube.parts.orchestrator.registry.strategies.base import (
 )
 from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.certificate_requests import (
+    issued_certificate_error,
     validate_csr_spec,
 )
 from decube.parts.orchestrator.validation.metadata import CONDITION_STATUSES
@@ -75,6 +76,21 @@ class CertificateSigningRequestStrategy(Strategy[CertificateSigningRequest]):
         csr["status"] = {**old.get("status", {})}
         copy_or_remove_field(csr["status"], sent_status, "conditions")
 
+    def prepare_for_status_update(
+        self, csr: CertificateSigningRequest, old: CertificateSigningRequest
+    ) -> None:
+        """Undo changes to a CSR's approval or denial, like `preserveConditionInstances`."""
+        super().prepare_for_status_update(csr, old)
+        decisions = {
+            condition["type"]: condition
+            for condition in old.get("status", {}).get("conditions") or ()
+            if condition["type"] in _DECISIONS
+        }
+        if conditions := csr["status"].get("conditions"):
+            csr["status"]["conditions"] = [
+                decisions.get(condition["type"], condition).copy() for condition in conditions
+            ]
+
     def set_status_timestamps(
         self, csr: CertificateSigningRequest, old: CertificateSigningRequest, now: str
     ) -> None:
@@ -111,17 +127,15 @@ class CertificateSigningRequestStrategy(Strategy[CertificateSigningRequest]):
         """Validate that a CSR's status update keeps its approval, denial and issued certificate."""
         _validate_csr_conditions(csr, old, errors)
         for decision in _DECISIONS:
-            conditions, old_conditions = (
-                _csr_conditions_of_type(item, decision) for item in (csr, old)
-            )
-            if conditions and conditions != old_conditions:
-                change = "modify" if old_conditions else "add"
-                detail = f'updates may not {change} a condition of type "{decision}"'
+            if _has_condition(csr, decision) and not _has_condition(old, decision):
+                detail = f'updates may not add a condition of type "{decision}"'
                 errors.forbidden("status.conditions", detail)
-        certificate = old.get("status", {}).get("certificate")
-        if certificate and csr["status"].get("certificate") != certificate:
+        certificate, issued = (item.get("status", {}).get("certificate") for item in (csr, old))
+        if issued and certificate != issued:
             detail = "updates may not modify existing certificate content"
             errors.forbidden("status.certificate", detail)
+        elif certificate and not issued and (problem := issued_certificate_error(certificate)):
+            errors.invalid("status.certificate", "<certificate data>", problem)
 
 
 def _validate_csr_conditions(
@@ -144,19 +158,13 @@ def _validate_csr_conditions(
         second = max(_DECISIONS, key=types.index)
         errors.invalid(path, second, "Approved and Denied conditions are mutually exclusive")
     for name in _FINAL_CONDITIONS:
-        if _csr_conditions_of_type(old, name) and name not in types:
+        if _has_condition(old, name) and name not in types:
             errors.forbidden(path, f'updates may not remove a condition of type "{name}"')
 
 
-def _csr_conditions_of_type(
-    csr: CertificateSigningRequest, condition_type: str
-) -> list[tuple[str, str | None, str | None]]:
-    """Return the status, reason and message of a CSR's conditions of one type."""
-    return [
-        (condition["status"], condition.get("reason"), condition.get("message"))
-        for condition in csr.get("status", {}).get("conditions") or ()
-        if condition["type"] == condition_type
-    ]
+def _has_condition(csr: CertificateSigningRequest, condition_type: str) -> bool:
+    conditions = csr.get("status", {}).get("conditions") or ()
+    return any(condition["type"] == condition_type for condition in conditions)
 
 
 class ClusterTrustBundleStrategy(StatuslessStrategy[ClusterTrustBundle]):

@@ -56,11 +56,11 @@ def test_a_range_is_valid(ranges: list[str], fields: list[str]) -> None:
     assert [error.field for error in errors] == fields
 
 
-def request(*conditions: str, certificate: str = "") -> dict[str, Any]:
+def request(*conditions: str) -> dict[str, Any]:
     """Return a request for a certificate with these conditions."""
     made = [{"type": name, "status": "True"} for name in conditions]
     names = {"apiVersion": "certificates.k8s.io/v1", "kind": "CertificateSigningRequest"}
-    status = {"conditions": made, "certificate": certificate}
+    status = {"conditions": made}
     return {**names, "metadata": {"name": "a"}, "spec": {"request": ""}, "status": status}
 
 
@@ -81,7 +81,7 @@ def test_only_the_url_for_approvals_approves() -> None:
     """A client that could only write the status could approve its own request."""
     errors = FieldErrorList()
     REQUESTS.validate_status_update(request("Approved"), request(), errors)
-    REQUESTS.validate_status_update(request("Failed", certificate="YQ=="), request(), errors)
+    REQUESTS.validate_status_update(request("Failed"), request(), errors)
     assert [error.field for error in errors] == ["status.conditions"]
     item = request("Approved")
     REQUESTS.prepare_for_subresource_update(item, request(), "approval")
