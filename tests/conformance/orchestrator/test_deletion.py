@@ -57,6 +57,7 @@ async def test_only_a_shorter_grace_period_changes_a_terminating_pod(
         ("gracePeriodSeconds=-5", None),
         ("gracePeriodSeconds=0", {"gracePeriodSeconds": 7}),
         ("dryRun=", None),
+        ("orphanDependents", None),
         ("propagationPolicy=Orphan", None),
         ("propagationPolicy=Orphan", {"propagationPolicy": "Foreground"}),
     ],

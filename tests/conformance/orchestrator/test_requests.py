@@ -219,3 +219,23 @@ async def test_a_write_needs_a_body(real: RealApiServer, own: OwnApi, method: st
     empty = Request(method, f"{MAPS}/{name}", b"", MERGE if method == "PATCH" else "")
     assert (await own.send(created)).status == real.send(created).status == 201
     assert (await own.send(empty)).status == real.send(empty).status == 400
+
+
+async def test_the_query_of_a_list_is_read_alike(real: RealApiServer, own: OwnApi) -> None:
+    """These were rejected."""
+    pods, spec = (
+        f"{DEFAULT}/pods",
+        {"nodeName": "host", "containers": [{"name": "a", "image": "a"}]},
+    )
+    await own.send(Request("POST", f"{DEFAULT}/serviceaccounts", {"metadata": {"name": "default"}}))
+    created = Request("POST", pods, {"metadata": {"name": "listed"}, "spec": spec})
+    assert (await own.send(created)).status == real.send(created).status == 201
+    for query in (
+        "fieldSelector=,metadata.name=listed,",
+        "fieldSelector=metadata.name!=a%5C%5C,metadata.name=listed",
+        "fieldSelector=spec.host=host",
+        "fieldSelector=metadata.name=listed&limit=-1",
+    ):
+        sent = Request("GET", f"{pods}?{query}")
+        for response in (real.send(sent), await own.send(sent)):
+            assert len(response.item.get("items", ())) == 1, query

@@ -373,10 +373,12 @@ def parse_list_query(
     revision = LATEST
     if query.get("resourceVersionMatch") == "Exact":
         revision = query.get_int("resourceVersion")  # type: ignore[assignment]
+    if limit is None:
+        limit = max(0, query.get_signed_int("limit")) if query.get("limit") else 0
     return ListParameters(
         namespace=target.namespace,
         selection=_parse_selection_predicate(target, query),
-        limit=query.get_int("limit") if limit is None else limit,
+        limit=limit,
         token=query.get("continue", ""),
         revision=revision,
     )

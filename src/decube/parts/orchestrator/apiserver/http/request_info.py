@@ -22,17 +22,20 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.registry.cache.catalogue import KindCatalogue
 
 _VERBS: Final = {"POST": "create", "PUT": "update", "PATCH": "patch", "DELETE": "delete"}
-_FALSE: Final = frozenset({"", "0", "f", "false"})
+_FALSE: Final = frozenset({"0", "f", "false"})
 _REQUEST_INFO_VERBS: Final = {"GET": "get", "HEAD": "get", "POST": "create", "PUT": "update"}
 _NAMESPACE_SUBRESOURCES: Final = ("status", "finalize")
 
 
 class QueryParameters(dict[str, str]):
-    """The query parameters of a URL. Of repeated parameters, the last one counts."""
+    """The query parameters of a URL. Of repeated parameters, the last one counts.
+
+    Kubernetes takes the first. Agents take the last, and admission must see the `exec` they run.
+    """
 
     def get_bool(self, name: str) -> bool:
-        """Return whether a URL query parameter is set to true."""
-        return self.get(name, "").lower() not in _FALSE
+        """Return whether a URL query parameter is true, as one without a value is."""
+        return self.get(name, "false").lower() not in _FALSE
 
     def get_int(self, name: str) -> int:
         """Return a non-negative integer parameter, 0 if it is absent. Raises `StatusError`."""

@@ -81,6 +81,7 @@ _ZERO_VALUES: Final = {
 _FIELD_PATH: Final = itemgetter(0)
 _SHARED_METADATA_MAX: Final = 512
 _REQUIREMENTS_MAX: Final = 256
+_TERM: Final = re.compile(r"(?:\\.?|[^,\\])+")
 _REQUIREMENT: Final = re.compile(
     r"(?P<field>[^!=,]+)(?P<operator>!=|==|=)(?P<value>(?:\\.|[^,=\\])*)"
 )
@@ -283,7 +284,7 @@ def _parse_field_selector(kind: ResourceKind, selector: str) -> Iterator[tuple[s
         *_COMMON_FIELDS,
         *(built_in if kind.custom is None else kind.custom.selectable_fields),
     )
-    terms = re.split(r"(?<!\\),", selector) if selector else []
+    terms = _TERM.findall(selector)
     if len(terms) > _REQUIREMENTS_MAX:
         raise bad_request(f"a field selector has at most {_REQUIREMENTS_MAX} conditions")
     for term in terms:
@@ -293,6 +294,8 @@ def _parse_field_selector(kind: ResourceKind, selector: str) -> Iterator[tuple[s
         field = match["field"]
         if kind.group == versions.EVENTS_GROUP:
             field = versions.to_core_event_field_path(field)
+        elif field == "spec.host" and kind.group_resource == "pods":
+            field = "spec.nodeName"  # its former name
         if field not in supported and not built_in and kind.custom is None:
             known = '"metadata.name", "metadata.namespace"'
             raise bad_request(f'"{field}" is not a known field selector: only {known}')
