@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING, Any
 
 import httpx2
@@ -42,6 +43,21 @@ def client(node: NodeProcess) -> httpx2.Client:
         timeout=30,
         verify=NO_CAS,
     )
+
+
+def test_a_stopping_server_ends_long_polls_at_once(node: NodeProcess) -> None:
+    """It waited for them with closed ports, which added up to ten seconds to each restart."""
+    with client(node) as api, ThreadPoolExecutor() as pool:
+        api.post("jobs", json={**JOB, "requires": {"no": "executor"}})
+        run = api.post("runs", json={"job": "wait"}).json()["run"]
+        waiting = pool.submit(api.get, f"runs/{run['id']}?wait=25")
+        session = api.post("executors/idle/sessions", json={"instance": "a"}).json()["session"]
+        request = {"session": session, "free": 1, "wait_seconds": 25}
+        polls = [pool.submit(api.post, "executors/idle/work", json=request) for _ in range(2)]
+        wait_until(lambda: any(poll.done() for poll in polls), "one poll has replaced the other")
+        assert node.stop() == 0
+        assert [poll.result().status_code for poll in polls] == [200, 200]
+        assert waiting.result().json()["run"]["state"] == "PENDING"
 
 
 def test_an_executor_that_disconnected_gets_no_runs(node: NodeProcess, tmp_path: Path) -> None:

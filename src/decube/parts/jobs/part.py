@@ -180,9 +180,9 @@ class JobsPart(Part):
             SecretRoutes(services),
             LogRoutes(services.logs, streams, self.cors),
             FileRoutes(services.artifacts),
-            RunRoutes(services, streams.recheck),
+            RunRoutes(services, streams),
             StepRoutes(services),
-            ExecutorRoutes(services.dispatcher, streams.recheck),
+            ExecutorRoutes(services.dispatcher, streams),
             ScheduleRoutes(services.schedules),
             TriggerRoutes(services.triggers),
         )

@@ -25,10 +25,9 @@ from decube.serving.rest.routing import STORE_ERRORS, delete, get, post
 from decube.serving.rest.transport.connection import is_disconnected
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
     from decube.parts.jobs.runs.dispatch.dispatcher import Dispatcher
     from decube.parts.jobs.runs.dispatch.sessions import Executor
+    from decube.serving.rest.routing import RestStreams
 EXECUTOR_WORK: Final = needs("update", "executors/work", name="name")
 """The permission of all requests that an executor sends."""
 _EXAMPLE_SESSION: Final = "0123456789abcdef01234567"
@@ -73,9 +72,9 @@ def executor_view_of(executor: Executor, running: int) -> ExecutorView:
 class ExecutorRoutes:
     """The REST handlers through which executors register, poll for runs and report status."""
 
-    def __init__(self, dispatcher: Dispatcher, recheck: Callable[[Scope], Awaitable[None]]) -> None:
+    def __init__(self, dispatcher: Dispatcher, streams: RestStreams) -> None:
         self._dispatcher = dispatcher
-        self._recheck = recheck
+        self._streams = streams
 
     @get("/api/v1/executors", needs("list", "executors"), errors=STORE_ERRORS)
     async def list_executors(self) -> ExecutorList:
@@ -122,9 +121,9 @@ class ExecutorRoutes:
         async def recheck() -> None:
             if is_disconnected(scope):
                 raise Unavailable(f"executor {name} has disconnected")
-            await self._recheck(scope)
+            await self._streams.recheck(scope)
 
-        return await self._dispatcher.work(name, body, recheck)
+        return await self._dispatcher.work(name, body, recheck, self._streams.drain.calls)
 
     @post(
         "/api/v1/executors/{name}/reports",

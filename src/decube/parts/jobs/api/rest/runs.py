@@ -16,11 +16,11 @@ from decube.serving.rest.asgi import Scope
 from decube.serving.rest.parameters import ContinueToken, Limit, Path, Query
 from decube.serving.rest.permissions import needs
 from decube.serving.rest.routing import STORE_ERRORS, get, post
+from decube.serving.rest.streams import interruptible
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
     from decube.parts.jobs.api.services import JobServices
+    from decube.serving.rest.routing import RestStreams
 WAIT_S_MAX: Final = 60
 _EXAMPLE: Final = {"job": "hello", "arguments": {"name": "Ann"}}
 
@@ -35,7 +35,8 @@ Force = Annotated[bool, Query("Also cancel the steps of a workflow that have `wh
 WaitSeconds = Annotated[
     int,
     Query(
-        "Respond when the run has finished, or after this number of seconds.", maximum=WAIT_S_MAX
+        "Respond when the run has finished or the server stops, or after this many seconds.",
+        maximum=WAIT_S_MAX,
     ),
 ]
 
@@ -161,12 +162,12 @@ def run_view_of(run: Run) -> RunView:
 class RunRoutes:
     """The REST handlers that list, create, read, cancel and retry the runs of jobs."""
 
-    def __init__(self, services: JobServices, recheck: Callable[[Scope], Awaitable[None]]) -> None:
+    def __init__(self, services: JobServices, streams: RestStreams) -> None:
         self._runs = services.runs
         self._workflows = services.workflows
         self._history = services.history
         self._dispatcher = services.dispatcher
-        self._recheck = recheck
+        self._streams = streams
 
     @get("/api/v1/runs", needs("list", "runs"), errors=STORE_ERRORS)
     async def list_runs(
@@ -236,8 +237,9 @@ class RunRoutes:
                 f"wait {quoted(str(wait))} is longer than {WAIT_S_MAX} seconds", field="wait"
             )
         if wait:
-            await self._dispatcher.wait_until_finished(run_id, wait)
-            await self._recheck(scope)
+            with interruptible() as end, self._streams.drain.calls(end):
+                await self._dispatcher.wait_until_finished(run_id, wait)
+            await self._streams.recheck(scope)
         return RunFound(self._to_run_view(await self._runs.get(run_id)))
 
     @post(

@@ -7,7 +7,7 @@ decide races. Only the leader handles lost executors.
 from __future__ import annotations
 
 import asyncio
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
@@ -48,6 +48,7 @@ from decube.store.types import Revision
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
+    from contextlib import AbstractContextManager
 
     from decube.kit.clock import Clock
     from decube.model.metadata import ResourceVersion
@@ -217,11 +218,12 @@ class Dispatcher:
         name: str,
         request: WorkRequest,
         recheck: Callable[[], Awaitable[None]] = _skip_reauthorization,
+        on_shutdown: Callable[[Callable[[], None]], AbstractContextManager[object]] = nullcontext,
     ) -> Work:
         """Serve an executor's long poll: wait for attempts to start or to stop, and return them.
 
-        `recheck` raises if the executor's credentials were revoked during the wait. Raises
-        `Conflict` if the session has expired.
+        `recheck` raises if the executor's credentials were revoked during the wait. `on_shutdown`
+        registers the callback that ends the wait. Raises `Conflict` if the session has expired.
         """
         executor = await self.sessions.renew(name, request.session)
         verdicts = await self._apply_reports(name, request.session, request.reports)
@@ -233,18 +235,19 @@ class Dispatcher:
         deadline_s = self._clock.monotonic_s() + min(request.wait_seconds, wait_s_max)
         self.queue.join(poll)
         try:
-            while not poll.is_replaced:
-                self.queue.mark_idle(poll)
-                assignments = [*await self.assigner.unacknowledged(request.session)]
-                if free > len(assignments):
-                    claims = self.queue.take(poll, free - len(assignments))
-                    assignments += await self.assigner.assign(executor, claims)
-                stops = tuple(self.assigner.stops(request.session))
-                remaining_s = deadline_s - self._clock.monotonic_s()
-                if assignments or stops or remaining_s <= 0:
-                    return Work(tuple(assignments), stops, verdicts)
-                await wait_at_most(poll.woken.wait(), remaining_s)
-                await recheck()
+            with on_shutdown(poll.end):
+                while not poll.is_ended:
+                    self.queue.mark_idle(poll)
+                    assignments = [*await self.assigner.unacknowledged(request.session)]
+                    if free > len(assignments):
+                        claims = self.queue.take(poll, free - len(assignments))
+                        assignments += await self.assigner.assign(executor, claims)
+                    stops = tuple(self.assigner.stops(request.session))
+                    remaining_s = deadline_s - self._clock.monotonic_s()
+                    if assignments or stops or remaining_s <= 0:
+                        return Work(tuple(assignments), stops, verdicts)
+                    await wait_at_most(poll.woken.wait(), remaining_s)
+                    await recheck()
             return Work(verdicts=verdicts)
         finally:
             self.queue.leave(poll)

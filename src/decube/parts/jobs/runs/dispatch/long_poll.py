@@ -24,7 +24,12 @@ class LongPoll:
         self.session = session
         self.free = free
         self.woken = asyncio.Event()
-        self.is_replaced = False
+        self.is_ended = False
+
+    def end(self) -> None:
+        """Make the poll respond now, without runs."""
+        self.is_ended = True
+        self.woken.set()
 
 
 class LongPolls:
@@ -45,8 +50,7 @@ class LongPolls:
     def join(self, poll: LongPoll) -> None:
         """Register an executor's long poll, and end that executor's previous one."""
         if (previous := self._newest.get(poll.session)) is not None:
-            previous.is_replaced = True
-            previous.woken.set()
+            previous.end()
         self._newest[poll.session] = poll
 
     def mark_idle(self, poll: LongPoll) -> None:
@@ -60,8 +64,8 @@ class LongPolls:
         """Unregister an executor's long poll that has ended."""
         self._idle.pop(poll, None)
         self._woken.discard(poll)
-        if not poll.is_replaced:
-            self._newest.pop(poll.session, None)
+        if self._newest.get(poll.session) is poll:
+            del self._newest[poll.session]
 
     def share_of(self, poll: LongPoll, runs: int) -> int:
         """Return how many queued runs one executor may take, so that all woken ones get a share."""
