@@ -8,6 +8,7 @@ import socket
 from contextlib import suppress
 from pathlib import Path
 
+import uvloop
 from tests.support.network.loopback_only import LoopbackOnly
 from tests.support.orchestrator.server import Orchestrator
 from tests.support.orchestrator.services import endpoint, node, service, slice_of
@@ -83,5 +84,6 @@ def test_the_port_follows_the_endpoints_of_its_node(tmp_path: Path) -> None:
     network = LoopbackOnly()
     with network.entered(), Orchestrator(tmp_path) as server:
         server.ensure_started()
-        asyncio.run(check(KubernetesClient(load_client_config(server.kubeconfig)), tmp_path))
+        # The agent's loop. asyncio's own leaks a connection that it accepts as the port closes.
+        uvloop.run(check(KubernetesClient(load_client_config(server.kubeconfig)), tmp_path))
     network.close()

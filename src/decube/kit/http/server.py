@@ -100,28 +100,41 @@ def error_fields(error: DecubeError) -> Mapping[str, object]:
 
 
 class HttpServer:
-    """Serves the connections of one listener. Pass `serve` to `asyncio.start_server`."""
+    """Serves the ports that it listens on, and the connections that are passed to `serve`."""
 
     def __init__(self, handler: Handler, limits: ServerLimits = API_LIMITS) -> None:
         self._handler = handler
         self._limits = limits
         self._tasks: set[asyncio.Task[None] | None] = set()
+        self._listeners: list[asyncio.Server] = []
+        self._is_closed = False
+
+    async def listen(self, host: str, port: int) -> None:
+        """Serve a TCP port until `close`. Raises `OSError`."""
+        self._listeners.append(await asyncio.start_server(self.serve, host, port))
 
     async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         """Handle the requests of a connection in order, then close it."""
         task = asyncio.current_task()
         self._tasks.add(task)
         try:
-            if len(self._tasks) <= self._limits.connections_max:
+            # The task of a connection that was accepted just before `close` starts after it.
+            if not self._is_closed and len(self._tasks) <= self._limits.connections_max:
                 await self._serve_requests(reader, writer)
         except OSError:  # also a timeout
             return
+        except asyncio.CancelledError:
+            if not self._is_closed:  # Python 3.11's streams log a cancelled task as an error.
+                raise
         finally:
             self._tasks.discard(task)
             writer.close()
 
     def close(self) -> None:
-        """Close all connections, including idle ones."""
+        """Close the ports and all connections, including idle ones."""
+        self._is_closed = True
+        for listener in self._listeners:
+            listener.close()
         for task in self._tasks:
             if task is not None:
                 task.cancel()

@@ -6,7 +6,6 @@ which means that they have a ready endpoint and up-to-date rules. The other node
 
 from __future__ import annotations
 
-import asyncio
 from functools import partial
 from http import HTTPStatus
 from typing import TYPE_CHECKING
@@ -30,28 +29,29 @@ class HealthCheckNodePortServer:
     def __init__(self, desired: DesiredProxyState, is_proxy_healthy: Callable[[], bool]) -> None:
         self._is_proxy_healthy = is_proxy_healthy
         self._desired = desired
-        self._listeners: dict[int, asyncio.Server] = {}
+        self._servers: dict[int, HttpServer] = {}
         self.errors: dict[int, str] = {}
         """An error message for each port that could not be opened."""
 
     async def sync(self) -> None:
         """Open the health check ports of new Services, and close the unused ones."""
         ports = set(self._desired.health_ports.values())
-        for port in self._listeners.keys() - ports:
-            self._listeners.pop(port).close()
+        for port in self._servers.keys() - ports:
+            self._servers.pop(port).close()
         self.errors = {}
         host = "::" if self._desired.family == IPV6 else ALL_INTERFACES
-        for port in ports - self._listeners.keys():
+        for port in ports - self._servers.keys():
             http = HttpServer(partial(self._handle_health_check_request, port), HEALTH_CHECK_LIMITS)
             try:
-                self._listeners[port] = await asyncio.start_server(http.serve, host, port)
+                await http.listen(host, port)
+                self._servers[port] = http
             except OSError as error:
                 self.errors[port] = f"cannot open the health port {port}: {system_reason(error)}"
 
     def close(self) -> None:
         """Stop listening on all health check node ports."""
-        while self._listeners:
-            self._listeners.popitem()[1].close()
+        while self._servers:
+            self._servers.popitem()[1].close()
 
     async def _handle_health_check_request(self, port: int, _: Request) -> Response:
         ports = self._desired.health_ports

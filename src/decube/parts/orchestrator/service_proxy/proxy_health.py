@@ -6,7 +6,6 @@ Load balancers ask port 10256 whether a node can take the traffic of Services wh
 
 from __future__ import annotations
 
-import asyncio
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Final
 
@@ -54,7 +53,7 @@ class ProxyHealthServer:
         self._last_updated = _NEVER
         self._is_node_eligible = False
         self._http = HttpServer(self._handle_health_request, HEALTH_CHECK_LIMITS)
-        self._listeners: dict[tuple[str, int], asyncio.Server] = {}
+        self._open_addresses: set[tuple[str, int]] = set()
         self.errors_by_port: dict[str, str] = {}
         """Why a port is not open."""
 
@@ -63,19 +62,17 @@ class ProxyHealthServer:
         hosts = ["::" if family == IPV6 else ALL_INTERFACES for family in self._is_synced_by_family]
         errors = {}
         for address in (*((host, HEALTH_PORT) for host in hosts), ("127.0.0.1", STATUS_PORT)):
-            if address not in self._listeners:
+            if address not in self._open_addresses:
                 try:
-                    self._listeners[address] = await asyncio.start_server(
-                        self._http.serve, *address
-                    )
+                    await self._http.listen(*address)
+                    self._open_addresses.add(address)
                 except OSError as error:
                     errors[f"port {address[1]}"] = system_reason(error)
         self.errors_by_port = errors
 
     def close(self) -> None:
-        """Close the ports."""
-        while self._listeners:
-            self._listeners.popitem()[1].close()
+        """Close the ports and their connections."""
+        self._http.close()
 
     def record_sync_result(self, family: IpFamily, *, has_succeeded: bool) -> None:
         """Record the result of an attempt to update the rules of an IP family."""
