@@ -119,6 +119,7 @@ class TerminatingPodSyncer:
         is_evicted = worker.kill_request is not None and worker.kill_request.is_eviction
         if is_evicted:  # The API server may be on the same full disk.
             await self._remove_containers_and_logs(state)
+            self.has_stopped.set()  # The next eviction must not wait for the API server either.
         failure = None if self._has_succeeded_before_stop else worker.kill_request
         await self._status.write_final_status(failure)
         if worker.is_deleted and not is_evicted:

@@ -146,6 +146,15 @@ async def test_an_eviction_frees_the_disk_without_the_api_server(lab: Lab) -> No
     assert status["containerStatuses"][0]["state"]["terminated"]["exitCode"] == 0
 
 
+async def test_an_evicted_pod_has_stopped_while_the_api_server_hangs(lab: Lab) -> None:
+    """The next eviction waited 30 s for the write of the final status."""
+    lab.node.patch_pod_status.side_effect = hang
+    lab.worker.kill(PodKillRequest("Evicted", "", is_eviction=True))
+    await lab.run_until(lab.worker.has_stopped.is_set)
+    lab.node.volumes.tear_down.assert_awaited()
+    lab.node.runtime.remove_sandbox.assert_awaited()
+
+
 async def test_pre_stop_runs_after_a_failed_post_start(lab: Lab) -> None:
     lab.container["lifecycle"] = {"preStop": {"sleep": {"seconds": 1}}}
     lab.node.hooks.run_post_start_hook.side_effect = [False, True]
