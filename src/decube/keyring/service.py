@@ -91,6 +91,7 @@ class Keyring:
         self._jobs_error = ""
         self._kept_file = sources.data_directory / KEPT_FILE
         self._lock = asyncio.Lock()
+        self._reconciled = asyncio.Event()
         setting = "" if sources.is_configured else ", or set cluster.secret or cluster.secret_file"
         self._hints = ErrorHints(
             subject="the store",
@@ -124,6 +125,12 @@ class Keyring:
     def has_pending_changes(self) -> bool:
         """Whether a file has changed, or a required `apply` has not succeeded yet."""
         return self._stamp != self.sources.files_fingerprint()
+
+    async def wait_until_applied(self) -> None:
+        """Wait until another task has applied all pending changes. The caller limits the time."""
+        while self.has_pending_changes:
+            self._reconciled.clear()
+            await self._reconciled.wait()
 
     async def apply(self) -> None:
         """Verify that the secrets and key files match the store, and store any new keys."""
@@ -174,6 +181,7 @@ class Keyring:
             stamp = self.sources.files_fingerprint()
             if await self._reconcile_once(applies_files=applies_files, needs_jobs=needs_jobs):
                 self._stamp = stamp if applies_files else self._stamp
+                self._reconciled.set()
                 self._kept_file.unlink(missing_ok=True)
                 return
         raise Unavailable("other servers are changing the keyring: try again")

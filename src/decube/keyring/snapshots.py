@@ -24,6 +24,7 @@ from decube.keyring.unlocking import (
 )
 from decube.keyring.values import read_dump
 from decube.kit.errors import Compacted, DecubeError
+from decube.kit.tasks import wait_at_most
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
@@ -36,7 +37,6 @@ if TYPE_CHECKING:
     OpenDump = Callable[[], AsyncGenerator[bytes, None]]
 
 _ROTATION_WAIT_S_MAX: Final = 5.0
-_POLL_S: Final = 0.05
 
 
 class SnapshotKeys:
@@ -51,10 +51,7 @@ class SnapshotKeys:
 
         If it cannot, a snapshot with the old secret is better than none.
         """
-        for _ in range(round(_ROTATION_WAIT_S_MAX / _POLL_S)):
-            if not self._keyring.has_pending_changes:
-                return
-            await asyncio.sleep(_POLL_S)
+        await wait_at_most(self._keyring.wait_until_applied(), _ROTATION_WAIT_S_MAX)
 
     async def keyring_ids_at_revision(self, revision: Revision) -> rows.KeyringIds | None:
         """Return the ids of the store's keyring at a revision; None if they are not known."""

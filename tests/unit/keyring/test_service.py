@@ -14,6 +14,7 @@ from tests.support.store.backends import embedded
 from decube.keyring import row as rows
 from decube.keyring.keys import JOBS, KUBERNETES, SecretMissing, key_id
 from decube.keyring.service import KEPT_FILE, Keyring, KeyringOptions
+from decube.keyring.snapshots import SnapshotKeys
 from decube.keyring.sources import IDENTITY_FILE, JOBS_FILE, SECRET_FILE, write_secrets
 from decube.keyring.values import list_encrypted_values
 from decube.kit.crypto.encryption import Encryption
@@ -196,6 +197,22 @@ async def test_a_secret_that_starts_like_a_comment_can_be_saved(
     assert (await started(store, tmp_path)).stored == keys
     write_secrets(tmp_path / SECRET_FILE, [NEW, generated])
     assert (await started(store, tmp_path)).stored == keys
+
+
+async def test_a_snapshot_continues_as_soon_as_a_rotation_is_applied(
+    store: Store, tmp_path: Path
+) -> None:
+    """It polled the secret files instead."""
+    write_secrets(tmp_path / SECRET_FILE, (A,))
+    keyring = await started(store, tmp_path)
+    write_secrets(tmp_path / SECRET_FILE, (B, A))
+    waiting = asyncio.create_task(SnapshotKeys(keyring).wait_for_rotation())
+    await asyncio.sleep(0)
+    assert not waiting.done()
+    await keyring.refresh()
+    await asyncio.sleep(0)
+    assert waiting.done()
+    assert rows.decode(await stored_row(store)).decrypt(B) == keyring.stored
 
 
 async def test_a_rotation_in_three_rounds_never_locks_a_server_out(
