@@ -209,9 +209,7 @@ class AccessControl:
         if self.authenticator is None or self.authorizer is None:
             return
         for cache in (*self.authenticator.caches, *self.authorizer.policies.caches):
-            with suppress(TimeoutError):
-                async with asyncio.timeout(_READY_S_MAX):
-                    await cache.wait_until(revision)
+            await wait_at_most(cache.wait_until(revision), _READY_S_MAX)
 
     def _apply(self, state: AccessState) -> None:
         """Create or drop the authenticator, authorizer and audit log for a new state.

@@ -20,6 +20,7 @@ import structlog
 from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Closed, DecubeError, Unavailable
+from decube.kit.tasks import wait_for_any
 from decube.store.types import (
     Compare,
     CompareOperator,
@@ -158,15 +159,7 @@ class FreshnessChecker:
         remaining_s = INTERVAL_S - self._clock.monotonic_s() % INTERVAL_S
         if remaining_s < _EARLY_S_MAX:
             remaining_s += INTERVAL_S
-        wakeups = (
-            asyncio.ensure_future(self._clock.sleep(remaining_s)),
-            asyncio.ensure_future(self._requested.wait()),
-        )
-        try:
-            await asyncio.wait(wakeups, return_when=asyncio.FIRST_COMPLETED)
-        finally:
-            for wakeup in wakeups:
-                wakeup.cancel()
+        await wait_for_any(self._clock.sleep(remaining_s), self._requested.wait())
 
     async def _caches_catch_up(self) -> bool:
         """Return whether the caches are current, or catch up within a short time."""

@@ -21,6 +21,7 @@ from typing import TYPE_CHECKING, Final
 from decube.access.permissions import GROUP, PUBLIC, Permission
 from decube.access.users import ANONYMOUS, OWNER, User
 from decube.kit.errors import DecubeError, Exhausted, NotLeader, Unauthenticated, Unavailable
+from decube.kit.tasks import wait_at_most
 from decube.model.reserved_keys import (
     JOB_PREFIXES,
     JOB_REMNANT_PREFIXES,
@@ -188,9 +189,7 @@ class GuardedMode:
     async def _authenticate_request(self, credentials: RequestCredentials) -> User:
         # A server that has only jobs needs no tokens and roles until now.
         self._control.keep()
-        with suppress(TimeoutError):
-            async with asyncio.timeout(_ROLES_S_MAX):
-                await self._control.wait_until_ready()
+        await wait_at_most(self._control.wait_until_ready(), _ROLES_S_MAX)
         try:
             user = self._control.authenticate(credentials)
             return user if isinstance(user, User) else await user

@@ -17,6 +17,7 @@ import structlog
 from decube.archives.location.protocol import IN_ARCHIVE_TIER
 from decube.archives.manifest import MANIFEST_BYTES_MAX, MANIFEST_NAME, ManifestT
 from decube.kit.errors import Damaged, DecubeError, NotFound, Unavailable, Unimplemented
+from decube.kit.tasks import wait_at_most
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable, Collection, Sequence
@@ -150,9 +151,7 @@ class ManifestIndex(Generic[ManifestT]):
         try:
             await asyncio.shield(writing)
         except asyncio.CancelledError:
-            with suppress(TimeoutError):
-                async with asyncio.timeout(COMMIT_S_MAX):
-                    await asyncio.gather(writing, return_exceptions=True)
+            await wait_at_most(asyncio.gather(writing, return_exceptions=True), COMMIT_S_MAX)
             raise
 
     async def delete(self, item_id: str) -> bool:

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any
 from decube.archives.chunks import ChunkDecoder
 from decube.archives.encryption import missing_key_error
 from decube.kit.errors import Damaged, NotFound
+from decube.kit.tasks import cancel_and_wait
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Callable, Iterator
@@ -119,8 +120,7 @@ class ChunkReader:
         except NotFound as error:
             raise missing_chunk_error(title) from error
         finally:
-            reading.cancel()
-            await asyncio.gather(reading, return_exceptions=True)
+            await cancel_and_wait(reading)
 
     def _create_decoder(self, entry: ChunkEntry, *, check_hash: bool) -> ChunkDecoder:
         sealed = self._manifest.encryption != "none"

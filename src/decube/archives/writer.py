@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.archives.chunks import ChunkEncoder
 from decube.archives.manifest import chunk_name
+from decube.kit.tasks import cancel_and_wait, first_error
 from decube.store.digests import PartsDigest
 
 if TYPE_CHECKING:
@@ -143,12 +144,6 @@ async def _iter_queued_pieces(queue: asyncio.Queue[bytes | None]) -> AsyncIterat
         yield piece
 
 
-def first_error(group: BaseExceptionGroup[BaseException]) -> BaseException:
-    """Return the first leaf exception of a possibly nested group."""
-    first = group.exceptions[0]
-    return first_error(first) if isinstance(first, BaseExceptionGroup) else first
-
-
 class _EndOfStream(NamedTuple):
     """The end-of-stream marker, with the error that ended the stream, if any."""
 
@@ -179,5 +174,4 @@ async def read_ahead(pieces: AsyncIterator[bytes]) -> AsyncIterator[AsyncIterato
     try:
         yield take()
     finally:
-        filling.cancel()
-        await asyncio.gather(filling, return_exceptions=True)
+        await cancel_and_wait(filling)

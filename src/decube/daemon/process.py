@@ -19,6 +19,7 @@ from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import DecubeError, Internal
 from decube.kit.log_file import reopen_logs
 from decube.kit.process.service_manager import notify_systemd
+from decube.kit.tasks import first_error
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine, Iterator, Mapping
@@ -94,9 +95,7 @@ def _handle_signals(handlers: Mapping[signal.Signals, Callable[[], None]]) -> It
 
 def _first_task_error(group: BaseExceptionGroup[BaseException]) -> BaseException:
     """Return the error of the first task that failed. An unexpected one becomes `Internal`."""
-    first = group.exceptions[0]
-    while isinstance(first, BaseExceptionGroup):
-        first = first.exceptions[0]
+    first = first_error(group)
     if isinstance(first, DecubeError):
         return first
     return Internal(f"a part of the server failed: {first!r}")

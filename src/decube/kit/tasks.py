@@ -9,6 +9,7 @@ import threading
 from typing import TYPE_CHECKING, Any, TypeVar
 
 if TYPE_CHECKING:
+    import socket
     from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable
 
     Outcome = Callable[[], None]
@@ -96,3 +97,20 @@ async def run_all(*awaitables: Awaitable[T]) -> list[T]:
         return await asyncio.gather(*tasks)
     finally:
         await cancel_and_wait(*tasks)
+
+
+async def wait_until_readable(source: socket.socket | int) -> None:
+    """Wait until a socket or a file descriptor has data, or has reached its end."""
+    loop, readable = asyncio.get_running_loop(), asyncio.Event()
+    loop.add_reader(source, readable.set)
+    try:
+        await readable.wait()
+    finally:
+        loop.remove_reader(source)
+
+
+def first_error(error: BaseException) -> BaseException:
+    """Return the first leaf of a possibly nested exception group, or else the error itself."""
+    while isinstance(error, BaseExceptionGroup):
+        error = error.exceptions[0]
+    return error

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, Final
 
-from decube.migration.tasks import cancel_and_wait
+from decube.kit.tasks import cancel_and_wait, wait_at_most
 from decube.store.types import Revision, WatchRequest
 
 if TYPE_CHECKING:
@@ -86,9 +86,7 @@ class ChangeStream:
     async def take_until(self, revision: int) -> Sequence[Event]:
         """Return the next events up to a revision. Call it until `position` has reached it."""
         while self._read_revision <= self.position < revision:
-            with suppress(TimeoutError):
-                async with asyncio.timeout(ASK_AFTER_S):
-                    await self._arrived.wait()
+            await wait_at_most(self._arrived.wait(), ASK_AFTER_S)
             self._raise_watch_error()
             self._arrived.clear()
             if self._read_revision <= self.position:

@@ -14,13 +14,13 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from decube.kit.errors import Compacted, Conflict, DecubeError, NotFound, Unavailable
+from decube.kit.tasks import cancel_and_wait
 from decube.migration.change_stream import ChangeStream
 from decube.migration.comparison import DIFFERENT_KEYS_MAX, KeyComparator, format_keys
 from decube.migration.fence import UNDO_S_MAX, begin_cutover, commit_cutover, make_source_read_only
 from decube.migration.options import DivergenceError
 from decube.migration.preflight import current_revision
 from decube.migration.record import OWN_KEYS, Stage
-from decube.migration.tasks import cancel_and_wait
 from decube.migration.users import copy_users, enable_authentication, read_users_to_migrate
 from decube.store.types import Delete, KeyRange, RangeRequest, Txn, has_revision
 

@@ -13,6 +13,7 @@ import msgspec
 
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Compacted, Conflict, DecubeError, NotFound
+from decube.kit.tasks import cancel_and_wait
 from decube.migration.change_stream import ChangeStream
 from decube.migration.comparison import KeyComparator, format_keys
 from decube.migration.cutover import cut_over, finish_migration
@@ -28,7 +29,6 @@ from decube.migration.preflight import check_source_not_rolled_back, current_rev
 from decube.migration.record import Stage
 from decube.migration.replica import Replica, Replicator
 from decube.migration.target import Target
-from decube.migration.tasks import cancel_and_wait
 
 if TYPE_CHECKING:
     from decube.kit.clock import Clock

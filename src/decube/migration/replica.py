@@ -5,11 +5,11 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Any, Final
 
+from decube.kit.tasks import cancel_and_wait
 from decube.migration.options import DivergenceError
 from decube.migration.preflight import current_revision
 from decube.migration.record import OWN_KEYS
 from decube.migration.source import PageReader, read_range
-from decube.migration.tasks import cancel_and_wait
 from decube.store.types import RangeRequest
 
 if TYPE_CHECKING:

@@ -1,13 +1,14 @@
-"""Bounded concurrency and task cancellation for migrations."""
+"""Bounded concurrency for migrations."""
 
 from __future__ import annotations
 
 import asyncio
 from typing import TYPE_CHECKING, TypeVar
 
+from decube.kit.tasks import first_error
+
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable
-    from typing import Any
 
 Item = TypeVar("Item")
 
@@ -27,13 +28,4 @@ async def for_each_concurrently(
             for _ in range(at_once):
                 tasks.create_task(work(), name="migration-call")
     except BaseExceptionGroup as group:
-        first: BaseException = group
-        while isinstance(first, BaseExceptionGroup):
-            first = first.exceptions[0]
-        raise first from None
-
-
-async def cancel_and_wait(task: asyncio.Future[Any]) -> None:
-    """Cancel a task and wait for it, dropping its result or error."""
-    task.cancel()
-    await asyncio.gather(task, return_exceptions=True)
+        raise first_error(group) from None

@@ -21,6 +21,7 @@ from prometheus_client.registry import Collector
 
 from decube.kit.errors import DecubeError, Invalid, NotLeader
 from decube.kit.supervision import run_supervised
+from decube.kit.tasks import first_error
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Hashable, Iterator, Mapping
@@ -192,9 +193,7 @@ class _ControllerTask:
 
 def _error_type(error: BaseException) -> str:
     """Return an error's type for the public health check, without its possibly secret message."""
-    while isinstance(error, BaseExceptionGroup):
-        error = error.exceptions[0]
-    return type(error).__name__
+    return type(first_error(error)).__name__
 
 
 def _format_queue_key(key: Hashable) -> str:

@@ -6,7 +6,6 @@ Bindings are indexed by subject, so a lookup does not depend on other users' bin
 from __future__ import annotations
 
 import asyncio
-from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 import msgspec
@@ -29,6 +28,7 @@ from decube.access.authorization.types import (
     Subject,
 )
 from decube.kit.errors import Corrupt, Invalid
+from decube.kit.tasks import wait_at_most
 from decube.kit.text import escape_bytes
 from decube.model.selector import Selector
 from decube.objects.cache import Cache
@@ -126,9 +126,7 @@ class PolicyCaches:
             RoleBinding: self._bindings,
             ClusterRoleBinding: self.cluster_bindings,
         }
-        with suppress(TimeoutError):
-            async with asyncio.timeout(_SEEN_S_MAX):
-                await caches[kind].wait_until(revision)
+        await wait_at_most(caches[kind].wait_until(revision), _SEEN_S_MAX)
 
     def role(self, ref: RoleRef, namespace: str) -> CachedRole | None:
         """Return the role to which a binding of a namespace refers."""

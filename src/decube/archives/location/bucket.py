@@ -25,6 +25,7 @@ from decube.archives.location.bucket_errors import (
 )
 from decube.archives.location.protocol import StoredObject
 from decube.kit.errors import Closed, DecubeError, Denied, Unauthenticated, Unavailable
+from decube.kit.tasks import cancel_and_wait
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
@@ -185,8 +186,7 @@ class BucketLocation:
                 if source is not None:
                     source.stop()
                     await asyncio.wait([uploading], timeout=ABORT_S_MAX)
-                uploading.cancel()
-                await asyncio.gather(uploading, return_exceptions=True)
+                await cancel_and_wait(uploading)
 
     async def _probe_server(self, key: str) -> None:
         """Raise `Unavailable` if the server does not respond to a small request."""

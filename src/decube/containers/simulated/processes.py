@@ -23,6 +23,7 @@ from decube.containers.simulated import launcher
 from decube.containers.simulated.namespaces import LIBC, check_libc_result
 from decube.kit.files import create_memfd
 from decube.kit.process.pidfd import open_pidfd, send_signal
+from decube.kit.tasks import wait_until_readable
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping, Sequence
@@ -95,10 +96,7 @@ class Spawner:
             os.close(writer)
         process = Process(pid)
         with os.fdopen(reader, "rb", 0) as errors:
-            ready = asyncio.Event()
-            loop.add_reader(reader, ready.set)
-            await ready.wait()
-            loop.remove_reader(reader)
+            await wait_until_readable(reader)
             reason = errors.read(_REASON_MAX).decode(errors="replace")
         if reason:
             await process.exited.wait()

@@ -18,6 +18,7 @@ from decube.kit.exit_codes import ExitCode, StartFailure
 from decube.kit.imports import import_structlog
 from decube.kit.net.addresses import Address
 from decube.kit.process.memory import SERVER_GC_THRESHOLDS
+from decube.kit.tasks import wait_until_readable
 from decube.store.embedded import EmbeddedOptions, EmbeddedStore, EtcdListenerOptions
 
 if TYPE_CHECKING:
@@ -103,20 +104,11 @@ async def _serve_api_server(store: EmbeddedStore, connection: socket.socket) -> 
 
     with connection:
         try:
-            await _wait_until_readable(connection)
+            await wait_until_readable(connection)
             flags, api_socket = receive_api_server(connection)
             with api_socket:
                 async with serve_api(store, flags, api_socket):
-                    await _wait_until_readable(connection)
+                    await wait_until_readable(connection)
         except DecubeError as error:
             with suppress(OSError):
                 connection.send(error.message.encode(errors="replace"))
-
-
-async def _wait_until_readable(connection: socket.socket) -> None:
-    loop, readable = asyncio.get_running_loop(), asyncio.Event()
-    loop.add_reader(connection, readable.set)
-    try:
-        await readable.wait()
-    finally:
-        loop.remove_reader(connection)

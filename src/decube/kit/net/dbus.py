@@ -15,6 +15,7 @@ from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.kit.errors import Unavailable, system_reason
+from decube.kit.tasks import wait_until_readable
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -164,12 +165,7 @@ class SystemBus:
         return data
 
     async def _receive_bytes(self) -> None:
-        loop, is_readable = asyncio.get_running_loop(), asyncio.Event()
-        loop.add_reader(self._socket, is_readable.set)
-        try:
-            await is_readable.wait()
-        finally:
-            loop.remove_reader(self._socket)
+        await wait_until_readable(self._socket)
         data, descriptors, _, _ = socket.recv_fds(self._socket, _READ_BYTES, _DESCRIPTORS_MAX)
         if not data:
             raise Unavailable("the system bus has closed the connection")

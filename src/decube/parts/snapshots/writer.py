@@ -7,7 +7,8 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from decube.archives.manifest import ChunkEntry, chunk_name
-from decube.archives.writer import CHUNKS_IN_FLIGHT, WriteResult, first_error, write_chunks
+from decube.archives.writer import CHUNKS_IN_FLIGHT, WriteResult, write_chunks
+from decube.kit.tasks import first_error
 from decube.parts.snapshots.manifest import Manifest
 from decube.store.dumps import FileWritableDump
 

@@ -29,6 +29,7 @@ from decube.kit.errors import (
     TooLarge,
     Unavailable,
 )
+from decube.kit.tasks import cancel_and_wait
 from decube.model.reserved_keys import JOB_PREFIXES, SERVER_SECRETS
 from decube.pb.etcd import rpc_pb2 as rpc
 from decube.store.dumps import decode_dump_items
@@ -179,8 +180,7 @@ class RemoteRestore:
                     await self._add_to_batch(Put(key, value))
             await self._flush_batch()
         finally:
-            keep_alive_task.cancel()
-            await asyncio.gather(keep_alive_task, return_exceptions=True)
+            await cancel_and_wait(keep_alive_task)
         return self._position.keys
 
     async def finish(self, *last: Put) -> None:

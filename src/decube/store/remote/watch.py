@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Final
 from decube.kit.backoff import Backoff
 from decube.kit.errors import Closed, Compacted, DecubeError, Denied, Internal, Unavailable
 from decube.kit.grpc.status import RpcError
+from decube.kit.tasks import wait_at_most
 from decube.pb.etcd import rpc_pb2 as rpc
 from decube.store.remote import methods
 from decube.store.remote.calls import REQUIRE_LEADER
@@ -269,8 +270,6 @@ class RemoteWatch:
     async def _request_progress(self, stream: Stream[_WatchResponse]) -> None:
         """Send a progress request periodically, and whenever the consumer asks for one."""
         while True:
-            with suppress(TimeoutError):
-                async with asyncio.timeout(self._options.watch_progress_interval_s):
-                    await self._wants_progress.wait()
+            await wait_at_most(self._wants_progress.wait(), self._options.watch_progress_interval_s)
             self._wants_progress.clear()
             stream.send_unless_blocked(_PROGRESS_REQUEST)

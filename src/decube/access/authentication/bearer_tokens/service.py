@@ -6,7 +6,6 @@ the cache lacks may be newer than the cache, and is read from the store.
 
 from __future__ import annotations
 
-import asyncio
 import re
 from contextlib import suppress
 from datetime import timedelta
@@ -27,6 +26,7 @@ from decube.access.authentication.bearer_tokens.types import (
 )
 from decube.access.users import ANONYMOUS, User
 from decube.kit.errors import Corrupt, DecubeError, Invalid, NotFound, Unauthenticated
+from decube.kit.tasks import wait_at_most
 from decube.kit.text import escape_bytes
 from decube.model.metadata import ObjectMeta
 from decube.model.names import Name
@@ -156,9 +156,7 @@ class BearerTokens:
     async def _wait_for_cache(self, revision: int) -> None:
         """Wait briefly until this server's cache has reached a revision."""
         if self.cache.revision:
-            with suppress(TimeoutError):
-                async with asyncio.timeout(_SETTLE_S_MAX):
-                    await self.cache.wait_until(Revision(revision))
+            await wait_at_most(self.cache.wait_until(Revision(revision)), _SETTLE_S_MAX)
 
 
 def _token_store_key(text: str) -> bytes:

@@ -19,7 +19,7 @@ from decube.kit.errors import DecubeError, system_reason
 from decube.kit.http.server import HEALTH_CHECK_LIMITS, HttpServer, ServerLimits
 from decube.kit.net.addresses import ALL_INTERFACES
 from decube.kit.net.ip_families import IPV6
-from decube.kit.tasks import cancel_and_wait
+from decube.kit.tasks import cancel_and_wait, wait_until_readable
 from decube.parts.orchestrator.agent.kubelet_api.auth import DelegatingAuthorizer
 from decube.parts.orchestrator.agent.kubelet_api.serving_certificate import (
     ServingCertificateManager,
@@ -142,12 +142,7 @@ class KubeletPortListener:
 
 
 async def _peek_first_byte(connection: socket.socket) -> bytes:
-    loop, readable = asyncio.get_running_loop(), asyncio.Event()
-    loop.add_reader(connection.fileno(), readable.set)
-    try:
-        await readable.wait()
-    finally:
-        loop.remove_reader(connection.fileno())
+    await wait_until_readable(connection.fileno())
     return connection.recv(1, socket.MSG_PEEK)
 
 
