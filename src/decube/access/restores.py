@@ -24,7 +24,7 @@ from decube.access.server_secrets import has_key
 from decube.access.state import KEPT_FILE, KEY, decode_state, new_secrets
 from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.errors import Closed, Corrupt, DecubeError, Unavailable, system_reason
-from decube.kit.files import replace_file, sync_directory
+from decube.kit.files import replace_file_durably
 from decube.model.reserved_keys import JOBS_SECRET_KEY, KUBERNETES_SECRET_KEY, SERVER_SECRETS
 from decube.objects.kind import ROOT
 from decube.store.types import Delete, KeyRange, Put, RangeRequest, Txn
@@ -96,7 +96,7 @@ class AccessPreserver:
         rows = await _read_access_keys(self._store)
         content = msgspec.json.encode(list(rows.items()))
         try:
-            await asyncio.to_thread(_write, self._file, content)
+            await asyncio.to_thread(replace_file_durably, self._file, content)
         except OSError as error:
             raise Unavailable(f"cannot write {self._file}: {system_reason(error)}") from error
         return rows
@@ -163,9 +163,3 @@ async def _write_access_keys(saved: _Rows, store: Store, write: Write) -> None:
     for start in range(0, len(operations), _OPERATIONS_MAX):
         batch = operations[start : start + _OPERATIONS_MAX]
         await write(Txn(success=tuple(batch)))
-
-
-def _write(file: Path, content: bytes) -> None:
-    """Write a file that only its owner can read, so that it survives a power loss."""
-    replace_file(file, content)
-    sync_directory(file.parent)

@@ -32,7 +32,7 @@ from decube.keyring.unlocking import (
 from decube.keyring.values import list_encrypted_values, reencrypt_secrets, remove_encrypted_values
 from decube.kit.crypto.encryption import Encryption
 from decube.kit.errors import Invalid, Unavailable, system_reason
-from decube.kit.files import replace_file, sync_directory
+from decube.kit.files import replace_file_durably
 from decube.store.types import Delete, KeyRange, Put, Txn, has_revision
 
 if TYPE_CHECKING:
@@ -164,8 +164,7 @@ class Keyring:
         async with self._lock:
             if self.stored and (row := await rows.read_keyring_row(self.own)) is not None:
                 try:
-                    replace_file(self._kept_file, row.value)
-                    sync_directory(self._kept_file.parent)
+                    replace_file_durably(self._kept_file, row.value)
                 except OSError as error:
                     reason = system_reason(error)
                     raise Unavailable(f"cannot write {self._kept_file}: {reason}") from error

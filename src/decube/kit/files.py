@@ -29,6 +29,12 @@ def replace_file(
     _write_atomically(path, content, mode, os.replace, owner)
 
 
+def replace_file_durably(path: Path, content: bytes) -> None:
+    """Replace a private file, so that the new content survives a power loss. Raises `OSError`."""
+    replace_file(path, content)
+    sync_directory(path.parent)
+
+
 def create_file(path: Path, content: bytes, *, mode: int = 0o600) -> None:
     """Create a file atomically. Raises `FileExistsError` and other `OSError`s."""
     _write_atomically(path, content, mode, os.link)

@@ -20,7 +20,7 @@ import structlog
 from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import Closed, DecubeError, Unavailable, system_reason
-from decube.kit.files import replace_file, sync_directory
+from decube.kit.files import replace_file_durably, sync_directory
 from decube.model.recovery import Consequence, Rollback, Rows
 from decube.parts.snapshots.dependencies import PreparedRestore
 from decube.serving.part import Task
@@ -180,12 +180,9 @@ class ServerRecovery:
             await self._finish_recovery(pending)
 
     async def _write_pending_file(self, pending: _PendingRecovery) -> _PendingRecovery:
-        def write() -> None:
-            replace_file(self._file, msgspec.json.encode(pending))
-            sync_directory(self._file.parent)
-
+        content = msgspec.json.encode(pending)
         try:
-            await asyncio.to_thread(write)
+            await asyncio.to_thread(replace_file_durably, self._file, content)
         except OSError as error:
             raise Unavailable(f"cannot write {self._file}: {system_reason(error)}") from error
         return pending

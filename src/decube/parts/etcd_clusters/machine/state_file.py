@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final, Literal
 import msgspec
 
 from decube.kit.errors import Corrupt
-from decube.kit.files import replace_file, sync_directory
+from decube.kit.files import replace_file_durably
 from decube.parts.etcd_clusters.etcd_api.messages import NO_MEMBER, MemberId
 from decube.parts.etcd_clusters.peers.metadata import (
     BootstrapProposal,
@@ -80,6 +80,5 @@ class ManagerStateFile:
         changed = msgspec.structs.replace(self.current, **fields)
         if changed == self.current:
             return
-        replace_file(self._path, msgspec.json.format(msgspec.json.encode(changed)) + b"\n")
-        sync_directory(self._path.parent)
+        replace_file_durably(self._path, msgspec.json.format(msgspec.json.encode(changed)) + b"\n")
         self.current = changed

@@ -19,7 +19,7 @@ from msgspec.structs import replace
 
 from decube.client.kubernetes.informer import Informer, SharedInformer
 from decube.kit.errors import Conflict, DecubeError, NotFound, system_reason
-from decube.kit.files import replace_file, sync_directory
+from decube.kit.files import replace_file_durably, sync_directory
 from decube.kit.tasks import wait_at_most
 from decube.parts.orchestrator.agent.mounts import mount_points_below
 from decube.parts.orchestrator.agent.references import PodConfigError
@@ -321,8 +321,7 @@ class LocalVolumeDirectoryStore:
     def save_volume_record(self, name: str, record: OnDiskVolumeRecord) -> None:
         """Replace the metadata file of a local volume."""
         self._records.mkdir(mode=0o700, exist_ok=True)
-        replace_file(self._volume_record_file(name), msgspec.json.encode(record))
-        sync_directory(self._records)
+        replace_file_durably(self._volume_record_file(name), msgspec.json.encode(record))
 
     def _volume_record_file(self, name: str) -> Path:
         return self._records / f"{name}.json"
