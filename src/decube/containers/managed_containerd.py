@@ -12,7 +12,6 @@ import os
 import shutil
 import signal
 import socket
-import struct
 import subprocess
 from contextlib import suppress
 from pathlib import Path
@@ -34,6 +33,7 @@ from decube.containers.pause_image import import_pause_image
 from decube.containers.types import CONTAINERD_SOCKET
 from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import DecubeError, Unavailable
+from decube.kit.net.unix_sockets import peer_credentials
 from decube.kit.process.subprocesses import run_program
 from decube.kit.release import running_release
 
@@ -49,7 +49,6 @@ _CHECK_INTERVAL_S: Final = 10.0
 _LOG_TAIL_CHARS: Final = 500
 LOG_BYTES_MAX: Final = 1 << 20
 """The size limit of containerd's log, which is next to the socket on a tmpfs."""
-_UCRED: Final = struct.Struct("3i")
 _log = structlog.get_logger("decube.containers")
 
 
@@ -182,5 +181,4 @@ def listener_pid(socket_path: Path) -> int | None:
             connection.connect(str(socket_path))
         except OSError:
             return None
-        credentials = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _UCRED.size)
-    return int(_UCRED.unpack(credentials)[0])
+        return peer_credentials(connection).pid

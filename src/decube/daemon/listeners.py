@@ -29,6 +29,7 @@ from decube.kit.errors import Invalid, Unavailable, require
 from decube.kit.exit_codes import ExitCode, StartFailure
 from decube.kit.files import replace_file
 from decube.kit.net.addresses import Address, parse_address
+from decube.kit.net.ip_families import socket_family_of
 from decube.kit.net.unix_sockets import OWNER_SOCKET
 from decube.kit.version import product_version
 from decube.model.reserved_keys import OWNER_TOKEN_FILE
@@ -355,7 +356,7 @@ def _resolve_address(address: Address) -> Address:
 
 def _probe_bind(resolved: Address) -> None:
     """Bind and close a socket. Raises `OSError` if the address is not available."""
-    family = socket.AF_INET6 if ":" in resolved.host else socket.AF_INET
+    family = socket_family_of(resolved.host)
     with socket.socket(family, socket.SOCK_STREAM) as probe:
         probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         probe.bind((resolved.host, resolved.port))

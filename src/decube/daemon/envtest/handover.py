@@ -12,16 +12,15 @@ from __future__ import annotations
 
 import os
 import socket
-import struct
 from typing import Final
 
 import msgspec
 
 from decube.daemon.envtest.api_server_flags import ApiServerFlags
 from decube.kit.errors import Denied, Unavailable
+from decube.kit.net.unix_sockets import peer_credentials
 
 MESSAGE_BYTES_MAX: Final = 64 * 1024
-_CREDENTIALS: Final = struct.Struct("iII")
 """`struct ucred`: process, user and group."""
 
 
@@ -67,9 +66,7 @@ def _address(etcd_port: int) -> str:
 
 
 def _require_same_user(connection: socket.socket) -> None:
-    credentials = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _CREDENTIALS.size)
-    _, user, _ = _CREDENTIALS.unpack(credentials)
-    if user != os.geteuid():
+    if peer_credentials(connection).uid != os.geteuid():
         raise Denied(
             "the stand-ins for etcd and kube-apiserver belong to different users",
             hint="start both as one user",

@@ -11,6 +11,8 @@ import struct
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from decube.kit.net.ip_families import socket_family_of
+
 # Reserved for documentation (RFC 5737, RFC 3849). Nothing is sent there.
 _PROBE_TARGETS: Final = ("192.0.2.1", "2001:db8::1")
 _DISCARD_PORT: Final = 9
@@ -46,7 +48,7 @@ def default_route_sources() -> list[str]:
 
 def route_source(host: str) -> str:
     """Return the source address of packets to a host, "" without a route. Nothing is sent."""
-    family = socket.AF_INET6 if ":" in host else socket.AF_INET
+    family = socket_family_of(host)
     with contextlib.suppress(OSError), socket.socket(family, socket.SOCK_DGRAM) as probe:
         probe.connect((host, _DISCARD_PORT))
         return str(probe.getsockname()[0])

@@ -1,12 +1,13 @@
-"""Unix sockets that only the owner of their directory can use."""
+"""Unix sockets that only the owner of their directory can use, and the credentials of peers."""
 
 from __future__ import annotations
 
 import contextlib
 import os
 import socket
+import struct
 import sys
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -16,6 +17,21 @@ OWNER_SOCKET: Final = "rest.sock"
 """The file name of the socket on which the owner of a data directory reaches the REST API."""
 KEEP_FILE: Final[dict[str, Any]] = {"cleanup_socket": False} if sys.version_info >= (3, 13) else {}
 """Stops Python 3.13's `start_unix_server` from unlinking the expired `short_socket_path`."""
+_UCRED: Final = struct.Struct("3i")
+
+
+class PeerCredentials(NamedTuple):
+    """The process at the other end of a Unix socket."""
+
+    pid: int
+    uid: int
+    gid: int
+
+
+def peer_credentials(connection: socket.socket) -> PeerCredentials:
+    """Return the credentials that the peer had when it connected or began to listen."""
+    encoded = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _UCRED.size)
+    return PeerCredentials(*_UCRED.unpack(encoded))
 
 
 def bind_private_socket(path: Path) -> socket.socket:

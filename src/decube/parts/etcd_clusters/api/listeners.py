@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, Self
 from decube.kit.errors import Invalid, system_reason
 from decube.kit.http.server import HttpServer
 from decube.kit.net.addresses import parse_address
+from decube.kit.net.ip_families import socket_family_of
 from decube.kit.net.unix_sockets import KEEP_FILE, bind_private_socket
 
 if TYPE_CHECKING:
@@ -53,7 +54,7 @@ def _bind_unix(directory: Path) -> socket.socket:
 def _bind_tcp(address: str) -> socket.socket:
     """Bind the TCP port. Raises `Invalid` if the address cannot be used."""
     parsed = parse_address(address)
-    family = socket.AF_INET6 if ":" in parsed.host else socket.AF_INET
+    family = socket_family_of(parsed.host)
     try:
         return socket.create_server((parsed.host, parsed.port), family=family)
     except OSError as error:

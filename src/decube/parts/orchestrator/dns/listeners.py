@@ -13,6 +13,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Final, TypeAlias
 
 from decube.kit.errors import Invalid
+from decube.kit.net.ip_families import socket_family_of
 from decube.kit.tasks import cancel_and_wait, finish_or_cancel
 from decube.parts.orchestrator.dns.messages import (
     SERVFAIL_RESPONSE,
@@ -40,7 +41,7 @@ _IPV6_FREEBIND: Final = 78
 
 def bind_socket(kind: socket.SocketKind, address: str, port: int) -> socket.socket:
     """Listen on UDP or TCP, even at an IP not yet assigned to the host. Raises `OSError`."""
-    family = socket.AF_INET6 if ":" in address else socket.AF_INET
+    family = socket_family_of(address)
     with socket.socket(family, kind) as sock:
         sock.settimeout(0)
         if family == socket.AF_INET:

@@ -28,6 +28,7 @@ from decube.kit.net.netlink import (
     NLM_F_CREATE,
     NLM_F_REQUEST,
     NetlinkClient,
+    decode_attribute_list,
     decode_attributes,
     decode_string,
     encode_attribute,
@@ -181,10 +182,8 @@ def _decode_session_affinity_entries(payloads: Iterable[bytes]) -> Iterator[tupl
     """Yield the client key, timeout and value of each entry in a session affinity map dump."""
     for payload in payloads:
         elements = decode_attributes(payload, _FIELD_BYTES).get(_NFTA_SET_ELEM_LIST_ELEMENTS, b"")
-        offset = 0
-        while offset < len(elements):
-            start, offset = offset, offset + ATTRIBUTE_HEADER.unpack_from(elements, offset)[0]
-            element = decode_attributes(elements[start:offset], ATTRIBUTE_HEADER.size)
+        for encoded in decode_attribute_list(elements):
+            element = decode_attributes(encoded)
             try:
                 (client,) = struct.unpack("=4xL", element[_NFTA_SET_ELEM_KEY])
                 (endpoint_id,) = struct.unpack("=4xL", element[_NFTA_SET_ELEM_DATA])

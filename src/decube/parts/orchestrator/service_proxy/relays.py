@@ -9,6 +9,7 @@ from collections import Counter
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from decube.kit.net.ip_families import socket_family_of
 from decube.kit.tasks import finish_or_cancel, run_all
 
 if TYPE_CHECKING:
@@ -110,7 +111,7 @@ class UdpRelay(asyncio.DatagramProtocol):
             session.idle_timer.cancel()
             endpoint, upstream = session.endpoint, session.socket
         elif len(self._sessions) < _UDP_SESSIONS_MAX and (endpoint := self._select(client[0])):
-            family = socket.AF_INET6 if ":" in endpoint else socket.AF_INET
+            family = socket_family_of(endpoint)
             upstream = socket.socket(family, socket.SOCK_DGRAM)
             upstream.settimeout(0)
             upstream.connect(_split_host_and_port(endpoint))

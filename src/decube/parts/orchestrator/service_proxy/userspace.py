@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Final
 
 from decube.kit.errors import system_reason
 from decube.kit.net.addresses import Address
+from decube.kit.net.ip_families import socket_family_of
 from decube.kit.process.subprocesses import run_program
 from decube.parts.orchestrator.service_proxy.frontends import DROPPING_FRONTEND
 from decube.parts.orchestrator.service_proxy.nft import ROUTE_PROTOCOL
@@ -120,7 +121,7 @@ def _bind_socket_to_service_address(
     kind: socket.SocketKind, address: tuple[str, int]
 ) -> socket.socket:
     """Bind a socket to a Service address, even if no interface has that IP. Raises `OSError`."""
-    bound = socket.socket(socket.AF_INET6 if ":" in address[0] else socket.AF_INET, kind)
+    bound = socket.socket(socket_family_of(address[0]), kind)
     try:
         bound.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, kind == socket.SOCK_STREAM)
         bound.setsockopt(socket.SOL_IP, _IP_FREEBIND, 1)  # IPv6 needs more than the route

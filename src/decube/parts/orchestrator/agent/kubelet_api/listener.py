@@ -18,7 +18,7 @@ import structlog
 from decube.kit.errors import DecubeError, system_reason
 from decube.kit.http.server import HEALTH_CHECK_LIMITS, HttpServer, ServerLimits
 from decube.kit.net.addresses import ALL_INTERFACES
-from decube.kit.net.ip_families import IPV6
+from decube.kit.net.ip_families import IPV6, socket_family_of
 from decube.kit.tasks import cancel_and_wait, wait_until_readable
 from decube.parts.orchestrator.agent.kubelet_api.auth import DelegatingAuthorizer
 from decube.parts.orchestrator.agent.kubelet_api.serving_certificate import (
@@ -84,7 +84,7 @@ class KubeletPortListener:
     async def _listen_with_retry(self, host: str, port: int) -> socket.socket:
         if host == ALL_INTERFACES and IPV6 in self._node.config.networks.families:
             host = "::" if socket.has_dualstack_ipv6() else host
-        family, is_reported = socket.AF_INET6 if ":" in host else socket.AF_INET, False
+        family, is_reported = socket_family_of(host), False
         while True:
             try:
                 listener = socket.create_server(

@@ -11,7 +11,7 @@ import struct
 import sys
 from typing import TYPE_CHECKING, Final
 
-from decube.kit.net.ip_families import IPV6, ip_family_of
+from decube.kit.net.ip_families import IPV6, ip_family_of, socket_family_of
 from decube.kit.net.netlink import (
     NETLINK_ROUTE,
     NLM_F_CREATE,
@@ -276,7 +276,7 @@ def _encode_address(address: Address) -> bytes:
     flags = _IFA_F_NODAD if ip_family_of(ip) == IPV6 else 0
     index = socket.if_nametoindex(address.link)
     header = _ADDRESS.pack(
-        _socket_family_of_ip(ip), int(prefix_length), flags, _RT_SCOPE_UNIVERSE, index
+        socket_family_of(ip), int(prefix_length), flags, _RT_SCOPE_UNIVERSE, index
     )
     peer = address.peer or ip
     return header + _encode_ip_attribute(_IFA_LOCAL, ip) + _encode_ip_attribute(_IFA_ADDRESS, peer)
@@ -284,17 +284,17 @@ def _encode_address(address: Address) -> bytes:
 
 def _encode_route(route: Route, scope: int, route_type: int) -> bytes:
     ip, _, prefix_length = route.destination.partition("/")
-    family, flags = _socket_family_of_ip(ip), _RTNH_F_ONLINK if route.is_onlink else 0
+    family, flags = socket_family_of(ip), _RTNH_F_ONLINK if route.is_onlink else 0
     payload = _ROUTE.pack(
         family, int(prefix_length), 0, _RT_TABLE_MAIN, route.protocol, scope, route_type, flags
     )
     payload += _encode_ip_attribute(_RTA_DST, ip)
     if route.link:
         payload += encode_u32_attribute(_RTA_OIF, socket.if_nametoindex(route.link))
-    if route.gateway and _socket_family_of_ip(route.gateway) == family:
+    if route.gateway and socket_family_of(route.gateway) == family:
         payload += _encode_ip_attribute(_RTA_GATEWAY, route.gateway)
     elif route.gateway:
-        via = struct.pack("=H", _socket_family_of_ip(route.gateway)) + _pack_ip(route.gateway)
+        via = struct.pack("=H", socket_family_of(route.gateway)) + _pack_ip(route.gateway)
         payload += encode_attribute(_RTA_VIA, via)
     if route.source:
         payload += _encode_ip_attribute(_RTA_PREFSRC, route.source)
@@ -307,7 +307,7 @@ def _encode_route(route: Route, scope: int, route_type: int) -> bytes:
 
 def _encode_neighbour(entry: Neighbour | FdbEntry) -> bytes:
     if isinstance(entry, Neighbour):
-        ip, family, flags = entry.ip, _socket_family_of_ip(entry.ip), 0
+        ip, family, flags = entry.ip, socket_family_of(entry.ip), 0
     else:
         ip, family, flags = entry.remote_ip, _AF_BRIDGE, _NTF_SELF
     return (
@@ -326,8 +326,4 @@ def _encode_mac_attribute(attribute_type: int, mac: str) -> bytes:
 
 
 def _pack_ip(ip: str) -> bytes:
-    return socket.inet_pton(_socket_family_of_ip(ip), ip)
-
-
-def _socket_family_of_ip(ip: str) -> int:
-    return socket.AF_INET6 if ip_family_of(ip) == IPV6 else socket.AF_INET
+    return socket.inet_pton(socket_family_of(ip), ip)

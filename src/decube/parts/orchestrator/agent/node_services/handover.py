@@ -9,17 +9,17 @@ from __future__ import annotations
 
 import os
 import socket
-import struct
 from contextlib import suppress
 from pathlib import Path
 from typing import Final, NamedTuple
+
+from decube.kit.net.unix_sockets import peer_credentials
 
 CONTROL_ADDRESS: Final = b"\0decube-agent-standby"
 DISMISS: Final = b"."
 _SOCKETS_MAX: Final = 8
 _TIMEOUT_S: Final = 10.0
 """A standby that has just been woken responds once Python has started."""
-_UCRED: Final = struct.Struct("3i")
 
 
 class InheritedListeningSockets(NamedTuple):
@@ -47,7 +47,7 @@ def request_sockets_from_standby() -> InheritedListeningSockets | None:
     with suppress(OSError):
         connection.connect(CONTROL_ADDRESS)
         # Any user can bind an abstract name.
-        if _peer_pid_and_uid(connection)[1] == os.geteuid():
+        if peer_credentials(connection).uid == os.geteuid():
             _, descriptors, _, _ = socket.recv_fds(connection, 1, _SOCKETS_MAX)
             if descriptors:
                 return InheritedListeningSockets(
@@ -80,14 +80,8 @@ def is_unix_socket_peer_trusted(connection: socket.socket) -> bool:
 
     That excludes `hostNetwork` pods, which can reach the socket too.
     """
-    pid, uid = _peer_pid_and_uid(connection)
+    pid, uid, _ = peer_credentials(connection)
     try:
         return uid == os.geteuid() and Path(f"/proc/{pid}/ns/pid").samefile("/proc/self/ns/pid")
     except OSError:
         return False
-
-
-def _peer_pid_and_uid(connection: socket.socket) -> tuple[int, int]:
-    credentials = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _UCRED.size)
-    pid, uid, _ = _UCRED.unpack(credentials)
-    return pid, uid

@@ -19,6 +19,7 @@ from decube.client.join import KUBERNETES_PORT
 from decube.kit.errors import DecubeError, NotFound, Unavailable, status_codes_for_error
 from decube.kit.http.messages import HEAD_BYTES_MAX, encode_request_head, read_response_head
 from decube.kit.net.addresses import Address
+from decube.kit.net.ip_families import socket_family_of
 from decube.kit.tasks import cancel_and_wait, wait_at_most
 
 if TYPE_CHECKING:
@@ -181,7 +182,7 @@ async def open_reset_tolerant_connection(
 ) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
     """Open a TCP connection that loses no received data on a reset. Raises `OSError`."""
     loop, reader = asyncio.get_running_loop(), asyncio.StreamReader(HEAD_BYTES_MAX)
-    peer = socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET)
+    peer = socket.socket(socket_family_of(host))
     with ExitStack() as on_error:
         on_error.enter_context(peer).setblocking(False)  # noqa: FBT003 - it has no keyword
         # The peer's kernel drops what it has not sent when it resets, so it should never wait.
