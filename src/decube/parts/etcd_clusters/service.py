@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from decube.kit.errors import DecubeError, Unavailable
+from decube.kit.errors import Unavailable
 from decube.parts.etcd_clusters.backups.standalone import standalone_etcd
 from decube.parts.etcd_clusters.overview import cluster_status, fetch_overview
 
@@ -49,10 +49,7 @@ class ClusterService:
 
     async def local_status(self) -> StatusResponse | None:
         """Return the status of the local etcd member, None if it does not respond."""
-        try:
-            return await self._context.etcd.status(self._context.options.local_url)
-        except DecubeError:
-            return None
+        return await self._context.local_status()
 
     async def history(self) -> Sequence[HistoryEvent]:
         """Return the cluster's event history, oldest first. Raises `Unavailable` without quorum."""

@@ -95,7 +95,7 @@ def read_routes(service: ClusterService) -> Mapping[str, Route]:
 
         return route
 
-    leader = check(lambda status, _: status.leader == status.header.member_id)
+    leader = check(lambda status, _: status.is_leader)
     return {
         "/": leader,
         "/primary": leader,
@@ -118,8 +118,7 @@ def _health_response(
 ) -> Response:
     if status is None:
         return json_response({"state": "stopped", "role": ""}, HTTPStatus.SERVICE_UNAVAILABLE)
-    leads = status.leader == status.header.member_id
-    role = "learner" if status.is_learner else "leader" if leads else "replica"
+    role = "learner" if status.is_learner else "leader" if status.is_leader else "replica"
     fields = {
         "state": "running",
         "role": role if status.leader else "",

@@ -88,11 +88,8 @@ class BackupSchedule:
 
     async def _is_leader(self) -> bool | None:
         """Return whether the local member is the leader, None while no leader is known."""
-        try:
-            status = await self._context.etcd.status(self._context.options.local_url)
-        except DecubeError:
-            return None
-        return status.leader == status.header.member_id if status.leader else None
+        status = await self._context.local_status()
+        return status.is_leader if status is not None and status.leader else None
 
     async def create(
         self,

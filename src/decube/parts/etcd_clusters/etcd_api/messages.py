@@ -66,7 +66,6 @@ class StatusResponse(EtcdResponse, frozen=True, kw_only=True, rename="camel"):
     storage_version: str = ""
     db_size: int = 0
     db_size_in_use: int = 0
-    db_size_quota: int = 0
     leader: MemberId = NO_MEMBER
     raft_index: int = 0
     raft_term: int = 0
@@ -74,6 +73,11 @@ class StatusResponse(EtcdResponse, frozen=True, kw_only=True, rename="camel"):
     is_learner: bool = False
     errors: tuple[str, ...] = ()
     downgrade_info: DowngradeInfo = DowngradeInfo()
+
+    @property
+    def is_leader(self) -> bool:
+        """Whether the member that responded is the leader."""
+        return self.leader == self.header.member_id
 
 
 class Alarm(msgspec.Struct, frozen=True, kw_only=True):

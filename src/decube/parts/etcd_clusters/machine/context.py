@@ -5,9 +5,11 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.kit.clock import Clock, SystemClock
+from decube.kit.errors import DecubeError
 
 if TYPE_CHECKING:
     from decube.parts.etcd_clusters.etcd_api.client import EtcdGatewayClient
+    from decube.parts.etcd_clusters.etcd_api.messages import StatusResponse
     from decube.parts.etcd_clusters.etcd_api.shared_keys import SharedKeys
     from decube.parts.etcd_clusters.machine.binaries import EtcdBinaries
     from decube.parts.etcd_clusters.machine.disk import MemberDisk
@@ -38,3 +40,10 @@ class ManagerContext(NamedTuple):
     def binary(self) -> EtcdBinary:
         """The etcd binary in use. An upgrade changes it."""
         return self.binaries.current
+
+    async def local_status(self) -> StatusResponse | None:
+        """Return the status of the local etcd member, None if it does not respond."""
+        try:
+            return await self.etcd.status(self.options.local_url)
+        except DecubeError:
+            return None

@@ -47,6 +47,7 @@ class Healer:
     def __init__(self, context: ManagerContext, back_up: Callable[[], Awaitable[object]]) -> None:
         self._options = context.options
         self._etcd = context.etcd
+        self._local_status = context.local_status
         self._machines = context.machines
         self._keys = context.keys
         self._events = context.events
@@ -66,7 +67,8 @@ class Healer:
             await self._clock.sleep(_INTERVAL_S)
 
     async def _heal_cluster(self) -> None:
-        if not await self._is_leader():
+        status = await self._local_status()
+        if status is None or not status.is_leader:
             self._liveness.reset()
             self.waits_for = ""
             return
@@ -79,13 +81,6 @@ class Healer:
         self.waits_for = reason
         if isinstance(planned, RemoveMember) and not shared.paused:
             await self._back_up_and_remove_member(planned)
-
-    async def _is_leader(self) -> bool:
-        try:
-            status = await self._etcd.status(self._options.local_url)
-        except DecubeError:
-            return False
-        return status.leader == status.header.member_id
 
     async def _plan_member_removal(self) -> tuple[RemoveMember | KeepMembers, SharedSettings]:
         url = self._options.local_url
