@@ -21,15 +21,11 @@ from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Closed, DecubeError, Unavailable
 from decube.kit.tasks import wait_for_any
+from decube.objects.cache_comparison import compare_with_store
 from decube.store.types import (
-    Compare,
-    CompareOperator,
-    CompareTarget,
     KeyRange,
     RangeRequest,
-    RangeResult,
     Revision,
-    Txn,
 )
 
 if TYPE_CHECKING:
@@ -177,29 +173,11 @@ class FreshnessChecker:
         """Return whether the caches have all changes, and the revision of the store."""
         if self._is_quiet and (await self._read_store_revision()) == self._last:
             return True, self._last
-        cached_counts = [cache.row_count for cache in self._caches]
-        result = await self._store.txn(
-            Txn(
-                compares=tuple(
-                    Compare(
-                        cache.keys,
-                        CompareTarget.MOD_REVISION,
-                        CompareOperator.LESS,
-                        cache.revision + 1,
-                    )
-                    for cache in self._caches
-                ),
-                success=tuple(
-                    RangeRequest(range=cache.keys, count_only=True) for cache in self._caches
-                ),
-            )
-        )
-        counts = [part.count for part in result.results if isinstance(part, RangeResult)]
-        is_current = result.succeeded and counts == cached_counts
+        is_current, revision = await compare_with_store(self._store, self._caches)
         # Without writes, a small read shows the next time that this result is still right.
-        self._is_quiet = is_current and result.revision == self._last
-        self._last = result.revision
-        return is_current, result.revision
+        self._is_quiet = is_current and revision == self._last
+        self._last = revision
+        return is_current, revision
 
     async def _read_store_revision(self) -> Revision:
         """Return the store's revision, with a cheap read inside the cached key range."""

@@ -25,6 +25,8 @@ from decube.store.types import (
 )
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
     from decube.store.protocol import Store
     from decube.store.types import KeyRange, Revision
 
@@ -71,12 +73,22 @@ class CacheComparer:
                     await self._compare_with_store(cache)
 
     async def _compare_with_store(self, cache: ComparedCache) -> None:
-        cached, row_count = cache.revision, cache.row_count
-        unchanged = Compare(
-            cache.keys, CompareTarget.MOD_REVISION, CompareOperator.LESS, cached + 1
-        )
-        count = RangeRequest(range=cache.keys, count_only=True)
-        result = await self._store.txn(Txn(compares=(unchanged,), success=(count,)))
-        counts = [part.count for part in result.results if isinstance(part, RangeResult)]
-        if result.succeeded and counts == [row_count]:
-            self._cache_revision, self._store_revision = cached, result.revision
+        cached = cache.revision
+        is_current, store_revision = await compare_with_store(self._store, (cache,))
+        if is_current:
+            self._cache_revision, self._store_revision = cached, store_revision
+
+
+async def compare_with_store(
+    store: Store, caches: Sequence[ComparedCache]
+) -> tuple[bool, Revision]:
+    """Return whether the caches had all changes, and the revision of the store."""
+    cached_counts = [cache.row_count for cache in caches]
+    unchanged = tuple(
+        Compare(cache.keys, CompareTarget.MOD_REVISION, CompareOperator.LESS, cache.revision + 1)
+        for cache in caches
+    )
+    reads = tuple(RangeRequest(range=cache.keys, count_only=True) for cache in caches)
+    result = await store.txn(Txn(compares=unchanged, success=reads))
+    counts = [part.count for part in result.results if isinstance(part, RangeResult)]
+    return result.succeeded and counts == cached_counts, result.revision
