@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
+from datetime import UTC, datetime
 from functools import lru_cache
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from datetime import datetime
 
 
 def rfc3339(time: datetime) -> str:
     """Format a UTC time: `2026-01-01T00:00:00Z`."""
     return _format_second((time.year, time.month, time.day, time.hour, time.minute, time.second))
+
+
+def rfc3339_of_unix_ns(unix_ns: int) -> str:
+    """Format nanoseconds since 1970, rounded down to the second."""
+    return rfc3339(datetime.fromtimestamp(unix_ns // 10**9, UTC))
 
 
 @lru_cache(maxsize=16)  # Most calls are for the current second.

@@ -22,9 +22,9 @@ from decube.parts.orchestrator.model.resource_lists import (
     MEMORY,
     POD_COUNT,
     parse_resources,
-    pod_requests,
     resource_list_to_integers,
 )
+from decube.parts.orchestrator.node_state.admission import pod_requests_with_pod_count
 from decube.parts.orchestrator.simulation.cluster import SimulatedNodePool
 
 if TYPE_CHECKING:
@@ -115,9 +115,7 @@ def summarize_cluster_allocation(
             pending[_unschedulable_message(pod) or "not started yet"] += 1
         node = pod["spec"].get("nodeName", "")
         if node in requested and not is_terminal(pod):
-            requested[node].update(
-                {**resource_list_to_integers(pod_requests(pod["spec"])), POD_COUNT: 1}
-            )
+            requested[node].update(pod_requests_with_pod_count(pod))
     return ClusterAllocationSummary(
         nodes=len(allocatable),
         pods=phases.total(),

@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from decube.model.timestamps import rfc3339
+from decube.model.timestamps import rfc3339_of_unix_ns
 from decube.parts.orchestrator.agent.host_stats import read_boot_time_s
 from decube.parts.orchestrator.agent.kubelet_api.volume_stats import read_filesystem_stats
 from decube.parts.orchestrator.agent.runtime.logs import pod_log_directory
@@ -125,7 +124,7 @@ class _SummaryBuilder:
         self._usage = usage
         self._baseline = baseline
         self._disks = disks
-        self._time = _format_time(usage.time_ns)
+        self._time = rfc3339_of_unix_ns(usage.time_ns)
 
     def build_node_stats(self) -> _Json:
         usage = self._usage
@@ -186,7 +185,7 @@ class _SummaryBuilder:
             "majorPageFaults": stats.major_page_faults,
         }
         return {
-            "startTime": _format_time(started_ns),
+            "startTime": rfc3339_of_unix_ns(started_ns),
             "cpu": {
                 "time": self._time,
                 "usageNanoCores": max(0, stats.cpu_ns - before_ns) * _NANO // window_ns,
@@ -251,7 +250,3 @@ def _extract_cpu_times_by_cgroup(usage: MeasuredNodeStats) -> _CpuSample:
         cpu_ns[pod.cgroup] = pod.stats.cpu_ns
         cpu_ns |= {container.cgroup: container.stats.cpu_ns for container in pod.containers}
     return _CpuSample(usage.time_ns, cpu_ns)
-
-
-def _format_time(time_ns: int) -> str:
-    return rfc3339(datetime.fromtimestamp(time_ns // _NANO, UTC))

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Final, NamedTuple, cast
 
-from decube.model.timestamps import rfc3339
+from decube.model.timestamps import rfc3339, rfc3339_of_unix_ns
 from decube.parts.orchestrator.agent.runtime.plan import is_pod_finished
 from decube.parts.orchestrator.agent.runtime.reported_state import STATUS_UNKNOWN
 from decube.parts.orchestrator.agent.runtime.restart_rules import current_restart_all_round
@@ -29,6 +28,7 @@ from decube.parts.orchestrator.node_state.pod_status import (
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
+    from datetime import datetime
 
     from decube.containers.types import ContainerInstance
     from decube.parts.orchestrator.model.api import (
@@ -43,7 +43,6 @@ if TYPE_CHECKING:
         VolumeMountStatus,
     )
 
-_NS_PER_S: Final = 10**9
 _PRESERVED_FIELDS: Final = ("startTime", "qosClass", "conditions", "nominatedNodeName")
 """The fields that are copied from the old status, because they are set once or by others."""
 _PRESERVED_TERMINAL_FIELDS: Final = (*_PRESERVED_FIELDS, "reason", "message")
@@ -216,7 +215,7 @@ def _container_status(
     if (previous := state.previous_container_instance(instance)) is not None:
         status["lastState"] = {"terminated": _terminated_container_state(previous, inputs)}
     if instance.state == "running":
-        status["state"] = {"running": {"startedAt": _nanoseconds_to_rfc3339(instance.started_ns)}}
+        status["state"] = {"running": {"startedAt": rfc3339_of_unix_ns(instance.started_ns)}}
     elif instance.state == "exited" and waiting:
         status["lastState"] = {"terminated": _terminated_container_state(instance, inputs)}
     elif instance.state == "exited":
@@ -278,17 +277,13 @@ def _terminated_container_state(
     terminated: ContainerStateTerminated = {
         "exitCode": instance.exit_code,
         "reason": instance.reason or ("Error" if instance.exit_code else "Completed"),
-        "startedAt": _nanoseconds_to_rfc3339(instance.started_ns),
-        "finishedAt": _nanoseconds_to_rfc3339(instance.finished_ns),
+        "startedAt": rfc3339_of_unix_ns(instance.started_ns),
+        "finishedAt": rfc3339_of_unix_ns(instance.finished_ns),
         "containerID": f"{inputs.runtime_name}://{instance.id}",
     }
     if instance.message:
         terminated["message"] = instance.message
     return terminated
-
-
-def _nanoseconds_to_rfc3339(nanoseconds: int) -> str:
-    return rfc3339(datetime.fromtimestamp(nanoseconds // _NS_PER_S, UTC))
 
 
 def _all_containers_restarting_condition(

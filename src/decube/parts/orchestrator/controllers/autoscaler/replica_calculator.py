@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.parts.orchestrator.model.metadata import is_terminating, name_of
 from decube.parts.orchestrator.model.pods import is_sidecar, ready_condition
-from decube.parts.orchestrator.model.resource_lists import parse_resources
+from decube.parts.orchestrator.model.resource_lists import parse_resource_requests
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -161,7 +161,7 @@ def _pod_resource_request_milli_value(pod: Pod, target: ParsedMetricTarget) -> i
     Ignores init containers. Raises `MetricError` if a container does not request the resource.
     """
     name, spec, resource = name_of(pod), pod["spec"], target.resource
-    pod_level = parse_resources(spec.get("resources", {}).get("requests"))
+    pod_level = parse_resource_requests(spec)
     if pod_level and not target.container:
         if resource not in pod_level:
             raise MetricError(f"missing pod-level request for {resource} in Pod {name}")
@@ -175,7 +175,7 @@ def _pod_resource_request_milli_value(pod: Pod, target: ParsedMetricTarget) -> i
         raise MetricError(f"container {target.container} not found in Pod {name}")
     total = 0
     for container in containers:
-        requests = parse_resources(container.get("resources", {}).get("requests"))
+        requests = parse_resource_requests(container)
         if resource not in requests:
             subject = f"container {container['name']} of Pod {name}"
             raise MetricError(f"missing request for {resource} in {subject}")
