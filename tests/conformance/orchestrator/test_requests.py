@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from typing import TYPE_CHECKING
 
 import pytest
@@ -110,6 +111,21 @@ async def test_a_list_is_never_older_than_its_client_wants(own: OwnApi) -> None:
     assert found.status == 504
     assert found.item["details"]["causes"][0]["reason"] == "ResourceVersionTooLarge"
     assert (await own.send(Request("GET", f"{MAPS}?resourceVersion=1"))).status == 200
+
+
+async def test_an_object_is_never_older_than_its_client_wants(own: OwnApi) -> None:
+    assert (await own.send(Request("GET", f"{DEFAULT}?resourceVersion=1000000"))).status == 504
+    assert (await own.send(Request("GET", f"{DEFAULT}?resourceVersion=1"))).status == 200
+
+
+async def test_initial_events_are_never_older_than_their_client_wants(own: OwnApi) -> None:
+    """An informer that had seen a later state silently went back in time."""
+    query = "watch=1&sendInitialEvents=true&resourceVersionMatch=NotOlderThan"
+    lines = await own.watch("/api/v1/namespaces", f"{query}&resourceVersion=1000000")
+    event = json.loads(await anext(lines))
+    await lines.aclose()
+    assert event["type"] == "ERROR"
+    assert event["object"]["details"]["causes"][0]["reason"] == "ResourceVersionTooLarge"
 
 
 @pytest.mark.parametrize(

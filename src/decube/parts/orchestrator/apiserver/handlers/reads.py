@@ -54,7 +54,7 @@ if TYPE_CHECKING:
     )
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.registry.cache.listers import ObjectLister
-    from decube.parts.orchestrator.registry.cache.watch_cache import WatchEvent
+    from decube.parts.orchestrator.registry.cache.watch_cache import WatchCache, WatchEvent
     from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
     from decube.parts.orchestrator.registry.storage.node_leases import NodeLeaseStore
 
@@ -88,9 +88,9 @@ class ReadHandler:
         """Return one object in the format that `Accept` asks for. Raises `StatusError`."""
         kind, representation = target.kind, representation_from_accept_header(accept)
         watch_cache = self._watch_caches.for_kind(kind)
-        row = await self._delegator.get(
-            watch_cache, *target.key, _parse_min_resource_version(query)
-        )
+        if revision_min := _parse_min_resource_version(query):
+            await self._reject_too_large_resource_version(watch_cache, revision_min)
+        row = await self._delegator.get(watch_cache, *target.key, revision_min)
         # The defaults of a custom kind are applied at each read.
         weight = 0 if kind.custom is None else await estimate_validation_cpu_cost(kind, row.value)
         if representation == "object":
@@ -125,16 +125,19 @@ class ReadHandler:
         validate_list_options(request.query, is_watch=False)
         request.cleanup_callbacks.enter_context(self._lists.hold_in_flight_slot(request.user_name))
         watch_cache = self._watch_caches.for_kind(target.kind)
-        revision = request.query.get_int("resourceVersion")
+        if revision := request.query.get_int("resourceVersion"):
+            await self._reject_too_large_resource_version(watch_cache, revision)
         revision_min = _parse_min_resource_version(request.query)
-        if revision and not self._delegator.can_serve_without_store_read(watch_cache, revision_min):
-            await self._reject_too_large_resource_version(revision)
         query = parse_list_query(target, request.query)
         listing = self._delegator.new_list_iterator(watch_cache, query, revision_min)
         return await list_response(target.kind, listing, request, self._clock.now())
 
-    async def _reject_too_large_resource_version(self, revision: int) -> None:
+    async def _reject_too_large_resource_version(
+        self, watch_cache: WatchCache, revision: int
+    ) -> None:
         """Raise `StatusError` for a resourceVersion newer than the store's, to force a relist."""
+        if self._delegator.can_serve_without_store_read(watch_cache, revision):
+            return
         current = await read_current_revision(self._store)
         if revision > current:
             message = "Too large resource version"
@@ -164,6 +167,7 @@ class ReadHandler:
         )
         revision, initial = await self._start_revision_and_initial_events(target, query, encoder)
         try:
+            await self._reject_stale_initial_events(watch_cache, query, revision)
             subscription = await watch_cache.subscribe(
                 target.namespace, encoder.selection, revision
             )
@@ -208,6 +212,13 @@ class ReadHandler:
         sends_initial = query.get_bool("sendInitialEvents") or "sendInitialEvents" not in query
         initial = encoder.encode_initial_events(listing, rows) if sends_initial else None
         return listing.revision, initial
+
+    async def _reject_stale_initial_events(
+        self, watch_cache: WatchCache, query: QueryParameters, start_revision: int
+    ) -> None:
+        """Raise `StatusError` if a watch would start before the `resourceVersion` it asks for."""
+        if (revision_min := _parse_min_resource_version(query) or 0) > start_revision:
+            await self._reject_too_large_resource_version(watch_cache, revision_min)
 
     def _is_definition_outdated(self, kind: ResourceKind, *, has_events: bool) -> bool:
         """Return whether a watch of custom resources must end, so that its client starts anew.
