@@ -35,9 +35,9 @@ def replace_file_durably(path: Path, content: bytes) -> None:
     sync_directory(path.parent)
 
 
-def create_file(path: Path, content: bytes, *, mode: int = 0o600) -> None:
-    """Create a file atomically. Raises `FileExistsError` and other `OSError`s."""
-    _write_atomically(path, content, mode, os.link)
+def create_file(path: Path, content: bytes) -> None:
+    """Create a private file atomically. Raises `FileExistsError` and other `OSError`s."""
+    _write_atomically(path, content, 0o600, os.link)
 
 
 def _write_atomically(

@@ -72,12 +72,13 @@ class Resource(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
     status: msgspec.Struct = EmptyStruct()
 
 
-def parse_resource_version(text: str, field: str = "resource_version") -> ResourceVersion:
+def parse_resource_version(text: str) -> ResourceVersion:
     """Parse a client's decimal resource version. Raises `Invalid`."""
     digits = text.isascii() and text.isdigit() and len(text) <= len(str(_RESOURCE_VERSION_MAX))
     if not digits or int(text) > _RESOURCE_VERSION_MAX:
         raise Invalid(
-            f"{field} {quoted(text)} is not a resource version: copy the digits from an object",
-            field=field,
+            f"resource_version {quoted(text)} is not a resource version: "
+            "copy the digits from an object",
+            field="resource_version",
         )
     return ResourceVersion(int(text))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import os
 import subprocess
 import sys
 from typing import TYPE_CHECKING
@@ -116,11 +117,11 @@ def test_a_process_with_an_unclosed_store_ends() -> None:
 
 
 async def test_a_second_owner_is_rejected_with_the_pid_of_the_first(tmp_path: Path) -> None:
-    async with embedded(tmp_path) as store:
+    async with embedded(tmp_path):
         with pytest.raises(Unavailable) as rejected:
             await EmbeddedStore.open(EmbeddedOptions(log_dir=tmp_path))
         assert rejected.value.details["reason"] == "locked"
-        assert rejected.value.details["pid"] == store._pid
+        assert rejected.value.details["pid"] == os.getpid()
 
 
 async def test_a_reopened_store_has_all_data(tmp_path: Path) -> None:

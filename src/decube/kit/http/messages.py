@@ -28,11 +28,9 @@ class MalformedMessage(ValueError):
     """The peer sent something that is not HTTP, or a head that is too long."""
 
 
-def encode_request_head(
-    method: str, target: str, headers: Iterable[tuple[str, str]], version: str = "HTTP/1.1"
-) -> bytes:
+def encode_request_head(method: str, target: str, headers: Iterable[tuple[str, str]]) -> bytes:
     """Return a request line and headers."""
-    return _encode_head(f"{method} {target} {version}", headers)
+    return _encode_head(f"{method} {target} HTTP/1.1", headers)
 
 
 def encode_response_head(status: int, headers: Iterable[tuple[str, str]]) -> bytes:

@@ -73,14 +73,11 @@ class WebSocket:
         self._reader = asyncio.create_task(self._read_frames(), name="websocket")
 
     @classmethod
-    async def open(cls, scope: Scope, send: Send, cors: Cors, protocol: bytes = b"") -> WebSocket:
-        """Complete the handshake. Raises `HttpError`, and `Denied` for a foreign origin.
-
-        `protocol` is the selected subprotocol.
-        """
+    async def open(cls, scope: Scope, send: Send, cors: Cors) -> WebSocket:
+        """Complete the handshake. Raises `HttpError`, and `Denied` for a foreign origin."""
         headers = headers_of(scope)
         check_origin(headers.get(b"origin"), headers.get(b"host", b""), cors)
-        return await cls.accept(scope, send, protocol)
+        return await cls.accept(scope, send, b"")
 
     @classmethod
     async def accept(cls, scope: Scope, send: Send, protocol: bytes) -> WebSocket:

@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import asyncio
 import itertools
-import os
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, Any, Self, TypeVarTuple
@@ -68,7 +67,6 @@ class EmbeddedStore:
         self._threads = ThreadPoolExecutor(RANGE_THREADS, thread_name_prefix="decube-range")
         self._ranges_waiting = 0
         self._closing: asyncio.Task[None] | None = None
-        self._pid = os.getpid()
         self._loop.add_reader(engine.fileno(), self._dispatch_results)
 
     @classmethod

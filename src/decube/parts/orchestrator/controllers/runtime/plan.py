@@ -152,15 +152,13 @@ def plan_update(
     )
 
 
-def plan_status_update(
-    obj: AnyObjectT, status: Mapping[str, object], precondition: Precondition | None = None
-) -> UpdateStep[AnyObjectT]:
+def plan_status_update(obj: AnyObjectT, status: Mapping[str, object]) -> UpdateStep[AnyObjectT]:
     """Return an API write that replaces the `status` of an object."""
 
     def mutate(current: AnyObjectT) -> AnyObjectT:
         return cast(AnyObjectT, {**current, "status": status})
 
-    return plan_update(obj, mutate, "status", precondition)
+    return plan_update(obj, mutate, "status")
 
 
 def plan_status_update_unless_stale(
