@@ -50,7 +50,9 @@ def find_login(address: str | None) -> Login | None:
 
 def save_login(login: Login, ca_pem: str) -> None:
     """Store a login with its CA, and make it the current one. Raises `Invalid`."""
-    _write_private_file(login.ca_file, ca_pem)
+    from decube.kit.files import write_private_file  # noqa: PLC0415 - most commands only read
+
+    write_private_file(login.ca_file, ca_pem.encode())
     servers = {**_read_logins()["servers"], login.address: login.servers}
     _write_logins({"current": login.address, "servers": servers})
 
@@ -95,14 +97,6 @@ def _read_logins() -> dict[str, Any]:
 
 
 def _write_logins(stored: dict[str, Any]) -> None:
-    _write_private_file(_logins_file(), json.dumps(stored, indent=2) + "\n")
+    from decube.kit.files import write_private_file  # noqa: PLC0415 - most commands only read
 
-
-def _write_private_file(file: Path, content: str) -> None:
-    from decube.kit.files import replace_file  # noqa: PLC0415 - most commands only read
-
-    try:
-        file.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-        replace_file(file, content.encode())
-    except OSError as error:
-        raise Invalid(f"cannot write {file}: {system_reason(error)}") from error
+    write_private_file(_logins_file(), json.dumps(stored, indent=2).encode() + b"\n")

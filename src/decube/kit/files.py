@@ -7,6 +7,8 @@ import secrets
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
+from decube.kit.errors import Invalid, system_reason
+
 if TYPE_CHECKING:
     from collections.abc import Callable
     from pathlib import Path
@@ -33,6 +35,15 @@ def replace_file_durably(path: Path, content: bytes) -> None:
     """Replace a private file, so that the new content survives a power loss. Raises `OSError`."""
     replace_file(path, content)
     sync_directory(path.parent)
+
+
+def write_private_file(path: Path, content: bytes) -> None:
+    """Replace a file of credentials, and create its private directory. Raises `Invalid`."""
+    try:
+        path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+        replace_file(path, content)
+    except OSError as error:
+        raise Invalid(f"cannot write {path}: {system_reason(error)}") from error
 
 
 def create_file(path: Path, content: bytes) -> None:

@@ -17,8 +17,8 @@ from decube.client.kubernetes.kubeconfig_file import kubeconfig
 from decube.client.servers import ca_fingerprint
 from decube.kit.crypto.signing_request import create_signing_request
 from decube.kit.crypto.summary import summarize_certificate
-from decube.kit.errors import Conflict, Invalid, system_reason
-from decube.kit.files import replace_file
+from decube.kit.errors import Conflict, Invalid
+from decube.kit.files import write_private_file
 from decube.kit.net.addresses import Address
 
 if TYPE_CHECKING:
@@ -124,7 +124,7 @@ def _is_client_certificate_valid(client: _ClientCredentials, now: datetime) -> b
 
 def _save_node_kubeconfig(file: Path, config: _NodeKubeconfig, name: str) -> None:
     address = config.server.removeprefix("https://")
-    _write_file_atomically(file, kubeconfig(address, config.ca, config.client, user=name))
+    write_private_file(file, kubeconfig(address, config.ca, config.client, user=name))
 
 
 async def _request_and_save_certificate(
@@ -141,17 +141,9 @@ async def _request_and_save_certificate(
     finally:
         api.close()
     client = _ClientCredentials(response["certificate"].encode(), key.private_key.encode())
-    _write_file_atomically(
+    write_private_file(
         file, kubeconfig(_format_host_and_port(config.destination), ca, client, user=name)
     )
-
-
-def _write_file_atomically(file: Path, content: bytes) -> None:
-    try:
-        file.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
-        replace_file(file, content)
-    except OSError as error:
-        raise Invalid(f"cannot write {file}: {system_reason(error)}") from error
 
 
 def _format_host_and_port(destination: Destination) -> str:
