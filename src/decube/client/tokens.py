@@ -117,14 +117,8 @@ def _read_tokens() -> dict[str, str]:
 
 def _write_tokens(tokens: dict[str, str]) -> Path:
     """Replace the token file atomically, with permissions only for the user."""
+    from decube.kit.files import write_private_file  # noqa: PLC0415 - most commands only read
+
     file = user_token_file()
-    temporary = file.with_suffix(f".{os.getpid()}")
-    try:
-        file.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-        descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
-        with os.fdopen(descriptor, "w", encoding="utf-8") as opened:
-            json.dump(tokens, opened, indent=2)
-        temporary.replace(file)
-    except OSError as error:
-        raise Invalid(f"cannot write {file}: {system_reason(error)}") from error
+    write_private_file(file, json.dumps(tokens, indent=2).encode())
     return file
