@@ -126,7 +126,16 @@ class PodReferencedObjectReader:
             return {}
         namespace, name = key
         data = (await self.get_secret(namespace, {"name": name})).get("data") or {}
-        return {field: base64.b64decode(value).decode() for field, value in data.items()}
+        decoded = {}
+        for field, value in data.items():
+            try:
+                decoded[field] = base64.b64decode(value).decode()
+            except UnicodeDecodeError:
+                raise PodConfigError(
+                    f'the key "{field}" of the secret {namespace}/{name} is not UTF-8 text, '
+                    "which CSI drivers need"
+                ) from None  # The cause quotes a byte of the secret.
+        return decoded
 
     async def get_service_account_token(
         self, pod: Pod, audience: str, expiration_s: int
