@@ -306,6 +306,7 @@ def _encode_route(route: Route, scope: int, route_type: int) -> bytes:
 
 
 def _encode_neighbour(entry: Neighbour | FdbEntry) -> bytes:
+    family: int
     if isinstance(entry, Neighbour):
         ip, family, flags = entry.ip, socket_family_of(entry.ip), 0
     else:
