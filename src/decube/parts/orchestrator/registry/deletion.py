@@ -25,7 +25,7 @@ from decube.parts.orchestrator.model.metadata import Object, ObjectKey
 from decube.parts.orchestrator.registry.full_store import is_store_full_error
 from decube.parts.orchestrator.registry.options import DeleteOptions
 from decube.parts.orchestrator.registry.reservations import (
-    operations_to_release_ips_and_ports,
+    plan_release,
     plan_release_for_unreadable_object,
 )
 from decube.parts.orchestrator.registry.storage.rows import (
@@ -151,7 +151,7 @@ class ObjectDeleter:
             if request.prepare_removal is None or not is_store_full_error(error):
                 raise
             await request.prepare_removal(item)
-            extra = operations_to_release_ips_and_ports(kind, item)
+            extra = await plan_release(self._store, kind, item)
             result = await compare_and_swap(store, row, Delete(KeyRange(row.key)), extra)
             return _delete_outcome_or_conflict(result, item, is_gone=True)
         return _delete_outcome_or_conflict(result, item, write.value, is_gone=False)
@@ -163,7 +163,7 @@ class ObjectDeleter:
         if item["metadata"].get("deletionGracePeriodSeconds"):
             marked = await self._persist_zero_grace_period(store, kind, row, item)
             stored_json = b"" if marked is None else marked.value
-        write, extra = Delete(KeyRange(row.key)), operations_to_release_ips_and_ports(kind, item)
+        write, extra = Delete(KeyRange(row.key)), await plan_release(self._store, kind, item)
         result = await compare_and_swap(store, marked or row, write, extra, frees_space=True)
         if result is None and marked is not None:
             # An update has removed it as soon as its grace period was over.

@@ -29,7 +29,7 @@ from decube.kit.net.ip_families import ip_family_of
 from decube.parts.orchestrator.model.errors import StatusError, internal_error, invalid
 from decube.parts.orchestrator.model.field_errors import FieldErrorList
 from decube.parts.orchestrator.model.kinds import IP_ADDRESSES, NODES, SERVICES, ResourceKind
-from decube.parts.orchestrator.model.metadata import Object, ObjectKey, name_of, uid_of
+from decube.parts.orchestrator.model.metadata import Object, ObjectKey, key_of, name_of, uid_of
 from decube.parts.orchestrator.model.networks import (
     CLUSTER_IPS,
     NODE_PORTS,
@@ -79,7 +79,7 @@ async def plan_ip_and_port_reservations(  # noqa: PLR0913 - a write, and where i
     if kind is not SERVICES:
         return item, NO_EXTRA_OPERATIONS
     service = cast("Service", item)
-    held = _ip_and_port_reservations_of(cast("Service", old_item)) if old_item else set()
+    held = await _held_reservations(store, cast("Service", old_item)) if old_item else set()
     taken = await _read_reserved_ips_and_ports(store) if read_all else set()
     ranges = ClusterIpRanges(networks)
     if read_all or not ranges.contains_all_addresses(_newly_requested_cluster_ips(service, held)):
@@ -116,13 +116,13 @@ def _reject_too_many_node_ports(count: int) -> None:
         )
 
 
-def operations_to_release_ips_and_ports(kind: ResourceKind, item: Object) -> ExtraTxnOperations:
+async def plan_release(store: Store, kind: ResourceKind, item: Object) -> ExtraTxnOperations:
     """Return the writes that free the IPs, ports or pod CIDR of a deleted Service or node."""
     if kind is NODES:
         keys = _pod_cidr_reservation_keys(cast("Node", item))
         return ExtraTxnOperations((), tuple(Delete(KeyRange(key)) for key in keys))
     if kind is SERVICES:
-        names = sorted(_ip_and_port_reservations_of(cast("Service", item)))
+        names = sorted(await _held_reservations(store, cast("Service", item)))
         return ExtraTxnOperations((), _operations_to_delete_reservations(names))
     return NO_EXTRA_OPERATIONS
 
@@ -133,10 +133,24 @@ async def plan_release_for_unreadable_object(
     """Return the writes that free the IPs, ports or pod CIDR of an undecodable Service or node."""
     if kind not in (NODES, SERVICES):
         return NO_EXTRA_OPERATIONS
+    names = await _read_reservations_by_holder(store, key)
+    return ExtraTxnOperations((), _operations_to_delete_reservations(names))
+
+
+async def _held_reservations(store: Store, service: Service) -> set[str]:
+    """Return the reservations of a stored Service."""
+    spec = service["spec"]
+    if spec.get("type") == "ExternalName" and any("nodePort" in p for p in spec.get("ports", ())):
+        # Earlier releases kept these reserved if the Service had another type before.
+        return set(await _read_reservations_by_holder(store, key_of(service)))
+    return _ip_and_port_reservations_of(service)
+
+
+async def _read_reservations_by_holder(store: Store, key: ObjectKey) -> list[str]:
     holder = "/".join(filter(None, key)).encode()
     result = await store.range(RangeRequest(range=KeyRange.prefix(_KEY_PREFIX.encode())))
     names = [_reserved_ip_or_port_from_key(row.key) for row in result.kvs if row.value == holder]
-    return ExtraTxnOperations((), _operations_to_delete_reservations(names[:_RESERVATIONS_MAX]))
+    return names[:_RESERVATIONS_MAX]
 
 
 async def find_orphaned_reservations(store: Store, deleted: Container[bytes]) -> list[KeyValue]:

@@ -35,8 +35,8 @@ from decube.parts.orchestrator.registry.full_store import (
     update_unblocks_deletion,
 )
 from decube.parts.orchestrator.registry.reservations import (
-    operations_to_release_ips_and_ports,
     plan_ip_and_port_reservations,
+    plan_release,
 )
 from decube.parts.orchestrator.registry.storage.rows import (
     decode_stored_object,
@@ -220,7 +220,7 @@ class ObjectUpdater:
             if should_delete_during_update(new):
                 write, extra = (
                     Delete(KeyRange(row.key)),
-                    operations_to_release_ips_and_ports(kind, old),
+                    await plan_release(self._store, kind, old),
                 )
             attributes.new = new
             outcome = await self._commit_update(store, row, write, extra, attributes)

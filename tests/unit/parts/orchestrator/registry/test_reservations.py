@@ -247,3 +247,19 @@ async def test_an_external_name_holds_no_node_port(store: Store, registry: Regis
         await change(registry, "name", type="NodePort")
     await registry.delete(SERVICES, "default", "name", DeleteOptions())
     assert "node-ports/30080" in await reserved(store)
+
+
+@pytest.mark.parametrize("new_type", ["", "ExternalName", "NodePort"])
+async def test_an_external_name_keeps_no_node_port_of_an_earlier_release(
+    store: Store, registry: Registry, new_type: str
+) -> None:
+    """Such a port stayed reserved forever, and the Service itself could not use it again."""
+    ports = [{**PORT, "nodePort": 30080}]
+    await create(registry, "name", type="ExternalName", externalName="example.com", ports=ports)
+    reservation = Put(b"/decube/kubernetes/reserved/node-ports/30080", b"default/name")
+    await store.txn(Txn(success=(reservation,)))
+    if new_type:
+        await change(registry, "name", type=new_type, externalName="example.org")
+    else:
+        await registry.delete(SERVICES, "default", "name", DeleteOptions())
+    assert ("node-ports/30080" in await reserved(store)) == (new_type == "NodePort")
