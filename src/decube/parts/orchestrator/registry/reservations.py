@@ -318,9 +318,14 @@ class _ServiceIpAndPortAllocator:
 
     def _allocate_node_ports(self, spec: ServiceSpec, *, is_new: bool) -> None:
         ports = spec.get("ports", [])
+        port_by_node_port: dict[int, int] = {}
         for index, port in enumerate(ports):
-            node_port = port.get("nodePort")
-            if node_port and (problem := self._reserve_or_return_error(NODE_PORTS, node_port)):
+            if not (node_port := port.get("nodePort")):
+                continue
+            problem = self._reserve_or_return_error(NODE_PORTS, node_port)
+            if is_new and port_by_node_port.setdefault(node_port, port["port"]) != port["port"]:
+                problem = _already_allocated_message(NODE_PORTS)
+            if problem:
                 self._raise_invalid_field(f"spec.ports[{index}].nodePort", node_port, problem)
         if not allocates_node_ports(spec):
             return

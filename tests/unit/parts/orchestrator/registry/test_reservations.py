@@ -263,3 +263,13 @@ async def test_an_external_name_keeps_no_node_port_of_an_earlier_release(
     else:
         await registry.delete(SERVICES, "default", "name", DeleteOptions())
     assert ("node-ports/30080" in await reserved(store)) == (new_type == "NodePort")
+
+
+async def test_only_the_protocols_of_one_port_share_a_node_port(registry: Registry) -> None:
+    """Kubernetes rejects such a new Service, but not such an update."""
+    tcp = {"name": "tcp", "port": 53, "nodePort": 30053}
+    udp = {**tcp, "name": "udp", "protocol": "UDP"}
+    with pytest.raises(StatusError, match=r"ports\[1\].nodePort: .* already allocated"):
+        await create(registry, "a", type="NodePort", ports=[tcp, {**udp, "port": 54}])
+    await create(registry, "a", type="NodePort", ports=[tcp, udp])
+    await change(registry, "a", ports=[tcp, {**udp, "port": 54}])
