@@ -57,6 +57,7 @@ def converted(item: dict[str, Any], version: str) -> dict[str, Any]:
         new["spec"] |= {"width": int(width), "height": int(height)}
     else:
         new["spec"]["size"] = f"{new['spec'].pop('width')}x{new['spec'].pop('height')}"
+    new["spec"]["unknown"] = True  # It was stored and served, instead of pruned.
     new["metadata"]["labels"] = {"converted": version.rpartition("/")[2]}
     new["metadata"] |= INVALID_METADATA.get(new["metadata"]["name"], {})
     return {**new, "apiVersion": version}

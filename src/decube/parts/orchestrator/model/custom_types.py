@@ -55,6 +55,8 @@ class CustomResourceVersion(msgspec.Struct, frozen=True, eq=False, dict=True, we
     is_terminating: bool = False
     conversion: ConversionWebhookConfig | None = None
     """None for the conversion strategy `None`, which only changes `apiVersion`."""
+    conversion_targets: dict[str, CustomResourceVersion] = {}
+    """With a conversion webhook, the schemas of all versions of the CRD, by `apiVersion`."""
     deprecation_warning: str = ""
     storage_version: str = ""
 

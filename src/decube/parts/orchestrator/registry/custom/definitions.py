@@ -256,6 +256,13 @@ def _parse_crd_version(
         ),
         is_terminating=bool(definition.metadata.deletion_timestamp),
         conversion=None if webhook is None else ConversionWebhookConfig(storage_version, webhook),
+        conversion_targets={
+            f"{definition.spec.group}/{target.name}": CustomResourceVersion(
+                definition.metadata.name, target.schema.schema
+            )
+            for target in definition.spec.versions
+            if webhook is not None and target.schema is not None
+        },
         deprecation_warning=warning,
         storage_version=storage_version,
     )

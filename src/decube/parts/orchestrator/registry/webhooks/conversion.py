@@ -6,9 +6,13 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
+from decube.kit.documents.limits import TooLarge
 from decube.kit.ids import RandomIds
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.field_errors import FieldErrorList
+from decube.parts.orchestrator.model.schema.decoder import UnknownFieldCollector
+from decube.parts.orchestrator.model.schema.values import JsonUnmarshalError
+from decube.parts.orchestrator.registry.custom.compiled_schema import get_compiled_schema
 from decube.parts.orchestrator.registry.webhooks.client import (
     WebhookFailed,
     pick_review_version,
@@ -62,7 +66,10 @@ class CustomResourceConverter:
             responses = await self._call_webhook(conversion.webhook, unconverted, api_version)
             pairs = zip(unconverted, responses, strict=True)
             converted = iter(
-                [_restore_metadata_after_conversion(*pair, api_version) for pair in pairs]
+                [
+                    _prune(kind, _restore_metadata_after_conversion(*pair, api_version))
+                    for pair in pairs
+                ]
             )
         except WebhookFailed as error:
             reason = str(error).removeprefix("failed to call webhook: ")
@@ -99,6 +106,17 @@ class CustomResourceConverter:
             count = len(response.converted_objects)
             raise WebhookFailed(f"returned {count} objects, expected {len(items)}")
         return response.converted_objects
+
+
+def _prune(kind: ResourceKind, converted: Object) -> Object:
+    """Prune and default a converted object by its version's schema. Raises `WebhookFailed`."""
+    target = kind.custom and kind.custom.conversion_targets.get(converted["apiVersion"])
+    if target is None:
+        return converted
+    try:
+        return get_compiled_schema(target).prune_and_default(converted, UnknownFieldCollector())
+    except (JsonUnmarshalError, TooLarge) as error:
+        raise WebhookFailed(f"invalid converted object: {error}") from error
 
 
 def _restore_metadata_after_conversion(original: Object, converted: Object, version: str) -> Object:
