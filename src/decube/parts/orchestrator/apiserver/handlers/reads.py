@@ -157,7 +157,7 @@ class ReadHandler:
         request.cleanup_callbacks.enter_context(
             self._watches.hold_in_flight_slot(request.user_name)
         )
-        query = request.query
+        query, allows_bookmarks = request.query, request.query.get_bool("allowWatchBookmarks")
         deadline_s = self._clock.monotonic_s() + (
             query.get_int("timeoutSeconds") or _DEFAULT_WATCH_TIMEOUT_S
         )
@@ -178,6 +178,7 @@ class ReadHandler:
         )
 
         async def events() -> AsyncGenerator[bytes]:
+            bookmark_s = self._clock.monotonic_s() + _BOOKMARK_INTERVAL_S
             if initial is not None:
                 async for chunk in initial:
                     yield chunk
@@ -190,10 +191,14 @@ class ReadHandler:
                     return
                 if self._is_definition_outdated(target.kind, has_events=bool(pending)):
                     return
-                if not pending and query.get_bool("allowWatchBookmarks"):
-                    yield encoder.encode_bookmark(watch_cache.revision)
+                now_s, reached = self._clock.monotonic_s(), subscription.reached_revision
+                # Also between events: the selectors may match none of them.
+                is_bookmark_due = not pending or now_s >= min(bookmark_s, deadline_s)
                 while pending and not encoder.has_failed:
                     yield await encoder.pop_and_encode_pending_events(pending)
+                if is_bookmark_due and allows_bookmarks and not encoder.has_failed:
+                    bookmark_s = now_s + _BOOKMARK_INTERVAL_S
+                    yield encoder.encode_bookmark(reached)
 
         return encoder.streaming_response(events())
 

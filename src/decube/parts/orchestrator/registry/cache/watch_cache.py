@@ -124,6 +124,13 @@ class CacheWatcher:
         self._notifier = WatcherNotifier(watch_cache.wake_queue)
         self.is_expired = False
 
+    @property
+    def reached_revision(self) -> int:
+        """The revision up to which all events were returned. Valid right after `next_events`."""
+        if self._replay_after is not None:
+            return self._replay_after
+        return max(self._start_revision, self._watch_cache.revision)
+
     def add(self, event: WatchEvent) -> None:
         """Buffer an event and wake the client."""
         is_replaying = self._replay_after is not None
