@@ -192,6 +192,7 @@ class ObjectUpdater:
                 # In the field order of later renewals, so that the client's next request matches.
                 options.stored_json = encode_for_storage(kind, renewed)
                 return renewed
+            new["metadata"]["resourceVersion"] = str(row.mod_revision)
             attributes = AdmissionAttributes(
                 kind=kind, operation="UPDATE", new=new, old=old, options=options
             )
@@ -213,7 +214,6 @@ class ObjectUpdater:
             value = require_size_within_limit(encode_update_for_storage(kind, new, row, now))
             if options.is_dry_run:
                 await self._quotas.check(kind, new, old)
-                new["metadata"]["resourceVersion"] = str(row.mod_revision)
                 return await convert_dry_run_object_for_response(store, new)
             lease = await self._event_leases.get_or_grant_lease_if_event(kind) or row.lease
             write: Operation = Put(row.key, value, lease)

@@ -1,0 +1,133 @@
+"""Webhooks see the same requests as with a real kube-apiserver, and have the same effect."""
+
+from __future__ import annotations
+
+import json
+from itertools import count
+from typing import TYPE_CHECKING, Any
+
+import pytest
+from tests.support.access.certificates import TestCa
+from tests.support.orchestrator.api_servers import JsonResponse, OwnApi, RealApiServer, Request
+from tests.support.orchestrator.scenarios import MERGE
+from tests.support.orchestrator.webhook_server import WebhookServer
+from tests.support.store.backends import embedded
+from tests.support.waiting import wait_until
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator, Iterator
+
+    from decube.parts.orchestrator.model.metadata import Object
+
+ADMISSION = "/apis/admissionregistration.k8s.io/v1"
+CORE = "/api/v1/namespaces/default"
+MAPS, PODS, SERVICES = f"{CORE}/configmaps", f"{CORE}/pods", f"{CORE}/services"
+RULES = [
+    {"apiGroups": [group], "apiVersions": [version], "operations": ["*"], "resources": resources}
+    for group, version, resources in (("", "v1", ["configmaps", "pods/*", "services"]),)
+]
+POD_SPEC = {"nodeName": "node", "containers": [{"name": "main", "image": "nginx"}]}
+_NUMBERS = count()
+
+
+def respond(request: Object) -> Object:
+    """Return the response that the object has in an annotation."""
+    annotations = (request["object"] or {}).get("metadata", {}).get("annotations", {})
+    return dict(json.loads(annotations.get("response", "{}")))
+
+
+def new_metadata(response: object = None) -> Object:
+    name = f"admitted-{next(_NUMBERS)}"
+    return {"name": name, "annotations": {"response": json.dumps(response or {})}}
+
+
+@pytest.fixture(scope="module")
+def webhooks(tmp_path_factory: pytest.TempPathFactory) -> Iterator[WebhookServer]:
+    with WebhookServer(TestCa(tmp_path_factory.mktemp("authority"))) as server:
+        yield server
+
+
+@pytest.fixture(scope="module")
+def configurations(webhooks: WebhookServer) -> list[Request]:
+    hooks = {
+        "mutating": webhooks.hook("/mutate", respond, rules=RULES, failurePolicy="Ignore"),
+        "validating": webhooks.hook("/validate", lambda _: {}, rules=RULES),
+    }
+    selector = {"matchExpressions": [{"key": "provider", "operator": "DoesNotExist"}]}
+    return [
+        Request(
+            "POST",
+            f"{ADMISSION}/{kind}webhookconfigurations",
+            {"metadata": {"name": "all"}, "webhooks": [{**hook, "objectSelector": selector}]},
+        )
+        for kind, hook in hooks.items()
+    ]
+
+
+@pytest.fixture(scope="module")
+def hooked_server(
+    tmp_path_factory: pytest.TempPathFactory, webhooks: WebhookServer, configurations: list[Request]
+) -> Iterator[RealApiServer]:
+    """Yield a real server without a watch cache, whose stale objects would repeat reviews."""
+    with RealApiServer(tmp_path_factory.mktemp("kube-apiserver"), "--watch-cache=false") as server:
+        server.ensure_started()
+        for request in configurations:
+            assert server.send(request).status == 201
+
+        def calls_both() -> bool:
+            server.send(Request("POST", MAPS, {"metadata": new_metadata()}))
+            return len({path for path, _ in webhooks.received}) == 2
+
+        wait_until(calls_both, "the real server calls the webhooks")
+        yield server
+
+
+class Servers:
+    """Sends requests to the real server and to DeCube."""
+
+    def __init__(self, real: RealApiServer, own: OwnApi, webhooks: WebhookServer) -> None:
+        self._real, self._own, self._received = real, own, webhooks.received
+        self.reviews: list[list[Object]] = []
+        """For each server, what its webhooks got for the last request: the mutating one first."""
+
+    async def send(self, *parts: Any) -> list[JsonResponse]:  # noqa: ANN401 - of a `Request`
+        self._received.clear()
+        expected, real_count = self._real.send(Request(*parts)), len(self._received)
+        found = await self._own.send(Request(*parts))
+        assert found.status == expected.status, (expected, found)
+        reviews = [review for _, review in self._received]
+        self.reviews = [reviews[:real_count], reviews[real_count:]]
+        return [expected, found]
+
+    def assert_reviews_alike(self, *path: str) -> None:
+        """Compare one field of all reviews."""
+        expected, found = self.reviews
+        for name in path:
+            expected, found = ([value.get(name) for value in side] for side in (expected, found))
+        assert expected
+        assert found == expected
+
+
+@pytest.fixture
+async def servers(
+    hooked_server: RealApiServer, webhooks: WebhookServer, configurations: list[Request]
+) -> AsyncIterator[Servers]:
+    async with embedded() as store:
+        own = OwnApi(store, with_admission=True)
+        await own.start()
+        await own.send(
+            Request("POST", f"{CORE}/serviceaccounts", {"metadata": {"name": "default"}})
+        )
+        for request in configurations:
+            assert (await own.send(request)).status == 201
+        yield Servers(hooked_server, own, webhooks)
+
+
+async def test_an_updated_object_has_its_resource_version(servers: Servers) -> None:
+    """It had none, so it looked new, and a policy that read the field failed."""
+    metadata = new_metadata()
+    created = await servers.send("POST", MAPS, {"metadata": metadata})
+    await servers.send("PATCH", f"{MAPS}/{metadata['name']}", {"data": {"a": "b"}}, MERGE)
+    for response, reviews in zip(created, servers.reviews, strict=True):
+        versions = [review["object"]["metadata"].get("resourceVersion") for review in reviews]
+        assert versions == [response.item["metadata"]["resourceVersion"]] * 2
