@@ -131,3 +131,16 @@ async def test_an_updated_object_has_its_resource_version(servers: Servers) -> N
     for response, reviews in zip(created, servers.reviews, strict=True):
         versions = [review["object"]["metadata"].get("resourceVersion") for review in reviews]
         assert versions == [response.item["metadata"]["resourceVersion"]] * 2
+
+
+async def test_a_service_is_validated_with_its_addresses_and_ports(servers: Servers) -> None:
+    """They were allocated afterwards, so a policy on `nodePort` failed or was bypassed."""
+    metadata, spec = new_metadata(), {"type": "NodePort", "ports": [{"name": "a", "port": 80}]}
+    more = {"spec": {"ports": [*spec["ports"], {"name": "b", "port": 81}]}}
+    for request in (
+        ("POST", SERVICES, {"metadata": metadata, "spec": spec}),
+        ("PATCH", f"{SERVICES}/{metadata['name']}", more, MERGE),
+    ):
+        responses = await servers.send(*request)
+        for response, reviews in zip(responses, servers.reviews, strict=True):
+            assert reviews[-1]["object"]["spec"] == response.item["spec"]

@@ -122,6 +122,8 @@ class ObjectCreator:
                 networks=self._networks,
                 read_all=read_all,
             )
+            if kind is SERVICES:  # Admission validates the allocated addresses and ports too.
+                await self._admission.validate(_create_attributes(kind, allocated, options))
             if options.is_dry_run:
                 await self._quotas.check(kind, allocated)
                 if rows := (await self._store.range(RangeRequest(range=KeyRange(key)))).kvs:
@@ -251,9 +253,7 @@ class ObjectCreator:
         now = rfc3339(self._clock.now())
         item = await offload(weight, _decode_and_default, kind, body, options, now, weight)
         await next_stage()
-        attributes = AdmissionAttributes(
-            kind=kind, operation="CREATE", new=item, old=None, options=options
-        )
+        attributes = _create_attributes(kind, item, options)
         item = await self._admission.mutate(attributes)
         # Only now: mutating webhooks recognize a new or unnamed object by the lack of these fields.
         is_generated = not item["metadata"].get("name")
@@ -264,13 +264,20 @@ class ObjectCreator:
         await next_stage()
         attributes.new = item
         await validate_cel_and_raise_errors(attributes, errors)
-        await self._admission.validate(attributes)
+        if kind is not SERVICES:
+            await self._admission.validate(attributes)
         # In Kubernetes this is an error of the storage: it comes last, and not in a dry run.
         if not options.is_dry_run and item["metadata"].pop("resourceVersion", "") not in ("", "0"):
             raise StatusError(
                 "InternalError", "resourceVersion should not be set on objects to be created"
             )
         return item, is_generated
+
+
+def _create_attributes(
+    kind: ResourceKind, item: Object, options: WriteOptions
+) -> AdmissionAttributes:
+    return AdmissionAttributes(kind=kind, operation="CREATE", new=item, old=None, options=options)
 
 
 def _name_in_use_error(kind: ResourceKind, row: KeyValue) -> StatusError:

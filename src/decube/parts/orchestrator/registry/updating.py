@@ -199,8 +199,8 @@ class ObjectUpdater:
             now = rfc3339(self._clock.now())
             new = await self._mutate_and_validate_update(attributes, now, weight)
             await next_stage()
-            await self._admission.validate(attributes)
             if is_noop_update(new, old) and not has_read_outdated_storage_version(store, kind, row):
+                await self._admission.validate(attributes)
                 return old
             read_all = is_retry or options.is_dry_run
             new, extra = await plan_ip_and_port_reservations(
@@ -211,6 +211,8 @@ class ObjectUpdater:
                 networks=self._networks,
                 read_all=read_all,
             )
+            attributes.new = new
+            await self._admission.validate(attributes)
             value = require_size_within_limit(encode_update_for_storage(kind, new, row, now))
             if options.is_dry_run:
                 await self._quotas.check(kind, new, old)
@@ -222,7 +224,6 @@ class ObjectUpdater:
                     Delete(KeyRange(row.key)),
                     await plan_release(self._store, kind, old),
                 )
-            attributes.new = new
             outcome = await self._commit_update(store, row, write, extra, attributes)
             if not isinstance(outcome, int):
                 return outcome
