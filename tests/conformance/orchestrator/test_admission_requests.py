@@ -144,3 +144,12 @@ async def test_a_service_is_validated_with_its_addresses_and_ports(servers: Serv
         responses = await servers.send(*request)
         for response, reviews in zip(responses, servers.reviews, strict=True):
             assert reviews[-1]["object"]["spec"] == response.item["spec"]
+
+
+async def test_an_eviction_is_the_only_review_of_its_pod(servers: Servers) -> None:
+    """Webhooks also got the write of its condition, and could block a drain by denying that."""
+    metadata = new_metadata()
+    await servers.send("POST", PODS, {"metadata": metadata, "spec": POD_SPEC})
+    eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": metadata}
+    await servers.send("POST", f"{PODS}/{metadata['name']}/eviction", eviction)
+    servers.assert_reviews_alike("subResource")

@@ -86,9 +86,9 @@ async def evict(
         updated = conditions.with_condition(status.get("conditions"), condition)
         return {**current, "status": {**status, "conditions": updated}}
 
+    status_write.is_admitted = True
     await registry.update(PODS, key_of(pod), add_disruption_target_condition, status_write)
-    # Admission has seen the eviction, and does not run again for the deletion.
-    await registry.delete(PODS, metadata["namespace"], metadata["name"], options, is_admitted=True)
+    await registry.delete(PODS, *key_of(pod), options, WriteOptions(is_admitted=True))
 
 
 def _can_ignore_pdb(pod: Pod) -> bool:

@@ -45,6 +45,8 @@ class WriteOptions(msgspec.Struct, kw_only=True):
     """The `kit.offload` weight of the object in a POST or PUT, which saves estimating it again."""
     is_cleanup: bool = False
     """Whether a controller deletes an object because its owner, namespace or CRD was deleted."""
+    is_admitted: bool = False
+    """Whether this write is part of a request that webhooks and policies have admitted."""
     authorize_create: Callable[[], None] = lambda: None
     """Raises `StatusError` if an apply may not create the missing object."""
     authorize_grant: Callable[[dict[str, Any], dict[str, Any] | None], Awaitable[None]] | None = (

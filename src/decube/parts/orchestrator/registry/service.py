@@ -205,26 +205,22 @@ class Registry:
         async with self.quotas.paused(key[0]) if is_quota else nullcontext():
             return cast("ObjectT", await self._updater.update(kind, key, change, options))
 
-    async def delete(  # noqa: PLR0913 - the parts of a request
+    async def delete(
         self,
         kind: ResourceKind[ObjectT],
         namespace: str,
         name: str,
         options: DeleteOptions,
         client: WriteOptions | None = None,
-        *,
-        is_admitted: bool = False,
     ) -> tuple[ObjectT, bool]:
         """Remove an object or mark it as terminating. Return it and whether it is gone.
 
-        `client` carries the requesting user, and is omitted by built-in controllers. `is_admitted`
-        skips admission, for a caller that has run it already. Raises `StatusError`.
+        `client` carries the requesting user, and is omitted by built-in controllers.
+        Raises `StatusError`.
         """
         client = client or WriteOptions()
 
         async def admit(item: Object, *, is_readable: bool = True) -> None:
-            if is_admitted:
-                return
             reason = _UNDELETABLE.get((kind, name))
             if reason and client.user is not None and is_readable:
                 raise forbidden(kind, name, reason)

@@ -190,9 +190,15 @@ class _PolicyAndWebhookChain:
             return False
         return await self._listers.has_objects_of_any_kind(_DYNAMIC_ADMISSION_KINDS)
 
+    async def _applies_to_request(self, attributes: AdmissionAttributes) -> bool:
+        options = attributes.options
+        return not options.is_admitted and await self.applies_to_write(
+            attributes.kind, options.user
+        )
+
     async def mutate(self, attributes: AdmissionAttributes) -> None:
         """Run the mutating policies and webhooks, and reinvoke them if the object changed."""
-        if not await self.applies_to_write(attributes.kind, attributes.options.user):
+        if not await self._applies_to_request(attributes):
             return
         if attributes.kind is PODS and attributes.new and attributes.creates_object:
             # Patches append to this list. Without dynamic admission, the strategy adds it later.
@@ -220,7 +226,7 @@ class _PolicyAndWebhookChain:
 
     async def validate(self, attributes: AdmissionAttributes) -> None:
         """Run the validating policies and webhooks."""
-        if not await self.applies_to_write(attributes.kind, attributes.options.user):
+        if not await self._applies_to_request(attributes):
             return
         exposed = _with_scale_objects_if_scaling(attributes)
         if "ValidatingAdmissionPolicy" not in self._disabled:
