@@ -153,3 +153,22 @@ async def test_an_eviction_is_the_only_review_of_its_pod(servers: Servers) -> No
     eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": metadata}
     await servers.send("POST", f"{PODS}/{metadata['name']}/eviction", eviction)
     servers.assert_reviews_alike("subResource")
+
+
+async def test_options_are_those_of_the_client_and_the_grace_period(servers: Servers) -> None:
+    """A policy against forced deletions failed on all others, which had no grace period."""
+    metadata = new_metadata()
+    path = f"{PODS}/{metadata['name']}"
+    for request in (
+        ("POST", f"{PODS}?fieldValidation=Strict", {"metadata": metadata, "spec": POD_SPEC}),
+        (
+            "PATCH",
+            f"{path}?fieldManager=me&dryRun=All",
+            {"metadata": {"labels": {"a": "b"}}},
+            MERGE,
+        ),
+        ("DELETE", f"{path}?dryRun=All&fieldManager=me"),
+        ("DELETE", f"{path}?gracePeriodSeconds=5"),
+    ):
+        await servers.send(*request)
+        servers.assert_reviews_alike("options")

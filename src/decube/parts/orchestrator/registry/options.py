@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from itertools import islice
 from typing import Any, Final, Literal
 
@@ -29,6 +29,8 @@ class WriteOptions(msgspec.Struct, kw_only=True):
     manager: str = ""
     """The `fieldManager`."""
     validation: FieldValidation = "Warn"
+    query: Mapping[str, str] | None = None
+    """The query of the request. Admission shows only the options that the client has sent."""
     is_dry_run: bool = False
     subresource: str = ""
     is_patch: bool = False

@@ -16,11 +16,13 @@ from decube.parts.orchestrator.model.errors import (
 )
 from decube.parts.orchestrator.model.kinds import (
     NAMESPACES,
+    PODS,
     PRIORITY_CLASSES,
     RESOURCE_QUOTAS,
     ObjectT,
     built_in_kinds,
 )
+from decube.parts.orchestrator.model.metadata import is_terminating
 from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
 from decube.parts.orchestrator.registry.admission.chain import AdmissionChain
 from decube.parts.orchestrator.registry.admission.plugins.node_restriction import (
@@ -56,6 +58,7 @@ from decube.parts.orchestrator.registry.storage.transactions import (
 from decube.parts.orchestrator.registry.storage.versioned_store import (
     store_with_version_conversion,
 )
+from decube.parts.orchestrator.registry.strategies.lookup import strategy_of
 from decube.parts.orchestrator.registry.strategies.scheduling import SYSTEM_PRIORITIES
 from decube.parts.orchestrator.registry.updating import (
     ObjectUpdater,
@@ -236,6 +239,11 @@ class Registry:
                 # Webhooks and policies need the object, and would make the row undeletable.
                 admit_node_restriction(attributes)
                 return
+            if kind is PODS and not is_terminating(item):  # `CheckGracefulDelete` sets this option.
+                grace_s = strategy_of(kind).deletion_grace_period_s(
+                    item, options.grace_period_seconds
+                )
+                attributes.delete_options["gracePeriodSeconds"] = grace_s
             await self._admission.mutate(attributes)
             await self._admission.validate(attributes)
 

@@ -126,6 +126,7 @@ def parse_write_options(
     return WriteOptions(
         manager=query.get("fieldManager") or _default_field_manager(user_agent),
         validation=_FIELD_VALIDATIONS[validation],
+        query=query,
         is_dry_run=bool(dry_run),
         subresource=target.subresource,
         is_forced=query.get_bool("force"),

@@ -16,6 +16,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.registry.webhooks.conversion import CustomResourceConverter
 
 Operation = Literal["CREATE", "UPDATE", "DELETE", "CONNECT"]
+_WRITE_OPTIONS: Final = ("fieldManager", "fieldValidation")
 _CONTROLLER_MANAGER: Final = User(
     name="system:kube-controller-manager", groups=(AUTHENTICATED,), method="certificate"
 )
@@ -105,8 +106,8 @@ class AdmissionAttributes(msgspec.Struct, kw_only=True):
             "apiVersion": "meta.k8s.io/v1",
             **self.delete_options,
         }
-        if self.options.manager:
-            options["fieldManager"] = self.options.manager
+        if self.operation != "DELETE" and (query := self.options.query):
+            options |= {name: query[name] for name in _WRITE_OPTIONS if query.get(name)}
         if self.options.is_dry_run:
             options["dryRun"] = ["All"]
         return options
