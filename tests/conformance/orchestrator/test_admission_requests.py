@@ -10,7 +10,7 @@ import pytest
 from tests.support.access.certificates import TestCa
 from tests.support.orchestrator.api_servers import JsonResponse, OwnApi, RealApiServer, Request
 from tests.support.orchestrator.scenarios import MERGE
-from tests.support.orchestrator.webhook_server import WebhookServer
+from tests.support.orchestrator.webhook_server import WebhookServer, patch
 from tests.support.store.backends import embedded
 from tests.support.waiting import wait_until
 
@@ -172,3 +172,31 @@ async def test_options_are_those_of_the_client_and_the_grace_period(servers: Ser
     ):
         await servers.send(*request)
         servers.assert_reviews_alike("options")
+
+
+@pytest.mark.parametrize(
+    "response",
+    [
+        {"allowed": None},
+        {"allowed": False, "warnings": [None]},
+        {"allowed": False, "status": {"code": "403"}},
+        {"allowed": False, "status": {"details": [1]}},
+        {"allowed": False, "status": {"code": 409, "details": {"reason": "a", "name": "b"}}},
+        {"patch": "Mw==", "patchType": "JSONPatch"},
+        {"patch": "WzNd", "patchType": "JSONPatch"},
+    ],
+    ids=json.dumps,
+)
+async def test_a_malformed_response_is_ignored_or_denies_alike(
+    servers: Servers, response: Object
+) -> None:
+    """Some crashed the request despite `failurePolicy: Ignore`, and some denials were ignored."""
+    expected, found = await servers.send("POST", MAPS, {"metadata": new_metadata(response)})
+    assert found.status == 201 or found == expected
+
+
+async def test_a_patch_must_leave_an_object(servers: Servers) -> None:
+    """The request crashed, with an error that did not name the webhook."""
+    response = patch({"op": "replace", "path": "", "value": []})
+    _, found = await servers.send("POST", MAPS, {"metadata": new_metadata(response)})
+    assert "mutate.example.com" in found.item["message"]

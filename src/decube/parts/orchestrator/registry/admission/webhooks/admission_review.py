@@ -10,6 +10,11 @@ import msgspec
 
 from decube.kit.ids import RandomIds
 from decube.parts.orchestrator.model.errors import CODES, Reason, StatusError
+from decube.parts.orchestrator.model.schema.decoder import (
+    UnknownFieldCollector,
+    normalize_json_as_go_struct,
+)
+from decube.parts.orchestrator.model.schema.values import JsonUnmarshalError
 from decube.parts.orchestrator.registry.webhooks.client import (
     WebhookFailed,
     pick_review_version,
@@ -28,12 +33,12 @@ class AdmissionResponse(msgspec.Struct, rename="camel"):
     """The `response` of an AdmissionReview. `patch` is a base64-encoded JSON patch."""
 
     uid: str = ""
-    allowed: bool = False
+    allowed: bool | None = None
     status: dict[str, Any] | None = None
     patch: str | None = None
     patch_type: str | None = None
-    audit_annotations: dict[str, str] | None = None
-    warnings: list[str] | None = None
+    audit_annotations: dict[str, str | None] | None = None
+    warnings: list[str | None] | None = None
 
 
 class _AdmissionReview(msgspec.Struct, rename="camel"):
@@ -43,6 +48,7 @@ class _AdmissionReview(msgspec.Struct, rename="camel"):
 
 
 _DECODER: Final = msgspec.json.Decoder(_AdmissionReview)
+_PATCH_DECODER: Final = msgspec.json.Decoder(list[dict[str, Any]] | None)
 
 
 def decode_and_verify_response(
@@ -51,9 +57,12 @@ def decode_and_verify_response(
     """Decode and verify a webhook's response body. Raises `WebhookFailed`."""
     try:
         review = _DECODER.decode(body)
-    except (msgspec.DecodeError, UnicodeDecodeError) as error:
+        if (response := review.response) and response.status:
+            response.status = normalize_json_as_go_struct(
+                response.status, "meta/v1.Status", UnknownFieldCollector()
+            )
+    except (msgspec.DecodeError, UnicodeDecodeError, JsonUnmarshalError) as error:
         raise WebhookFailed(f"failed to call webhook: cannot read the response: {error}") from error
-    response = review.response
     if problem := _invalid_response_reason(review, uid, version, is_mutating=is_mutating):
         raise WebhookFailed(f"received invalid webhook response: {problem}")
     return response or AdmissionResponse()
@@ -99,7 +108,7 @@ def parse_patch(response: AdmissionResponse) -> list[Object]:
     if response.patch_type not in (None, "JSONPatch"):
         raise WebhookFailed(f'unsupported patch type "{response.patch_type}"')
     try:
-        operations = msgspec.json.decode(base64.b64decode(response.patch))
+        operations = _PATCH_DECODER.decode(base64.b64decode(response.patch))
     except (msgspec.DecodeError, UnicodeDecodeError, binascii.Error) as error:
         message = f"received undecodable patch in webhook response: {error}"
         raise WebhookFailed(message) from error

@@ -160,7 +160,7 @@ class WebhookDispatcher:
                 raise internal_error(f'failed calling webhook "{webhook.name}": {error}') from error
             _log.warning("a webhook failed", webhook=webhook.name, error=str(error))
             return None
-        attributes.options.warnings += response.warnings or ()
+        attributes.options.warnings += filter(None, response.warnings or ())
         if response.audit_annotations:
             _log.info(
                 "a webhook annotated a request",
@@ -191,6 +191,8 @@ class WebhookDispatcher:
                 operations
             )
             patched = await offload(weight, apply_json_patch, converted.new, operations)
+            if not isinstance(patched, dict):
+                raise bad_request(f'the patch of admission webhook "{webhook.name}" left no object')
             patched = await convert_object_to_request_version(
                 patched, attributes.kind, self._listers.converter
             )
