@@ -24,7 +24,10 @@ CORE = "/api/v1/namespaces/default"
 MAPS, PODS, SERVICES = f"{CORE}/configmaps", f"{CORE}/pods", f"{CORE}/services"
 RULES = [
     {"apiGroups": [group], "apiVersions": [version], "operations": ["*"], "resources": resources}
-    for group, version, resources in (("", "v1", ["configmaps", "pods/*", "services"]),)
+    for group, version, resources in (
+        ("", "v1", ["configmaps", "pods/*", "services"]),
+        ("autoscaling", "v2", ["horizontalpodautoscalers"]),
+    )
 ]
 POD_SPEC = {"nodeName": "node", "containers": [{"name": "main", "image": "nginx"}]}
 _NUMBERS = count()
@@ -200,3 +203,28 @@ async def test_a_patch_must_leave_an_object(servers: Servers) -> None:
     response = patch({"op": "replace", "path": "", "value": []})
     _, found = await servers.send("POST", MAPS, {"metadata": new_metadata(response)})
     assert "mutate.example.com" in found.item["message"]
+
+
+async def test_an_autoscaler_is_converted_to_the_version_of_the_rule(servers: Servers) -> None:
+    """It got only the other `apiVersion`, so `kubectl autoscale` bypassed rules on its metrics."""
+    path = "/apis/autoscaling/{}/namespaces/default/horizontalpodautoscalers"
+    target = {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"}
+    spec = {"maxReplicas": 3, "scaleTargetRef": target}
+    field = "/spec/metrics/0/resource/target/averageUtilization"
+    metadata = new_metadata(patch({"op": "replace", "path": field, "value": 60}))
+    sent = {"metadata": metadata, "spec": {**spec, "targetCPUUtilizationPercentage": 50}}
+    expected, found = await servers.send("POST", path.format("v1"), sent)
+    servers.assert_reviews_alike("object", "spec")
+    assert found.item["spec"] == expected.item["spec"]
+
+    memory = {"name": "memory", "target": {"type": "Utilization", "averageUtilization": 70}}
+    metrics = [{"type": "Resource", "resource": memory}]
+    metadata = new_metadata(patch({"op": "add", "path": "/spec/minReplicas", "value": 2}))
+    sent = {"metadata": metadata, "spec": {**spec, "metrics": metrics}}
+    await servers.send("POST", path.format("v2"), sent)
+    path += f"/{metadata['name']}"
+    await servers.send("PATCH", path.format("v1"), {"spec": {"maxReplicas": 4}}, MERGE)
+    servers.assert_reviews_alike("object", "spec")
+    servers.assert_reviews_alike("oldObject", "spec")
+    expected, found = await servers.send("GET", path.format("v2"))
+    assert found.item["spec"] == expected.item["spec"]

@@ -8,12 +8,22 @@ from typing import TYPE_CHECKING, Any, Final, Literal
 import msgspec
 
 from decube.access.users import AUTHENTICATED, User
-from decube.parts.orchestrator.model.kinds import ResourceKind
+from decube.parts.orchestrator.model.kinds import (
+    HORIZONTAL_POD_AUTOSCALERS,
+    ResourceKind,
+    built_in_kind,
+)
 from decube.parts.orchestrator.model.metadata import AnyObject, Object
+from decube.parts.orchestrator.registry.decoding import decode_request_object
 from decube.parts.orchestrator.registry.options import WriteOptions
+from decube.parts.orchestrator.registry.storage.versions import (
+    autoscaler_v1_to_v2,
+    autoscaler_v2_to_v1,
+    is_autoscaling_v1_hpa,
+)
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.registry.webhooks.conversion import CustomResourceConverter
+    from decube.parts.orchestrator.registry.cache.listers import ObjectLister
 
 Operation = Literal["CREATE", "UPDATE", "DELETE", "CONNECT"]
 _WRITE_OPTIONS: Final = ("fieldManager", "fieldValidation")
@@ -63,7 +73,7 @@ class AdmissionAttributes(msgspec.Struct, kw_only=True):
         return metadata
 
     def to_admission_request(self, uid: str, kind: ResourceKind) -> Object:
-        """Return the `request` field of an AdmissionReview, in the API version of `kind`."""
+        """Return the `request` field of an AdmissionReview, after conversion to `kind`."""
         user, request_kind = self.options.user or _CONTROLLER_MANAGER, self.kind
         extra = {name: list(values) for name, values in user.extra}
         subresource = self.options.subresource
@@ -84,8 +94,8 @@ class AdmissionAttributes(msgspec.Struct, kw_only=True):
                 "groups": list(user.groups),
                 "extra": extra,
             },
-            "object": self.new if kind is request_kind else _with_api_version(self.new, kind),
-            "oldObject": _with_api_version(self.old, kind),
+            "object": self.new,
+            "oldObject": self.old,
             "dryRun": self.options.is_dry_run,
             "options": None if self.connect_metadata else self._admission_request_options(),
         }
@@ -126,44 +136,47 @@ def _group_version_resource(kind: ResourceKind) -> dict[str, str]:
     return {"group": kind.group, "version": kind.version, "resource": kind.resource}
 
 
-def _with_api_version(item: Object | None, kind: ResourceKind) -> Object | None:
-    """Return an object with its `apiVersion` replaced by that of `kind`, converting no field.
-
-    An object of another kind, such as the Scale of a `/scale` request, is returned unchanged.
-    """
-    if item is None or (item.get("apiVersion"), item.get("kind")) == (kind.api_version, kind.kind):
-        return item
-    if item.get("kind", kind.kind) != kind.kind:
-        return item
-    return {**item, "apiVersion": kind.api_version}
-
-
 async def convert_attributes_to_version(
-    attributes: AdmissionAttributes, kind: ResourceKind, converter: CustomResourceConverter
+    attributes: AdmissionAttributes, kind: ResourceKind, listers: ObjectLister
 ) -> AdmissionAttributes:
     """Return an admission request converted to the API version that a webhook or policy matched.
 
-    Converts only custom resources whose CRD has a conversion webhook. Raises `StatusError`.
+    Raises `StatusError`.
     """
-    if not _needs_conversion_webhook(kind, attributes.new or attributes.old):
+    if kind is attributes.kind:
         return attributes
+    stored = None
+    if attributes.old is not None and is_autoscaling_v1_hpa(attributes.kind):
+        stored = await listers.get_from_cache_or_store(kind, attributes.namespace, attributes.name)
     new, old = [
-        None if source is None else (await converter.convert(kind, [source], kind.api_version))[0]
+        None if source is None else await _convert_object(source, kind, listers, stored)
         for source in (attributes.new, attributes.old)
     ]
     return msgspec.structs.replace(attributes, new=new, old=old)
 
 
 async def convert_object_to_request_version(
-    item: Object, kind: ResourceKind, converter: CustomResourceConverter
+    item: Object, attributes: AdmissionAttributes, listers: ObjectLister
 ) -> Object:
     """Convert a mutated object back to the version of the request. Raises `StatusError`."""
-    if _needs_conversion_webhook(kind, item):
-        (item,) = await converter.convert(kind, [item], kind.api_version)
-    return _with_api_version(item, kind) or item
+    return await _convert_object(item, attributes.kind, listers, attributes.new)
 
 
-def _needs_conversion_webhook(kind: ResourceKind, item: Object | None) -> bool:
-    if kind.custom is None or kind.custom.conversion is None or item is None:
-        return False
-    return bool(item["kind"] == kind.kind and item["apiVersion"] != kind.api_version)
+async def _convert_object(
+    item: Object, kind: ResourceKind, listers: ObjectLister, earlier: Object | None
+) -> Object:
+    """Convert an object to the version of `kind`. `earlier` has the fields that only this has.
+
+    An object of another kind, such as the Scale of a `/scale` request, is returned unchanged.
+    """
+    if item.get("kind") != kind.kind or item.get("apiVersion") == kind.api_version:
+        return item
+    if kind.has_conversion_webhook:
+        (item,) = await listers.converter.convert(kind, [item], kind.api_version)
+    elif kind.group_resource == HORIZONTAL_POD_AUTOSCALERS.group_resource:
+        is_to_v1 = is_autoscaling_v1_hpa(kind)
+        source_kind = built_in_kind("autoscaling/v2" if is_to_v1 else "autoscaling/v1", kind.kind)
+        # A patch may have left anything.
+        item = decode_request_object(source_kind, item, WriteOptions(validation="Ignore"))
+        item = autoscaler_v2_to_v1(item) if is_to_v1 else autoscaler_v1_to_v2(item, earlier)
+    return {**item, "apiVersion": kind.api_version}

@@ -87,7 +87,7 @@ def autoscaler_v2_to_v1(autoscaler: Object) -> Object:
         cpu = next(metric for metric in metrics if _is_cpu_utilization_metric(metric, "target"))
         target = cpu["resource"]["target"]["averageUtilization"]
         spec["targetCPUUtilizationPercentage"] = target
-    current, conditions = status.pop("currentMetrics", []), status.pop("conditions", [])
+    current, conditions = status.pop("currentMetrics", None) or [], status.pop("conditions", [])
     for metric in current:
         if _is_cpu_utilization_metric(metric, "current"):
             usage = metric["resource"]["current"]

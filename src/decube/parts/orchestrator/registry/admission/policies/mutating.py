@@ -191,9 +191,7 @@ class MutatingPolicyDispatcher:
     ) -> dict[str, Any]:
         namespaced = attributes.kind.is_namespaced
         namespace = await get_namespace_object(attributes, self._listers) if namespaced else None
-        converted = await convert_attributes_to_version(
-            attributes, invocation.kind, self._listers.converter
-        )
+        converted = await convert_attributes_to_version(attributes, invocation.kind, self._listers)
         expressions = invocation.policy.expressions
         return expressions.cel_variables_for_request(
             converted, invocation.kind, invocation.params, namespace
@@ -217,9 +215,7 @@ class MutatingPolicyDispatcher:
             if is_patch
             else _merge_apply_configuration(item, result.value, invocation.kind)
         )
-        return await convert_object_to_request_version(
-            mutated, attributes.kind, self._listers.converter
-        )
+        return await convert_object_to_request_version(mutated, attributes, self._listers)
 
 
 def _add_failure_unless_ignored(

@@ -83,7 +83,7 @@ class ValidatingPolicyDispatcher:
                 policy, [f"failed to configure binding: {error}"]
             )
             return [violation._replace(always_denies=True) for violation in errors]
-        converted = await convert_attributes_to_version(attributes, kind, self._listers.converter)
+        converted = await convert_attributes_to_version(attributes, kind, self._listers)
         namespace = None
         if attributes.kind.is_namespaced:
             namespace = await get_namespace_object(attributes, self._listers)

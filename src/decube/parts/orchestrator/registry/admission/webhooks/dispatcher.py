@@ -127,7 +127,7 @@ class WebhookDispatcher:
         kind = await webhook.matcher.find_matching_api_version(attributes, self._listers)
         if kind is None:
             return None, attributes
-        converted = await convert_attributes_to_version(attributes, kind, self._listers.converter)
+        converted = await convert_attributes_to_version(attributes, kind, self._listers)
         if webhook.expressions is None:
             return kind, converted
         is_match, error = await webhook.expressions.evaluate_match_conditions(
@@ -193,9 +193,7 @@ class WebhookDispatcher:
             patched = await offload(weight, apply_json_patch, converted.new, operations)
             if not isinstance(patched, dict):
                 raise bad_request(f'the patch of admission webhook "{webhook.name}" left no object')
-            patched = await convert_object_to_request_version(
-                patched, attributes.kind, self._listers.converter
-            )
+            patched = await convert_object_to_request_version(patched, attributes, self._listers)
             mutated = await offload(weight, self._defaulter, attributes, patched)
         except StatusError as error:
             raise internal_error(error.message) from error
