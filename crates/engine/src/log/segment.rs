@@ -1,7 +1,7 @@
 //! Segments: the files of the log. One is written, the others are only read.
 //!
 //! Only one process writes to a segment: after a restart a new segment begins, unless the last one
-//! is empty. So no byte of a segment is ever written twice with different content, and bytes that
+//! is empty. So no frame of a segment is ever overwritten with different content, and bytes that
 //! an earlier process left after its last valid frame cannot be mistaken for later frames.
 
 use std::io;
@@ -21,6 +21,12 @@ use crate::vfs::{Vfs, VfsFile};
 
 /// The offset of the first frame.
 pub(crate) const FIRST_FRAME: u64 = HEADER_BYTES as u64;
+
+/// How far [`ActiveSegment::zero_fill`] writes ahead. The commit that does it waits for these bytes.
+const ZERO_FILL_BYTES: u64 = 256 << 10;
+
+/// A larger commit would lose more to the zeroes than it gains.
+pub(super) const ZERO_FILL_COMMIT_BYTES_MAX: usize = 64 << 10;
 
 /// The initial values of a new segment.
 #[derive(Clone, Copy, Debug)]
@@ -51,6 +57,8 @@ pub(crate) struct ActiveSegment {
     pub(crate) salt: u32,
     /// The offset of the next frame.
     pub(crate) offset: u64,
+    /// The end of the last zero fill.
+    zero_filled_to: u64,
     header: FileHeader,
     file: Box<dyn VfsFile>,
 }
@@ -78,12 +86,12 @@ impl ActiveSegment {
         write_header(&*file, &unfinished, &header)?;
         let path = dirs.segment_path(start.first_sequence);
         dirs.install(&unfinished, &path)?;
-        Ok(Self { path, salt: header.salt, offset: FIRST_FRAME, header, file })
+        Ok(Self::reuse(path, header, file))
     }
 
     /// Continues a segment that contains no frames.
     pub(crate) fn reuse(path: PathBuf, header: FileHeader, file: Box<dyn VfsFile>) -> Self {
-        Self { path, salt: header.salt, offset: FIRST_FRAME, header, file }
+        Self { path, salt: header.salt, offset: FIRST_FRAME, zero_filled_to: 0, header, file }
     }
 
     /// Marks the segment as one with users and roles, durably, before the first of them is written.
@@ -103,15 +111,32 @@ impl ActiveSegment {
         clock: &dyn Clock,
     ) -> Result<CommitTimes, IoFailure> {
         let begun = clock.monotonic();
+        let end = self.offset + frames.len() as u64;
+        if end > self.zero_filled_to && frames.len() <= ZERO_FILL_COMMIT_BYTES_MAX {
+            self.zero_fill(end).named("write", &self.path)?;
+        }
         self.file.write_all_at(self.offset, frames).named("write", &self.path)?;
         let written = clock.monotonic();
         self.file.sync_data().named("sync", &self.path)?;
         let synced = clock.monotonic();
-        self.offset += frames.len() as u64;
+        self.offset = end;
         Ok(CommitTimes {
             write: written.saturating_sub(begun),
             sync: synced.saturating_sub(written),
         })
+    }
+
+    /// Writes zeroes over the preallocated space from `start` on, which already reads as zero.
+    ///
+    /// The first write to a preallocated block changes the file's metadata, so its sync waits for
+    /// the file system's journal too. This way one commit does that for the following ones.
+    fn zero_fill(&mut self, start: u64) -> io::Result<()> {
+        self.zero_filled_to = start + ZERO_FILL_BYTES;
+        if !self.file.overwrites_in_place() {
+            return Ok(());
+        }
+        let length = self.file.len()?.saturating_sub(start).min(ZERO_FILL_BYTES);
+        self.file.write_all_at(start, &vec![0; usize::try_from(length).unwrap_or_default()])
     }
 }
 

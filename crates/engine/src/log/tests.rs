@@ -2,6 +2,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::segment::ZERO_FILL_COMMIT_BYTES_MAX;
 use super::{Log, LogBefore};
 use crate::clock::ManualClock;
 use crate::entry::{DumpHead, DumpItem, Entry, Frame, Replay};
@@ -131,6 +132,28 @@ fn open_with(disk: &Faulty, set: impl FnOnce(&mut Options)) -> Log {
 
 fn files_ending(disk: &Faulty, suffix: &str) -> usize {
     disk.files().iter().filter(|(path, _)| path.to_string_lossy().ends_with(suffix)).count()
+}
+
+#[test]
+fn small_commits_share_a_zero_fill_that_stays_within_the_segment() {
+    const SEGMENT_BYTES: u64 = 900_000;
+    let disk = Faulty::new(1);
+    let mut log = open_with(&disk, |options| options.segment_bytes = SEGMENT_BYTES);
+    let mut zero_fills = |commits: usize, bytes: usize| {
+        let before = disk.calls();
+        for _ in 0..commits {
+            let revision = i64::try_from(log.durable_sequence()).unwrap() + 2;
+            commit(&mut log, &put(revision, &vec![7; bytes]));
+        }
+        let calls = (before + 1..=disk.calls()).map(|call| disk.describe(call));
+        calls.filter(|call| call.starts_with("write")).count() - commits
+    };
+    assert_eq!(zero_fills(2, ZERO_FILL_COMMIT_BYTES_MAX), 0);
+    assert_eq!(zero_fills(70, 10_000), 3);
+    let mut segments = disk.files();
+    segments.retain(|(path, _)| path.extension().is_some_and(|extension| extension == "log"));
+    assert!(matches!(segments[..], [(_, SEGMENT_BYTES)]), "{segments:?}");
+    assert_eq!(open_with(&disk.crash(Crash::PowerLost), |_| ()).recovered().sequence, 72);
 }
 
 #[test]

@@ -146,6 +146,19 @@ fn open_direct(_path: &Path) -> Option<File> {
     None
 }
 
+#[cfg(target_os = "linux")]
+fn is_on_ext4_or_xfs(file: &File) -> bool {
+    const EXT4_MAGIC: rustix::fs::FsWord = 0xEF53;
+    const XFS_MAGIC: rustix::fs::FsWord = 0x5846_5342;
+
+    rustix::fs::fstatfs(file).is_ok_and(|system| [EXT4_MAGIC, XFS_MAGIC].contains(&system.f_type))
+}
+
+#[cfg(not(target_os = "linux"))]
+fn is_on_ext4_or_xfs(_file: &File) -> bool {
+    false
+}
+
 impl VfsFile for DiskFile {
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize> {
         loop {
@@ -169,6 +182,10 @@ impl VfsFile for DiskFile {
 
     fn sync_data(&self) -> io::Result<()> {
         self.file.sync_data()
+    }
+
+    fn overwrites_in_place(&self) -> bool {
+        is_on_ext4_or_xfs(&self.file)
     }
 
     fn len(&self) -> io::Result<u64> {

@@ -53,6 +53,10 @@ pub trait VfsFile: Send + Sync + fmt::Debug {
     }
     /// Makes all written bytes durable (`fdatasync`).
     fn sync_data(&self) -> io::Result<()>;
+    /// Whether the file system is known to overwrite a block on the disk without changing metadata.
+    fn overwrites_in_place(&self) -> bool {
+        true
+    }
     /// The file's length.
     fn len(&self) -> io::Result<u64>;
     /// Whether the file is empty.
