@@ -8,9 +8,8 @@ use std::io;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use decube_http2::Timer;
 use tokio::time::Instant;
-
-use crate::timer::Timer;
 
 /// How soon after the request its client can close and still expect the response.
 const HALF_CLOSE_TIME: Duration = Duration::from_millis(100);

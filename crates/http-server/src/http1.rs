@@ -13,6 +13,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
+use decube_http2::Timer;
 use http::header::{CONNECTION, TRANSFER_ENCODING};
 use http::{HeaderValue, Request, Response, StatusCode, Version};
 use hyper::body::{Body, Frame, Incoming};
@@ -28,7 +29,6 @@ use crate::half_close::HalfClose;
 use crate::rejection::Rejection;
 use crate::socket::{LINGER_TIME, Socket};
 use crate::target::encode_request_line;
-use crate::timer::Timer;
 use crate::transfer::{RequestBody, Transfer};
 
 /// hyper's default is 100, and impersonation takes a header for each group.

@@ -31,10 +31,6 @@ const HANDLERS_PER_STREAM_MAX: usize = 4;
 const STREAM_WINDOW_BYTES: u32 = 128 << 10;
 const WINDOW_BYTES_MAX: u32 = (1 << 31) - 1;
 
-/// Connections of a port for gRPC that may be inside headers of several frames. The other ports
-/// limit their connections instead.
-const UNFINISHED_HEADERS_MAX: usize = 64;
-
 static GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
 
 pub(crate) fn new_server(limits: &Limits) -> decube_http2::Server {
@@ -49,7 +45,8 @@ pub(crate) fn new_server(limits: &Limits) -> decube_http2::Server {
         // The 431 of that limit has no body, so ours comes first.
         header_bytes_max: u32::try_from(2 * limits.header_bytes_max).unwrap_or(u32::MAX),
         header_timeout: limits.timeout,
-        unfinished_headers_max: limits.grpc.map(|_| UNFINISHED_HEADERS_MAX),
+        // The other ports limit their connections instead.
+        unfinished_headers_max: limits.grpc.map(|_| decube_http2::UNFINISHED_HEADERS_MAX),
         preface_timeout: unless_grpc(limits.timeout).unwrap_or(limits.handshake_timeout),
         first_request_timeout: unless_grpc(limits.timeout),
         idle_timeout: unless_grpc(limits.keep_alive),

@@ -21,7 +21,6 @@ mod rejection;
 mod server;
 mod socket;
 mod target;
-mod timer;
 mod transfer;
 
 pub use exchange::Exchange;

@@ -10,11 +10,9 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
-use decube_http2::SendBuffer;
+use decube_http2::{SendBuffer, Timer};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf, copy, sink};
 use tokio::time::{Instant, timeout};
-
-use crate::timer::Timer;
 
 /// How long a client may still send after an error.
 pub(crate) const LINGER_TIME: Duration = Duration::from_secs(1);

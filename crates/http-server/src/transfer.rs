@@ -8,6 +8,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
+use decube_http2::Timer;
 use http::{Request, Response};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
@@ -16,7 +17,6 @@ use crate::connection::Client;
 use crate::exchange::{Chunk, Exchange};
 use crate::head::Head;
 use crate::rejection::Rejection;
-use crate::timer::Timer;
 
 /// How long a request waits for its body before it is dispatched without.
 const GATHER_TIME: Duration = Duration::from_millis(10);

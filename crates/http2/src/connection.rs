@@ -13,7 +13,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::Semaphore;
 use tokio::task::coop::unconstrained;
 use tokio::task::yield_now;
-use tokio::time::{Instant, Sleep, sleep_until, timeout};
+use tokio::time::{Instant, timeout};
 
 use crate::frame::{ConnectionError, ErrorCode, Frame, StreamId};
 use crate::head::{HeadBuilder, InvalidHead};
@@ -26,6 +26,7 @@ use crate::reader::Reader;
 use crate::shutdown::Shutdown;
 use crate::stream::Responder;
 use crate::streams::Streams;
+use crate::timer::Timer;
 
 /// A turn reads at most so often into a buffer of this size. Then other connections get theirs.
 const READS_MAX: usize = 4;
@@ -61,7 +62,7 @@ impl Server {
         let now = Instant::now();
         let mut reader = Reader::new(&self.limits, Arc::clone(&self.header_permits), now);
         let mut connection = Connection::new(&self.limits, accept, now);
-        let (mut shutdown, mut timer) = (pin!(shutdown), pin!(None));
+        let (mut shutdown, mut timer) = (pin!(shutdown), Timer::default());
         let ended = match reader.feed(received, |frame| connection.handle(frame, now)) {
             Err(error) => Err(connection.fail(error)),
             Ok(()) => {
@@ -71,7 +72,7 @@ impl Server {
                     {
                         connection.shutdown.begin(&mut connection.output);
                     }
-                    connection.poll_turn(socket, &mut reader, timer.as_mut(), context)
+                    connection.poll_turn(socket, &mut reader, &mut timer, context)
                 })
                 .await
             }
@@ -120,7 +121,7 @@ where
         &mut self,
         socket: &mut (impl AsyncRead + AsyncWrite + Unpin),
         reader: &mut Reader,
-        timer: Pin<&mut Option<Sleep>>,
+        timer: &mut Timer,
         context: &mut Context<'_>,
     ) -> Poll<io::Result<()>> {
         let now = Instant::now();
@@ -144,7 +145,7 @@ where
         if let Poll::Ready(Err(error)) = sent {
             return Poll::Ready(Err(error));
         }
-        if deadline.is_some_and(|deadline| poll_timer(timer, deadline, context).is_ready())
+        if deadline.is_some_and(|deadline| timer.has_passed(deadline, context))
             || (!may_read && self.may_read())
             || self.streams.has_work(&self.output)
             || self.streams.signals.poll_signal(context).is_ready()
@@ -277,17 +278,4 @@ where
 /// Gives the task another turn. Unlike a plain wake-up, the runtime first looks for ready sockets.
 fn continue_after_others(context: &mut Context<'_>) {
     let _ = pin!(yield_now()).poll(context);
-}
-
-/// Wakes the task no later than `deadline`. Most turns postpone it, which leaves the timer alone.
-fn poll_timer(
-    mut timer: Pin<&mut Option<Sleep>>,
-    deadline: Instant,
-    context: &mut Context<'_>,
-) -> Poll<()> {
-    let running = timer.as_ref().as_pin_ref().filter(|sleep| !sleep.is_elapsed());
-    if running.is_none_or(|sleep| deadline < sleep.deadline()) {
-        timer.set(Some(sleep_until(deadline)));
-    }
-    timer.as_pin_mut().map_or(Poll::Pending, |sleep| sleep.poll(context))
 }

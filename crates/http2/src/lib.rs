@@ -30,11 +30,13 @@ mod shutdown;
 mod signals;
 mod stream;
 mod streams;
+mod timer;
 
 pub use connection::Server;
 pub use head::{expects_continue, percent_encode_target};
 pub use incoming::{Incoming, StreamReset};
-pub use limits::{KeepAlive, Limits};
+pub use limits::{KeepAlive, Limits, UNFINISHED_HEADERS_MAX};
 pub use pings::BDP_PING;
 pub use send_buffer::SendBuffer;
 pub use stream::{Head, Part, Responder};
+pub use timer::Timer;

@@ -2,6 +2,9 @@
 
 use std::time::Duration;
 
+/// [`Limits::unfinished_headers_max`] for a port that accepts very many connections.
+pub const UNFINISHED_HEADERS_MAX: usize = 64;
+
 /// What a client can make the server hold, and for how long. `None` means no limit.
 #[derive(Clone, Debug)]
 pub struct Limits {

@@ -3,7 +3,7 @@
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
-use decube_http2::{Head, KeepAlive, Limits, Part, Responder, Server};
+use decube_http2::{Head, KeepAlive, Limits, Part, Responder, Server, UNFINISHED_HEADERS_MAX};
 use http::header::CONTENT_LENGTH;
 use http_body::{Body, Frame};
 
@@ -14,9 +14,6 @@ use crate::router::ResponseFuture;
 /// Flow-control windows of a call and of a connection.
 const STREAM_WINDOW_BYTES: u32 = 256 << 10;
 const CONNECTION_WINDOW_BYTES: u32 = 1 << 20;
-
-/// Connections of one worker that may be inside headers of several frames.
-const UNFINISHED_HEADERS_MAX: usize = 64;
 
 pub(super) fn new_server(options: &ServeOptions) -> Server {
     Server::new(Limits {
