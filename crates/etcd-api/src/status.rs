@@ -155,7 +155,7 @@ pub(crate) fn objects() -> Status {
     Status::permission_denied(
         "etcdserver: permission denied: the store has objects of the Kubernetes API, so keys below \
          /decube/kubernetes/ and writes below /decube/pods/ need an administrator's certificate \
-         (O=system:masters); use kubectl",
+         (O=system:masters); use kubectl, or `decube snapshots` for backups",
     )
 }
 
