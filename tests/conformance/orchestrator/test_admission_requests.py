@@ -228,3 +228,29 @@ async def test_an_autoscaler_is_converted_to_the_version_of_the_rule(servers: Se
     servers.assert_reviews_alike("oldObject", "spec")
     expected, found = await servers.send("GET", path.format("v2"))
     assert found.item["spec"] == expected.item["spec"]
+
+
+@pytest.mark.parametrize(
+    "spec",
+    [
+        {
+            "paramKind": {"apiVersion": "a.b/v1", "kind": "No"},
+            "validations": [{"expression": "true"}],
+        },
+        {"auditAnnotations": [{"key": "a", "valueExpression": "string(object.missing)"}]},
+    ],
+)
+async def test_a_broken_policy_denies_whatever_its_binding_says(
+    hooked_server: RealApiServer, servers: Servers, spec: Object
+) -> None:
+    """These requests were accepted despite `failurePolicy: Fail`."""
+    metadata = new_metadata()
+    rule = {**RULES[0], "resources": ["secrets"], "resourceNames": [metadata["name"]]}
+    policy = {**spec, "matchConstraints": {"resourceRules": [rule]}}
+    binding = {"policyName": metadata["name"], "validationActions": ["Warn"]}
+    for ending, sent in (("ies", policy), ("ybindings", binding)):
+        path = f"{ADMISSION}/validatingadmissionpolic{ending}"
+        await servers.send("POST", path, {"metadata": metadata, "spec": sent})
+    request = Request("POST", f"{CORE}/secrets?dryRun=All", {"metadata": metadata})
+    wait_until(lambda: hooked_server.send(request).status == 422, "the real server has the policy")
+    await servers.send(*request)

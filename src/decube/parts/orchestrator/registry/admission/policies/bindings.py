@@ -146,7 +146,7 @@ async def collect_policy_params(
     Returns `[None]` for a policy without parameters. Raises `PolicyBindingMisconfigured`.
     """
     param_kind, reference = policy["spec"].get("paramKind"), binding["spec"].get("paramRef")
-    if param_kind is None or reference is None:
+    if param_kind is None:
         return [None]
     kind = listers.find_kind(param_kind["apiVersion"], param_kind["kind"])
     if kind is None:
@@ -154,6 +154,8 @@ async def collect_policy_params(
         raise PolicyBindingMisconfigured(
             f"failed to find resource referenced by paramKind: '{gvk}'"
         )
+    if reference is None:
+        return [None]
     namespace = reference.get("namespace") or ""
     if namespace and not kind.is_namespaced:
         message = "paramRef.namespace must not be provided for a cluster-scoped `paramKind`"

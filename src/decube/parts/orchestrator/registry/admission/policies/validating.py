@@ -44,7 +44,7 @@ class _PolicyViolation(NamedTuple):
     message: str
     reason: Reason = "Invalid"
     always_denies: bool = False
-    """As in `addConfigError`, the error of a binding ignores its `validationActions`."""
+    """The error of a binding or of an audit annotation ignores `validationActions`."""
 
 
 class ValidatingPolicyDispatcher:
@@ -79,10 +79,7 @@ class ValidatingPolicyDispatcher:
         try:
             params = await collect_policy_params(policy.source, binding, attributes, self._listers)
         except PolicyBindingMisconfigured as error:
-            errors = _evaluation_errors_to_violations(
-                policy, [f"failed to configure binding: {error}"]
-            )
-            return [violation._replace(always_denies=True) for violation in errors]
+            return _errors_to_denials(policy, [f"failed to configure binding: {error}"])
         converted = await convert_attributes_to_version(attributes, kind, self._listers)
         namespace = None
         if attributes.kind.is_namespaced:
@@ -125,7 +122,7 @@ async def _evaluate_policy(policy: _Policy, inputs: dict[str, Any]) -> list[_Pol
             message = messages.get(rule.get("messageExpression") or "")
             violations.append(_build_policy_violation(rule, message.value if message else ""))
     errors = await _evaluate_and_log_audit_annotations(policy, inputs)
-    return list(dict.fromkeys([*violations, *_evaluation_errors_to_violations(policy, errors)]))
+    return list(dict.fromkeys([*violations, *_errors_to_denials(policy, errors)]))
 
 
 async def _evaluate_and_log_audit_annotations(policy: _Policy, inputs: dict[str, Any]) -> list[str]:
@@ -145,6 +142,11 @@ def _evaluation_errors_to_violations(policy: _Policy, errors: list[str]) -> list
     return [
         _PolicyViolation(error) for error in errors if error and policy.should_fail_on_error(error)
     ]
+
+
+def _errors_to_denials(policy: _Policy, errors: list[str]) -> list[_PolicyViolation]:
+    violations = _evaluation_errors_to_violations(policy, errors)
+    return [violation._replace(always_denies=True) for violation in violations]
 
 
 def _build_policy_violation(rule: Validation, message: str) -> _PolicyViolation:
