@@ -16,6 +16,7 @@ from decube.parts.orchestrator.model.errors import bad_request, invalid
 from decube.parts.orchestrator.model.field_errors import FieldErrorList
 from decube.parts.orchestrator.registry.cpu_cost import estimate_validation_cpu_cost
 from decube.parts.orchestrator.registry.decoding import decode_request_object
+from decube.parts.orchestrator.validation.metadata import validate_selector_requirement
 
 if TYPE_CHECKING:
     from decube.access.control import AlwaysOnGuard
@@ -128,6 +129,8 @@ def _access_review_attributes(target: ResourceRequest, spec: dict[str, Any]) -> 
             "exactly one of nonResourceAttributes or resourceAttributes must be specified",
         )
         raise invalid(target.kind, "", errors)
+    if errors := _validate_selectors(attributes):
+        raise invalid(target.kind, "", errors)
     suffix = f"/{attributes['subresource']}" if attributes.get("subresource") else ""
     permission = Permission(
         cast("Verb", attributes.get("verb", "*")),
@@ -135,6 +138,36 @@ def _access_review_attributes(target: ResourceRequest, spec: dict[str, Any]) -> 
         attributes.get("group", ""),
     )
     return Attributes(permission, attributes.get("namespace", ""), attributes.get("name", ""))
+
+
+def _validate_selectors(attributes: Object) -> FieldErrorList:
+    """Validate the selectors of an access review. They do not affect its result."""
+    errors = FieldErrorList()
+    for name in sorted(attributes.keys() & {"fieldSelector", "labelSelector"}):
+        path = f"spec.resourceAttributes.{name}"
+        raw, requirements = (
+            attributes[name].get("rawSelector"),
+            attributes[name].get("requirements", ()),
+        )
+        if raw and requirements:
+            errors.invalid(
+                f"{path}.rawSelector", raw, "may not specified at the same time as requirements"
+            )
+        if not raw and not requirements:
+            detail = f"when {path} is specified, requirements or rawSelector is required"
+            errors.required(f"{path}.requirements", detail)
+        for index, requirement in enumerate(requirements):
+            entry, found = f"{path}.requirements[{index}]", FieldErrorList()
+            is_field = name == "fieldSelector"
+            if is_field and not requirement.get("key"):
+                errors.required(f"{entry}.key", "must be specified")
+            validate_selector_requirement(requirement, entry, found, allow_any_value=is_field)
+            # A newer client may know more operators, and the key of a field is not a label's.
+            ignored = (".operator", ".key") if is_field else ".operator"
+            for error in found:
+                if not error.field.endswith(ignored):
+                    errors.append(error)
+    return errors
 
 
 def _validate_local_subject_access_review(target: ResourceRequest, spec: dict[str, Any]) -> None:
