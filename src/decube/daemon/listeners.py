@@ -33,6 +33,7 @@ from decube.kit.net.ip_families import socket_family_of
 from decube.kit.net.unix_sockets import OWNER_SOCKET
 from decube.kit.version import product_version
 from decube.model.reserved_keys import OWNER_TOKEN_FILE
+from decube.serving.listening import resolve_address
 
 if TYPE_CHECKING:
     from decube.config.listeners import ConfiguredAddress, ListenerName
@@ -285,7 +286,7 @@ async def resolve_free_address(address: Address) -> Address:
     """
     resolved = address
     if not address.is_ip:
-        resolved = await asyncio.get_running_loop().run_in_executor(None, _resolve_address, address)
+        resolved = await asyncio.get_running_loop().run_in_executor(None, resolve_address, address)
     _probe_bind(resolved)
     return resolved
 
@@ -294,7 +295,7 @@ def check_listeners(settings: Settings) -> None:
     """Verify that every configured address can be bound. Raises `StartFailure`."""
     for name, configured in configured_addresses(settings).items():
         with translate_listen_errors(name, configured):
-            _probe_bind(_resolve_address(configured.address))
+            _probe_bind(resolve_address(configured.address))
 
 
 @contextlib.contextmanager
@@ -336,22 +337,6 @@ def _listen_error(
         usual = Address(address.host, default.port)
         hint = f"ports below {_PRIVILEGED} need a permission: set {key} to {usual}, for example"
     return StartFailure(f"{prefix}: {reason}", ExitCode.CANNOT_LISTEN, hint=hint)
-
-
-def _resolve_address(address: Address) -> Address:
-    """Return an address with its host as an IP address. Raises `OSError`."""
-    if address.is_ip:
-        return address
-    try:
-        entries = socket.getaddrinfo(
-            address.host, address.port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
-        )
-    except UnicodeError as error:
-        # The name cannot be encoded for DNS.
-        raise socket.gaierror(socket.EAI_NONAME, f"{address.host} is not a host name") from error
-    # `localhost` often has both, and clients try IPv4 everywhere.
-    entries.sort(key=lambda entry: entry[0] is not socket.AF_INET)
-    return Address(str(entries[0][4][0]), address.port)
 
 
 def _probe_bind(resolved: Address) -> None:

@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 import socket
-from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:
-    from decube.kit.net.addresses import Address
+from decube.kit.net.addresses import Address
+from decube.kit.net.ip_families import socket_family_of
 
 BACKLOG = 2048
 
@@ -17,26 +16,38 @@ def listen_on(address: Address) -> socket.socket:
     Raises `OSError` with the address, or `gaierror` if its name cannot be resolved.
     """
     try:
-        family = socket.getaddrinfo(
-            address.host, address.port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
-        )[0][0]
+        resolved = resolve_address(address)
+        family = socket_family_of(resolved.host)
         listener = socket.socket(family, socket.SOCK_STREAM)
-    except UnicodeError as error:
-        # The name has invalid characters or lengths, so no DNS query was sent.
-        raise socket.gaierror(socket.EAI_NONAME, f"{address.host} is not a host name") from error
     except OSError as error:
         raise _error_with_address(error, address) from error
     try:
         listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         if family == socket.AF_INET6:  # `[::]` includes IPv4, whatever `net.ipv6.bindv6only` says.
             listener.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)
-        listener.bind((address.host, address.port))
+        listener.bind((resolved.host, resolved.port))
         listener.listen(BACKLOG)
     except OSError as error:
         listener.close()
         raise _error_with_address(error, address) from error
     listener.setblocking(False)  # noqa: FBT003 - its only parameter
     return listener
+
+
+def resolve_address(address: Address) -> Address:
+    """Return an address with its host as an IP address. Raises `OSError`."""
+    if address.is_ip:
+        return address
+    try:
+        entries = socket.getaddrinfo(
+            address.host, address.port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
+        )
+    except UnicodeError as error:
+        # The name cannot be encoded for DNS.
+        raise socket.gaierror(socket.EAI_NONAME, f"{address.host} is not a host name") from error
+    # `localhost` often has both, and clients try IPv4 everywhere.
+    entries.sort(key=lambda entry: entry[0] is not socket.AF_INET)
+    return Address(str(entries[0][4][0]), address.port)
 
 
 def _error_with_address(error: OSError, address: Address) -> OSError:
