@@ -4,7 +4,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
-from decube.parts.orchestrator.apiserver.handlers.writes import patcher_for_content_type
+from decube.parts.orchestrator.apiserver.handlers.writes import (
+    check_uid_precondition,
+    patcher_for_content_type,
+)
 from decube.parts.orchestrator.apiserver.http.content import (
     APPLY_PATCH,
     decode_body,
@@ -85,6 +88,7 @@ class ScaleHandler:
             replicas = _parse_scale_replicas(target, scale)
             scale = decode_request_object(scale_kind, scale, options)
             ensure_name_and_namespace_match_url(scale_kind, scale, *target.key)
+            check_uid_precondition(target, scale["metadata"], obj["metadata"])
             version = scale["metadata"].get("resourceVersion", "")
             metadata = {**obj["metadata"], "resourceVersion": version}
             return with_replicas({**obj, "metadata": metadata}, replicas, custom)

@@ -220,12 +220,17 @@ async def _decode_object(request: ApiRequest, options: WriteOptions) -> Object:
     return body.as_json_object()
 
 
+def check_uid_precondition(target: ResourceRequest, sent: Object, stored: Object) -> None:
+    """Raise a 409 `StatusError` if the sent metadata has the `uid` of another object."""
+    if sent.get("uid") not in (None, "", stored["uid"]):
+        reason = f"UID in precondition: {sent['uid']}, UID in object meta: {stored['uid']}"
+        raise conflict(target.kind, target.name, f"Precondition failed: {reason}")
+
+
 def _check_update_preconditions(target: ResourceRequest, sent: Object, stored: Object) -> None:
     """Check the `uid` and `resourceVersion` in the metadata of a PUT. Raises `StatusError`."""
     kind = target.kind
-    if sent.get("uid") not in (None, "", stored["uid"]):
-        reason = f"UID in precondition: {sent['uid']}, UID in object meta: {stored['uid']}"
-        raise conflict(kind, target.name, f"Precondition failed: {reason}")
+    check_uid_precondition(target, sent, stored)
     # Agents renew their Leases without a version.
     is_exempt = kind is LEASES and target.namespace == NODE_LEASE_NAMESPACE
     if not (sent.get("resourceVersion") or is_exempt) and (
