@@ -104,6 +104,17 @@ def test_a_run_is_queued_read_cancelled_and_repeated(api: Api) -> None:
     assert rejected.value.code() is grpc.StatusCode.UNAUTHENTICATED
 
 
+def test_a_stopping_server_responds_to_a_wait_for_a_run(node: NodeProcess, api: Api) -> None:
+    """It waited for the call until its shutdown timeout, and then cut it off."""
+    run = api.call("CreateRun", pb.CreateRunRequest(job="hello", arguments={"name": "Ann"})).run
+    request = pb.GetRunRequest(id=run.id, wait_seconds=60)
+    waiting = api.calls.GetRun.future(request, metadata=api.metadata, timeout=30)
+    # Calls on one connection arrive in their order.
+    api.call("GetRun", pb.GetRunRequest(id=run.id))
+    assert node.stop() == 0
+    assert waiting.result().run.state == "PENDING"
+
+
 def test_a_log_is_followed_until_its_end(api: Api) -> None:
     run = api.start()
     (executor,) = api.call("ListExecutors", pb.ListExecutorsRequest()).executors

@@ -59,6 +59,7 @@ from decube.serving.part import GrpcCall, Part, Task
 from decube.serving.problem_source import ProblemSource
 from decube.serving.rest.cors import Cors
 from decube.serving.rest.routing import RestRoutes, RestStreams
+from decube.serving.rest.streams import Drain
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -157,6 +158,7 @@ class JobsPart(Part):
             rotate_keys=KeyRotation(store, secrets, unreadable).run,
         )
         self.cors = Cors(settings.api.rest.cors_origins, settings.api.rest.cors_headers)
+        self._grpc_drain = Drain()
         self._needs = needs
         self._clock = clock
         self._storage = storage
@@ -198,7 +200,8 @@ class JobsPart(Part):
         from decube.parts.jobs.api.grpc import job_service_calls  # noqa: PLC0415
         from decube.parts.jobs.compat.octavius.grpc import octavius_calls  # noqa: PLC0415
 
-        return job_service_calls(self.services) | octavius_calls(self.services, self._registrations)
+        calls = job_service_calls(self.services, self._grpc_drain)
+        return calls | octavius_calls(self.services, self._registrations)
 
     def background_tasks(self) -> tuple[Task, ...]:
         """Return the background tasks. From "lost-executors" on, only the leader writes."""
@@ -231,7 +234,8 @@ class JobsPart(Part):
         return self.services.logs.writer.problem()
 
     async def close(self) -> None:
-        """Flush the buffered logs of runs."""
+        """End the RPCs that wait for a run, and flush the buffered logs of runs."""
+        self._grpc_drain.begin()
         await self.services.logs.writer.close()
 
     def _register_metrics(self, registry: CollectorRegistry) -> None:

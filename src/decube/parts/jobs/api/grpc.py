@@ -28,6 +28,7 @@ from decube.parts.jobs.types import UPLOAD_PREFIX
 from decube.parts.jobs.workflows.approvals import Decision
 from decube.pb.decube import jobs_pb2 as pb
 from decube.serving.part import GrpcCall
+from decube.serving.rest.streams import interruptible
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Sequence
@@ -39,6 +40,7 @@ if TYPE_CHECKING:
     from decube.parts.jobs.schedules.types import Schedule
     from decube.parts.jobs.triggers.types import Trigger
     from decube.serving.part import Caller, CallWithCaller, Stream
+    from decube.serving.rest.streams import Drain
 
 _SERVICE: Final = "proto.DeCubeJobService"
 _COUNT_MAX: Final = 1 << 53
@@ -49,13 +51,13 @@ S = TypeVar("S", bound=msgspec.Struct)
 _BYTES_PER_UNIT = 100
 
 
-def job_service_calls(services: JobServices) -> dict[str, GrpcCall]:
+def job_service_calls(services: JobServices, drain: Drain) -> dict[str, GrpcCall]:
     """Return the RPCs of `DeCubeJobService` by method name, each with its permission."""
 
     def call(run: CallWithCaller | Stream, verb: Verb, resource: str, name: str = "") -> GrpcCall:
         return GrpcCall(run=run, permission=Permission(verb, resource), name=name, gets_caller=True)
 
-    runs, schedules = RunRpcHandlers(services), ScheduleRpcHandlers(services)
+    runs, schedules = RunRpcHandlers(services, drain), ScheduleRpcHandlers(services)
     files = FileRpcHandlers(services)
     triggers = TriggerRpcHandlers(services)
     calls = {
@@ -95,8 +97,9 @@ def job_service_calls(services: JobServices) -> dict[str, GrpcCall]:
 class RunRpcHandlers:
     """The gRPC handlers for runs, logs and executors."""
 
-    def __init__(self, services: JobServices) -> None:
+    def __init__(self, services: JobServices, drain: Drain) -> None:
         self._services = services
+        self._drain = drain
         self._user_of = services.access.caller_of
         self._runs = services.runs
 
@@ -107,13 +110,14 @@ class RunRpcHandlers:
         return self._to_response(await self._runs.queue(user, creation.request()))
 
     async def get_run(self, request: pb.GetRunRequest, caller: Caller) -> pb.RunResponse:
-        """Read a run, optionally waiting up to `wait_seconds` for it to finish."""
+        """Read a run, after up to `wait_seconds` until it has finished or the server stops."""
         self._user_of(caller)
         if not 0 <= request.wait_seconds <= WAIT_S_MAX:
             raise Invalid(f"wait_seconds is not between 0 and {WAIT_S_MAX}", field="wait_seconds")
         if request.wait_seconds:
             dispatcher = self._services.dispatcher
-            await dispatcher.wait_until_finished(request.id, request.wait_seconds)
+            with interruptible() as end, self._drain.calls(end):
+                await dispatcher.wait_until_finished(request.id, request.wait_seconds)
             await caller.recheck()
         return self._to_response(await self._runs.get(request.id))
 
