@@ -52,6 +52,7 @@ def test_a_schedule_can_be_created_paused_started_and_removed(cli: Cli, job: str
     assert f": {run_id} PENDING\n" in described
     assert "backup to=nas\n" in described
     assert "hidden" not in described
+    assert ["catch-up", "1h"] in map(str.split, described.splitlines())
     assert schedule(cli, "resume", "nightly", "-o", "name") == "schedule/nightly\n"
     assert schedule(cli, "remove", "nightly") == "schedule/nightly deleted\n"
     schedule(cli, "describe", "nightly", code=3)

@@ -15,6 +15,7 @@ from decube.cli.terminal.output import OutputFormat, print_line, print_object
 from decube.cli.terminal.table import Columns, print_table
 from decube.client.rest import RestClient
 from decube.client.routes import SCHEDULES
+from decube.kit.durations import Duration
 from decube.kit.errors import Denied, NotFound
 
 app = App(name="schedule", help="Run jobs at certain times.")
@@ -147,6 +148,7 @@ def describe(schedule: str, /, *, server: Server = Server(), output: Output = "t
         ),
         ("when", _format_cron_or_time(details)),
         ("overlap", details["overlap"]),
+        ("catch-up", Duration.of_seconds(details["catch_up_seconds"]).short),
         ("user", details["user"]),
         *([("paused", "yes")] if details["paused"] else []),
         *(("next", time) for time in details["next"]),
