@@ -67,6 +67,15 @@ def test_parts_of_a_log_are_printed(decube: Cli, executor: Executor) -> None:
     assert decube("jobs", "logs", "hello").returncode == 2
 
 
+async def test_a_wrong_attempt_is_explained(decube: Cli, executor: Executor) -> None:
+    """A missing attempt pointed to the logs of pods, and -1 was "not a number"."""
+    await store_run(executor.node, state="SUCCEEDED", finished_at="2026-01-31T12:00:00Z")
+    done = decube("jobs", "logs", ID, "--attempt", "5")
+    assert done.stderr == f"decube: run {ID} ended with attempt 1: it has no attempt 5\n"
+    assert done.returncode == 3
+    assert "must be between 0 and" in decube("jobs", "logs", ID, "--attempt", "-1").stderr
+
+
 async def test_following_continues_after_a_restart_of_the_server(
     decube: Cli, executor: Executor
 ) -> None:

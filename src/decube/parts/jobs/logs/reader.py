@@ -73,7 +73,8 @@ class RunLogReader:
         run = await self._runs.state(run_id)
         latest = max(1, run.attempt)
         if run.is_over and attempt > latest:
-            raise NotFound(f"run {run_id} ended with attempt {latest}: it has no attempt {attempt}")
+            message = f"run {run_id} ended with attempt {latest}: it has no attempt {attempt}"
+            raise NotFound(message, field="attempt")
         log = LogId(int(run_id), attempt or latest)
         if run.server not in ("", self._server) and run.attempt == log.attempt:
             # If the executor switched to this server, `run.server` changes with its next report.

@@ -51,7 +51,7 @@ _EVENT_ID: Final = re.compile(rb"([0-9]{1,7}):([0-9]{1,16})")
 
 
 def _parse_integer(name: str, value: str, *, minimum: int = 0, maximum: int = OFFSET_MAX) -> int:
-    if not (value.isascii() and value.isdigit() and len(value) < _DIGITS_MAX):
+    if not (value.isascii() and value.removeprefix("-").isdigit() and len(value) < _DIGITS_MAX):
         raise Invalid(f"{name} {quoted(value)} is not a number", field=name)
     _validate_range(name, int(value), minimum, maximum)
     return int(value)
