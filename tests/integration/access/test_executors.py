@@ -133,9 +133,26 @@ def test_init_names_the_executors_that_need_tokens(
     try:
         wait_until(lambda: client.call("GET", "/api/v1/executors")["count"], "it is connected")
         done = decube("access", "init", "--yes")
-        assert f"executors without their own token lose their jobs: {executor.name}" in done.stderr
+        assert f"these executors need a token to keep their jobs: {executor.name}" in done.stderr
         client.token = done.stdout.strip()
         client.call("POST", "/api/v1/jobs", body={"name": "hello", "command": ["true"]})
         assert finished(client, "hello")["state"] == "SUCCEEDED", "with its token, it continues"
     finally:
         executor.close()
+
+
+def test_init_says_that_the_owners_executors_use_the_login(
+    node: NodeProcess, decube: Cli, tmp_path: Path
+) -> None:
+    """It warned that they lose their jobs."""
+    node.ensure_started()
+    client = with_local_token(RestClient(node.rest_address, timeout_s=30))
+    executor = ExecutorProcess(tmp_path / "executor", node.rest_address)
+    executor.start(environment=dict(decube.environment))
+    with closing(executor):
+        wait_until(lambda: client.call("GET", "/api/v1/executors")["count"], "it is connected")
+        done = decube("access", "init", "--yes")
+        client.token = done.stdout.strip()
+        client.call("POST", "/api/v1/jobs", body={"name": "hello", "command": ["true"]})
+        assert finished(client, "hello")["state"] == "SUCCEEDED"
+        assert f"on this computer for {client.address} will use your login" in done.stderr

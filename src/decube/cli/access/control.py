@@ -208,14 +208,13 @@ def _warn_about_existing_access(client: RestClient) -> None:
 
 
 def _warn_about_connected_executors(client: RestClient) -> None:
-    """Warn about connected executors, which lose their jobs without a token."""
+    """Warn about connected executors. The server cannot tell which of them will find a token."""
     names = _executor_names(client)
     if names:
         report(
-            "connected executors without their own token lose their jobs: "
-            f"{_abbreviate_names(names)}",
-            "create each token first with `decube access tokens create --executor NAME`, and start "
-            "the executor again with it",
+            f"these executors need a token to keep their jobs: {_abbreviate_names(names)}",
+            f"those that you started on this computer for {client.address} will use your login. "
+            "Start the others again with a token of `decube access tokens create --executor NAME`",
         )
 
 
