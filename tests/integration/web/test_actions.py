@@ -332,6 +332,36 @@ def test_a_user_sees_only_the_actions_that_a_role_allows(
         assert buttons.all_inner_texts() == ["Scale…"]
 
 
+def test_a_viewer_has_no_buttons_that_change_schedules_and_snapshots(
+    server: Orchestrator, chromium: Browser, page: Page
+) -> None:
+    """Pause, Create and Restore were offered, and then denied."""
+    job = server.directory / "job.json"
+    job.write_text(json.dumps({"name": "report", "command": ["true"]}))
+    decube(server, "jobs", "create", "-f", str(job))
+    for name in ("daily", "mine"):
+        decube(server, "jobs", "schedule", "create", name, "report", "--cron", "0 3 * * *")
+    decube(server, "snapshots", "create", "first")
+    rule = {"apiGroups": ["decube"], "resources": ["schedules"], "verbs": ["update"]}
+    role = {"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "ClusterRole"}
+    named = {"metadata": {"name": "pause"}, "rules": [{**rule, "resourceNames": ["mine"]}]}
+    server.kubectl("create", "-f", "-", given=json.dumps(role | named))
+    for name in ("view", "pause"):
+        decube(server, "access", "grant", name, "--user", "vic")
+    with signed_in(chromium, server, decube(server, "access", "tokens", "create", "vic")) as viewer:
+        go(viewer, "schedules")
+        press(viewer, "Pause")
+        see(viewer, "Resume")
+        assert viewer.get_by_role("button", name="Pause").count() == 0
+        go(viewer, "snapshots")
+        viewer.get_by_role("cell", name="first").wait_for()
+        for name in ("Create", "Restore…"):
+            assert viewer.get_by_role("button", name=name, exact=True).count() == 0
+    go(page, "snapshots")
+    for name in ("Create", "Verify", "Restore…"):
+        page.get_by_role("button", name=name, exact=True).wait_for()
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("kind", ["StatefulSet", "DaemonSet"])
 def test_controller_revisions_are_rolled_back(server: Orchestrator, page: Page, kind: str) -> None:

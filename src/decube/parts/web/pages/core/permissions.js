@@ -2,7 +2,7 @@
 // authorizes each request.
 import { call } from "./api.js";
 import { useEffect, useState } from "./html.js";
-import { onSession } from "./session.js";
+import { onSession, token } from "./session.js";
 
 const REVIEWS = "kubernetes/apis/authorization.k8s.io/v1/selfsubjectaccessreviews";
 const OWN_GROUP = "decube";
@@ -69,6 +69,16 @@ export function useAllowed(...accesses) {
  */
 export function useAllowedOwn(verb, resource, name) {
   return useAllowed({ verb, group: OWN_GROUP, resource, name });
+}
+
+/**
+ * Show actions on one of DeCube's own resources only with permission. Without a session, access
+ * control is off and no role applies.
+ * @param {{verb: string, resource: string, name?: string, children?: any}} props
+ */
+export function IfAllowed({ verb, resource, name, children }) {
+  const accesses = token() ? [{ verb, group: OWN_GROUP, resource, name }] : [];
+  return useAllowed(...accesses) ? children : null;
 }
 
 /** @param {Access} access @returns {Promise<{allowed: boolean}>} */

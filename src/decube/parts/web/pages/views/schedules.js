@@ -2,7 +2,7 @@
 import { call } from "../core/api.js";
 import { html, useState } from "../core/html.js";
 import { list } from "../core/lists.js";
-import { useAllowedOwn } from "../core/permissions.js";
+import { IfAllowed, useAllowedOwn } from "../core/permissions.js";
 import { to } from "../core/router.js";
 import { useSource } from "../core/source.js";
 import { Heading, Problem, Waiting } from "../show/basics.js";
@@ -50,8 +50,9 @@ export function Schedules() {
       width: 18,
       cell: (schedule) => html`
       ${mayRun && html`<button onClick=${() => void act(schedule.name, "trigger")}>Run now</button>`}
-      <button onClick=${() => void act(schedule.name, schedule.paused ? "resume" : "pause")}>
-        ${schedule.paused ? "Resume" : "Pause"}</button>`,
+      <${IfAllowed} verb="update" resource="schedules" name=${schedule.name}>
+        <button onClick=${() => void act(schedule.name, schedule.paused ? "resume" : "pause")}>
+          ${schedule.paused ? "Resume" : "Pause"}</button><//>`,
     },
   ];
   return html`<${Heading} title="Schedules" />

@@ -2,6 +2,7 @@
 import { call } from "../core/api.js";
 import { focused, html, useState } from "../core/html.js";
 import { list } from "../core/lists.js";
+import { IfAllowed } from "../core/permissions.js";
 import { server } from "../core/server.js";
 import { useSource } from "../core/source.js";
 import { count, Heading, Problem, sentence, size, Waiting } from "../show/basics.js";
@@ -118,12 +119,15 @@ export function Snapshots() {
       value: () => "",
       width: 20,
       cell: (snapshot) => html`
-      <button disabled=${isBusy} onClick=${() => void verify(snapshot)}>Verify</button>
-      <button disabled=${isBusy} class="danger" onClick=${() => setChosen(snapshot)}>Restore…</button>`,
+      <${IfAllowed} verb="get" resource="snapshots/verify">
+        <button disabled=${isBusy} onClick=${() => void verify(snapshot)}>Verify</button><//>
+      <${IfAllowed} verb="create" resource="snapshots/restore">
+        <button disabled=${isBusy} class="danger" onClick=${() => setChosen(snapshot)}>Restore…</button><//>`,
     },
   ];
-  return html`<${Heading} title="Snapshots"><${NewSnapshot} isBusy=${isBusy}
-      create=${(name) => act("Creating a snapshot", (show) => create(name, show))} /><//>
+  return html`<${Heading} title="Snapshots"><${IfAllowed} verb="create" resource="snapshots">
+      <${NewSnapshot} isBusy=${isBusy}
+        create=${(name) => act("Creating a snapshot", (show) => create(name, show))} /><//><//>
     ${activity && html`<${Progress} ...${activity} />`}
     ${result?.failure && html`<${Problem} failure=${result.failure} />`}
     ${result?.text && html`<${Outcome} ...${result} />`}
