@@ -362,6 +362,15 @@ def test_a_viewer_has_no_buttons_that_change_schedules_and_snapshots(
         page.get_by_role("button", name=name, exact=True).wait_for()
 
 
+def test_the_command_in_a_hint_is_shown_as_code(server: Orchestrator, chromium: Browser) -> None:
+    """It had the backticks of the terminal, which a shell executes if they are copied."""
+    with signed_in(chromium, server, decube(server, "access", "tokens", "create", "joe")) as page:
+        go(page, "runs")
+        see(page, "may not list runs")
+        commands = page.get_by_role("alert").locator("code").all_inner_texts()
+        assert commands == ["decube access grant view --user joe"]
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("kind", ["StatefulSet", "DaemonSet"])
 def test_controller_revisions_are_rolled_back(server: Orchestrator, page: Page, kind: str) -> None:

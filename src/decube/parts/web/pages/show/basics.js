@@ -60,11 +60,16 @@ export function sentence(text) {
   return text.charAt(0).toUpperCase() + text.slice(1);
 }
 
+/** Show the text between backticks as code. @param {string} text */
+export function withCommands(text) {
+  return text.split("`").map((part, index) => (index % 2 ? html`<code>${part}</code>` : part));
+}
+
 /** @param {{failure: import("../core/api.js").Failure}} props */
 export function Problem({ failure }) {
   return html`<div class="problem" role="alert">
     <p>${sentence(failure.message).replace(/\.$/, "")}.</p>
-    ${failure.hint && html`<p class="soft">${failure.hint}</p>`}
+    ${failure.hint && html`<p class="soft">${withCommands(failure.hint)}</p>`}
   </div>`;
 }
 

@@ -4,7 +4,13 @@ import { problems } from "../core/problems.js";
 import { to } from "../core/router.js";
 import { token } from "../core/session.js";
 import { useSource } from "../core/source.js";
-import { count, Problem as Failure, sentence, signInAddress } from "../show/basics.js";
+import {
+  count,
+  Problem as Failure,
+  sentence,
+  signInAddress,
+  withCommands,
+} from "../show/basics.js";
 import { Reason } from "../show/reason.js";
 import { visible } from "../show/text.js";
 import { Age } from "../show/time.js";
@@ -61,14 +67,7 @@ function Row({ problem }) {
     <${Reason} problem=${problem} />
     <span class="why">${sentence(visible(message))}
       ${since && html` <span class="soft">(<${Age} of=${since} /> ago)</span>`}
-      ${step && html`<small class="soft"><${Step} text=${step} /></small>`}</span></li>`;
-}
-
-/** A next step has its commands in backticks. @param {{text: string}} props */
-function Step({ text }) {
-  return sentence(visible(text))
-    .split("`")
-    .map((part, index) => (index % 2 ? html`<code>${part}</code>` : part));
+      ${step && html`<small class="soft">${withCommands(sentence(visible(step)))}</small>`}</span></li>`;
 }
 
 /** @param {Problem} problem */

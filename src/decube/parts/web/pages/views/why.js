@@ -3,6 +3,7 @@ import { call } from "../core/api.js";
 import { html, useEffect, useState } from "../core/html.js";
 import { pathOf } from "../core/kubernetes.js";
 import { to } from "../core/router.js";
+import { withCommands } from "../show/basics.js";
 import { useNow } from "../show/time.js";
 
 // A cause can change while the object does not.
@@ -38,9 +39,4 @@ function Cause({ cause: { kind, group, resource, namespace, name, reason, messag
   const subject =
     isFirst || reason === `${kind}NotFound` ? name : html`<a href=${href}>${name}</a>`;
   return html`<li>${isFirst ? "" : "because "}${kind} ${subject} ${message}</li>`;
-}
-
-/** Show the text between backticks as code. @param {string} text */
-function withCommands(text) {
-  return text.split("`").map((part, index) => (index % 2 ? html`<code>${part}</code>` : part));
 }
