@@ -371,6 +371,15 @@ def test_the_command_in_a_hint_is_shown_as_code(server: Orchestrator, chromium: 
         assert commands == ["decube access grant view --user joe"]
 
 
+def test_an_event_links_to_an_object_of_any_kind(server: Orchestrator, page: Page) -> None:
+    """Only seven kinds had a link; Jobs and claims had none."""
+    server.kubectl("create", "job", "once", "--image=app:1")
+    go(page, "kubernetes/core/events?namespace=default&q=job/once")
+    page.get_by_role("link", name="job/once").first.click()
+    page.get_by_role("heading", name="once", exact=True).wait_for()
+    server.kubectl("delete", "job", "once")
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("kind", ["StatefulSet", "DaemonSet"])
 def test_controller_revisions_are_rolled_back(server: Orchestrator, page: Page, kind: str) -> None:

@@ -1,5 +1,6 @@
 // The cells of kubectl's tables. Ages in them are relative to the time when the row was sent.
 import { html } from "../core/html.js";
+import { kinds } from "../core/kinds.js";
 import { to } from "../core/router.js";
 import { State } from "./basics.js";
 import { visible } from "./text.js";
@@ -72,11 +73,11 @@ function restarts(row, index) {
 
 /** The involved object of an event, such as "pod/web". @param {Row} row @param {number} index */
 function about(row, index) {
-  const [kind, name] = textOf(row, index).split("/");
-  const group = { deployment: "apps", replicaset: "apps", statefulset: "apps", daemonset: "apps" };
-  const isKnown = kind in group || ["pod", "node", "service"].includes(kind);
-  if (!name || !isKnown) return textOf(row, index);
-  const namespace = kind === "node" ? "-" : (row.metadata.namespace ?? "-");
-  const path = ["kubernetes", group[/** @type {"deployment"} */ (kind)] ?? "core", `${kind}s`];
-  return html`<a href=${to([...path, namespace, name])}>${textOf(row, index)}</a>`;
+  const text = textOf(row, index);
+  const [kindName, name] = text.split("/");
+  const kind = kinds.all.find((candidate) => candidate.kind.toLowerCase() === kindName);
+  if (!name || !kind) return text;
+  const namespace = (kind.isNamespaced && row.metadata.namespace) || "-";
+  const path = ["kubernetes", kind.group || "core", kind.resource, namespace, name];
+  return html`<a href=${to(path)}>${text}</a>`;
 }
