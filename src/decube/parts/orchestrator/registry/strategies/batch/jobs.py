@@ -66,7 +66,7 @@ _IMMUTABLE_FIELDS: Final = (
     "successPolicy",
 )
 # Mutable in the template of a suspended Job, so that a queue controller can choose its nodes.
-_SCHEDULING_FIELDS: Final = ("nodeSelector", "tolerations", "schedulingGates", "affinity")
+_SCHEDULING_FIELDS: Final = ("nodeSelector", "tolerations", "schedulingGates")
 
 
 class JobStrategy(Strategy[Job]):
@@ -257,7 +257,7 @@ def _old_template_with_allowed_changes(job: Job, old: Job) -> PodTemplateSpec:
     """Return a Job's old pod template with its mutable fields copied from the updated Job.
 
     Fields are mutable only while the Job is suspended and has no active pods: the template's
-    labels, annotations, scheduling fields and container resources.
+    labels, annotations, scheduling fields, node affinity and container resources.
     """
     template, old_template = job["spec"]["template"], old["spec"]["template"]
     status = old.get("status", {})
@@ -270,6 +270,9 @@ def _old_template_with_allowed_changes(job: Job, old: Job) -> PodTemplateSpec:
         copy_or_remove_field(allowed["metadata"], template["metadata"], name)
     for name in _SCHEDULING_FIELDS:
         copy_or_remove_field(allowed["spec"], template["spec"], name)
+    old_affinity, affinity = (side["spec"].get("affinity", {}) for side in (old_template, template))
+    if {**old_affinity, "nodeAffinity": {}} == {**affinity, "nodeAffinity": {}}:
+        copy_or_remove_field(allowed["spec"], template["spec"], "affinity")
     for field in CONTAINER_LISTS:
         containers = template["spec"].get(field) or ()
         pairs = zip(containers, allowed["spec"].get(field, ()), strict=False)
