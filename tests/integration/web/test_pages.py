@@ -145,7 +145,7 @@ def test_every_page_shows_its_content_and_is_accessible(page: Page) -> None:
         "Events": "SuccessfulCreate",
         "All kinds": "CronJob",
         "Jobs": "hello",
-        "Runs": "It has not run yet.",
+        "Runs": "There are no runs.",
         "Schedules": "Next days",
         "Executors": "process",
         "Keys": MARKUP,

@@ -32,3 +32,16 @@ def test_pods_of_the_tour_appear_without_kubernetes(tmp_path: Path) -> None:
             assert accessibility_problems(page) == []
             assert cli("pods", "delete", "other").returncode == 0
             page.get_by_text("There is no pod with this name.").wait_for()
+
+
+def test_empty_lists_name_the_command_that_fills_them(tmp_path: Path) -> None:
+    """Their sentences ended in "makes pod", "writes entry" and "grants lease"."""
+    with NodeProcess(tmp_path) as node, browser() as running:
+        node.ensure_started()
+        with visit(running, node.rest_address) as page:
+            page.get_by_text("Healthy").wait_for()
+            for view in ("Pods", "Keys", "Leases"):
+                page.get_by_role("navigation", name="Views").get_by_role("link", name=view).click()
+                note = page.locator("main code", has_text="decube").locator("..")
+                page.get_by_role("heading", name=view).wait_for()
+                assert note.inner_text().endswith("s one.")

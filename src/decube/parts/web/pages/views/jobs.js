@@ -164,7 +164,7 @@ export function RunTable({ job }) {
   ];
   return html`<${Waiting} source=${runs}>
     <${DataTable} name="runs" columns=${columns} rows=${runs.items} isCut=${runs.isCut} keyOf=${(run) => run.id}
-      linkOf=${(run) => to(["runs", run.id])} empty="It has not run yet." /><//>`;
+      linkOf=${(run) => to(["runs", run.id])} empty="There are no runs." /><//>`;
 }
 
 export function Runs() {

@@ -87,7 +87,7 @@ export function Keys({ query }) {
       html`
       <${DataTable} name="keys" columns=${COLUMNS} rows=${page.keys} tools=${tools}
         keyOf=${(entry) => entry.key} linkOf=${(entry) => to(["keys", entry.key])}
-        empty=${html`There is no such key. <code>decube kv put greeting hello</code> writes entry.`} />
+        empty=${html`There is no such key. <code>decube kv put greeting hello</code> writes one.`} />
       ${page.continue && html`<p><button onClick=${() => void load(page)}>More keys</button></p>`}`
     }`;
 }

@@ -33,6 +33,6 @@ export function Leases() {
     <${Waiting} source=${leases}>
       <${DataTable} name="leases" columns=${columns} rows=${leases.items} isCut=${leases.isCut} sort="Name"
         keyOf=${(lease) => lease.id}
-        empty=${html`Nobody holds a lease. <code>decube leases create</code> grants lease.`} />
+        empty=${html`Nobody holds a lease. <code>decube leases create</code> grants one.`} />
     <//>`;
 }

@@ -36,7 +36,7 @@ export function PlainPods() {
     <${Waiting} source=${source}>
       <${DataTable} name="plain-pods" columns=${COLUMNS} rows=${source.list}
         keyOf=${(pod) => pod.uid} linkOf=${placeOf}
-        empty=${html`There are no pods. <code>decube pods create web</code> makes pod.`} />
+        empty=${html`There are no pods. <code>decube pods create web</code> creates one.`} />
     <//>`;
 }
 
