@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from decube.store.types import Put, Txn
+from tests.support.network.http1 import connected
 
 if TYPE_CHECKING:
     from tests.support.api import RestApi
@@ -84,3 +85,24 @@ async def test_a_deleted_key_is_absent(api: RestApi) -> None:
     gone = [(await api.client.delete(KEY, params={"key": "k"})).json() for _ in range(2)]
     assert gone == [{"deleted": True}, {"deleted": False}]
     assert (await api.client.get(KEY, params={"key": "k"})).status_code == 404
+
+
+async def test_spaces_around_a_key_belong_to_it(api: RestApi) -> None:
+    """They were stripped like those of other parameters, so a DELETE hit the neighbour."""
+    await put(api, b" lead", b"a", b"a ", b"a b")
+    assert await listed(api, prefix="a ") == ["a ", "a b"]
+    assert await listed(api, **{"continue": "a "}) == ["a b"]
+    assert (await api.client.get(KEY, params={"key": " lead"})).status_code == 200
+    await api.client.delete(KEY, params={"key": "a "})
+    assert await listed(api) == [" lead", "a", "a b"]
+
+
+async def test_a_query_is_utf8_with_or_without_percent_encoding(api: RestApi) -> None:
+    """Curl sends `ü` as it is, which was read as Latin-1, and `%FF` became U+FFFD."""
+    await put(api, "grüße".encode(), "\ufffd".encode())
+    async with connected(api) as client:
+        await client.send(f"DELETE {KEY}?key=grüße HTTP/1.1\r\nHost: localhost\r\n\r\n".encode())
+        assert (await client.response())[0] == 200
+    rejected = await api.client.delete(f"{KEY}?key=%FF")
+    assert (rejected.status_code, await listed(api)) == (400, ["\ufffd"])
+    assert "UTF-8" in rejected.json()["error"]["message"]

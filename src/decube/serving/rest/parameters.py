@@ -5,7 +5,8 @@ A handler declares a parameter in its signature, with `Annotated`:
     holder: Annotated[str, Query("Only leases of this holder.")] = ""
 
 The type is `str`, `int` (not negative) or `bool`; add `| None` to detect an absent parameter. An
-unknown or repeated query parameter is rejected. Spaces around a value are ignored.
+unknown or repeated query parameter is rejected. Spaces around a value are ignored, unless the
+parameter `keeps_spaces`.
 """
 
 from __future__ import annotations
@@ -51,6 +52,7 @@ class Parameter:
     maximum: int | None = None
     required: bool = False
     example: str = ""
+    keeps_spaces: bool = False
     parse: Callable[[str, str], object] | None = None
 
 
@@ -93,8 +95,13 @@ def read_query(scope: Scope, allowed: Collection[str]) -> Mapping[str, str]:
         return _NO_PARAMETERS
     try:
         pairs = parse_qsl(
-            query_string.decode("latin-1"), keep_blank_values=True, max_num_fields=_PARAMETERS_MAX
+            query_string.decode(),
+            keep_blank_values=True,
+            errors="strict",
+            max_num_fields=_PARAMETERS_MAX,
         )
+    except UnicodeDecodeError as error:
+        raise Invalid("the query string is not UTF-8") from error
     except ValueError as error:
         raise Invalid(f"more than {_PARAMETERS_MAX} query parameters") from error
     parameters: dict[str, str] = {}
@@ -104,7 +111,7 @@ def read_query(scope: Scope, allowed: Collection[str]) -> Mapping[str, str]:
             raise Invalid(f"unknown query parameter {quoted(name)}: {hint}", field=name)
         if name in parameters:
             raise Invalid(f"query parameter {name} is given twice", field=name)
-        parameters[name] = value.strip()
+        parameters[name] = value
     return parameters
 
 

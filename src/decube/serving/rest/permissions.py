@@ -76,7 +76,7 @@ async def attributes_of(required: RoutePermission, request: Request) -> Attribut
     query: dict[str, list[str]] = {}
     query_string = request.scope["query_string"]
     if query_string and (required.can_watch or required.namespace == "query"):
-        query = parse_qs(query_string.decode("latin-1"))
+        query = parse_qs(query_string.decode(errors="replace"))
     if required.can_watch and "watch" in query and not is_false(query["watch"][-1]):
         permission = msgspec.structs.replace(permission, verb="watch")
     namespace = ""

@@ -139,6 +139,11 @@ class Argument(NamedTuple):
     type: type
     parameter: Parameter
 
+    def parse(self, value: str) -> object:
+        """Parse the value of a query parameter. Raises `Invalid`."""
+        parse = self.parameter.parse or _PARSERS[self.type]
+        return parse(self.name, value if self.parameter.keeps_spaces else value.strip())
+
 
 class HandlerSignature:
     """What a handler's annotations declare. It parses requests into the handler's arguments."""
@@ -162,12 +167,12 @@ class HandlerSignature:
             if keyword not in fixed_arguments
         ]
         self._path_keywords: dict[str, str] = {}
-        self._query_parsers: dict[str, tuple[str, Callable[[str, str], object]]] = {}
-        for keyword, name, value_type, parameter in self.arguments:
-            if isinstance(parameter, Path):
-                self._path_keywords[name] = keyword
+        self._query_arguments: dict[str, Argument] = {}
+        for argument in self.arguments:
+            if isinstance(argument.parameter, Path):
+                self._path_keywords[argument.name] = argument.keyword
             else:
-                self._query_parsers[name] = (keyword, parameter.parse or _PARSERS[value_type])
+                self._query_arguments[argument.name] = argument
 
     async def parse(self, scope: Scope, body: bytes) -> dict[str, object]:
         """Return the handler's keyword arguments for a request."""
@@ -177,9 +182,9 @@ class HandlerSignature:
         for name, keyword in self._path_keywords.items():
             arguments[keyword] = scope["path_params"][name]
         if not self._route.ignores_query:
-            for name, value in read_query(scope, self._query_parsers).items():
-                keyword, parse = self._query_parsers[name]
-                arguments[keyword] = parse(name, value)
+            for name, value in read_query(scope, self._query_arguments).items():
+                argument = self._query_arguments[name]
+                arguments[argument.keyword] = argument.parse(value)
         if self.body_type is bytes:
             arguments["body"] = body
         elif self._body_reader is not None:

@@ -19,7 +19,7 @@ from decube.parts.keys.types import Encoding, KeyInfo, KeyView, info_of, view_of
 from decube.serving.rest.access import user_of
 from decube.serving.rest.asgi import Scope
 from decube.serving.rest.openapi.schemas import NON_EMPTY_STRING
-from decube.serving.rest.parameters import ContinueToken, Query, parse_count
+from decube.serving.rest.parameters import Query, parse_count
 from decube.serving.rest.permissions import needs
 from decube.serving.rest.responses import Deleted
 from decube.serving.rest.routing import STORE_ERRORS, delete, get, put
@@ -34,9 +34,18 @@ Key = Annotated[
         required=True,
         schema=NON_EMPTY_STRING,
         example="greeting",
+        keeps_spaces=True,
     ),
 ]
-Prefix = Annotated[str, Query("Only keys with this prefix, escaped like `key`.")]
+Prefix = Annotated[str, Query("Only keys with this prefix, escaped like `key`.", keeps_spaces=True)]
+LastKey = Annotated[
+    str,
+    Query(
+        "Token from the previous page. Repeat its other parameters.",
+        name="continue",
+        keeps_spaces=True,
+    ),
+]
 KeyLimit = Annotated[
     int, Query(f"Maximum number of keys; 0 means {LIMIT_DEFAULT}.", maximum=LIMIT_MAX)
 ]
@@ -85,7 +94,7 @@ class KeyRoutes:
         *,
         prefix: Prefix = "",
         limit: KeyLimit = 0,
-        continue_token: ContinueToken = "",
+        continue_token: LastKey = "",
         revision: Revision = 0,
     ) -> KeyList:
         """List the keys of the store, without their values.
