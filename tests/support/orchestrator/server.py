@@ -79,7 +79,7 @@ class Orchestrator(NodeProcess):
     def simulated_nodes(self, count: int) -> Iterator[None]:
         """Run `decube simulate nodes` with this server."""
         command = [DECUBE, "simulate", "nodes", f"--count={count}"]
-        environment = {**os.environ, "DECUBE_ADDRESS": self.rest_address}
+        environment = {**os.environ, "DECUBE_ADDRESS": self.rest_address, "KUBECONFIG": ""}
         with subprocess.Popen(command, env=environment, stdout=subprocess.PIPE, text=True) as nodes:
             try:
                 assert nodes.stdout is not None
