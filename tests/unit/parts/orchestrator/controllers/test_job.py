@@ -280,3 +280,14 @@ async def test_a_pod_that_awaits_its_replacement_does_not_block_namespace_deleti
         await it.until(lambda: it.all(PODS), "the pod exists")
         await it.registry.delete(NAMESPACES, "", "team", DeleteOptions())
         await it.until(lambda: len(it.all(NAMESPACES)) == 1, "the namespace is gone")
+
+
+def test_the_indexes_that_a_failing_job_stops_have_not_failed() -> None:
+    """`failedIndexes` also listed all that were still running."""
+    failing = {"type": "FailureTarget", "status": "True", "reason": "MaxFailedIndexesExceeded"}
+    status = {"conditions": [failing], "failedIndexes": "0"}
+    item = job(status, completionMode="Indexed", backoffLimitPerIndex=0, maxFailedIndexes=0)
+    stopped = pod(item, "p1", "Running", **{COMPLETION_INDEX: "1"})
+    stopped["metadata"]["deletionTimestamp"] = "2026-01-01T00:01:30Z"
+    after = next_status(plan(item, stopped), item)
+    assert (after["failedIndexes"], after["uncountedTerminatedPods"]) == ("0", {"failed": ["p1"]})

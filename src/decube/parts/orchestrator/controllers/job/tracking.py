@@ -105,6 +105,8 @@ class JobPodTracker:
         self.failed_indexes = parse_completion_indexes(
             self.status.get("failedIndexes", ""), completions
         )
+        if self._is_failing:
+            return  # The Job itself stops the remaining pods.
         for pod in newly_failed:
             action = self.pod_failure_policy_action(pod)
             is_last_attempt = (
