@@ -18,7 +18,10 @@ from decube.parts.orchestrator.controllers.daemon_set.rollout import DaemonSetRo
 from decube.parts.orchestrator.controllers.disruption import DisruptionController
 from decube.parts.orchestrator.controllers.runtime.plan import CreateStep, DeleteStep, UpdateStep
 from decube.parts.orchestrator.controllers.stateful_set.controller import StatefulSetController
-from decube.parts.orchestrator.controllers.stateful_set.pods import claims_from_templates
+from decube.parts.orchestrator.controllers.stateful_set.pods import (
+    claims_from_templates,
+    new_stateful_pod,
+)
 from decube.parts.orchestrator.controllers.workloads.history import (
     ControllerRevisionHistory,
 )
@@ -272,3 +275,10 @@ def test_a_relative_budget_needs_the_scale_of_each_owner(
     assert isinstance(update, UpdateStep)
     status = update.mutate(item)["status"]
     assert (status["disruptionsAllowed"], status["conditions"][0]["reason"]) == expected
+
+
+def test_a_stateful_pod_has_the_name_prefix_of_its_set() -> None:
+    """It had no `generateName`, unlike the pods of all other workloads."""
+    item = stateful_set()
+    metadata = new_stateful_pod(item, 1, item["spec"]["template"], "r")["metadata"]
+    assert (metadata["name"], metadata.get("generateName")) == ("db-1", "db-")

@@ -46,7 +46,8 @@ def new_stateful_pod(
 ) -> Pod:
     """Return the pod of an ordinal with its hostname and volumes, like `newStatefulSetPod`."""
     name = f"{name_of(stateful_set)}-{ordinal}"
-    pod = pod_from_template(stateful_set, template, name)
+    pod = pod_from_template(stateful_set, template)
+    pod["metadata"]["name"] = name
     pod["metadata"]["labels"] |= {
         REVISION_HASH_LABEL: revision_name,
         POD_NAME_LABEL: name,

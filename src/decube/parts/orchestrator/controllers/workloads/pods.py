@@ -21,7 +21,7 @@ from decube.parts.orchestrator.model.metadata import (
 from decube.parts.orchestrator.model.schema.json_values import deep_copy
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.api import ObjectMeta, Pod, PodTemplateSpec
+    from decube.parts.orchestrator.model.api import Pod, PodTemplateSpec
 
 POD_BINDING_S: Final = 0.025
 """About how long a new pod takes to reach its node. Status updates in that time would delay it."""
@@ -31,17 +31,13 @@ _CREATED: Final = EventToRecord("SuccessfulCreate", "Created pod: {name}")
 _DELETED: Final = EventToRecord("SuccessfulDelete", "Deleted pod: {name}")
 
 
-def pod_from_template(owner: AnyObject, template: PodTemplateSpec, name: str = "") -> Pod:
-    """Return a new pod that `owner` controls, like `GetPodFromTemplate`.
-
-    Without `name`, the pod gets a `generateName` from the name of the owner.
-    """
+def pod_from_template(owner: AnyObject, template: PodTemplateSpec) -> Pod:
+    """Return a new pod that `owner` controls, like `GetPodFromTemplate`."""
     template = deep_copy(template)
     metadata = template.get("metadata", {})
-    naming: ObjectMeta = {"name": name} if name else {"generateName": f"{name_of(owner)}-"}
     return {
         "metadata": {
-            **naming,
+            "generateName": f"{name_of(owner)}-",
             "namespace": namespace_of(owner),
             "labels": metadata.get("labels", {}),
             "annotations": metadata.get("annotations", {}),
