@@ -213,7 +213,7 @@ def test_a_stateful_set_owns_only_pods_with_its_name() -> None:
     owner_counts = {
         step.name: len(step.mutate(pods[step.name])["metadata"]["ownerReferences"])
         for step in steps
-        if isinstance(step, UpdateStep) and step.name in pods
+        if isinstance(step, UpdateStep) and step.name in pods and not step.on_success
     }
     assert owner_counts == {"db-0": 1, "old-1": 0}
 
@@ -282,3 +282,22 @@ def test_a_stateful_pod_has_the_name_prefix_of_its_set() -> None:
     item = stateful_set()
     metadata = new_stateful_pod(item, 1, item["spec"]["template"], "r")["metadata"]
     assert (metadata["name"], metadata.get("generateName")) == ("db-1", "db-")
+
+
+def test_a_stateful_pod_gets_its_identity_labels_back() -> None:
+    """The Service of a single pod did not select an adopted one."""
+    item = stateful_set(replicas=1)
+
+    def updated(stored: Json) -> list[Json]:
+        steps = StatefulSetController().plan(item, snapshot_of(NOW, item, stored)).steps
+        updates = (step for step in steps if isinstance(step, UpdateStep) and step.name == "db-0")
+        return [step.mutate(stored) for step in updates]
+
+    (labeled,) = updated(pod("db-0", owner=item))
+    assert labeled["metadata"]["labels"] == {
+        "app": "db",
+        REVISION_HASH_LABEL: "old",
+        "statefulset.kubernetes.io/pod-name": "db-0",
+        "apps.kubernetes.io/pod-index": "0",
+    }
+    assert not updated(labeled)

@@ -39,6 +39,7 @@ from decube.parts.orchestrator.controllers.stateful_set.pods import (
     desired_ordinals,
     new_stateful_pod,
     pod_ordinal,
+    with_identity_labels,
 )
 from decube.parts.orchestrator.controllers.workloads.adoption import (
     plan_adoption_and_release,
@@ -76,6 +77,7 @@ from decube.parts.orchestrator.model.metadata import (
     name_of,
     namespace_of,
 )
+from decube.parts.orchestrator.model.workloads import POD_NAME_LABEL
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -117,6 +119,11 @@ class StatefulSetController(Controller[StatefulSet]):
         rollout = _StatefulSetRolloutPlanner(stateful_set, pods, history, snapshot)
         if not is_terminating(stateful_set):
             steps += history.steps
+            steps += [
+                rollout.plan_identity_update(pod)
+                for cached, pod in zip(owned, pods, strict=True)
+                if cached.labels.get(POD_NAME_LABEL) != pod.name and not pod.is_terminating
+            ]
             steps += rollout.plan_claim_owner_updates()
             steps += rollout.plan_scaling_or_rolling_update()[:BURST_REPLICAS]
             in_use = {
@@ -247,6 +254,11 @@ class _StatefulSetRolloutPlanner:
         pod = new_stateful_pod(self._stateful_set, ordinal, template, revision)
         create = CreateStep(PODS, pod, depends_on=frozenset(name_of(claim.obj) for claim in claims))
         return [*claims, self._with_pod_event_recording(create, "create")]
+
+    def plan_identity_update(self, pod: PodSummary) -> Step:
+        """Plan restoring the labels by which a Service selects a single pod."""
+        update = plan_update(pod.reference, with_identity_labels)
+        return self._with_pod_event_recording(update, "update")
 
     def _plan_pod_delete(self, pod: PodSummary) -> Step:
         return self._with_pod_event_recording(plan_delete(pod.reference), "delete")

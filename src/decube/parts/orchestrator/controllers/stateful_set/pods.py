@@ -11,6 +11,7 @@ from decube.parts.orchestrator.model.metadata import (
     labels_of,
     name_of,
     namespace_of,
+    with_metadata,
 )
 from decube.parts.orchestrator.model.schema.json_values import deep_copy
 from decube.parts.orchestrator.model.workloads import (
@@ -48,11 +49,8 @@ def new_stateful_pod(
     name = f"{name_of(stateful_set)}-{ordinal}"
     pod = pod_from_template(stateful_set, template)
     pod["metadata"]["name"] = name
-    pod["metadata"]["labels"] |= {
-        REVISION_HASH_LABEL: revision_name,
-        POD_NAME_LABEL: name,
-        POD_INDEX_LABEL: f"{ordinal}",
-    }
+    pod["metadata"]["labels"][REVISION_HASH_LABEL] = revision_name
+    pod = with_identity_labels(pod)
     spec = pod["spec"]
     spec["hostname"] = name
     if service_name := stateful_set["spec"].get("serviceName"):
@@ -66,6 +64,12 @@ def new_stateful_pod(
     if volumes:
         spec["volumes"] = volumes
     return pod
+
+
+def with_identity_labels(pod: Pod) -> Pod:
+    """Return a StatefulSet's pod with its name and ordinal as labels, like `updateIdentity`."""
+    identity = {POD_NAME_LABEL: name_of(pod), POD_INDEX_LABEL: name_of(pod).rpartition("-")[2]}
+    return with_metadata(pod, {"labels": {**labels_of(pod), **identity}})
 
 
 def claim_name(stateful_set: StatefulSet, template: PersistentVolumeClaim, ordinal: int) -> str:
