@@ -301,3 +301,14 @@ def test_a_stateful_pod_gets_its_identity_labels_back() -> None:
         "apps.kubernetes.io/pod-index": "0",
     }
     assert not updated(labeled)
+
+
+@pytest.mark.parametrize(
+    ("kind", "label"),
+    [("StatefulSet", "controller.kubernetes.io/hash"), ("DaemonSet", REVISION_HASH_LABEL)],
+)
+def test_a_revision_has_the_hash_label_of_its_owners_kind(kind: str, label: str) -> None:
+    """Those of StatefulSets had the label of DaemonSets."""
+    item = stateful_set() | {"kind": kind}
+    metadata = ControllerRevisionHistory(item, snapshot_of(NOW, item)).latest["metadata"]
+    assert metadata["labels"] == {"app": "db", label: metadata["name"].removeprefix("db-")}

@@ -46,6 +46,10 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.runtime.snapshot import CacheSnapshot
 
 _NAME_PREFIX_LENGTH_MAX: Final = 223
+_HASH_LABELS: Final = {
+    "DaemonSet": REVISION_HASH_LABEL,
+    "StatefulSet": "controller.kubernetes.io/hash",
+}
 # kubectl compares the bytes of a revision with a template that Go has encoded, with sorted keys.
 _SORTED_ENCODER: Final = msgspec.json.Encoder(order="sorted")
 
@@ -140,7 +144,7 @@ def _new_controller_revision(
         "metadata": {
             "name": f"{name_of(owner)[:_NAME_PREFIX_LENGTH_MAX]}-{revision_hash}",
             "namespace": namespace_of(owner),
-            "labels": {**labels, REVISION_HASH_LABEL: revision_hash},
+            "labels": {**labels, _HASH_LABELS[owner["kind"]]: revision_hash},
             "annotations": annotations_of(owner),
             "ownerReferences": [new_controller_reference(owner)],
         },
