@@ -224,3 +224,15 @@ def test_old_pods_stay_until_the_new_replica_set_exists() -> None:
     item, old = deployment(1, strategy=strategy), replica_set(deployment(1, "web:1"), 1, 1, 1)
     assert sizes(plan(item, old), old) == [1]
     assert sizes(plan(item, old, replica_set(item, 0, 0, 2)), old) == [0]
+
+
+def test_a_rejected_replica_set_is_no_revision_and_has_no_pods() -> None:
+    """The Deployment named a missing revision, and reported unavailable pods."""
+    item, old = deployment(), replica_set(deployment(image="web:1"), 10, 10, 1)
+    item["metadata"]["annotations"] = {REVISION_ANNOTATION: "2"}
+    snapshot = snapshot_of(NOW, item, old, last_rejection="no quota")
+    update = DeploymentController().plan(item, snapshot).steps[-1]
+    assert isinstance(update, UpdateStep)
+    after = update.mutate(item)
+    assert after["metadata"]["annotations"] == {REVISION_ANNOTATION: "1"}
+    assert "unavailableReplicas" not in after["status"]

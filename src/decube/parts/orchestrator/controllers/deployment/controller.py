@@ -106,7 +106,7 @@ class DeploymentController(Controller[Deployment]):
         if is_paused or is_rollout_complete(deployment, state.stored_deployment_status):
             steps += map(plan_delete, replica_sets_beyond_history_limit(deployment, old))
         status = calculate_status(state, snapshot)
-        steps += _plan_status_and_revision_update(deployment, status, new)
+        steps += _plan_status_and_revision_update(deployment, status, _revision(state, snapshot))
         deadline_s = seconds_until_progress_deadline(state, status["conditions"], snapshot)
         if not is_rolling or deadline_s is None:
             return ReconcilePlan(steps)
@@ -117,6 +117,15 @@ def _creates_first_pods(state: DeploymentWithReplicaSets) -> bool:
     """Return whether a new Deployment creates its ReplicaSet, which a status would only delay."""
     new = state.new
     return state.is_new and new is not None and not new.exists and new.replicas > 0
+
+
+def _revision(state: DeploymentWithReplicaSets, snapshot: CacheSnapshot) -> str | None:
+    """Return the revision of the new ReplicaSet, or the one before if its creation was rejected."""
+    if state.new is None:
+        return None
+    is_rejected = bool(snapshot.last_rejection) and not state.new.exists
+    revision = state.new.annotation_as_int(REVISION_ANNOTATION) - is_rejected
+    return f"{revision}" if revision else None
 
 
 def _plan_collision_count_increment(deployment: Deployment) -> list[Step]:
@@ -155,12 +164,11 @@ def _plan_replica_set_write(planned: PlannedReplicaSet) -> Step | None:
 
 
 def _plan_status_and_revision_update(
-    deployment: Deployment, status: DeploymentStatus, new: PlannedReplicaSet | None
+    deployment: Deployment, status: DeploymentStatus, revision: str | None
 ) -> list[Step]:
     """Return the API write that updates a Deployment's status and revision, if either changed."""
     old_revision = annotations_of(deployment).get(REVISION_ANNOTATION)
-    revision = new.annotations[REVISION_ANNOTATION] if new else old_revision
-    if status == deployment.get("status") and revision == old_revision:
+    if status == deployment.get("status") and revision in (None, old_revision):
         return []
 
     def mutate(current: Deployment) -> Deployment:

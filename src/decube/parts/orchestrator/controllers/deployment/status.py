@@ -68,7 +68,7 @@ class DeploymentWithReplicaSets(NamedTuple):
 
 def calculate_status(state: DeploymentWithReplicaSets, snapshot: CacheSnapshot) -> DeploymentStatus:
     """Return the new status of a Deployment, like `calculateStatus` and `syncRolloutStatus`."""
-    status = _status_with_replica_counts(state)
+    status = _status_with_replica_counts(state, is_rejected=bool(snapshot.last_rejection))
     conditions = list(state.stored_deployment_status.get("conditions", []))
     if state.has_progress_deadline:
         conditions = _with_paused_or_resumed_condition(state, conditions, snapshot)
@@ -106,10 +106,16 @@ def seconds_until_progress_deadline(
     return (deadline - snapshot.now).total_seconds()
 
 
-def _status_with_replica_counts(state: DeploymentWithReplicaSets) -> DeploymentStatus:
+def _status_with_replica_counts(
+    state: DeploymentWithReplicaSets, *, is_rejected: bool
+) -> DeploymentStatus:
     statuses = [replica_set.status for replica_set in state.replica_sets]
     available = sum(replica_set.available_replicas for replica_set in state.replica_sets)
-    planned = sum(replica_set.replicas for replica_set in state.replica_sets)
+    planned = sum(
+        replica_set.replicas
+        for replica_set in state.replica_sets
+        if replica_set.exists or not is_rejected
+    )
     counts: DeploymentStatus = {
         "observedGeneration": state.deployment["metadata"]["generation"],
         "replicas": sum(status.get("replicas", 0) for status in statuses),
