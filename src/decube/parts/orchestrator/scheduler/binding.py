@@ -208,6 +208,8 @@ def _new_unschedulable_status_update(failure: SchedulingFailure, now: str) -> Ba
 def _status_with_condition(pod: Pod, condition: PodCondition, now: str) -> PodStatus:
     """Return a copy of a pod's status with a condition added or replaced."""
     status = pod.get("status", {})
+    if generation := pod["metadata"].get("generation"):
+        condition = {**condition, "observedGeneration": generation}
     conditions = with_condition(
         status.get("conditions"), pod_condition_with_timestamps(condition, now)
     )

@@ -160,6 +160,7 @@ async def test_a_waiting_pod_says_why(cluster: Cluster) -> None:
     pod = await cluster.when(PODS, lambda pod: pod["status"].get("conditions"))
     (condition,) = pod["status"]["conditions"]
     assert (condition["reason"], condition["message"]) == ("Unschedulable", text)
+    assert condition["observedGeneration"] == pod["metadata"]["generation"]
     event = await cluster.when(EVENTS, lambda event: event["reason"] == "FailedScheduling")
     assert (event["type"], event["message"]) == ("Warning", text)
     await cluster.node("large")
