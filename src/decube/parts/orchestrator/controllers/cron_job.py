@@ -1,13 +1,14 @@
 """The CronJob controller: creates a Job for each scheduled time, and prunes finished Jobs.
 
 The name of a Job contains its scheduled time, so no time runs twice. Of several missed times only
-the latest is started, and only within `startingDeadlineSeconds`.
+the latest is started, and only within `startingDeadlineSeconds`. Times before a change of the
+schedule are not missed, but only the controller that saw the change knows it.
 """
 
 from __future__ import annotations
 
 from datetime import UTC, datetime, timedelta
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 from zoneinfo import ZoneInfo
 
 from typing_extensions import override
@@ -28,6 +29,7 @@ from decube.parts.orchestrator.controllers.workloads.counts import omit_empty_fi
 from decube.parts.orchestrator.model.api import CronJob, CronJobStatus, Job
 from decube.parts.orchestrator.model.kinds import CRON_JOBS, JOBS
 from decube.parts.orchestrator.model.metadata import (
+    ObjectKey,
     annotations_of,
     is_terminating,
     key_of,
@@ -57,6 +59,11 @@ _CREATE_FAILED: Final = warning_event("FailedCreate", "Error creating job: {erro
 _DELETE_FAILED: Final = warning_event("FailedDelete", "Error deleting job: {error}")
 
 
+class _ObservedSchedule(NamedTuple):
+    expression_and_zone: tuple[str, str]
+    since: datetime
+
+
 class CronJobController(Controller[CronJob]):
     """Creates a CronJob's Jobs on schedule and updates its status, like `syncCronJob`."""
 
@@ -64,9 +71,17 @@ class CronJobController(Controller[CronJob]):
     kind = CRON_JOBS
     owns = (JOBS,)
 
+    def __init__(self) -> None:
+        self._schedules: dict[ObjectKey, _ObservedSchedule] = {}
+
+    @override
+    def drop_state_of_deleted_object(self, key: ObjectKey) -> None:
+        self._schedules.pop(key, None)
+
     @override
     def plan(self, cron_job: CronJob, snapshot: CacheSnapshot) -> ReconcilePlan:
         spec, now = cron_job["spec"], snapshot.now
+        observed = self._observe_schedule(cron_job, now)
         jobs = snapshot.list_owned_objects(JOBS, cron_job)
         status = _new_cron_job_status(cron_job, jobs)
         if status != cron_job.get("status", {}):
@@ -81,13 +96,13 @@ class CronJobController(Controller[CronJob]):
         ]
         if spec.get("suspend"):
             return ReconcilePlan(steps)
-        schedule = CronJobSchedule(spec["schedule"], spec.get("timeZone", ""))
+        schedule = CronJobSchedule(*observed.expression_and_zone)
         last_time = datetime.fromisoformat(
             status.get("lastScheduleTime") or cron_job["metadata"]["creationTimestamp"]
         )
-        window_start = last_time
+        window_start = max(last_time, observed.since)
         deadline_s = spec.get("startingDeadlineSeconds")
-        if deadline_s is not None and deadline_s < (now - last_time).total_seconds():
+        if deadline_s is not None and deadline_s < (now - window_start).total_seconds():
             window_start = now - timedelta(seconds=deadline_s)
         if (scheduled_time := schedule.most_recent_schedule_time(window_start, now)) is not None:
             steps += _plan_scheduled_job_create(cron_job, jobs, scheduled_time, snapshot)
@@ -95,6 +110,16 @@ class CronJobController(Controller[CronJob]):
         return ReconcilePlan(
             steps, None if next_time is None else (next_time - now).total_seconds()
         )
+
+    def _observe_schedule(self, cron_job: CronJob, now: datetime) -> _ObservedSchedule:
+        """Return a CronJob's schedule, and when this controller saw it change."""
+        key, spec = key_of(cron_job), cron_job["spec"]
+        current = spec["schedule"], spec.get("timeZone", "")
+        if key not in self._schedules:
+            self._schedules[key] = _ObservedSchedule(current, datetime.min.replace(tzinfo=UTC))
+        elif self._schedules[key].expression_and_zone != current:
+            self._schedules[key] = _ObservedSchedule(current, now)
+        return self._schedules[key]
 
 
 def _jobs_created_by_schedule(jobs: list[Job]) -> list[Job]:

@@ -129,3 +129,16 @@ def test_the_end_of_an_active_job_is_an_event() -> None:
         ("SawCompletedJob", f"Saw completed job: c-{MINUTE - 2}, condition: Failed"),
         ("MissingJob", f"Active job went missing: c-{MINUTE - 1}"),
     ]
+
+
+@pytest.mark.parametrize("change", [{"schedule": "30 9 * * *"}, {"timeZone": "Asia/Tokyo"}])
+def test_a_changed_schedule_has_missed_no_times(change: Json) -> None:
+    """Editing the schedule of a nightly Job started it at once."""
+    controller, item = CronJobController(), cron_job(schedule="30 18 * * *")
+
+    def created_count(now: datetime) -> int:
+        return len(names(controller.plan(item, snapshot_of(now, item)), CreateStep))
+
+    assert created_count(NOW) == 0
+    item["spec"] |= change
+    assert [created_count(NOW + timedelta(hours=hours)) for hours in (0, 1, 24)] == [0, 0, 1]
