@@ -131,11 +131,14 @@ class DisruptionController(Controller[PodDisruptionBudget]):
         expected, desired_healthy = _expected_and_desired_healthy_counts(
             budget["spec"], len(pods), scale
         )
+        if error:
+            old = budget.get("status", {})
+            expected, desired_healthy = old.get("expectedPods", 0), old.get("desiredHealthy", 0)
         disrupted, expiry_s = _prune_expired_disrupted_pods(budget, pods, snapshot.now)
         healthy = sum(
             pod.is_ready and not pod.is_terminating and pod.name not in disrupted for pod in pods
         )
-        allowed = max(0, healthy - desired_healthy) if expected else 0
+        allowed = max(0, healthy - desired_healthy) if expected and not error else 0
         status: PodDisruptionBudgetStatus = {
             "observedGeneration": budget["metadata"]["generation"],
             "disruptionsAllowed": allowed,

@@ -270,11 +270,13 @@ def test_a_relative_budget_needs_the_scale_of_each_owner(
         "kind": "PodDisruptionBudget",
         "metadata": owner["metadata"] | {"resourceVersion": "1"},
         "spec": {"selector": owner["spec"]["selector"], **spec},
+        "status": {"expectedPods": 4, "desiredHealthy": 3},
     }
     (update,) = DisruptionController().plan(item, snapshot_of(NOW, item, owner, *pods)).steps
     assert isinstance(update, UpdateStep)
     status = update.mutate(item)["status"]
     assert (status["disruptionsAllowed"], status["conditions"][0]["reason"]) == expected
+    assert (status["expectedPods"], status["desiredHealthy"]) == (4, 3)
 
 
 def test_a_stateful_pod_has_the_name_prefix_of_its_set() -> None:
