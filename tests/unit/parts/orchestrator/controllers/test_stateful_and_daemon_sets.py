@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 import pytest
 from tests.support.orchestrator.controllers import Json, snapshot_of
 
+from decube.parts.orchestrator.controllers.daemon_set.controller import DaemonSetController
 from decube.parts.orchestrator.controllers.daemon_set.placement import (
     DaemonNodeMatcher,
     NodeEligibility,
@@ -314,3 +315,13 @@ def test_a_revision_has_the_hash_label_of_its_owners_kind(kind: str, label: str)
     item = stateful_set() | {"kind": kind}
     metadata = ControllerRevisionHistory(item, snapshot_of(NOW, item)).latest["metadata"]
     assert metadata["labels"] == {"app": "db", label: metadata["name"].removeprefix("db-")}
+
+
+def test_a_daemon_set_warns_of_a_failed_pod() -> None:
+    """It replaced the pod without a warning."""
+    item = stateful_set() | {"kind": "DaemonSet"}
+    failed = pod("a", owner=item) | {"status": {"phase": "Failed"}}
+    plan = DaemonSetController().plan(item, snapshot_of(NOW, item, node("a"), failed))
+    assert [(event.reason, event.is_warning) for event in plan.events] == [
+        ("FailedDaemonPod", True)
+    ]

@@ -19,6 +19,7 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
     ReconcilePlan,
     plan_status_update,
     shortest_requeue_delay_s,
+    warning_event,
 )
 from decube.parts.orchestrator.controllers.runtime.watches import (
     Watch,
@@ -104,8 +105,15 @@ class DaemonSetController(Controller[DaemonSet]):
             steps.append(plan_status_update(daemon_set, status))
         has_unavailable_ready_pods = status["numberReady"] != status.get("numberAvailable", 0)
         min_ready_s = spec.get("minReadySeconds") if has_unavailable_ready_pods else None
+        events = [
+            warning_event(
+                "FailedDaemonPod", f"Deleting failed pod {pod.name} on node {pod.node_name}"
+            )
+            for pod in rollout.pods_to_delete
+            if pod.phase == "Failed"
+        ]
         return ReconcilePlan(
-            steps, shortest_requeue_delay_s([rollout.requeue_after_s, min_ready_s or None])
+            steps, shortest_requeue_delay_s([rollout.requeue_after_s, min_ready_s or None]), events
         )
 
 
