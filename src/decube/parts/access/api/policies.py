@@ -37,10 +37,16 @@ _BINDING_EXAMPLE: Final = {
     "subjects": [{"kind": "User", "name": "ada"}],
 }
 
-PolicyNamespace = Annotated[str, Query("The namespace; `*` lists all.")]
+PolicyNamespace = Annotated[str, Query("The namespace; `*` lists all.", keeps_spaces=True)]
 RoleName = Annotated[
-    str, Query("A ClusterRole, such as `view`, `edit`, `admin` or `cluster-admin`.", required=True)
+    str,
+    Query(
+        "A ClusterRole, such as `view`, `edit`, `admin` or `cluster-admin`.",
+        required=True,
+        keeps_spaces=True,
+    ),
 ]
+SubjectName = Annotated[str, Query(keeps_spaces=True)]
 
 
 def policy_endpoints(policies: Policies, control: AccessControl) -> Iterator[Endpoint]:
@@ -158,7 +164,13 @@ class _GrantRoutes:
         yield revoke(path, to("delete"), operation_id="revokeInNamespace").bind(self.revoke)
 
     async def grant(
-        self, scope: Scope, *, role: RoleName = "", user: str = "", group: str = "", namespace: str
+        self,
+        scope: Scope,
+        *,
+        role: RoleName = "",
+        user: SubjectName = "",
+        group: SubjectName = "",
+        namespace: str,
     ) -> Granted:
         """Give a role to a user or a group."""
         subject = _validated_subject(scope, role, user, group)
@@ -168,7 +180,13 @@ class _GrantRoutes:
         return Granted()
 
     async def revoke(
-        self, scope: Scope, *, role: RoleName = "", user: str = "", group: str = "", namespace: str
+        self,
+        scope: Scope,
+        *,
+        role: RoleName = "",
+        user: SubjectName = "",
+        group: SubjectName = "",
+        namespace: str,
     ) -> Revoked:
         """Take a role from a user or a group."""
         subject = _validated_subject(scope, role, user, group)

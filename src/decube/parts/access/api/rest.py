@@ -50,11 +50,13 @@ _AUTHORIZATION_GROUP: Final = "authorization.k8s.io"
 Verb = Annotated[str, Query("Such as `get`, `list` or `create`.", required=True)]
 Resource = Annotated[str, Query("Such as `pods` or `snapshots/restore`.")]
 ApiGroup = Annotated[str, Query("`decube` for its own resources, empty for pods.")]
-Namespace = Annotated[str, Query("Empty: everywhere.")]
-ObjectName = Annotated[str, Query("The name of one object.")]
+Namespace = Annotated[str, Query("Empty: everywhere.", keeps_spaces=True)]
+ObjectName = Annotated[str, Query("The name of one object.", keeps_spaces=True)]
 NonResourcePath = Annotated[str, Query("A URL, instead of a resource.")]
-UserName = Annotated[str, Query("Another user than the one of the request.")]
-Groups = Annotated[str, Query("The groups of that user, separated by commas.", name="group")]
+UserName = Annotated[str, Query("Another user than the one of the request.", keeps_spaces=True)]
+Groups = Annotated[
+    str, Query("The groups of that user, separated by commas.", name="group", keeps_spaces=True)
+]
 TokenId = Annotated[str, Path("The token's id, not its secret.", name="id")]
 
 

@@ -63,7 +63,12 @@ PodName = Annotated[
     ),
 ]
 PodNamespace = Annotated[
-    str, Query(f"The pod's namespace; empty means `{NAMESPACE_DEFAULT}`.", schema=_NAMESPACE_SCHEMA)
+    str,
+    Query(
+        f"The pod's namespace; empty means `{NAMESPACE_DEFAULT}`.",
+        schema=_NAMESPACE_SCHEMA,
+        keeps_spaces=True,
+    ),
 ]
 NamespaceFilter = Annotated[
     str,

@@ -173,10 +173,10 @@ class RunRoutes:
     async def list_runs(
         self,
         *,
-        job: Annotated[str, Query("Only runs of this job.")] = "",
-        user: Annotated[str, Query("Only runs of this user.")] = "",
+        job: Annotated[str, Query("Only runs of this job.", keeps_spaces=True)] = "",
+        user: Annotated[str, Query("Only runs of this user.", keeps_spaces=True)] = "",
         state: StateFilter = "",
-        schedule: Annotated[str, Query("Only runs of this schedule.")] = "",
+        schedule: Annotated[str, Query("Only runs of this schedule.", keeps_spaces=True)] = "",
         parent: Annotated[str, Query("Only the runs of the steps of this run.")] = "",
         limit: Limit = 0,
         continue_token: ContinueToken = "",
