@@ -8,6 +8,8 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 if TYPE_CHECKING:
+    from pathlib import Path
+
     from tests.support.cli import Cli
 
 
@@ -65,3 +67,26 @@ def test_a_namespace_with_a_space_is_not_the_one_without(cli: Cli) -> None:
     printed(cli, "pods", "create", "web", "-n", "shop")
     assert "starts or ends with a space" in cli("pods", "delete", "web", "-n", "shop ").stderr
     assert printed(cli, "pods", "get", "web", "-n", "shop")["name"] == "web"
+
+
+@pytest.mark.parametrize("value", ["a\x85b", "a \u2028 b", "a\x7f\x9b😀"])
+def test_yaml_output_is_read_back_unchanged(cli: Cli, value: str) -> None:
+    """U+0085 was written as it is, and YAML folded it into a space."""
+    cli("pods", "delete", "noted")
+    printed(cli, "pods", "create", "noted", f"--annotation=note={value}")
+    document = cli("pods", "get", "noted", "-o", "yaml").stdout
+    cli("pods", "delete", "noted")
+    printed(cli, "pods", "create", "-f", "-", typed=document)
+    assert printed(cli, "pods", "get", "noted")["annotations"] == {"note": value}
+
+
+def test_a_template_has_the_exact_defaults(cli: Cli, tmp_path: Path) -> None:
+    """Line breaks of Unicode became spaces, and control characters made the file unreadable."""
+    value = "a\x85b \u2028 c\x7f\n😀"
+    parameter = {"name": "text", "default": value, "choices": [value, "x\ny"]}
+    job = {"name": "filled", "command": ["id"], "env_vars": {"args": [parameter]}}
+    text = json.dumps(job).replace(r"\ud83d\ude00", "😀")
+    printed(cli, "jobs", "create", "-f", "-", typed=text)
+    file = str(tmp_path / "parameters.yaml")
+    assert cli("jobs", "template", "filled", file).returncode == 0
+    assert printed(cli, "jobs", "run", "filled", "-f", file)["arguments"] == {"text": value}

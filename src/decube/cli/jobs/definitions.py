@@ -327,12 +327,12 @@ def _parameter_template_lines(job: Object) -> Iterator[str]:
     for parameter in job["env_vars"].get("args") or ():
         yield ""
         for line in (parameter.get("description") or "").splitlines():
-            yield f"# {line}".rstrip()
+            yield f"# {escape_controls(line)}".rstrip()
         constraints = ["required"] if parameter.get("required") else []
         constraints += [accepted] if (accepted := _describe_constraints(parameter)) else []
         if constraints:
-            yield f"# ({'; '.join(constraints)})"
+            yield f"# ({escape_controls('; '.join(constraints))})"
         default = parameter.get("default")
-        # JSON texts are YAML texts.
+        # JSON's strings and Python's escapes are valid in YAML.
         value = "" if default is None else f" {json.dumps(default, ensure_ascii=False)}"
-        yield f"{parameter['name']}:{value}"
+        yield f"{parameter['name']}:{escape_controls(value)}"

@@ -119,6 +119,8 @@ class _KubectlYamlDumper(yaml.SafeDumper):
 
     def represent_text(self, text: str) -> yaml.ScalarNode:
         style = None if type(_resolve_plain_scalar(text)) is str else "'"
+        if "\x85" in text:  # a line break, which only its escape keeps
+            style = '"'
         return self.represent_scalar(f"{TAG}str", text, style)
 
 
