@@ -90,3 +90,11 @@ def test_a_template_has_the_exact_defaults(cli: Cli, tmp_path: Path) -> None:
     file = str(tmp_path / "parameters.yaml")
     assert cli("jobs", "template", "filled", file).returncode == 0
     assert printed(cli, "jobs", "run", "filled", "-f", file)["arguments"] == {"text": value}
+
+
+def test_the_keys_of_a_job_file_need_no_quotes(cli: Cli) -> None:
+    """`on` was rejected as "requires.True", and `007` as "requires.7"."""
+    text = "{name: keyed, command: [id], requires: {on: a, 007: b, 1.10: c, true: d}}"
+    printed(cli, "jobs", "create", "-f", "-", typed=text)
+    requires = printed(cli, "jobs", "describe", "keyed")["requires"]
+    assert requires == {"on": "a", "007": "b", "1.10": "c", "true": "d"}

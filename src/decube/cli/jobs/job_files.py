@@ -134,10 +134,7 @@ def _validate_json_types(value: Any, field: str) -> None:  # noqa: ANN401
     """Reject YAML values that JSON cannot represent, such as dates."""
     if isinstance(value, dict):
         for key, element in value.items():
-            inner = f"{field}.{key}" if field else str(key)
-            if not isinstance(key, str):
-                raise Invalid(f"the name {inner} is not text: write it in quotes", field=inner)
-            _validate_json_types(element, inner)
+            _validate_json_types(element, f"{field}.{key}" if field else key)
     elif isinstance(value, list):
         for element in value:
             _validate_json_types(element, field)

@@ -35,12 +35,12 @@ def resolve_scalars(
     *,
     is_string: bool = False,
 ) -> Any:  # noqa: ANN401
-    """Give the scalars of a document their YAML types, except in string fields."""
+    """Give the scalars of a document their YAML types, except in keys and string fields."""
     if isinstance(value, list):
         return [resolve_scalars(element, string_fields, is_string=is_string) for element in value]
     if isinstance(value, dict):
         return {
-            resolve_scalars(key): resolve_scalars(element, frozenset())
+            str(key): resolve_scalars(element, frozenset())
             if key == _NUMBERS_BY_LABEL
             else resolve_scalars(
                 element, string_fields, is_string=is_string or key in string_fields

@@ -73,7 +73,7 @@ def test_json_may_have_numbers_for_texts(tmp_path: Path) -> None:
     assert job["env_vars"]["args"][0]["default"] == "3"
 
 
-@pytest.mark.parametrize("text", ["priority: 2026-01-31", "cpus: .inf", "retries: {1: 2}"])
+@pytest.mark.parametrize("text", ["priority: 2026-01-31", "cpus: .inf"])
 def test_a_value_that_json_does_not_have_is_rejected(tmp_path: Path, text: str) -> None:
     file = tmp_path / "job.yaml"
     file.write_text(f"name: a\n{text}\n")
