@@ -4,7 +4,13 @@ from collections.abc import Sequence
 from itertools import takewhile
 
 import cyclopts
-from cyclopts import CycloptsError, MissingArgumentError, UnknownOptionError, UnusedCliTokensError
+from cyclopts import (
+    CoercionError,
+    CycloptsError,
+    MissingArgumentError,
+    UnknownOptionError,
+    UnusedCliTokensError,
+)
 
 from decube.cli.command_list import app
 from decube.cli.other_meanings import join_hints, pointer_for_command
@@ -60,5 +66,9 @@ def _format_usage_error(error: CycloptsError) -> str:
     # An option has a keyword; without one, the argument itself is missing.
     if isinstance(error, MissingArgumentError) and error.argument and error.keyword is None:
         return f"{error.argument.name} is required"
+    if isinstance(error, CoercionError) and error.target_type is bool and error.token:
+        flag, value = error.token.keyword, error.token.value
+        if error.token.source == "cli":
+            return f'{flag} needs no value: write {flag} without "={value}"'
     text = str(error)
     return text[:1].lower() + text[1:]

@@ -110,3 +110,13 @@ def test_a_closed_standard_input_is_an_error(cli: Cli, arguments: tuple[str, ...
         2,
         "decube: standard input is closed: give a file or a pipe\n",
     )
+
+
+@pytest.mark.parametrize("value", ["server", "client"])
+def test_a_flag_with_a_value_says_what_to_type(cli: Cli, value: str) -> None:
+    """`--dry-run=server`, as for kubectl, gave "unable to convert into bool"."""
+    done = cli("apply", f"--dry-run={value}", "-f", "shop.yaml")
+    assert (done.returncode, done.stderr.splitlines()[0]) == (
+        2,
+        f'decube: --dry-run needs no value: write --dry-run without "={value}"',
+    )
