@@ -44,6 +44,7 @@ _AGENT_HINT: Final = (
     "`decube nodes list` shows whether the node is ready; `decube doctor` on its machine checks "
     "the agent and its way to the server"
 )
+_SIMULATED_HINT: Final = "this needs a real node: `decube dev` has one as root with containerd"
 
 
 def error_from_response(status: int, body: bytes) -> DecubeError:
@@ -68,5 +69,7 @@ def error_from_status(status: Mapping[str, Any]) -> DecubeError:
         return TooLarge(message, limit_bytes=0)
     if reason == "ServiceUnavailable" and message.startswith("the agent of "):
         return Unavailable(message, hint=_AGENT_HINT)
+    if reason == "ServiceUnavailable" and " is on the simulated node " in message:
+        return Unavailable(message, hint=_SIMULATED_HINT)
     kind = _ERRORS_BY_REASON.get(reason, Invalid)
     return Unavailable(message, hint=_SERVER_HINT) if kind is Unavailable else kind(message)
