@@ -136,3 +136,11 @@ def test_a_job_is_deleted_on_a_server_without_triggers() -> None:
     with responding(respond) as address:
         deleted = Cli({"DECUBE_ADDRESS": address})("jobs", "delete", "report")
     assert (deleted.returncode, deleted.stdout) == (0, "job/report deleted\n"), deleted.stderr
+
+
+@pytest.mark.parametrize("value", ["0", "745h"])
+def test_a_catch_up_out_of_bounds_is_named_by_its_flag(cli: Cli, job: str, value: str) -> None:
+    """The error named `catch_up_seconds`, which only the API has."""
+    options = ("--cron", "@daily", "--catch-up", value)
+    error = schedule(cli, "create", "late", job, "to=nas", *options, code=2)
+    assert f"--catch-up {value} is out of bounds: 1m to 744h" in error

@@ -16,7 +16,8 @@ from decube.cli.terminal.table import Columns, print_table
 from decube.client.rest import RestClient
 from decube.client.routes import SCHEDULES
 from decube.kit.durations import Duration
-from decube.kit.errors import Denied, NotFound
+from decube.kit.errors import Denied, Invalid, NotFound
+from decube.model.catch_up import CATCH_UP_S_MAX, CATCH_UP_S_MIN
 
 app = App(name="schedule", help="Run jobs at certain times.")
 
@@ -100,12 +101,20 @@ def create(
         "at": at,
         "time_zone": time_zone,
         "overlap": overlap,
-        "catch_up_seconds": parse_ttl_seconds(catch_up),
+        "catch_up_seconds": _parse_catch_up_seconds(catch_up),
     }
     created = job_client(server).call("POST", SCHEDULE.route, body=body)["schedule"]
     SCHEDULE.print_done(created, "created", output)
     if output == "table":
         print_line(f"next: {', '.join(created['next'][:_NEXT_SHOWN])}")
+
+
+def _parse_catch_up_seconds(text: str) -> int:
+    seconds = parse_ttl_seconds(text)
+    if not CATCH_UP_S_MIN <= seconds <= CATCH_UP_S_MAX:
+        low, high = (Duration.of_seconds(bound).short for bound in (CATCH_UP_S_MIN, CATCH_UP_S_MAX))
+        raise Invalid(f"--catch-up {text} is out of bounds: {low} to {high}", field="catch_up")
+    return seconds
 
 
 @app.command(name="list")

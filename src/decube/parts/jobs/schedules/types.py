@@ -10,6 +10,7 @@ import msgspec
 
 from decube.access.users import User
 from decube.kit.errors import Invalid
+from decube.model.catch_up import CATCH_UP_S_MAX, CATCH_UP_S_MIN
 from decube.model.metadata import Resource
 from decube.model.names import validate_name
 from decube.objects.kind import Kind
@@ -24,9 +25,6 @@ earlier runs are cancelled, and then the new one starts. allow: both run.
 """
 
 CATCH_UP_S_DEFAULT: Final = 3600
-CATCH_UP_S_MIN: Final = 60
-"""A leader failover takes up to this long."""
-CATCH_UP_S_MAX: Final = 31 * 24 * 3600
 CLOCK_SKEW_MAX: Final = timedelta(minutes=30)
 """The clocks of healthy servers differ by less than this."""
 
