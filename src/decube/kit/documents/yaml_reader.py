@@ -109,8 +109,12 @@ def parse_documents(
         documents, keys = _build_documents(text, dialect, is_request=is_request)
     except yaml.YAMLError as error:
         reason = _format_yaml_error(error, text)
-        if not text.isascii() and _OTHER_SPACES.search(text):
-            reason += "; the file has no-break spaces, which are letters in YAML"
+        if not text.isascii() and (space := _OTHER_SPACES.search(text)):
+            lines = _LINE_BREAK.split(text[: space.end()])
+            reason += (
+                f"; line {len(lines)} has a no-break space (U+{ord(space[0]):04X}) in column "
+                f"{len(lines[-1])}, which is a letter in YAML: use plain spaces"
+            )
         raise YamlError(reason) from error
     except ValueError as error:
         if is_request and isinstance(error, TooLarge):

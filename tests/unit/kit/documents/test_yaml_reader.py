@@ -53,7 +53,7 @@ def test_spaces_of_web_pages_are_spaces_in_settings_and_kept_in_texts() -> None:
     text = "a:\xa0x\nb: y\xa0z"
     assert parse_document(text) == {"a": "x", "b": "y z"}
     assert parse_documents("b: y\xa0z") == [{"b": "y\xa0z"}]
-    with pytest.raises(YamlError, match="no-break spaces"):
+    with pytest.raises(YamlError, match=r"line 1 has a no-break space \(U\+00A0\) in column 3"):
         parse_documents(text)
 
 
