@@ -367,6 +367,7 @@ def test_the_command_in_a_hint_is_shown_as_code(server: Orchestrator, chromium: 
     with signed_in(chromium, server, decube(server, "access", "tokens", "create", "joe")) as page:
         go(page, "runs")
         see(page, "may not list runs")
+        assert page.get_by_role("alert").inner_text().startswith("joe may not list runs")
         commands = page.get_by_role("alert").locator("code").all_inner_texts()
         assert commands == ["decube access grant view --user joe"]
 

@@ -57,6 +57,7 @@ export function State({ children, tone }) {
 
 /** Messages of servers begin with a small letter. @param {string} text */
 export function sentence(text) {
+  if (text.includes(" may not ")) return text; // a denial begins with the name of a user
   return text.charAt(0).toUpperCase() + text.slice(1);
 }
 
