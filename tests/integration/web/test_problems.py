@@ -144,3 +144,22 @@ def test_the_page_counts_links_and_marks_problems_until_they_are_gone(server: Se
         server.kubectl("delete", "pod", "brief")
         page.get_by_role("link", name="brief").wait_for(state="detached")
         wait_until(lambda: len(server.problems(resource="pods")) == 3, "the pod is gone")
+
+
+def test_a_problem_column_leaves_room_for_the_names_of_pods(server: Server) -> None:
+    """At 1280 px their ends were cut off, which tell the pods of a Deployment apart."""
+    name = "payment-gateway-worker-7d9c5b6f84-x2x9k"
+    server.kubectl("run", name, "--image=a")
+    try:
+        with browser() as running, visit(running, server.rest_address) as page:
+            page.set_viewport_size({"width": 1280, "height": 720})
+            page.locator(".attention").get_by_role("link", name="Sign in").click()
+            code = server.cli("login", "--web", "-o", "name").strip()
+            page.get_by_label("Its code, or your token").fill(code)
+            page.get_by_role("button", name="Sign in").click()
+            page.get_by_role("link", name="Pods").first.click()
+            page.get_by_role("columnheader", name="Problem").wait_for()
+            cell = page.get_by_role("cell", name=name)
+            assert cell.evaluate("cell => cell.scrollWidth - cell.clientWidth") == 0
+    finally:
+        server.kubectl("delete", "pod", name)

@@ -4,6 +4,7 @@
 const MEASURED_MAX = 500;
 const WIDTH_MIN = 20;
 const WIDTH_MAX = 60;
+const FIRST_SHARE = 0.4;
 /** The space around a text. */
 export const MARGIN = 3;
 /** Frames and padding of coloured states and buttons. */
@@ -33,13 +34,19 @@ export function widthsOf(columns, rows) {
   });
 }
 
-/** Shrink the widest columns until all fit. @param {number[]} widths @param {number} space */
+/**
+ * Shrink the widest columns until all fit, or the table scrolls. The first keeps its share, because
+ * names differ at their ends.
+ * @param {number[]} widths @param {number} space
+ */
 export function fitted(widths, space) {
   const found = [...widths];
+  const firstMin = Math.max(WIDTH_MIN, space * FIRST_SHARE);
   for (let left = sum(found) - space; left > 0; left -= 1) {
-    const widest = Math.max(...found);
+    const from = found[0] > firstMin ? 0 : 1;
+    const widest = Math.max(...found.slice(from));
     if (widest <= WIDTH_MIN) break;
-    found[found.indexOf(widest)] -= 1;
+    found[found.indexOf(widest, from)] -= 1;
   }
   return found;
 }
