@@ -18,8 +18,8 @@ from decube.cli.terminal.output import print_line, print_object
 from decube.client.kubernetes.kubeconfig_file import encode_pem_data, kubeconfig_of
 from decube.client.servers import is_loopback_url
 from decube.client.tokens import user_kubeconfig_file
-from decube.kit.errors import AlreadyExists, Invalid, system_reason
-from decube.kit.files import replace_file
+from decube.kit.errors import AlreadyExists, Invalid
+from decube.kit.files import write_private_file
 
 app = App(name="kubeconfig")
 
@@ -68,12 +68,12 @@ def kubeconfig(
         path = _owner_kubeconfig(find_kubeconfig_in_data_dir(data_dir), path, server)
     elif _can_fail_over(connection := connect(options)) and not server:
         path = path or user_kubeconfig_file(connection.client.address)
-        _write_kubeconfig(path, _failover_kubeconfig(connection))
+        write_private_file(path, _failover_kubeconfig(connection))
     elif connection.owner_file is not None:
         path = _owner_kubeconfig(connection.owner_file, path, server)
     else:
         path = path or user_kubeconfig_file(connection.client.address)
-        _write_kubeconfig(path, _user_kubeconfig(connection, options, server))
+        write_private_file(path, _user_kubeconfig(connection, options, server))
     if output == "table":
         print_line(f"export KUBECONFIG={shlex.quote(str(path.absolute()))}")
     elif output == "name":
@@ -91,7 +91,7 @@ def _owner_kubeconfig(original: Path, copy: Path | None, server: str) -> Path:
             hint="on another machine, run `decube login` and `decube kubeconfig`",
         )
     if copy is not None:
-        _write_kubeconfig(copy, original.read_bytes())
+        write_private_file(copy, original.read_bytes())
     return copy or original
 
 
@@ -159,11 +159,3 @@ def _user_kubeconfig(connection: Connection, options: Server, server: str) -> by
         credentials["client-certificate"] = str(options.cert.expanduser().absolute())
         credentials["client-key"] = str(options.key_file.expanduser().absolute())
     return kubeconfig_of(cluster, credentials, user=connection.user)
-
-
-def _write_kubeconfig(file: Path, content: bytes) -> None:
-    try:
-        file.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-        replace_file(file, content)
-    except OSError as error:
-        raise Invalid(f"cannot write {file}: {system_reason(error)}", field="file") from error
