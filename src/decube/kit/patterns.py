@@ -2,18 +2,24 @@
 
 from __future__ import annotations
 
-from functools import lru_cache
 from typing import Any, Final, TypeAlias
 
 Pattern: TypeAlias = Any
 """A compiled pattern. RE2's module has no types."""
 _PATTERNS_MAX: Final = 1024
 _MEMORY_BYTES_MAX: Final = 1024 * 1024
+_cache: Final[dict[str, Pattern]] = {}
 
 
-@lru_cache(_PATTERNS_MAX)
+def cached_pattern(pattern: str) -> Pattern | None:
+    """Return a regular expression if it is compiled already. Compiling can take long."""
+    return _cache.get(pattern)
+
+
 def compile_pattern(pattern: str) -> Pattern:
     """Return a compiled regular expression. Raises `ValueError` with RE2's message."""
+    if (compiled := _cache.get(pattern)) is not None:
+        return compiled
     import re2  # noqa: PLC0415 - only users with patterns need it
 
     options = re2.Options()
@@ -21,8 +27,12 @@ def compile_pattern(pattern: str) -> Pattern:
     options.never_capture = True
     options.max_mem = _MEMORY_BYTES_MAX
     try:
-        return re2.compile(pattern, options)
+        compiled = re2.compile(pattern, options)
     except re2.error as error:
         reason = error.args[0]
         message = reason.decode(errors="replace") if isinstance(reason, bytes) else str(reason)
         raise ValueError(message) from error
+    if len(_cache) >= _PATTERNS_MAX:
+        _cache.clear()
+    _cache[pattern] = compiled
+    return compiled

@@ -11,10 +11,11 @@ from __future__ import annotations
 
 import math
 import re
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.kit.errors import Invalid
 from decube.kit.offload import LARGE
+from decube.kit.patterns import cached_pattern, compile_pattern
 from decube.model.names import quoted
 
 if TYPE_CHECKING:
@@ -40,10 +41,7 @@ _TYPE_NAMES: Final = {
 }
 _NAMES_SHOWN_MAX: Final = 10
 PATTERN_LENGTH_MAX: Final = 1000
-_MEMORY_BYTES_MAX: Final = 1 << 20
 _INSTRUCTIONS_PER_UNIT: Final = 3000
-_COMPILED_PATTERNS_MAX: Final = 256
-_compiled_patterns: Final[dict[str, Any]] = {}
 
 
 class RunArguments(NamedTuple):
@@ -150,7 +148,7 @@ def validate_pattern(pattern: str, field: str) -> None:
     if len(pattern) > PATTERN_LENGTH_MAX:
         raise Invalid(f"{field} is longer than {PATTERN_LENGTH_MAX} characters", field=field)
     try:
-        _compile_pattern(pattern)
+        compile_pattern(pattern)
     except ValueError as error:
         raise Invalid(
             f"{field} is not a regular expression of RE2: {error}", field=field
@@ -159,33 +157,12 @@ def validate_pattern(pattern: str, field: str) -> None:
 
 def matches_pattern(pattern: str, value: str) -> bool:
     """Return whether a regular expression matches the whole of a parameter's value."""
-    return _compile_pattern(pattern).fullmatch(value) is not None
+    return compile_pattern(pattern).fullmatch(value) is not None
 
 
 def match_weight(pattern: str, characters: int) -> int:
     """Estimate the CPU cost of a regular expression match, to decide on a worker thread."""
-    compiled = _compiled_patterns.get(pattern)
+    compiled = cached_pattern(pattern)
     if compiled is None:
         return LARGE
     return int(compiled.programsize) * characters // _INSTRUCTIONS_PER_UNIT
-
-
-def _compile_pattern(pattern: str) -> Any:  # noqa: ANN401 - RE2 has no types
-    """Compile a job parameter's regular expression. Raises `ValueError` with the reason."""
-    if (compiled := _compiled_patterns.get(pattern)) is not None:
-        return compiled
-    import re2  # noqa: PLC0415 - only jobs with patterns need it
-
-    options = re2.Options()
-    options.log_errors = False
-    options.max_mem = _MEMORY_BYTES_MAX
-    try:
-        compiled = re2.compile(pattern, options)
-    except re2.error as error:
-        reason = error.args[0]
-        message = reason.decode(errors="replace") if isinstance(reason, bytes) else str(reason)
-        raise ValueError(message) from error
-    if len(_compiled_patterns) >= _COMPILED_PATTERNS_MAX:
-        _compiled_patterns.clear()
-    _compiled_patterns[pattern] = compiled
-    return compiled
