@@ -119,6 +119,13 @@ async def test_a_deleted_snapshot_is_not_found(api: RestApi) -> None:
     rejected(await api.client.get(path), 404, "not_found")
 
 
+async def test_a_name_with_a_slash_does_not_select_another_snapshot(api: RestApi) -> None:
+    """The encoded slash of `a/` separated segments, so the snapshot `a` was deleted."""
+    await created(api, name="a")
+    rejected(await api.client.delete(f"{SNAPSHOTS}/a%2F"), 404, "unknown_route")
+    assert (await api.client.get(f"{SNAPSHOTS}/a/")).status_code == 200
+
+
 @pytest.mark.parametrize(
     ("body", "field"),
     [

@@ -1,7 +1,7 @@
 """Selects the endpoint of a request by its path and method, authorizes it, and calls it.
 
 Paths form a tree of segments. A literal segment wins over a parameter, without backtracking. Empty
-segments are ignored, so `/a//b/` is `/a/b`.
+segments are ignored, so `/a//b/` is `/a/b`. Only a parameter like `{file:path}` can contain a slash.
 """
 
 from __future__ import annotations
@@ -87,6 +87,9 @@ class Router:
         """Authorize a request, and only then read its body and call the endpoint."""
         segments = _split(scope["path"])
         node, values = self._match(segments)
+        if not node.takes_rest and b"%2f" in scope["raw_path"].lower():
+            # Otherwise the name `a/` would select `a`.
+            raise HttpError(_NOT_FOUND, "unknown_route", "a name in a path cannot contain a slash")
         endpoint = node.endpoints.get(scope["method"])
         if endpoint is None and scope["method"] != "OPTIONS":
             return method_not_allowed_response(node.endpoints)
