@@ -1,7 +1,7 @@
 """Selects the endpoint of a request by its path and method, authorizes it, and calls it.
 
 Paths form a tree of segments. A literal segment wins over a parameter, without backtracking. Empty
-segments are ignored, so `/a//b/` is `/a/b`. Only a parameter like `{file:path}` can contain a slash.
+segments are ignored, so `/a//b/` is `/a/b`. Only a parameter like `{file:path}` has slashes.
 """
 
 from __future__ import annotations
