@@ -24,7 +24,10 @@ from decube.parts.orchestrator.model.errors import (
 )
 from decube.parts.orchestrator.model.kinds import NODES, RESOURCE_QUOTAS, SERVICES, ResourceKind
 from decube.parts.orchestrator.model.metadata import Object, is_terminating, name_of
-from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
+from decube.parts.orchestrator.registry.admission.attributes import (
+    AdmissionAttributes,
+    name_or_generate_name,
+)
 from decube.parts.orchestrator.registry.batches import BATCH_SIZE_MAX, create_many
 from decube.parts.orchestrator.registry.cel_validation import validate_cel_and_raise_errors
 from decube.parts.orchestrator.registry.cpu_cost import estimate_validation_cpu_cost
@@ -254,7 +257,14 @@ class ObjectCreator:
         item = await offload(weight, _decode_and_default, kind, body, options, now, weight)
         await next_stage()
         attributes = _create_attributes(kind, item, options)
-        item = await self._admission.mutate(attributes)
+        try:
+            item = await self._admission.mutate(attributes)
+        except StatusError:
+            # A missing or terminating namespace is the better reason, as for a lost ServiceAccount.
+            metadata = {**item["metadata"], "name": name_or_generate_name(item)}
+            self._namespaces.invalidate_cached_namespace(metadata.get("namespace", ""))
+            await self._namespaces.active_namespace_preconditions(kind, metadata)
+            raise
         # Only now: mutating webhooks recognize a new or unnamed object by the lack of these fields.
         is_generated = not item["metadata"].get("name")
         init_system_metadata(item["metadata"], self._ids.uid(), now)

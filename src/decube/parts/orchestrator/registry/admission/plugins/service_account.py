@@ -8,7 +8,8 @@ from typing import TYPE_CHECKING, Any, Final, TypedDict
 import msgspec
 
 from decube.parts.orchestrator.model.errors import forbidden
-from decube.parts.orchestrator.model.kinds import PODS, SERVICE_ACCOUNTS
+from decube.parts.orchestrator.model.kinds import NAMESPACES, PODS, SERVICE_ACCOUNTS
+from decube.parts.orchestrator.model.metadata import is_terminating
 from decube.parts.orchestrator.model.pods import (
     MIRROR_ANNOTATION,
     objects_referenced_by_pod,
@@ -145,7 +146,9 @@ async def _wait_for_service_account(pod: Pod, listers: ObjectLister) -> ServiceA
     """
     metadata, name = pod["metadata"], pod["spec"]["serviceAccountName"]
     namespace = metadata["namespace"]
-    wait_s = _DEFAULT_ACCOUNT_WAIT_S if name == _DEFAULT_ACCOUNT else 0.0
+    owner = await listers.get_from_cache_or_store(NAMESPACES, "", namespace)
+    is_expected = name == _DEFAULT_ACCOUNT and owner is not None and not is_terminating(owner)
+    wait_s = _DEFAULT_ACCOUNT_WAIT_S if is_expected else 0.0
     account = await listers.get_from_cache_or_store(
         SERVICE_ACCOUNTS, namespace, name, wait_s=wait_s
     )
