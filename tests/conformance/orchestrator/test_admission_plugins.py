@@ -56,3 +56,17 @@ async def test_a_pod_needs_its_namespace_before_its_account(comparison: ApiCompa
     wait_until(lambda: "terminated" in comparison.real.send(pod).item["message"], "it is known")
     await comparison.compare("terminating", pod)
     assert not comparison.differences
+
+
+@pytest.mark.parametrize(("memory", "code"), [("1048576", 201), ("1M", 403)])
+async def test_an_overhead_is_compared_by_value(
+    comparison: ApiComparison, memory: str, code: int
+) -> None:
+    """Another notation of the RuntimeClass's overhead was rejected."""
+    metadata, overhead = {"name": "default"}, {"podFixed": {"memory": "1Mi"}}
+    accounts = f"{NAMESPACES}/default/serviceaccounts"
+    await comparison.send(Request("POST", accounts, {"metadata": metadata}))
+    runtime_class = {"metadata": metadata, "handler": "any", "overhead": overhead}
+    await comparison.send(Request("POST", "/apis/node.k8s.io/v1/runtimeclasses", runtime_class))
+    pod = new_pod("default", runtimeClassName="default", overhead={"memory": memory})
+    assert [response.status for response in await comparison.send(pod)] == [code, code]

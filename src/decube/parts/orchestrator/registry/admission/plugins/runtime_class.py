@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from decube.parts.orchestrator.model.errors import forbidden
 from decube.parts.orchestrator.model.kinds import PODS, RUNTIME_CLASSES
+from decube.parts.orchestrator.model.resource_lists import parse_resources
 from decube.parts.orchestrator.registry.admission.attributes import name_or_generate_name
 
 if TYPE_CHECKING:
@@ -26,7 +27,7 @@ async def admit_runtime_class(pod: Pod, listers: ObjectLister | None) -> None:
             message = f'pod rejected: RuntimeClass "{name}" not found'
             raise forbidden(PODS, pod_name, message)
     overhead = (runtime_class or {}).get("overhead", {}).get("podFixed")
-    if spec.get("overhead") and spec["overhead"] != overhead:
+    if spec.get("overhead") and _amounts(spec["overhead"]) != _amounts(overhead):
         message = (
             "Pod's Overhead doesn't match RuntimeClass's defined Overhead"
             if overhead
@@ -54,3 +55,7 @@ async def admit_runtime_class(pod: Pod, listers: ObjectLister | None) -> None:
     ]
     if missing:
         spec["tolerations"] = [*tolerations, *missing]
+
+
+def _amounts(resources: dict[str, str] | None) -> dict[str, int]:
+    return {name: quantity.nano for name, quantity in parse_resources(resources).items()}
