@@ -125,6 +125,15 @@ def test_an_impersonated_user_has_all_its_properties(server: Orchestrator) -> No
     }
 
 
+def test_impersonated_names_are_utf_8(server: Orchestrator) -> None:
+    """They were read as Latin-1, so the bindings of such users and groups did not apply."""
+    found = json.loads(server.kubectl("auth", "whoami", "-ojson", "--as=jörg", "--as-group=büro"))
+    assert found["status"]["userInfo"] == {
+        "username": "jörg",
+        "groups": ["büro", "system:authenticated"],
+    }
+
+
 def test_editors_impersonate_the_accounts_of_their_namespace(server: Orchestrator) -> None:
     server.kubectl("create", "serviceaccount", "editor", "-n=team")
     account = ("--clusterrole=edit", "--serviceaccount=team:editor", "-n=team")
