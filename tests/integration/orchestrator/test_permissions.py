@@ -134,6 +134,15 @@ def test_impersonated_names_are_utf_8(server: Orchestrator) -> None:
     }
 
 
+def test_access_reviews_ask_the_node_authorizer(server: Orchestrator) -> None:
+    """They denied what a node may do."""
+    node = ("--as=system:node:one", "--as-group=system:nodes", "-n=team")
+    for allowed in (("list", "services"), ("patch", "nodes/one", "--subresource=status")):
+        server.kubectl("auth", "can-i", *allowed, *node)
+    for denied in (("list", "pods"), ("get", "secrets/any"), ("patch", "nodes/two"), ("*", "*")):
+        assert "no" in server.kubectl("auth", "can-i", *denied, *node, is_ok=False).split()
+
+
 def test_editors_impersonate_the_accounts_of_their_namespace(server: Orchestrator) -> None:
     server.kubectl("create", "serviceaccount", "editor", "-n=team")
     account = ("--clusterrole=edit", "--serviceaccount=team:editor", "-n=team")

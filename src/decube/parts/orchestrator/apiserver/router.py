@@ -156,12 +156,13 @@ class Router:
         )
         self._token_key = token_key
         self._token_requests = TokenRequestHandler(token_key, registry, listers, clock, RandomIds())
-        self.access = ApiServerAccessControl(guard, accounts, NodeAuthorizer(watch_caches))
+        node_authorizer = NodeAuthorizer(watch_caches)
+        self.access = ApiServerAccessControl(guard, accounts, node_authorizer)
         self._escalation = RbacEscalationChecker(guard, registry, listers)
         self._node_join = NodeJoinHandler(
             self.access, certificates, registry, listers, clock, registrar=registrar
         )
-        self._reviews = AuthReviewHandler(guard, accounts)
+        self._reviews = AuthReviewHandler(guard, accounts, node_authorizer)
         self._discovery = DiscoveryHandler(watch_caches.catalogue, aggregator)
         self._reads = ReadHandler(
             store, watch_caches, listers, clock, limits, is_store_remote=is_store_remote

@@ -6,10 +6,11 @@ checks the content of their writes.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, Literal, TypeAlias
+from typing import TYPE_CHECKING, Any, Final, Literal, TypeAlias
 
 import msgspec
 
+from decube.parts.orchestrator.apiserver.http.request_info import ResourceRequest
 from decube.parts.orchestrator.model.kinds import (
     NODES,
     PERSISTENT_VOLUME_CLAIMS,
@@ -30,7 +31,6 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
     from decube.access.users import User
-    from decube.parts.orchestrator.apiserver.http.request_info import ResourceRequest
     from decube.parts.orchestrator.model.api import PersistentVolume, Pod
     from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
 
@@ -116,6 +116,16 @@ class NodeAuthorizer:
             or _allows_own_node_or_lease(node, target)
             or self._is_referenced_by_node_pods(node, target, query)
         )
+
+    def allows_reviewed_request(self, user: User, attributes: Mapping[str, Any]) -> bool:
+        """Return whether `allows` holds for the `resourceAttributes` of an access review."""
+        group = self._watch_caches.catalogue.groups().get(attributes.get("group", ""))
+        for kind in group.by_resource.values() if group else ():
+            if kind.resource == attributes.get("resource"):
+                fields = ("verb", "namespace", "name", "subresource")
+                target = ResourceRequest(kind, *(attributes.get(name, "") for name in fields))
+                return self.allows(user, target, {})
+        return False
 
     def node_create_revision(self, user: User) -> int:
         """Return the store revision that created a kubelet's Node; 0 if there is no such Node."""

@@ -20,6 +20,7 @@ from decube.parts.orchestrator.validation.metadata import validate_selector_requ
 
 if TYPE_CHECKING:
     from decube.access.control import AlwaysOnGuard
+    from decube.parts.orchestrator.apiserver.auth.node_authorizer import NodeAuthorizer
     from decube.parts.orchestrator.apiserver.http.request_info import ResourceRequest
     from decube.parts.orchestrator.identity.account_tokens import ServiceAccountAuthenticator
     from decube.parts.orchestrator.model.metadata import Object
@@ -32,8 +33,14 @@ _GROUPS_MAX: Final = 10_000
 class AuthReviewHandler:
     """Serves TokenReviews, SubjectAccessReviews and their variants."""
 
-    def __init__(self, guard: AlwaysOnGuard, accounts: ServiceAccountAuthenticator) -> None:
+    def __init__(
+        self,
+        guard: AlwaysOnGuard,
+        accounts: ServiceAccountAuthenticator,
+        node_authorizer: NodeAuthorizer,
+    ) -> None:
         self._guard = guard
+        self._node_authorizer = node_authorizer
         self._accounts = accounts
 
     async def handle(
@@ -113,7 +120,9 @@ class AuthReviewHandler:
         try:
             self._guard.check(user, _access_review_attributes(target, spec))
         except (Denied, Unauthenticated) as error:
-            return {"allowed": False, "reason": error.message}
+            attributes = spec.get("resourceAttributes") or {}
+            if not self._node_authorizer.allows_reviewed_request(user, attributes):
+                return {"allowed": False, "reason": error.message}
         return {"allowed": True}
 
 
