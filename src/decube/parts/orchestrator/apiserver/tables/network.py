@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from decube.kit.net.addresses import Address
 from decube.parts.orchestrator.apiserver.tables.columns import (
     AGE,
     NAME,
@@ -14,7 +15,11 @@ from decube.parts.orchestrator.apiserver.tables.columns import (
     item_count_cell_renderer,
     selector_column,
 )
-from decube.parts.orchestrator.model.metadata import Object, is_terminating
+from decube.parts.orchestrator.model.metadata import Object, annotations_of, is_terminating, name_of
+from decube.parts.orchestrator.model.volumes import (
+    DEFAULT_STORAGE_CLASS_ANNOTATIONS,
+    storage_class_of,
+)
 
 if TYPE_CHECKING:
     from datetime import datetime
@@ -60,14 +65,9 @@ def _format_service_ports(service: Service, _: datetime) -> str:
     return ",".join(map(format_port, service["spec"].get("ports") or ())) or NONE
 
 
-def _format_service_selector(service: Service, _: datetime) -> str:
-    labels = service["spec"].get("selector") or {}
-    return ",".join(f"{key}={value}" for key, value in sorted(labels.items())) or NONE
-
-
 def _format_endpoint_addresses(endpoints: Endpoints, _: datetime) -> str:
     return format_truncated_list(
-        f"{address['ip']}:{port['port']}" if port else address["ip"]
+        str(Address(address["ip"], port["port"])) if port else address["ip"]
         for subset in endpoints.get("subsets") or ()
         for port in subset.get("ports") or (None,)
         for address in subset.get("addresses") or ()
@@ -120,6 +120,11 @@ def _format_pv_claim_ref(volume: PersistentVolume, _: datetime) -> str:
     return f"{claim.get('namespace', '')}/{claim.get('name', '')}" if claim else ""
 
 
+def _format_storage_class_name(storage_class: Object, _: datetime) -> str:
+    is_default = "true" in map(annotations_of(storage_class).get, DEFAULT_STORAGE_CLASS_ANNOTATIONS)
+    return f"{name_of(storage_class)} (default)" if is_default else name_of(storage_class)
+
+
 def _format_ingress_class_parameters(ingress_class: Object, _: datetime) -> str:
     reference = ingress_class["spec"].get("parameters")
     if reference is None:
@@ -132,7 +137,7 @@ _VOLUME_MODE: Final = Column(
     "VolumeMode", field_cell_renderer("spec.volumeMode", "<unset>"), is_wide=True
 )
 _CLASSES: Final = (
-    Column("StorageClass", field_cell_renderer("spec.storageClassName")),
+    Column("StorageClass", lambda obj, _: storage_class_of(obj)),
     Column(
         "VolumeAttributesClass", field_cell_renderer("spec.volumeAttributesClassName", "<unset>")
     ),
@@ -145,7 +150,7 @@ NETWORK_AND_STORAGE_COLUMNS: Final = {
         Column("External-IP", _format_external_ips),
         Column("Port(s)", _format_service_ports),
         AGE,
-        Column("Selector", _format_service_selector, is_wide=True),
+        selector_column("spec.selector"),
     ),
     "endpoints": (NAME, Column("Endpoints", _format_endpoint_addresses), AGE),
     "endpointslices.discovery.k8s.io": (
@@ -197,7 +202,7 @@ NETWORK_AND_STORAGE_COLUMNS: Final = {
         _VOLUME_MODE,
     ),
     "storageclasses.storage.k8s.io": (
-        NAME,
+        Column("Name", _format_storage_class_name),
         Column("Provisioner", field_cell_renderer("provisioner")),
         Column("ReclaimPolicy", field_cell_renderer("reclaimPolicy", "Delete")),
         Column("VolumeBindingMode", field_cell_renderer("volumeBindingMode", "Immediate")),

@@ -46,6 +46,10 @@ def _find_pod_condition(pod: Pod, condition_type: str) -> PodCondition:
     return find_condition(pod.get("status", {}).get("conditions"), condition_type)
 
 
+def _is_initialized(pod: Pod) -> bool:
+    return _find_pod_condition(pod, "Initialized").get("status") == "True"
+
+
 def _format_ready_containers(pod: Pod, _: datetime) -> str:
     """Return the number of ready containers and their total, such as `1/2`, including sidecars."""
     ready, total = 0, len(pod["spec"].get("containers") or ())
@@ -121,9 +125,10 @@ def _format_pod_status(pod: Pod, _: datetime) -> str:
     if _find_pod_condition(pod, "PodScheduled").get("reason") == "SchedulingGated":
         reason = "SchedulingGated"
     initializing = _format_pod_init_progress(pod)
-    if initializing and _find_pod_condition(pod, "Initialized").get("status") != "True":
+    if initializing and not _is_initialized(pod):
         return initializing
-    return _pod_status_text_from_containers(pod, reason)
+    # A sidecar that fails later shows too, unless a container has a reason of its own.
+    return _pod_status_text_from_containers(pod, initializing or reason)
 
 
 def _format_restarts(pod: Pod, now: datetime) -> str:
@@ -141,7 +146,7 @@ def _statuses_with_counted_restarts(pod: Pod) -> list[ContainerStatus]:
     init_statuses = _init_container_statuses(pod)
     if not init_statuses:
         return _container_statuses(pod)
-    if _format_pod_init_progress(pod):
+    if _format_pod_init_progress(pod) and not _is_initialized(pod):
         return init_statuses
     sidecars = _sidecar_container_names(pod)
     sidecar_statuses = [status for status in init_statuses if status["name"] in sidecars]

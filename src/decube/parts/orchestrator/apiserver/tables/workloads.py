@@ -114,18 +114,7 @@ WORKLOAD_COLUMNS: Final = {
         _integer_field_column("Ready", "status.numberReady"),
         _integer_field_column("Up-to-date", "status.updatedNumberScheduled"),
         _integer_field_column("Available", "status.numberAvailable"),
-        Column(
-            "Node Selector",
-            lambda obj, now: (
-                ",".join(
-                    f"{key}={value}"
-                    for key, value in field_cell_renderer("spec.template.spec.nodeSelector", {})(
-                        obj, now
-                    ).items()
-                )
-                or NONE
-            ),
-        ),
+        selector_column("spec.template.spec.nodeSelector", name="Node Selector", is_wide=False),
         AGE,
         *_TEMPLATE,
         _SELECTOR,
