@@ -91,7 +91,7 @@ class TokenRequestHandler:
         self._set_defaults(spec)
         duration_s = spec["expirationSeconds"]
         _validate_token_request(request)
-        bound = await self._jwt_claims_for_bound_object(target, spec.get("boundObjectRef") or {})
+        bound = await self._jwt_claims_for_bound_object(target, spec.get("boundObjectRef"))
         if options.user is not None and (node := node_name_of_user(options.user)):
             await validate_node_token_request(
                 node, target.key, bound.get("pod"), audiences, self._listers
@@ -134,18 +134,16 @@ class TokenRequestHandler:
             spec["expirationSeconds"] = _DEFAULT_EXPIRATION_S
 
     async def _jwt_claims_for_bound_object(
-        self, target: ResourceRequest, reference: dict[str, str]
+        self, target: ResourceRequest, reference: dict[str, str] | None
     ) -> dict[str, Any]:
         """Return the JWT claims for the object in `spec.boundObjectRef`. Raises `StatusError`."""
-        if not reference:
+        if reference is None:
             return {}
         kind_name = reference.get("kind", "")
         kind = BINDABLE_KINDS.get(kind_name.lower())
-        if kind is None or (reference.get("apiVersion"), kind_name) != (
-            kind.api_version,
-            kind.kind,
-        ):
-            group_version_kind = f"{reference.get('apiVersion', '')}, Kind={kind_name}"
+        group, _, version = reference.get("apiVersion", "").rpartition("/")
+        if kind is None or (group, kind_name) != (kind.group, kind.kind):
+            group_version_kind = f"{group}/{version}, Kind={kind_name}"
             raise bad_request(f"cannot bind token to object of type {group_version_kind}")
         name = reference.get("name", "")
         obj = await self._listers.get_from_cache_or_store(
