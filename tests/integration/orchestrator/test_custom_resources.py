@@ -207,3 +207,32 @@ def test_a_spec_can_have_any_type(server: Orchestrator) -> None:
     ]
     server.kubectl("create", "-f-", given="\n".join(map(json.dumps, items)))
     assert len(server.kubectl("get", "odds", "-l=!other", "-oname").split()) == len(items)
+
+
+def test_a_definition_changes_its_kind_until_it_is_established(server: Orchestrator) -> None:
+    """One whose kind was taken could only be deleted."""
+
+    def apply(plural: str, kind: str, *, is_ok: bool = True) -> str:
+        schema = {"openAPIV3Schema": {"type": "object"}}
+        names = {"plural": plural, "singular": plural[:-1], "kind": kind, "listKind": f"{kind}List"}
+        definition = {
+            "apiVersion": "apiextensions.k8s.io/v1",
+            "kind": "CustomResourceDefinition",
+            "metadata": {"name": f"{plural}.renamed.example.com"},
+            "spec": {
+                "group": "renamed.example.com",
+                "names": names,
+                "scope": "Cluster",
+                "versions": [{"name": "v1", "served": True, "storage": True, "schema": schema}],
+            },
+        }
+        return server.kubectl(
+            "apply", "--server-side", "-f-", given=json.dumps(definition), is_ok=is_ok
+        )
+
+    apply("bolts", "Bolt")
+    server.kubectl("wait", "--for=condition=Established", "crd/bolts.renamed.example.com")
+    apply("nuts", "Bolt")
+    apply("nuts", "Nut")
+    server.kubectl("wait", "--for=condition=Established", "crd/nuts.renamed.example.com")
+    assert "field is immutable" in apply("nuts", "Screw", is_ok=False)

@@ -6,6 +6,7 @@ import re
 from typing import TYPE_CHECKING, Any, Final, cast
 
 from decube.parts.orchestrator.model.api_approval import APPROVAL_ANNOTATION, crd_api_approval_state
+from decube.parts.orchestrator.model.conditions import is_condition_true
 from decube.parts.orchestrator.model.field_errors import IMMUTABLE, FieldErrorList
 from decube.parts.orchestrator.model.metadata import JsonValue, Object, annotations_of
 from decube.parts.orchestrator.registry.custom.json_path import parse_path
@@ -93,12 +94,16 @@ class CustomResourceDefinitionStrategy(Strategy["CustomResourceDefinition"]):
     def validate_against_old_object(
         self, crd: CustomResourceDefinition, old: CustomResourceDefinition, errors: FieldErrorList
     ) -> None:
-        """Validate that group, scope, kind and plural are unchanged, and stored versions remain."""
+        """Validate that group, scope, kind and plural are unchanged, and stored versions remain.
+
+        The kind can change until the CRD is established, which resolves a conflict of names.
+        """
         names, old_names = crd["spec"]["names"], old["spec"]["names"]
+        is_established = is_condition_true(old["status"].get("conditions"), "Established")
         for field, value, old_value in (
             ("group", crd["spec"]["group"], old["spec"]["group"]),
             ("scope", crd["spec"]["scope"], old["spec"]["scope"]),
-            ("names.kind", names["kind"], old_names["kind"]),
+            ("names.kind", names["kind"], (old_names if is_established else names)["kind"]),
             ("names.plural", names["plural"], old_names["plural"]),
         ):
             if value != old_value:
