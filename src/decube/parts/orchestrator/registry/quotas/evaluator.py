@@ -118,7 +118,8 @@ def _pvc_quota_usage(claim: PersistentVolumeClaim) -> ResourceList:
         )
     )
     size = max(sizes, key=lambda quantity: quantity.nano)
-    usage = {"persistentvolumeclaims": _ONE, "requests.storage": size}
+    whole_bytes = size._replace(nano=size.value * _ONE.nano)
+    usage = {"persistentvolumeclaims": _ONE, "requests.storage": whole_bytes}
     if class_name := storage_class_of(claim):
         prefix = f"{class_name}.storageclass.storage.k8s.io/"
         usage |= {prefix + name: amount for name, amount in usage.items()}

@@ -40,6 +40,13 @@ def test_a_lowered_request_does_not_free_allocated_storage() -> None:
     assert format_resources(usage)["requests.storage"] == "5Gi"
 
 
+def test_storage_is_charged_in_whole_bytes() -> None:
+    """A claim of `0.1Gi` made its quota show the used storage in thousandths of a byte."""
+    claim: Any = {"metadata": {}, "spec": {"resources": {"requests": {"storage": "107374182400m"}}}}
+    usage = quota_usage_of_object(PERSISTENT_VOLUME_CLAIMS, claim, NOW)
+    assert format_resources(usage)["requests.storage"] == "107374183"
+
+
 def test_devices_count_by_the_largest_alternative_of_each_request() -> None:
     alternatives = [
         {"deviceClassName": "gpu", "count": 2},
