@@ -187,8 +187,9 @@ def _parse_delete_options(
             options.orphan_dependents = query.get_bool("orphanDependents")
     if "dryRun" in query:
         options.dry_run.append(query["dryRun"])
-    if target.name and not body:  # For a collection, `resourceVersion` is an option of its list.
-        options.preconditions = {name: query[name] for name in query.keys() & _PRECONDITIONS}
+    if target.name:  # For a collection, `resourceVersion` is an option of its list.
+        for name in query.keys() & _PRECONDITIONS:
+            options.preconditions.setdefault(name, query[name])
     validate_delete_options(options)
     return options
 

@@ -1,4 +1,4 @@
-"""`deletecollection` deletes the objects that the same list returns."""
+"""Deletions honour their options, and `deletecollection` deletes what the same list returns."""
 
 from __future__ import annotations
 
@@ -53,3 +53,16 @@ async def test_the_response_to_a_large_deletion_is_chunked(api: OwnApi) -> None:
         expected.append(name)
     assert names(await api.send(Request("DELETE", MAPS))) == expected
     assert names(await api.send(Request("GET", MAPS))) == []
+
+
+@pytest.mark.parametrize("query", ["uid=other", "resourceVersion=1000"])
+async def test_a_precondition_in_the_query_holds_despite_a_body(api: OwnApi, query: str) -> None:
+    """Any option in the body disabled it, while the other options of the query counted."""
+    body = {"propagationPolicy": "Background"}
+    assert (await api.send(Request("DELETE", f"{MAPS}/a?{query}", body))).status == 409
+
+
+async def test_a_precondition_in_the_body_overrides_that_in_the_query(api: OwnApi) -> None:
+    uid = (await api.send(Request("GET", f"{MAPS}/a"))).item["metadata"]["uid"]
+    deletion = Request("DELETE", f"{MAPS}/a?uid=other", {"preconditions": {"uid": uid}})
+    assert (await api.send(deletion)).status == 200
