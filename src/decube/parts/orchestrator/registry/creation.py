@@ -274,7 +274,7 @@ class ObjectCreator:
         await next_stage()
         attributes.new = item
         await validate_cel_and_raise_errors(attributes, errors)
-        if kind is not SERVICES:
+        if kind is not SERVICES:  # `create` validates a Service after allocating its addresses.
             await self._admission.validate(attributes)
         # In Kubernetes this is an error of the storage: it comes last, and not in a dry run.
         if not options.is_dry_run and item["metadata"].pop("resourceVersion", "") not in ("", "0"):

@@ -140,7 +140,8 @@ async def plan_release_for_unreadable_object(
 async def _held_reservations(store: Store, service: Service) -> set[str]:
     """Return the reservations of a stored Service."""
     spec = service["spec"]
-    if spec.get("type") == "ExternalName" and any("nodePort" in p for p in spec.get("ports", ())):
+    names_node_ports = any("nodePort" in port for port in spec.get("ports", ()))
+    if spec.get("type") == "ExternalName" and names_node_ports:
         # Earlier releases kept these reserved if the Service had another type before.
         return set(await _read_reservations_by_holder(store, key_of(service)))
     return _ip_and_port_reservations_of(service)

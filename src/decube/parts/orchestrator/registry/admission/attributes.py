@@ -165,9 +165,10 @@ async def convert_object_to_request_version(
 async def _convert_object(
     item: Object, kind: ResourceKind, listers: ObjectLister, earlier: Object | None
 ) -> Object:
-    """Convert an object to the version of `kind`. `earlier` has the fields that only this has.
+    """Convert an object to the version of `kind`.
 
-    An object of another kind, such as the Scale of a `/scale` request, is returned unchanged.
+    An `autoscaling/v1` autoscaler takes the fields that only `v2` has from `earlier`. An object of
+    another kind, such as the Scale of a `/scale` request, is returned unchanged.
     """
     if item.get("kind") != kind.kind or item.get("apiVersion") == kind.api_version:
         return item
