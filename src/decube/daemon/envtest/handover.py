@@ -21,7 +21,6 @@ from decube.kit.errors import Denied, Unavailable
 from decube.kit.net.unix_sockets import peer_credentials
 
 MESSAGE_BYTES_MAX: Final = 64 * 1024
-"""`struct ucred`: process, user and group."""
 
 
 def listen_for_api_servers(etcd_port: int) -> socket.socket:

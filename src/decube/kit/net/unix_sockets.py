@@ -17,7 +17,8 @@ OWNER_SOCKET: Final = "rest.sock"
 """The file name of the socket on which the owner of a data directory reaches the REST API."""
 KEEP_FILE: Final[dict[str, Any]] = {"cleanup_socket": False} if sys.version_info >= (3, 13) else {}
 """Stops Python 3.13's `start_unix_server` from unlinking the expired `short_socket_path`."""
-_UCRED: Final = struct.Struct("3i")
+_UCRED: Final = struct.Struct("iII")
+"""`struct ucred`: process, user and group."""
 
 
 class PeerCredentials(NamedTuple):
