@@ -19,6 +19,7 @@ from tools.permission_tables import COMMANDS, calls, least_role, permission_in, 
 from decube.access.authorization.resolver import WORK
 from decube.access.permissions import PUBLIC, Attributes
 from decube.cli.main import run
+from decube.client.rest import RestClient
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -156,6 +157,22 @@ def test_each_route_and_call_allows_what_the_table_says(node: NodeProcess, team:
         if each["event"] == "request"
     ]
     assert found == expected
+
+
+def test_a_request_is_authorized_for_the_namespace_that_its_handler_reads(
+    node: NodeProcess, decube: Cli
+) -> None:
+    """A role in `web` passed for objects of `web `, and lists of roles ignored no spaces."""
+    node.ensure_started()
+    decube("access", "init", "--yes")
+    token = json.loads(decube("access", "tokens", "create", "bob", "-o", "json").stdout)["token"]
+    assert decube("access", "grant", "admin", "--user", "bob", "-n", "web").returncode == 0
+    bob = RestClient(node.rest_address, timeout_s=30)
+    bob.token = token
+    bob.call("POST", "/api/v1/pods", body={"name": "a", "namespace": "web"})
+    for route, field in (("/api/v1/pods", "pods"), ("/api/v1/access/rolebindings", "items")):
+        assert len(bob.call("GET", route, query={"namespace": "web "})[field]) == 1
+        assert status_of(node, "DELETE", f"{route}/a?namespace=web%20", token) == 403
 
 
 SAMPLES = {

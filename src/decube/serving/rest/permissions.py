@@ -81,7 +81,9 @@ async def attributes_of(required: RoutePermission, request: Request) -> Attribut
         permission = msgspec.structs.replace(permission, verb="watch")
     namespace = ""
     if required.namespace:
-        requested = query.get("namespace", [""])[-1].strip()
+        requested = query.get("namespace", [""])[-1]
+        if permission.verb in ("list", "watch"):  # Only their handlers ignore spaces around it.
+            requested = requested.strip()
         if required.namespace == "body":
             requested = await _namespace_in_body(request)
         elif required.namespace == "path":

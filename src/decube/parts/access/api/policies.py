@@ -37,7 +37,8 @@ _BINDING_EXAMPLE: Final = {
     "subjects": [{"kind": "User", "name": "ada"}],
 }
 
-PolicyNamespace = Annotated[str, Query("The namespace; `*` lists all.", keeps_spaces=True)]
+PolicyNamespace = Annotated[str, Query("The namespace.", keeps_spaces=True)]
+NamespaceFilter = Annotated[str, Query("The namespace; `*` lists all.")]
 RoleName = Annotated[
     str,
     Query(
@@ -93,7 +94,7 @@ class _PolicyRoutes:
         ).bind(self.delete_policy, **fixed_arguments)
 
     async def list_policies(
-        self, continue_token: ContinueToken = "", namespace: PolicyNamespace = ""
+        self, continue_token: ContinueToken = "", namespace: NamespaceFilter = ""
     ) -> PolicyList:
         """List the roles or bindings of this kind."""
         namespace = self._with_default(namespace)
