@@ -22,11 +22,7 @@ from decube.kit.clock import SystemClock
 from decube.kit.errors import Closed, DecubeError, Unavailable
 from decube.kit.tasks import wait_for_any
 from decube.objects.cache_comparison import compare_with_store
-from decube.store.types import (
-    KeyRange,
-    RangeRequest,
-    Revision,
-)
+from decube.store.types import KeyRange, RangeRequest, Revision
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
