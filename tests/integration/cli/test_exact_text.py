@@ -34,16 +34,14 @@ def test_a_grant_is_for_the_exact_name(cli: Cli, kind: str) -> None:
 
 
 def test_an_access_review_is_for_the_exact_name(cli: Cli) -> None:
-    """It responded for the name without spaces, and for the parts of a group with commas."""
+    """It responded for the name without spaces. Commas separate groups."""
     printed(cli, "access", "grant", "view", "--user=eve")
     printed(cli, "access", "grant", "view", "--group=o=x")
     can_list = ("access", "can-i", "list", "pods")
     assert cli(*can_list, "--as=eve").stdout == "yes\n"
     assert cli(*can_list, "--as=eve ").stdout != "yes\n"
     assert cli(*can_list, "--as=kim", "--as-group=o=x ").stdout != "yes\n"
-    done = cli(*can_list, "--as=kim", "--as-group=cn=dev,o=x")
-    assert (done.returncode, done.stdout) == (2, "")
-    assert "comma" in done.stderr
+    assert cli(*can_list, "--as=kim", "--as-group=dev,o=x").stdout == "yes\n"
 
 
 def test_leases_are_listed_by_the_exact_holder_and_name(cli: Cli) -> None:

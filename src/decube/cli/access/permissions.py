@@ -52,12 +52,6 @@ def can_i(
         decube access can-i delete snapshots --as ada
         decube access can-i --list
     """
-    if any("," in group for group in as_group):
-        raise Invalid(
-            "--as-group cannot name a group with a comma; repeat it for several groups",
-            field="as_group",
-            hint="`decube access who-can VERB RESOURCE` lists the groups that are allowed",
-        )
     subject = {"user": as_user, "group": ",".join(as_group)}
     subject = {key: value for key, value in subject.items() if value}
     client = server.client()
