@@ -119,9 +119,9 @@ export function Snapshots() {
       value: () => "",
       width: 20,
       cell: (snapshot) => html`
-      <${IfAllowed} verb="get" resource="snapshots/verify">
+      <${IfAllowed} verb="get" resource="snapshots/verify" name=${snapshot.id}>
         <button disabled=${isBusy} onClick=${() => void verify(snapshot)}>Verify</button><//>
-      <${IfAllowed} verb="create" resource="snapshots/restore">
+      <${IfAllowed} verb="create" resource="snapshots/restore" name=${snapshot.id}>
         <button disabled=${isBusy} class="danger" onClick=${() => setChosen(snapshot)}>Restore…</button><//>`,
     },
   ];
