@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 import pytest
+from tests.support.network.http1 import connected
 
 from decube.store.types import Put, Txn
-from tests.support.network.http1 import connected
 
 if TYPE_CHECKING:
     from tests.support.api import RestApi
