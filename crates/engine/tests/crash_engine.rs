@@ -222,13 +222,16 @@ fn every_acknowledged_value_in_a_file_survives_any_crash() {
 }
 
 fn crash_often(values_on_disk: bool) {
-    for seed in 0..60 * effort::effort() {
+    let (seeds, mut acknowledged) = (60 * effort::effort(), 0);
+    for seed in 0..seeds {
         let (disk, dice) = (Faulty::new(seed), Dice(seed));
         let mut run = Run { disk, values_on_disk, dice, dump: None, acknowledged: vec![] };
         let mut pending = None;
         for _ in 0..6 {
             pending = run.live(pending);
         }
-        assert!(run.acknowledged.len() > 20, "the faults left too little to check");
+        acknowledged += run.acknowledged.len() as u64;
     }
+    // On average, because background threads decide which call of a single run gets the fault.
+    assert!(acknowledged / seeds > 60, "the faults left too little to check: {acknowledged}");
 }
