@@ -5,6 +5,8 @@
 
 from __future__ import annotations
 
+import select
+import socket
 from typing import TYPE_CHECKING
 
 import httpx2
@@ -64,6 +66,18 @@ def test_unusual_requests_get_the_same_responses(sides: Sides) -> None:
         responses = [side.post("kv/range", content=body) for side in sides]
         found, expected = ((given.status_code, given.json()["code"]) for given in responses)
         assert found == expected, body
+
+
+def test_a_late_body_for_an_unknown_route_keeps_the_connection(sides: Sides) -> None:
+    """The connection closed after the 404 without notice, which failed the next request."""
+    head = b"POST /v3/kv/nothing HTTP/1.1\r\nHost: localhost\r\nContent-Length: 2\r\n"
+    for side in sides:
+        with socket.create_connection((side.base_url.host, side.base_url.port), 10) as connection:
+            connection.sendall(head + b"\r\n")
+            select.select([connection], [], [], 0.2)  # Time for a response before the body.
+            connection.sendall(b"{}" + head + b"Connection: close\r\n\r\n{}")
+            with connection.makefile("rb") as responses:
+                assert responses.read().count(b"HTTP/1.1 404") == 2
 
 
 def test_watches_send_the_same_lines(sides: Sides) -> None:
