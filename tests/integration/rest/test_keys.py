@@ -91,7 +91,8 @@ async def test_spaces_around_a_key_belong_to_it(api: RestApi) -> None:
     """They were stripped like those of other parameters, so a DELETE hit the neighbour."""
     await put(api, b" lead", b"a", b"a ", b"a b")
     assert await listed(api, prefix="a ") == ["a ", "a b"]
-    assert await listed(api, **{"continue": "a "}) == ["a b"]
+    page = (await api.client.get(KEYS, params={"prefix": "a", "limit": 2})).json()
+    assert await listed(api, **{"continue": page["continue"]}) == ["a b"]
     assert (await api.client.get(KEY, params={"key": " lead"})).status_code == 200
     await api.client.delete(KEY, params={"key": "a "})
     assert await listed(api) == [" lead", "a", "a b"]

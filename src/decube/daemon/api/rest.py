@@ -16,7 +16,7 @@ from decube.serving.node_info import ALARMS, NodeInfo, NodeInfoSource
 from decube.serving.rest.asgi import ASGIApp, Scope
 from decube.serving.rest.headers import headers_of, prefers_html
 from decube.serving.rest.openapi.schemas import STRING
-from decube.serving.rest.parameters import Query, read_query
+from decube.serving.rest.parameters import Query, parse_query, parse_word
 from decube.serving.rest.permissions import PUBLIC_ROUTE, needs
 from decube.serving.rest.responses import Response, json_response
 from decube.serving.rest.routing import get
@@ -32,6 +32,7 @@ ExcludedAlarm = Annotated[
         "ignored too.",
         name="exclude",
         schema={"enum": ["", *ALARMS]},
+        parse=parse_word,
     ),
 ]
 _SYSTEM_CLOCK = SystemClock()
@@ -90,7 +91,7 @@ class NodeRoutes:
         if prefers_html(headers_of(scope)):
             # Identity providers redirect here with query parameters, which the page's script reads.
             return index_page(node, unhealthy_reason(self._node, ""))
-        read_query(scope, ())
+        parse_query(scope, {}).validated()
         return json_response(200, Index(version=node.version), (b"vary", b"Accept"))
 
     @get("/health", PUBLIC_ROUTE, response=Health, other_statuses=(503,))

@@ -5,14 +5,14 @@ A handler declares a parameter in its signature, with `Annotated`:
     holder: Annotated[str, Query("Only leases of this holder.")] = ""
 
 The type is `str`, `int` (not negative) or `bool`; add `| None` to detect an absent parameter. An
-unknown or repeated query parameter is rejected. Spaces around a value are ignored, unless the
-parameter `keeps_spaces`.
+unknown or repeated query parameter is rejected. Text arrives as it was sent. Spaces are ignored
+only around a value that has a parser: a number, a boolean, or one that declares `parse`.
 """
 
 from __future__ import annotations
 
 from dataclasses import KW_ONLY, dataclass
-from typing import TYPE_CHECKING, Annotated, Any, Final
+from typing import TYPE_CHECKING, Annotated, Any, Final, NamedTuple
 from urllib.parse import parse_qsl
 
 from decube.kit.errors import Invalid
@@ -29,7 +29,6 @@ Schema = dict[str, Any]
 """A JSON schema. A class within it stands for a reference to the schema of that class."""
 
 _PARAMETERS_MAX: Final = 32
-_NO_PARAMETERS: Final[Mapping[str, str]] = {}
 _BOOLEANS: Final = {
     **dict.fromkeys(("true", "1", "yes", "on", "t", "y"), True),
     **dict.fromkeys(("false", "0", "no", "off", "f", "n"), False),
@@ -52,7 +51,6 @@ class Parameter:
     maximum: int | None = None
     required: bool = False
     example: str = ""
-    keeps_spaces: bool = False
     parse: Callable[[str, str], object] | None = None
 
 
@@ -64,6 +62,11 @@ class Query(Parameter):
     """A parameter in the query string."""
 
 
+def parse_word(_name: str, value: str) -> str:
+    """Parse text that never has spaces of its own, such as a state, a version or a token."""
+    return value
+
+
 Limit = Annotated[
     int,
     Query(
@@ -72,7 +75,12 @@ Limit = Annotated[
     ),
 ]
 ContinueToken = Annotated[
-    str, Query("Token from the previous page. Repeat its other parameters.", name="continue")
+    str,
+    Query(
+        "Token from the previous page. Repeat its other parameters.",
+        name="continue",
+        parse=parse_word,
+    ),
 ]
 LabelSelector = Annotated[
     str, Query("A selector in Kubernetes' grammar: `tier=web,env in (a,b),!gpu`.")
@@ -84,17 +92,49 @@ ExpectedVersion = Annotated[
         "Write only if the object is at this version.",
         name="resource_version",
         schema=RESOURCE_VERSION_SCHEMA,
+        parse=parse_word,
     ),
 ]
 
 
-def read_query(scope: Scope, allowed: Collection[str]) -> Mapping[str, str]:
-    """Return the query parameters by name. Raises `Invalid` if one is unknown or repeated."""
-    query_string = scope["query_string"]
-    if not query_string:
-        return _NO_PARAMETERS
+class ParsedQuery(NamedTuple):
+    """The valid parameters of a query by name, and the first error.
+
+    The error waits until the request is authorized, because a denial takes precedence.
+    """
+
+    values: Mapping[str, Any]
+    error: Invalid | None = None
+
+    def validated(self) -> Mapping[str, Any]:
+        """Return the values. Raises `Invalid` unless the whole query is valid."""
+        if self.error is not None:
+            raise self.error
+        return self.values
+
+
+def parse_query(scope: Scope, parsers: Mapping[str, Callable[[str], object]]) -> ParsedQuery:
+    """Parse each query parameter with the parser of its name."""
     try:
-        pairs = parse_qsl(
+        pairs = _split_query(scope["query_string"])
+    except Invalid as error:
+        return ParsedQuery({}, error)
+    values: dict[str, object] = {}
+    first_error = None
+    for name, value in pairs:
+        try:
+            _validate_name(name, parsers, values)
+            values[name] = parsers[name](value)
+        except Invalid as error:
+            first_error = first_error or error
+    return ParsedQuery(values, first_error)
+
+
+def _split_query(query_string: bytes) -> list[tuple[str, str]]:
+    if not query_string:
+        return []
+    try:
+        return parse_qsl(
             query_string.decode(),
             keep_blank_values=True,
             errors="strict",
@@ -104,20 +144,14 @@ def read_query(scope: Scope, allowed: Collection[str]) -> Mapping[str, str]:
         raise Invalid("the query string is not UTF-8") from error
     except ValueError as error:
         raise Invalid(f"more than {_PARAMETERS_MAX} query parameters") from error
-    parameters: dict[str, str] = {}
-    for name, value in pairs:
-        if name not in allowed:
-            hint = spelling_hint(name, tuple(allowed))
-            raise Invalid(f"unknown query parameter {quoted(name)}: {hint}", field=name)
-        if name in parameters:
-            raise Invalid(f"query parameter {name} is given twice", field=name)
-        parameters[name] = value
-    return parameters
 
 
-def is_false(value: str) -> bool:
-    """Return whether `parse_boolean` parses a value as false."""
-    return _BOOLEANS.get(value.strip().lower()) is False
+def _validate_name(name: str, allowed: Collection[str], seen: Collection[str]) -> None:
+    if name not in allowed:
+        hint = spelling_hint(name, tuple(allowed))
+        raise Invalid(f"unknown query parameter {quoted(name)}: {hint}", field=name)
+    if name in seen:
+        raise Invalid(f"query parameter {name} is given twice", field=name)
 
 
 def parse_boolean(name: str, value: str) -> bool:

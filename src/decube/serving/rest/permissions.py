@@ -8,8 +8,7 @@ It is a required argument of every route, so none can be left open by mistake.
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final, Literal
-from urllib.parse import parse_qs
+from typing import TYPE_CHECKING, Any, Final, Literal
 
 import msgspec
 
@@ -23,9 +22,10 @@ from decube.access.permissions import (
 )
 from decube.serving.rest.bodies import to_utf8
 from decube.serving.rest.headers import headers_of
-from decube.serving.rest.parameters import is_false
+from decube.serving.rest.routing import endpoint_of
 
 if TYPE_CHECKING:
+    from decube.serving.rest.asgi import Scope
     from decube.serving.rest.request import Request
 
 NamespaceSource = Literal["", "query", "body", "path"]
@@ -72,25 +72,23 @@ _namespace_decoder = msgspec.json.Decoder(_NamespaceField)
 
 async def attributes_of(required: RoutePermission, request: Request) -> Attributes:
     """Return the authorization attributes of a request: permission, namespace and name."""
-    permission = required.permission
-    query: dict[str, list[str]] = {}
-    query_string = request.scope["query_string"]
-    if query_string and (required.can_watch or required.namespace == "query"):
-        query = parse_qs(query_string.decode(errors="replace"))
-    if required.can_watch and "watch" in query and not is_false(query["watch"][-1]):
+    permission, scope = required.permission, request.scope
+    if required.can_watch and _query_value(scope, "watch"):
         permission = msgspec.structs.replace(permission, verb="watch")
     namespace = ""
-    if required.namespace:
-        requested = query.get("namespace", [""])[-1]
-        if permission.verb in ("list", "watch"):  # Only their handlers ignore spaces around it.
-            requested = requested.strip()
-        if required.namespace == "body":
-            requested = await _namespace_in_body(request)
-        elif required.namespace == "path":
-            requested = request.scope["path_params"]["namespace"]
-        namespace = requested_namespace(requested)
-    name = request.scope["path_params"][required.name] if required.name else ""
+    if required.namespace == "query":
+        namespace = requested_namespace(_query_value(scope, "namespace") or "")
+    elif required.namespace == "body":
+        namespace = requested_namespace(await _namespace_in_body(request))
+    elif required.namespace == "path":
+        namespace = requested_namespace(scope["path_params"]["namespace"])
+    name = scope["path_params"][required.name] if required.name else ""
     return Attributes(permission, namespace, name)
+
+
+def _query_value(scope: Scope, name: str) -> Any:  # noqa: ANN401 - the parameter declares its type
+    """Return what the handler receives for a query parameter, or None."""
+    return endpoint_of(scope).signature.query_of(scope).values.get(name)
 
 
 async def _namespace_in_body(request: Request) -> str:

@@ -42,11 +42,12 @@ from decube.kit.errors import require
 from decube.serving.rest.bodies import BodyReader
 from decube.serving.rest.parameters import (
     Parameter,
+    ParsedQuery,
     Path,
     Query,
     parse_boolean,
     parse_count,
-    read_query,
+    parse_query,
 )
 from decube.serving.rest.responses import json_response
 
@@ -70,9 +71,9 @@ STORE_ERRORS: Final = (429, 503)
 ENDPOINT_KEY: Final = "decube.endpoint"
 """Key of the `Endpoint` in the state of the ASGI scope."""
 
+_QUERY_KEY: Final = "decube.query"
 _ROUTES_ATTRIBUTE: Final = "__routes__"
 _PARSERS: Final[Mapping[type, Callable[[str, str], object]]] = {
-    str: lambda _, value: value,
     bool: parse_boolean,
     int: parse_count,
 }
@@ -141,8 +142,10 @@ class Argument(NamedTuple):
 
     def parse(self, value: str) -> object:
         """Parse the value of a query parameter. Raises `Invalid`."""
+        if self.type is str and self.parameter.parse is None:
+            return value
         parse = self.parameter.parse or _PARSERS[self.type]
-        return parse(self.name, value if self.parameter.keeps_spaces else value.strip())
+        return parse(self.name, value.strip())
 
 
 class HandlerSignature:
@@ -167,12 +170,22 @@ class HandlerSignature:
             if keyword not in fixed_arguments
         ]
         self._path_keywords: dict[str, str] = {}
-        self._query_arguments: dict[str, Argument] = {}
+        self._query_keywords: dict[str, str] = {}
+        self._query_parsers: dict[str, Callable[[str], object]] = {}
         for argument in self.arguments:
             if isinstance(argument.parameter, Path):
                 self._path_keywords[argument.name] = argument.keyword
             else:
-                self._query_arguments[argument.name] = argument
+                self._query_keywords[argument.name] = argument.keyword
+                self._query_parsers[argument.name] = argument.parse
+
+    def query_of(self, scope: Scope) -> ParsedQuery:
+        """Parse the query of a request once, so that authorization sees what the handler gets."""
+        state = scope["state"]
+        query: ParsedQuery | None = state.get(_QUERY_KEY)
+        if query is None:
+            query = state[_QUERY_KEY] = parse_query(scope, self._query_parsers)
+        return query
 
     async def parse(self, scope: Scope, body: bytes) -> dict[str, object]:
         """Return the handler's keyword arguments for a request."""
@@ -182,9 +195,8 @@ class HandlerSignature:
         for name, keyword in self._path_keywords.items():
             arguments[keyword] = scope["path_params"][name]
         if not self._route.ignores_query:
-            for name, value in read_query(scope, self._query_arguments).items():
-                argument = self._query_arguments[name]
-                arguments[argument.keyword] = argument.parse(value)
+            for name, value in self.query_of(scope).validated().items():
+                arguments[self._query_keywords[name]] = value
         if self.body_type is bytes:
             arguments["body"] = body
         elif self._body_reader is not None:

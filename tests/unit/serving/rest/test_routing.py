@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from typing import Annotated, Any, cast
+from typing import TYPE_CHECKING, Annotated, Any, cast
 
 import msgspec
 import pytest
@@ -11,10 +11,14 @@ from tools.permission_tables import endpoints
 
 from decube.kit.errors import Internal, Invalid
 from decube.serving.rest.openapi.document import openapi_json
-from decube.serving.rest.parameters import Limit, Path, Query
-from decube.serving.rest.permissions import needs
+from decube.serving.rest.parameters import Limit, Path, Query, parse_word
+from decube.serving.rest.permissions import attributes_of, needs
+from decube.serving.rest.request import Request
 from decube.serving.rest.responses import Response
-from decube.serving.rest.routing import RestRoutes, get
+from decube.serving.rest.routing import ENDPOINT_KEY, Endpoint, RestRoutes, get
+
+if TYPE_CHECKING:
+    from decube.access.permissions import Attributes
 
 
 class Shelf(msgspec.Struct):
@@ -44,7 +48,7 @@ class ShelfRoutes:
 
 async def request(query: bytes) -> object:
     (endpoint,) = RestRoutes(ShelfRoutes()).endpoints
-    scope = {"path_params": {"id": "top"}, "query_string": query}
+    scope = {"path_params": {"id": "top"}, "query_string": query, "state": {}}
     return json.loads(cast(Response, await endpoint.handle(cast(Any, scope))).body)
 
 
@@ -59,6 +63,40 @@ async def test_absent_parameters_have_their_defaults() -> None:
 async def test_an_undeclared_parameter_is_rejected() -> None:
     with pytest.raises(Invalid, match="did you mean sorted"):
         await request(b"sortet=1")
+
+
+class BookRoutes:
+    @get("/books", needs("list", "books", namespace="query", can_watch=True))
+    async def list_books(
+        self,
+        *,
+        namespace: str = "",
+        state: Annotated[str, Query(parse=parse_word)] = "",
+        watch: bool = False,
+    ) -> Shelf:
+        return Shelf(f"{namespace}|{state}", 0, watch)
+
+
+async def authorized_request(query: bytes) -> tuple[Attributes, Endpoint, Any]:
+    (endpoint,) = RestRoutes(BookRoutes()).endpoints
+    scope: Any = {"path_params": {}, "query_string": query, "state": {ENDPOINT_KEY: endpoint}}
+    request = Request(scope, cast(Any, None), 0)
+    return await attributes_of(endpoint.route.permission, request), endpoint, scope
+
+
+async def test_text_keeps_its_spaces_for_authorization_and_for_the_handler() -> None:
+    """Text was stripped by default, and authorization guessed from the verb whether it was."""
+    attributes, endpoint, scope = await authorized_request(b"namespace=a+&state=+new&watch=1+")
+    assert (attributes.permission.verb, attributes.namespace) == ("watch", "a ")
+    arguments = await endpoint.signature.parse(scope, b"")
+    assert arguments == {"namespace": "a ", "state": "new", "watch": True}
+
+
+async def test_an_invalid_query_is_authorized_for_its_namespace_and_then_rejected() -> None:
+    attributes, endpoint, scope = await authorized_request(b"stat=new&namespace=a&watch=maybe")
+    assert (attributes.permission.verb, attributes.namespace) == ("list", "a")
+    with pytest.raises(Invalid, match="did you mean state"):
+        await endpoint.handle(scope)
 
 
 def test_a_path_parameter_must_be_in_the_path() -> None:

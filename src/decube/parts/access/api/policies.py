@@ -19,7 +19,7 @@ from decube.parts.access.policies import KINDS, Policies
 from decube.parts.access.reviews import acting_user
 from decube.serving.rest.access import set_object, user_of
 from decube.serving.rest.asgi import ASGIApp, Scope
-from decube.serving.rest.parameters import ContinueToken, Query
+from decube.serving.rest.parameters import ContinueToken, Query, parse_word
 from decube.serving.rest.permissions import RoutePermission, needs
 from decube.serving.rest.responses import Deleted, json_response
 from decube.serving.rest.routing import STORE_ERRORS, Endpoint, delete, get, put
@@ -37,17 +37,12 @@ _BINDING_EXAMPLE: Final = {
     "subjects": [{"kind": "User", "name": "ada"}],
 }
 
-PolicyNamespace = Annotated[str, Query("The namespace.", keeps_spaces=True)]
-NamespaceFilter = Annotated[str, Query("The namespace; `*` lists all.")]
+PolicyNamespace = Annotated[str, Query("The namespace.")]
+NamespaceFilter = Annotated[str, Query("The namespace; `*` lists all.", parse=parse_word)]
 RoleName = Annotated[
     str,
-    Query(
-        "A ClusterRole, such as `view`, `edit`, `admin` or `cluster-admin`.",
-        required=True,
-        keeps_spaces=True,
-    ),
+    Query("A ClusterRole, such as `view`, `edit`, `admin` or `cluster-admin`.", required=True),
 ]
-SubjectName = Annotated[str, Query(keeps_spaces=True)]
 
 
 def policy_endpoints(policies: Policies, control: AccessControl) -> Iterator[Endpoint]:
@@ -169,8 +164,8 @@ class _GrantRoutes:
         scope: Scope,
         *,
         role: RoleName = "",
-        user: SubjectName = "",
-        group: SubjectName = "",
+        user: str = "",
+        group: str = "",
         namespace: str,
     ) -> Granted:
         """Give a role to a user or a group."""
@@ -185,8 +180,8 @@ class _GrantRoutes:
         scope: Scope,
         *,
         role: RoleName = "",
-        user: SubjectName = "",
-        group: SubjectName = "",
+        user: str = "",
+        group: str = "",
         namespace: str,
     ) -> Revoked:
         """Take a role from a user or a group."""

@@ -33,7 +33,7 @@ from decube.parts.access.types import (
 from decube.serving.rest.access import set_object, set_user, user_of
 from decube.serving.rest.asgi import Scope
 from decube.serving.rest.headers import headers_of
-from decube.serving.rest.parameters import ContinueToken, Limit, Path, Query
+from decube.serving.rest.parameters import ContinueToken, Limit, Path, Query, parse_word
 from decube.serving.rest.permissions import PUBLIC_ROUTE, needs
 from decube.serving.rest.responses import Deleted
 from decube.serving.rest.routing import STORE_ERRORS, delete, get, post, put
@@ -47,16 +47,16 @@ if TYPE_CHECKING:
 ROOT: Final = "/api/v1/access"
 _AUTHORIZATION_GROUP: Final = "authorization.k8s.io"
 
-Verb = Annotated[str, Query("Such as `get`, `list` or `create`.", required=True)]
-Resource = Annotated[str, Query("Such as `pods` or `snapshots/restore`.")]
-ApiGroup = Annotated[str, Query("`decube` for its own resources, empty for pods.")]
-Namespace = Annotated[str, Query("Empty: everywhere.", keeps_spaces=True)]
-ObjectName = Annotated[str, Query("The name of one object.", keeps_spaces=True)]
-NonResourcePath = Annotated[str, Query("A URL, instead of a resource.")]
-UserName = Annotated[str, Query("Another user than the one of the request.", keeps_spaces=True)]
-Groups = Annotated[
-    str, Query("The groups of that user, separated by commas.", name="group", keeps_spaces=True)
+Verb = Annotated[str, Query("Such as `get`, `list` or `create`.", required=True, parse=parse_word)]
+Resource = Annotated[str, Query("Such as `pods` or `snapshots/restore`.", parse=parse_word)]
+ApiGroup = Annotated[
+    str, Query("`decube` for its own resources, empty for pods.", parse=parse_word)
 ]
+Namespace = Annotated[str, Query("Empty: everywhere.")]
+ObjectName = Annotated[str, Query("The name of one object.")]
+NonResourcePath = Annotated[str, Query("A URL, instead of a resource.")]
+UserName = Annotated[str, Query("Another user than the one of the request.")]
+Groups = Annotated[str, Query("The groups of that user, separated by commas.", name="group")]
 TokenId = Annotated[str, Path("The token's id, not its secret.", name="id")]
 
 

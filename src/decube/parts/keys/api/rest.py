@@ -19,7 +19,7 @@ from decube.parts.keys.types import Encoding, KeyInfo, KeyView, info_of, view_of
 from decube.serving.rest.access import user_of
 from decube.serving.rest.asgi import Scope
 from decube.serving.rest.openapi.schemas import NON_EMPTY_STRING
-from decube.serving.rest.parameters import Query, parse_count
+from decube.serving.rest.parameters import ContinueToken, Query, parse_count
 from decube.serving.rest.permissions import needs
 from decube.serving.rest.responses import Deleted
 from decube.serving.rest.routing import STORE_ERRORS, delete, get, put
@@ -34,18 +34,9 @@ Key = Annotated[
         required=True,
         schema=NON_EMPTY_STRING,
         example="greeting",
-        keeps_spaces=True,
     ),
 ]
-Prefix = Annotated[str, Query("Only keys with this prefix, escaped like `key`.", keeps_spaces=True)]
-LastKey = Annotated[
-    str,
-    Query(
-        "Token from the previous page. Repeat its other parameters.",
-        name="continue",
-        keeps_spaces=True,
-    ),
-]
+Prefix = Annotated[str, Query("Only keys with this prefix, escaped like `key`.")]
 KeyLimit = Annotated[
     int, Query(f"Maximum number of keys; 0 means {LIMIT_DEFAULT}.", maximum=LIMIT_MAX)
 ]
@@ -94,7 +85,7 @@ class KeyRoutes:
         *,
         prefix: Prefix = "",
         limit: KeyLimit = 0,
-        continue_token: LastKey = "",
+        continue_token: ContinueToken = "",
         revision: Revision = 0,
     ) -> KeyList:
         """List the keys of the store, without their values.
@@ -110,7 +101,8 @@ class KeyRoutes:
             include_internal=self._may_read_internal_keys(scope),
         )
         keys = [info_of(kv) for kv in page.keys]
-        return KeyList(keys=keys, revision=page.revision, continue_token=page.last)
+        token = page.last.replace(" ", r"\x20")  # Spaces around a token are ignored.
+        return KeyList(keys=keys, revision=page.revision, continue_token=token)
 
     @get("/api/v1/key", needs("get", "keys"), errors=(404, 410, *STORE_ERRORS))
     async def get_key(self, scope: Scope, key: Key = "", revision: Revision = 0) -> KeyFound:

@@ -40,8 +40,8 @@ class LeaseRoutes:
     @get("/api/v1/leases", needs("list", "leases"), errors=(410, *STORE_ERRORS))
     async def list_leases(
         self,
-        holder: Annotated[str, Query("Only leases of this holder.", keeps_spaces=True)] = "",
-        name: Annotated[str, Query("Only the lease with this name.", keeps_spaces=True)] = "",
+        holder: Annotated[str, Query("Only leases of this holder.")] = "",
+        name: Annotated[str, Query("Only the lease with this name.")] = "",
         limit: Limit = 0,
         continue_token: ContinueToken = "",
     ) -> LeaseList:

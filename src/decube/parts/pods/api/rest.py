@@ -35,6 +35,7 @@ from decube.serving.rest.parameters import (
     Path,
     Query,
     Schema,
+    parse_word,
 )
 from decube.serving.rest.permissions import RoutePermission, needs
 from decube.serving.rest.preconditions import etag_header, read_condition
@@ -64,17 +65,14 @@ PodName = Annotated[
 ]
 PodNamespace = Annotated[
     str,
-    Query(
-        f"The pod's namespace; empty means `{NAMESPACE_DEFAULT}`.",
-        schema=_NAMESPACE_SCHEMA,
-        keeps_spaces=True,
-    ),
+    Query(f"The pod's namespace; empty means `{NAMESPACE_DEFAULT}`.", schema=_NAMESPACE_SCHEMA),
 ]
 NamespaceFilter = Annotated[
     str,
     Query(
         f"A namespace; empty means `{NAMESPACE_DEFAULT}`, and `*` all.",
         schema={"anyOf": [_NAMESPACE_SCHEMA, {"const": "*"}]},
+        parse=parse_word,
     ),
 ]
 LocalRead = Annotated[
@@ -93,6 +91,7 @@ WatchVersion = Annotated[
     Query(
         "With `watch`: the last version seen. Without it, existing pods come first.",
         schema=RESOURCE_VERSION_SCHEMA,
+        parse=parse_word,
     ),
 ]
 

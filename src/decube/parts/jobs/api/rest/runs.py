@@ -13,7 +13,7 @@ from decube.parts.jobs.runs.types import Attempt, Run, RunRequest, State
 from decube.parts.jobs.types import StoredFile
 from decube.serving.rest.access import set_object, user_of
 from decube.serving.rest.asgi import Scope
-from decube.serving.rest.parameters import ContinueToken, Limit, Path, Query
+from decube.serving.rest.parameters import ContinueToken, Limit, Path, Query, parse_word
 from decube.serving.rest.permissions import needs
 from decube.serving.rest.routing import STORE_ERRORS, get, post
 from decube.serving.rest.streams import interruptible
@@ -28,7 +28,10 @@ RUN_ID_SCHEMA: Final = {"type": "string", "pattern": "^[1-9][0-9]{18}$"}
 RunId = Annotated[str, Path("The run's id, 19 digits.", name="id", schema=RUN_ID_SCHEMA)]
 StateFilter = Annotated[
     str,
-    Query("Only runs in this state, such as `RUNNING`. `IN_DOUBT`: runs that wait for a decision."),
+    Query(
+        "Only runs in this state, such as `RUNNING`. `IN_DOUBT`: runs that wait for a decision.",
+        parse=parse_word,
+    ),
 ]
 FromFailed = Annotated[bool, Query("Reuse the results of the steps that have succeeded.")]
 Force = Annotated[bool, Query("Also cancel the steps of a workflow that have `when: always`.")]
@@ -173,11 +176,13 @@ class RunRoutes:
     async def list_runs(
         self,
         *,
-        job: Annotated[str, Query("Only runs of this job.", keeps_spaces=True)] = "",
-        user: Annotated[str, Query("Only runs of this user.", keeps_spaces=True)] = "",
+        job: Annotated[str, Query("Only runs of this job.")] = "",
+        user: Annotated[str, Query("Only runs of this user.")] = "",
         state: StateFilter = "",
-        schedule: Annotated[str, Query("Only runs of this schedule.", keeps_spaces=True)] = "",
-        parent: Annotated[str, Query("Only the runs of the steps of this run.")] = "",
+        schedule: Annotated[str, Query("Only runs of this schedule.")] = "",
+        parent: Annotated[
+            str, Query("Only the runs of the steps of this run.", parse=parse_word)
+        ] = "",
         limit: Limit = 0,
         continue_token: ContinueToken = "",
     ) -> RunList:
