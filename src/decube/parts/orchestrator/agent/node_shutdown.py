@@ -21,9 +21,8 @@ from typing import TYPE_CHECKING, Final
 from decube.kit.errors import Unavailable, system_reason
 from decube.kit.files import replace_file
 from decube.kit.net.dbus import BusInterface, SystemBus, system_bus_path
-from decube.kit.tasks import wait_at_most
+from decube.kit.tasks import run_all, wait_at_most
 from decube.parts.orchestrator.agent.pods.termination import PodKillRequest
-from decube.parts.orchestrator.agent.pods.worker import wait_until_pods_stop
 from decube.parts.orchestrator.model.metadata import controller_of
 from decube.parts.orchestrator.model.pods import disk_backed_empty_dir_names, has_critical_priority
 
@@ -133,7 +132,8 @@ class NodeShutdownManager:
                     worker.pod, is_static=worker.is_static
                 )
                 worker.kill(_TERMINATED._replace(grace_s_max=grace_s, is_temporary=is_temporary))
-            await wait_until_pods_stop(group, grace_s + _REPORT_S)
+            reports = run_all(*(worker.has_reported_stop.wait() for worker in group))
+            await wait_at_most(reports, grace_s + _REPORT_S)
         await wait_at_most(self._node_status.wait_until_reported_not_ready(), _REPORT_S)
 
     def _handle_cancelled_shutdown(self) -> None:

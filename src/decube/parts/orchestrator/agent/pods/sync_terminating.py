@@ -54,6 +54,7 @@ class TerminatingPodSyncer:
         waiting_reasons: dict[str, WaitingReason],
     ) -> None:
         self.has_stopped = asyncio.Event()
+        self.has_reported_stop = asyncio.Event()
         self.has_nothing_to_stop = False
         self._node = node
         self._worker = worker
@@ -68,6 +69,7 @@ class TerminatingPodSyncer:
         self._stop_started_s = self._status.final_state = None
         self.has_nothing_to_stop = False
         self.has_stopped.clear()
+        self.has_reported_stop.clear()
 
     async def sync(self, state: PodRuntimeState) -> float | None:
         """Return the seconds until the next sync, None or `POD_REMOVED`. Raises `DecubeError`."""
@@ -85,6 +87,7 @@ class TerminatingPodSyncer:
             await self._sync_terminated_pod(state)
         finally:
             self.has_stopped.set()
+            self.has_reported_stop.set()
         if worker.is_gone:
             return POD_REMOVED
         # The worker remains while finalizers keep the pod, because it knows the final status.
@@ -119,7 +122,7 @@ class TerminatingPodSyncer:
         is_evicted = worker.kill_request is not None and worker.kill_request.is_eviction
         if is_evicted:  # The API server may be on the same full disk.
             await self._remove_containers_and_logs(state)
-            self.has_stopped.set()  # The next eviction must not wait for the API server either.
+        self.has_stopped.set()
         failure = None if self._has_succeeded_before_stop else worker.kill_request
         await self._status.write_final_status(failure)
         if worker.is_deleted and not is_evicted:

@@ -97,7 +97,9 @@ class PodWorker:
         self._status = PodStatusManager(node, self, self._waiting_reasons, self._resizer)
         self._terminating = TerminatingPodSyncer(node, self, self._status, self._waiting_reasons)
         self.has_stopped = self._terminating.has_stopped
-        """Set when the containers of a deleted or killed pod have stopped."""
+        """Set when a deleted or killed pod has freed its resources, even without the API server."""
+        self.has_reported_stop = self._terminating.has_reported_stop
+        """Set after that, when the write of its final status has succeeded or failed."""
         self._backoff = Backoff(_ERROR_BACKOFF)
         self._admit = admit
         self._rejection: PodRejection | None = None

@@ -208,3 +208,12 @@ async def test_a_retried_final_status_keeps_what_controllers_wrote_meanwhile(lab
     await lab.run_until(lambda: lab.node.delete_pod_from_api_server.called)
     status = lab.worker.pod["status"]
     assert (status["phase"], disrupted in status["conditions"]) == ("Failed", True)
+
+
+async def test_a_preempted_pod_has_stopped_while_the_api_server_hangs(lab: Lab) -> None:
+    """The critical pod waited for the write of its victim's final status, as a shutdown must."""
+    lab.node.patch_pod_status.side_effect = hang
+    lab.worker.kill(PodKillRequest("Preempting", "", is_disruption=True))
+    await lab.run_until(lab.worker.has_stopped.is_set)
+    lab.node.volumes.tear_down.assert_awaited()
+    assert not lab.worker.has_reported_stop.is_set()
