@@ -99,14 +99,14 @@ class DeploymentController(Controller[Deployment]):
                     return ReconcilePlan(steps, _CREATE_RETRY_S)
             rollout.advance_rollout(deployment, new, old)
 
-        state = DeploymentWithReplicaSets(deployment, new, old, is_rolling)
+        state = DeploymentWithReplicaSets(deployment, new, old, is_rolling, snapshot.last_rejection)
         steps += filter(None, map(_plan_replica_set_write, state.replica_sets))
-        if _creates_first_pods(state) and not snapshot.last_rejection:
+        if _creates_first_pods(state) and not state.is_creation_rejected:
             return ReconcilePlan(steps, _CREATE_RETRY_S, debounce_s=_FIRST_STATUS_S)
         if is_paused or is_rollout_complete(deployment, state.stored_deployment_status):
             steps += map(plan_delete, replica_sets_beyond_history_limit(deployment, old))
         status = calculate_status(state, snapshot)
-        steps += _plan_status_and_revision_update(deployment, status, _revision(state, snapshot))
+        steps += _plan_status_and_revision_update(deployment, status, _revision(state))
         deadline_s = seconds_until_progress_deadline(state, status["conditions"], snapshot)
         if not is_rolling or deadline_s is None:
             return ReconcilePlan(steps)
@@ -119,12 +119,11 @@ def _creates_first_pods(state: DeploymentWithReplicaSets) -> bool:
     return state.is_new and new is not None and not new.exists and new.replicas > 0
 
 
-def _revision(state: DeploymentWithReplicaSets, snapshot: CacheSnapshot) -> str | None:
+def _revision(state: DeploymentWithReplicaSets) -> str | None:
     """Return the revision of the new ReplicaSet, or the one before if its creation was rejected."""
     if state.new is None:
         return None
-    is_rejected = bool(snapshot.last_rejection) and not state.new.exists
-    revision = state.new.annotation_as_int(REVISION_ANNOTATION) - is_rejected
+    revision = state.new.annotation_as_int(REVISION_ANNOTATION) - state.is_creation_rejected
     return f"{revision}" if revision else None
 
 

@@ -38,12 +38,19 @@ class DeploymentWithReplicaSets(NamedTuple):
     """A Deployment with its new and old ReplicaSets, from which its status is calculated.
 
     `is_rolling` is false while the Deployment is paused, is terminating, or is only being scaled.
+    `last_rejection` is the API error of the previous plan.
     """
 
     deployment: Deployment
     new: PlannedReplicaSet | None
     old: list[PlannedReplicaSet]
     is_rolling: bool
+    last_rejection: str = ""
+
+    @property
+    def is_creation_rejected(self) -> bool:
+        """Whether the new ReplicaSet is missing because the API server has rejected it."""
+        return bool(self.last_rejection) and self.new is not None and not self.new.exists
 
     @property
     def replica_sets(self) -> list[PlannedReplicaSet]:
@@ -68,7 +75,7 @@ class DeploymentWithReplicaSets(NamedTuple):
 
 def calculate_status(state: DeploymentWithReplicaSets, snapshot: CacheSnapshot) -> DeploymentStatus:
     """Return the new status of a Deployment, like `calculateStatus` and `syncRolloutStatus`."""
-    status = _status_with_replica_counts(state, is_rejected=bool(snapshot.last_rejection))
+    status = _status_with_replica_counts(state)
     conditions = list(state.stored_deployment_status.get("conditions", []))
     if state.has_progress_deadline:
         conditions = _with_paused_or_resumed_condition(state, conditions, snapshot)
@@ -106,16 +113,11 @@ def seconds_until_progress_deadline(
     return (deadline - snapshot.now).total_seconds()
 
 
-def _status_with_replica_counts(
-    state: DeploymentWithReplicaSets, *, is_rejected: bool
-) -> DeploymentStatus:
+def _status_with_replica_counts(state: DeploymentWithReplicaSets) -> DeploymentStatus:
     statuses = [replica_set.status for replica_set in state.replica_sets]
     available = sum(replica_set.available_replicas for replica_set in state.replica_sets)
-    planned = sum(
-        replica_set.replicas
-        for replica_set in state.replica_sets
-        if replica_set.exists or not is_rejected
-    )
+    counted = state.old if state.is_creation_rejected else state.replica_sets
+    planned = sum(replica_set.replicas for replica_set in counted)
     counts: DeploymentStatus = {
         "observedGeneration": state.deployment["metadata"]["generation"],
         "replicas": sum(status.get("replicas", 0) for status in statuses),
@@ -194,9 +196,9 @@ def _with_rollout_started_condition(
         is_adopted = controller_of(state.new.obj) is None
         if is_adopted or not state.is_new:
             reason, message = "FoundNewReplicaSet", f"Found {subject}"
-    elif snapshot.last_rejection:
+    elif state.is_creation_rejected:
         status, reason = "False", CREATE_ERROR
-        message = f"Failed to create {subject}: {snapshot.last_rejection}"
+        message = f"Failed to create {subject}: {state.last_rejection}"
     return with_condition(
         conditions, _new_deployment_condition(snapshot, _PROGRESSING, status, reason, message)
     )
