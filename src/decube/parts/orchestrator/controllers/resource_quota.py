@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections import Counter
 from contextlib import asynccontextmanager
 from datetime import UTC, datetime
+from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from typing_extensions import override
@@ -18,8 +19,8 @@ from decube.parts.orchestrator.controllers.runtime.controller import Controller
 from decube.parts.orchestrator.controllers.runtime.indexes import ObjectIndex
 from decube.parts.orchestrator.controllers.runtime.plan import (
     ReconcilePlan,
+    Step,
     plan_status_update_unless_stale,
-    send_api_writes,
 )
 from decube.parts.orchestrator.controllers.runtime.watches import (
     Watch,
@@ -126,12 +127,16 @@ class ResourceQuotaController(Controller[ResourceQuota]):
     ) -> ReconcilePlan:
         if not (plan := self.plan(quota, snapshot)).steps:
             return plan
-        registry = context.registry
+        recount = partial(self._recount, quota, snapshot, context)
+        return ReconcilePlan(requeue_after_s=_RECOUNT_S, replan=recount)
+
+    @asynccontextmanager
+    async def _recount(
+        self, quota: ResourceQuota, snapshot: CacheSnapshot, context: ControllerContext
+    ) -> AsyncIterator[list[Step]]:
         async with self._charges_paused_if_due(namespace_of(quota), context):
-            if current := await self._read_quota_and_sync_caches(registry, key_of(quota)):
-                result = await send_api_writes(registry, self.plan(current, snapshot).steps)
-                result.raise_if_any_write_failed()
-        return ReconcilePlan(requeue_after_s=_RECOUNT_S)
+            current = await self._read_quota_and_sync_caches(context.registry, key_of(quota))
+            yield self.plan(current, snapshot).steps if current else []
 
     @asynccontextmanager
     async def _charges_paused_if_due(

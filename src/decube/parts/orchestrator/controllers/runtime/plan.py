@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import AbstractAsyncContextManager
 from functools import partial
 from typing import Any, Final, Generic, TypeAlias, TypeVar, cast
 
@@ -126,13 +127,15 @@ class ReconcilePlan(msgspec.Struct):
 
     `events` describe a state, such as a claim that waits for a volume. They are recorded only when
     they differ from the events of the previous plan for the same object. `debounce_s` batches watch
-    events for longer than the controller usually does.
+    events for longer than the controller usually does. `replan` is for writes that need a lock: the
+    runner enters it, and sends the steps that it yields instead of `steps`.
     """
 
     steps: list[Step] = msgspec.field(default_factory=list)
     requeue_after_s: float | None = None
     events: list[EventToRecord] = msgspec.field(default_factory=list)
     debounce_s: float = 0.0
+    replan: Callable[[], AbstractAsyncContextManager[list[Step]]] | None = None
 
 
 def plan_update(

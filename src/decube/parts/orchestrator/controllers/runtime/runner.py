@@ -233,7 +233,11 @@ class ControllerRunner(CustomQueueController[ObjectKey]):
         state.debounce_s = max(plan.debounce_s, controller.debounce_s_min)
         state.paused_until_s = _end_of_pause_s(controller, snapshot, context.clock)
 
-        result = await send_api_writes(context.registry, plan.steps, controller.field_manager)
+        if plan.replan is None:
+            result = await send_api_writes(context.registry, plan.steps, controller.field_manager)
+        else:
+            async with plan.replan() as steps:
+                result = await send_api_writes(context.registry, steps, controller.field_manager)
         for event in self._events_to_record(plan, result, state):
             context.record_event(obj, event)
         state.plan_events = plan.events
