@@ -51,6 +51,7 @@ from decube.parts.orchestrator.controllers.service_account import (
     DefaultServiceAccountController,
     RootCaPublisherController,
     ServiceAccountTokenController,
+    TokenReferenceController,
 )
 from decube.parts.orchestrator.controllers.service_cidr import ServiceCIDRController
 from decube.parts.orchestrator.controllers.stateful_set.controller import StatefulSetController
@@ -114,6 +115,7 @@ def new_controllers(caches: WatchCacheManager, config: ControllerConfig) -> list
         RootCaPublisherController(config.service_account_ca_bundle),
         DefaultServiceAccountController(),
         ServiceAccountTokenController(config.token_key, config.ca_certificate),
+        TokenReferenceController(),
         ServiceCIDRController(),
         StatefulSetController(),
         VolumeProtectionController(),

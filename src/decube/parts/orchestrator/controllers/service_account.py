@@ -4,20 +4,28 @@ from __future__ import annotations
 
 import base64
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 from typing_extensions import override
 
-from decube.parts.orchestrator.controllers.runtime.controller import Controller
+from decube.parts.orchestrator.controllers.runtime.controller import (
+    Controller,
+    CustomQueueController,
+)
 from decube.parts.orchestrator.controllers.runtime.indexes import ObjectIndex
 from decube.parts.orchestrator.controllers.runtime.plan import (
     CreateStep,
     ReconcilePlan,
+    UpdateStep,
     plan_delete,
     plan_update,
+    send_api_writes,
 )
-from decube.parts.orchestrator.controllers.runtime.snapshot import new_partial_object_decoder
+from decube.parts.orchestrator.controllers.runtime.snapshot import (
+    CachedObject,
+    new_partial_object_decoder,
+)
 from decube.parts.orchestrator.controllers.runtime.watches import MapFunc, Watch
 from decube.parts.orchestrator.identity.account_tokens import issue_legacy_token
 from decube.parts.orchestrator.model.api import (
@@ -44,12 +52,16 @@ from decube.parts.orchestrator.model.service_accounts import (
     ROOT_CA_CONFIG_MAP,
     TOKEN_SECRET_TYPE,
 )
+from decube.reconcile.informer import EntryChange, list_and_watch
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterable, Iterator
 
-    from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, CacheSnapshot
+    from decube.parts.orchestrator.controllers.runtime.controller import ControllerContext
+    from decube.parts.orchestrator.controllers.runtime.snapshot import CacheSnapshot
     from decube.parts.orchestrator.identity.token_key import TokenSigningKey
+    from decube.parts.orchestrator.registry.storage.selection import IndexedObjectFields
+    from decube.reconcile.queue import WorkQueue
 
 _DEFAULT_SERVICE_ACCOUNT: Final = "default"
 _ROOT_CA_ANNOTATIONS: Final = {
@@ -172,10 +184,9 @@ class ServiceAccountTokenController(Controller[Secret]):
             if age < _ACCOUNT_CACHE_GRACE:
                 return ReconcilePlan(requeue_after_s=_ACCOUNT_POLL_S)
             return ReconcilePlan([plan_delete(secret)])
-        stored, values = (
-            secret.get("data", {}),
-            {"ca.crt": self._ca_certificate, "namespace": namespace},
-        )
+        stored, values = secret.get("data", {}), {"ca.crt": self._ca_certificate}
+        if not stored.get("namespace"):
+            values["namespace"] = namespace
         if not stored.get("token"):
             values["token"] = issue_legacy_token(self._token_key, account, name_of(secret))
         data = {key: base64.b64encode(value.encode()).decode() for key, value in values.items()}
@@ -187,3 +198,48 @@ class ServiceAccountTokenController(Controller[Secret]):
             return {**current, "data": {**current.get("data", {}), **data}}
 
         return ReconcilePlan([plan_update(secret, mutate)])
+
+
+class _DeletedToken(NamedTuple):
+    namespace: str
+    name: str
+    account_name: str
+    account_uid: str
+
+
+class TokenReferenceController(CustomQueueController[_DeletedToken]):
+    """Removes a deleted token Secret from its account's `secrets`, like `removeSecretReference`.
+
+    It acts on the deletion, not on the absence: an account may name a Secret that is created later.
+    """
+
+    name = "serviceaccount-token-reference-controller"
+    workers = 1
+
+    @override
+    async def feed_work_queue(
+        self, context: ControllerContext, queue: WorkQueue[_DeletedToken]
+    ) -> None:
+        def enqueue(changes: Iterable[EntryChange[IndexedObjectFields]]) -> None:
+            for old, new in changes:
+                if old is None or new is not None or _SECRET_TYPE(old).type != TOKEN_SECRET_TYPE:
+                    continue
+                secret = CachedObject(SECRETS, old).decode()
+                annotations = annotations_of(secret)
+                name = annotations.get(ACCOUNT_NAME_ANNOTATION, "")
+                uid = annotations.get(ACCOUNT_UID_ANNOTATION, "")
+                queue.add(_DeletedToken(*key_of(secret), name, uid))
+
+        await list_and_watch(context.watch_cache_of_kind(SECRETS), enqueue)
+
+    @override
+    async def reconcile(self, token: _DeletedToken, context: ControllerContext) -> None:
+        def mutate(account: ServiceAccount) -> ServiceAccount:
+            references = account.get("secrets") or []
+            kept = [reference for reference in references if reference.get("name") != token.name]
+            if kept == references or token.account_uid not in ("", uid_of(account)):
+                return account
+            return {**account, "secrets": kept}
+
+        step = UpdateStep(SERVICE_ACCOUNTS, token.namespace, token.account_name, mutate)
+        (await send_api_writes(context.registry, [step])).raise_if_any_write_failed()
