@@ -6,7 +6,7 @@ import asyncio
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, Any
 
-from tests.support.orchestrator.controllers import new_aggregator
+from tests.support.orchestrator.controllers import NAMESPACES, cluster, new_aggregator
 from tests.support.store.backends import embedded
 
 from decube.kit.clock import ManualClock
@@ -31,6 +31,8 @@ if TYPE_CHECKING:
 
 
 MAPS = built_in_kind("v1", "ConfigMap")
+EVENTS = built_in_kind("v1", "Event")
+CLUSTER_ROLES = built_in_kind("rbac.authorization.k8s.io/v1", "ClusterRole")
 DELETED = {"deletionTimestamp": "2026-01-01T00:00:00Z", "deletionGracePeriodSeconds": 0}
 
 
@@ -147,3 +149,25 @@ async def test_a_restored_owner_keeps_its_objects_while_its_kind_is_unknown() ->
         assert owner is not None
         graph.record_owner_deletion(owner)
         assert not plan_garbage_collection(entry, graph)
+
+
+async def test_an_owner_in_another_namespace_is_reported() -> None:
+    """Its dependent vanished without a trace."""
+    async with cluster() as running:
+        await running.create(NAMESPACES, {"metadata": {"name": "other", "namespace": ""}})
+        owner = await running.create(MAPS, {"metadata": {"name": "b", "namespace": "other"}})
+        uid = owner["metadata"]["uid"]
+        for kind, name, namespace, owner_uid in (
+            (MAPS, "dangling", "default", "gone"),
+            (MAPS, "a", "default", uid),
+            (CLUSTER_ROLES, "c", "", uid),
+        ):
+            owners = [{"apiVersion": "v1", "kind": "ConfigMap", "name": "b", "uid": owner_uid}]
+            metadata = {"name": name, "namespace": namespace, "ownerReferences": owners}
+            await running.create(kind, {"metadata": metadata})
+        await running.until(lambda: len(running.all(EVENTS)) > 1, "two events")
+        prefix = "ownerRef [v1/ConfigMap, namespace: "
+        assert {e["involvedObject"]["name"]: e["message"] for e in running.all(EVENTS)} == {
+            "a": f'{prefix}default, name: b, uid: {uid}] does not exist in namespace "default"',
+            "c": f'{prefix}, name: b, uid: {uid}] does not exist in namespace ""',
+        }

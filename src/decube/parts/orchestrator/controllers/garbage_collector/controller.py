@@ -10,6 +10,7 @@ from typing_extensions import override
 from decube.kit.errors import Unavailable
 from decube.parts.orchestrator.controllers.garbage_collector.dependents import (
     classify_owners,
+    owners_in_other_namespaces,
     plan_garbage_collection,
 )
 from decube.parts.orchestrator.controllers.runtime.controller import (
@@ -21,9 +22,10 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
     Step,
     send_api_writes,
 )
+from decube.parts.orchestrator.events import InvolvedObject, PendingEvent
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.finalizers import FOREGROUND, ORPHAN
-from decube.parts.orchestrator.model.kinds import API_SERVICES
+from decube.parts.orchestrator.model.kinds import API_SERVICES, NAMESPACES
 from decube.parts.orchestrator.registry.cache.aggregated_objects import is_aggregated_api_object_key
 from decube.reconcile.informer import EntryChange, list_and_watch
 from decube.store.types import Revision
@@ -54,6 +56,8 @@ class GarbageCollectorController(CustomQueueController[bytes]):
         self._aggregator = aggregator
         self._aggregated: AggregatedObjectMonitor | None = None
         self._written_revisions: dict[bytes, int] = {}
+        self._unverified_keys: set[bytes] = set()
+        """The queued objects whose own change, not the deletion of an owner, has enqueued them."""
 
     @override
     async def feed_work_queue(self, context: ControllerContext, queue: WorkQueue[bytes]) -> None:
@@ -63,11 +67,14 @@ class GarbageCollectorController(CustomQueueController[bytes]):
                     self._graph.record_owner_deletion(old)
                 for key in _keys_to_reconcile_after_change(old, new, self._graph):
                     queue.add(key)
+                    if new is not None and key == new.row.key:
+                        self._unverified_keys.add(key)
 
         await self._graph.wait_for_revision(
             Revision(await context.registry.current_store_revision())
         )
-        await context.watch_cache_of_kind(API_SERVICES).wait_until_loaded()
+        for kind in (API_SERVICES, NAMESPACES):
+            await context.watch_cache_of_kind(kind).wait_until_loaded()
         async with asyncio.TaskGroup() as tasks:
             for cache in self._graph.caches:
                 tasks.create_task(list_and_watch(cache, enqueue), name=f"{self.name}-graph")
@@ -90,6 +97,8 @@ class GarbageCollectorController(CustomQueueController[bytes]):
 
     @override
     async def reconcile(self, key: bytes, context: ControllerContext) -> float | None:
+        is_unverified = key in self._unverified_keys
+        self._unverified_keys.discard(key)
         await self._graph.wait_for_revision(Revision(self._written_revisions.pop(key, 0)))
         entry = self._graph.get(key)
         if entry is None or not self._graph.is_key_of_served_kind(key):
@@ -100,6 +109,8 @@ class GarbageCollectorController(CustomQueueController[bytes]):
         entry = self._graph.get(key)
         if entry is None:
             return None
+        if is_unverified and not entry.view.is_terminating:
+            self._report_owners_in_other_namespaces(entry, context)
         if self._must_deletion_await_informer_sync(entry.view):
             return _AGGREGATED_RETRY_S
         steps = plan_garbage_collection(entry, self._graph)
@@ -113,6 +124,27 @@ class GarbageCollectorController(CustomQueueController[bytes]):
         # A conflicting write that leaves owners and finalizers unchanged does not enqueue the key.
         retry_s = _CONFLICT_RETRY_S if self._aggregated is None else _AGGREGATED_RETRY_S
         return retry_s if len(result.succeeded) < len(steps) else None
+
+    def _report_owners_in_other_namespaces(
+        self, entry: Entry[GraphNode], context: ControllerContext
+    ) -> None:
+        """Record a warning for each such owner, like `reportInvalidNamespaceOwnerRef`."""
+
+        def namespaces() -> Iterator[str]:
+            cached = context.new_cache_snapshot().list_undecoded_objects(NAMESPACES)
+            return (namespace.name for namespace in cached)
+
+        node, kind = entry.view, self._graph.kind_of_storage_key(entry.row.key)
+        key = kind.parse_key(entry.row.key)
+        involved = InvolvedObject(kind.api_version, kind.kind, *key, node.uid)
+        for owner in owners_in_other_namespaces(node, self._graph, namespaces):
+            message = (
+                f"ownerRef [{owner.api_version}/{owner.kind}, namespace: {node.namespace}, name: "
+                f'{owner.name}, uid: {owner.uid}] does not exist in namespace "{node.namespace}"'
+            )
+            context.recorder.record(
+                PendingEvent(involved, "OwnerRefInvalidNamespace", message, type="Warning")
+            )
 
     def _must_deletion_await_informer_sync(self, node: GraphNode) -> bool:
         """Return whether an orphan or foreground deletion must wait for informers to sync."""
@@ -179,14 +211,15 @@ def _needs_garbage_collection(node: GraphNode, graph: OwnerGraph) -> bool:
     """Return whether the garbage collector must process an object.
 
     True for a terminating object with an `orphan` or `foregroundDeletion` finalizer, and for a
-    non-terminating object with an owner that is gone or in foreground deletion.
+    non-terminating object with an owner that is gone or in foreground deletion. The owners of a
+    cluster-scoped object are always checked, because a namespaced one is invalid.
     """
     if node.is_terminating:
         return ORPHAN in node.finalizers or FOREGROUND in node.finalizers
     if not node.owners:
         return False
     owners = classify_owners(node, graph)
-    return bool(owners.waiting or owners.dangling)
+    return bool(owners.waiting or owners.dangling or not node.namespace)
 
 
 def _terminating_owner_keys(dependent: GraphNode, graph: OwnerGraph) -> Iterator[bytes]:

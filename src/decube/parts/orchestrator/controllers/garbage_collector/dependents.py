@@ -29,11 +29,15 @@ from decube.parts.orchestrator.model.metadata import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterable, Iterator
 
     from decube.objects.cache_storage import Entry
     from decube.parts.orchestrator.model.api import OwnerReference
-    from decube.parts.orchestrator.registry.cache.owner_graph import GraphNode, OwnerGraph
+    from decube.parts.orchestrator.registry.cache.owner_graph import (
+        GraphNode,
+        OwnerEdge,
+        OwnerGraph,
+    )
 
 
 class OwnerClassification(NamedTuple):
@@ -106,6 +110,23 @@ def classify_owners(node: GraphNode, graph: OwnerGraph) -> OwnerClassification:
         else:
             states.solid.add(reference.uid)
     return states
+
+
+def owners_in_other_namespaces(
+    node: GraphNode, graph: OwnerGraph, namespaces: Callable[[], Iterable[str]]
+) -> Iterator[OwnerEdge]:
+    """Yield the references to owners that exist, but in a namespace other than the object's."""
+
+    def is_in(namespace: str, reference: OwnerEdge) -> bool:
+        key = graph.storage_key_of_owner(reference, namespace)
+        owner = None if key is None else graph.get(key)
+        return owner is not None and owner.view.uid == reference.uid
+
+    for reference in node.owners:
+        if not is_in(node.namespace, reference) and any(
+            is_in(namespace, reference) for namespace in namespaces()
+        ):
+            yield reference
 
 
 def plan_delete_as_part_of_cascade(entry: Entry[GraphNode], graph: OwnerGraph) -> DeleteStep:
