@@ -68,16 +68,30 @@ def test_unusual_requests_get_the_same_responses(sides: Sides) -> None:
         assert found == expected, body
 
 
-def test_a_late_body_for_an_unknown_route_keeps_the_connection(sides: Sides) -> None:
-    """The connection closed after the 404 without notice, which failed the next request."""
-    head = b"POST /v3/kv/nothing HTTP/1.1\r\nHost: localhost\r\nContent-Length: 2\r\n"
+@pytest.mark.parametrize(
+    ("path", "early", "status"),
+    [(b"/v3/kv/nothing", b"", 404), (b"/v3/kv/put", b"{,}", 400), (b"/nothing", b"", 404)],
+)
+def test_a_late_body_of_a_rejected_request_keeps_the_connection(
+    sides: Sides, path: bytes, early: bytes, status: int
+) -> None:
+    """The connection closed after the error without notice, which failed the next request."""
+    head = b"POST %s HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n" % (path, len(early) + 2)
     for side in sides:
         with socket.create_connection((side.base_url.host, side.base_url.port), 10) as connection:
-            connection.sendall(head + b"\r\n")
-            select.select([connection], [], [], 0.2)  # Time for a response before the body.
-            connection.sendall(b"{}" + head + b"Connection: close\r\n\r\n{}")
+            connection.sendall(head + b"\r\n" + early)
+            select.select([connection], [], [], 0.1)  # Time for a response before the body.
+            connection.sendall(b"{}" + head + b"Connection: close\r\n\r\n" + early + b"{}")
             with connection.makefile("rb") as responses:
-                assert responses.read().count(b"HTTP/1.1 404") == 2
+                assert responses.read().count(b"HTTP/1.1 %d" % status) == 2
+
+
+def test_a_large_body_of_a_rejected_request_closes_the_connection_with_notice(sides: Sides) -> None:
+    head = b"POST /v3/kv/nothing HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1000000\r\n\r\n"
+    for side in sides:
+        with socket.create_connection((side.base_url.host, side.base_url.port), 10) as connection:
+            connection.sendall(head)
+            assert b"connection: close" in connection.recv(4096).lower()
 
 
 def test_watches_send_the_same_lines(sides: Sides) -> None:

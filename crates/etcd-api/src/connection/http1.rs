@@ -3,18 +3,21 @@
 //! hyper would cancel a request when its client closes the sending side, so the socket withholds
 //! that end of input until the response is sent.
 
+use std::convert::Infallible;
 use std::error::Error;
 use std::future::poll_fn;
 use std::io::{self, IoSlice};
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use bytes::Bytes;
 use decube_http_server::HalfClose;
 use decube_http2::SendBuffer;
 use decube_tls::Socket;
-use http::Request;
+use http::header::CONNECTION;
+use http::{HeaderValue, Request};
 use http_body::{Body, Frame, SizeHint};
 use hyper::body::Incoming;
 use hyper::server::conn::http1::Builder;
@@ -25,12 +28,15 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::timeout;
 use tonic::Status;
 
-use crate::grpc::{ReplyBody, RequestBody};
+use crate::grpc::{Http1Body, ReplyBody, RequestBody};
 use crate::options::ServeOptions;
 use crate::router::ResponseFuture;
 
 /// Size limit for the headers of a request.
 const HEADER_BYTES_MAX: usize = 16 << 10;
+
+/// How long a response waits for the part of the request that its handler did not need.
+const UNREAD_BODY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Serves a connection, from which `received` was already read.
 pub(super) async fn serve(
@@ -42,8 +48,16 @@ pub(super) async fn serve(
     let socket = SharedSocket::new(stream, received);
     let service = service_fn(|request: Request<Incoming>| {
         let call = socket.begin_call();
-        let reply = handle(request.map(RequestBody::Http1));
-        async { reply.await.map(|response| response.map(|body| CallBody { body, _call: call })) }
+        let (head, body) = request.into_parts();
+        let (body, unread) = Http1Body::new(body);
+        let reply = handle(Request::from_parts(head, RequestBody::Http1(body)));
+        async {
+            let Ok(mut response) = reply.await;
+            if !unread.discard(UNREAD_BODY_TIMEOUT).await {
+                response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+            }
+            Ok::<_, Infallible>(response.map(|body| CallBody { body, _call: call }))
+        }
     });
     let connection = Builder::new()
         .timer(TokioTimer::new())

@@ -38,10 +38,10 @@ pub(crate) async fn handle(
         return Response::default();
     }
     let Some(method) = routes::find(request.uri().path()) else {
-        return reject(request, &*router, &Status::not_found("Not Found")).await;
+        return error(&Status::not_found("Not Found"));
     };
     if request.method() != Method::POST {
-        return reject(request, &*router, &Status::unimplemented("Method Not Allowed")).await;
+        return error(&Status::unimplemented("Method Not Allowed"));
     }
     let converted = if method.is_client_streaming() {
         Ok(call::stream(&method, request, router.limits()))
@@ -57,18 +57,6 @@ pub(crate) async fn handle(
     };
     let responses = responses::JsonResponses::new(method.output(), response);
     if method.is_server_streaming() { responses.stream().await } else { responses.single().await }
-}
-
-/// Reads the body first: HTTP/1.1 would otherwise close the connection without notice.
-async fn reject(
-    request: Request<RequestBody>,
-    router: &impl Handler,
-    status: &Status,
-) -> Response<ReplyBody> {
-    let body = values::Values::new(request.into_body(), Arc::clone(router.limits()));
-    // The client needs this error more than one about its body.
-    let _ = body.discard_rest().await;
-    error(status)
 }
 
 /// A response with only an error.

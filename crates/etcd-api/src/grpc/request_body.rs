@@ -12,7 +12,7 @@ use http_body::{Body, Frame};
 use http_body_util::combinators::UnsyncBoxBody;
 
 pub(crate) enum RequestBody {
-    Http1(hyper::body::Incoming),
+    Http1(super::Http1Body),
     Http2(decube_http2::Incoming),
     /// Converted from JSON.
     Converted(UnsyncBoxBody<Bytes, io::Error>),
@@ -27,9 +27,7 @@ impl Body for RequestBody {
         context: &mut Context<'_>,
     ) -> Poll<Option<io::Result<Frame<Bytes>>>> {
         Poll::Ready(match &mut *self {
-            Self::Http1(body) => ready!(Pin::new(body).poll_frame(context))
-                .filter(|frame| !frame.as_ref().is_ok_and(Frame::is_trailers))
-                .map(|frame| frame.map_err(io::Error::other)),
+            Self::Http1(body) => ready!(body.poll_frame(context)),
             Self::Http2(body) => ready!(body.poll_data(context))
                 .transpose()
                 .map(|data| data.map(Frame::data).map_err(io::Error::other)),
