@@ -2,23 +2,31 @@
 
 from __future__ import annotations
 
+import threading
+from collections import OrderedDict
 from typing import Any, Final, TypeAlias
 
 Pattern: TypeAlias = Any
 """A compiled pattern. RE2's module has no types."""
 _PATTERNS_MAX: Final = 1024
 _MEMORY_BYTES_MAX: Final = 1024 * 1024
-_cache: Final[dict[str, Pattern]] = {}
+_cache: Final[OrderedDict[str, Pattern]] = OrderedDict()
+"""The least recently used come first. Unlike `lru_cache`, it can be read without compiling."""
+_lock: Final = threading.Lock()
+"""Worker threads compile too."""
 
 
 def cached_pattern(pattern: str) -> Pattern | None:
     """Return a regular expression if it is compiled already. Compiling can take long."""
-    return _cache.get(pattern)
+    with _lock:
+        if (compiled := _cache.get(pattern)) is not None:
+            _cache.move_to_end(pattern)
+    return compiled
 
 
 def compile_pattern(pattern: str) -> Pattern:
     """Return a compiled regular expression. Raises `ValueError` with RE2's message."""
-    if (compiled := _cache.get(pattern)) is not None:
+    if (compiled := cached_pattern(pattern)) is not None:
         return compiled
     import re2  # noqa: PLC0415 - only users with patterns need it
 
@@ -32,7 +40,8 @@ def compile_pattern(pattern: str) -> Pattern:
         reason = error.args[0]
         message = reason.decode(errors="replace") if isinstance(reason, bytes) else str(reason)
         raise ValueError(message) from error
-    if len(_cache) >= _PATTERNS_MAX:
-        _cache.clear()
-    _cache[pattern] = compiled
+    with _lock:
+        _cache[pattern] = compiled
+        if len(_cache) > _PATTERNS_MAX:
+            _cache.popitem(last=False)
     return compiled
