@@ -28,7 +28,7 @@ from decube.objects.kind import ROOT
 from decube.objects.unknown_fields import keep_unknown_fields
 from decube.parts.jobs.runs.dispatch.sessions import EXECUTORS
 from decube.parts.jobs.runs.index import index_entries
-from decube.parts.jobs.runs.outbox import LOSS_PREFIX, OUTBOX_PREFIX
+from decube.parts.jobs.runs.outbox import OUTBOX_PREFIX, parse_outbox_key
 from decube.parts.jobs.runs.revisions import REVISIONS_PREFIX, revision_key
 from decube.parts.jobs.runs.states import (
     DISPATCHED_STATES,
@@ -208,7 +208,7 @@ def _plan_notification_cleanup(rollback: Rollback, plan: RecoveryPlan) -> None:
     unsent = {
         key: value
         for key, value in rows_with_prefix(_OUTBOX, newest).items()
-        if rollback.is_complete or f".{LOSS_PREFIX}".encode() in key
+        if rollback.is_complete or _announces_loss(key)
     }
     plan.writes |= unsent
     for key in rows_with_prefix(_OUTBOX, rollback.restored).keys() - unsent.keys():
@@ -216,6 +216,13 @@ def _plan_notification_cleanup(rollback: Rollback, plan: RecoveryPlan) -> None:
         if not rollback.is_complete:
             message = "may have been sent since, and is not sent again"
             plan.report("notification", key_suffix(key, _OUTBOX), "skipped", message)
+
+
+def _announces_loss(key: bytes) -> bool:
+    try:
+        return parse_outbox_key(key).is_loss
+    except ValueError:
+        return False  # The sender cannot read it either.
 
 
 def _finished_run_key(key: bytes) -> bytes:

@@ -110,6 +110,12 @@ def test_a_restore_keeps_the_waiting_announcement_of_a_lost_run() -> None:
     assert plan_of(waiting, later={}).writes[key] is None
 
 
+def test_a_malformed_key_of_the_outbox_is_no_loss() -> None:
+    """Any key that contained the prefix of a loss was kept."""
+    key = b"/decube/notifications/1._lost-2"
+    assert plan_of({key: b"{}"}).writes[key] is None
+
+
 async def roll_back(store: Store) -> None:
     rows = await RowCollector().read_store(store)
     await apply_plan(plan_recovery(Rollback(restored=rows, now=SystemClock().now())), store.txn)

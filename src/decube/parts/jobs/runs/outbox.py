@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 OUTBOX_PREFIX: Final = f"{ROOT}notifications/"
 OUTBOX_KEYS: Final = KeyRange.prefix(OUTBOX_PREFIX.encode())
 _VALUE: Final = b"{}"
-LOSS_PREFIX: Final = "_lost-"
+_LOSS_PREFIX: Final = "_lost-"
 
 
 class OutboxItem(NamedTuple):
@@ -39,7 +39,7 @@ class OutboxItem(NamedTuple):
     @property
     def is_loss(self) -> bool:
         """Whether it announces that a run is kept as LOST."""
-        return self.step.startswith(LOSS_PREFIX)
+        return self.step.startswith(_LOSS_PREFIX)
 
     @property
     def id(self) -> str:
@@ -82,7 +82,7 @@ def loss_id(run: Run) -> str:
     """Return the id of the current loss of a kept run, or "". No step can have such a name."""
     if not is_kept_as_lost(run):
         return ""
-    return LOSS_PREFIX + "".join(filter(str.isdigit, run.status.lost_at))
+    return _LOSS_PREFIX + "".join(filter(str.isdigit, run.status.lost_at))
 
 
 def loss_writes(run: Run) -> tuple[Put, ...]:
