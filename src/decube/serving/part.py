@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     from decube.access.permissions import Permission
     from decube.serving.problem_source import AnyProblemSource
     from decube.serving.rest.routing import RestRoutes, RestStreams
+    from decube.serving.rest.streams import Drain
 
     Call = Callable[[Any], Awaitable[Any]]
     CallWithCaller = Callable[[Any, "Caller"], Awaitable[Any]]
@@ -33,12 +34,14 @@ class Caller:
     metadata of that name, or "". `address` has no port. A handler that has waited awaits `recheck`
     before it responds, which raises if the token has expired or the permission was revoked.
 
-    A handler sets `object_name` to name its object in the audit log more precisely.
+    `drain` ends such a wait when the server stops. A handler sets `object_name` to name its object
+    in the audit log more precisely.
     """
 
     authorization: str
     address: str
     recheck: Callable[[], Awaitable[None]]
+    drain: Drain
     user: User = ANONYMOUS
     object_name: str = ""
 

@@ -59,7 +59,6 @@ from decube.serving.part import GrpcCall, Part, Task
 from decube.serving.problem_source import ProblemSource
 from decube.serving.rest.cors import Cors
 from decube.serving.rest.routing import RestRoutes, RestStreams
-from decube.serving.rest.streams import Drain
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -158,7 +157,6 @@ class JobsPart(Part):
             rotate_keys=KeyRotation(store, secrets, unreadable).run,
         )
         self.cors = Cors(settings.api.rest.cors_origins, settings.api.rest.cors_headers)
-        self._grpc_drain = Drain()
         self._needs = needs
         self._clock = clock
         self._storage = storage
@@ -200,7 +198,7 @@ class JobsPart(Part):
         from decube.parts.jobs.api.grpc import job_service_calls  # noqa: PLC0415
         from decube.parts.jobs.compat.octavius.grpc import octavius_calls  # noqa: PLC0415
 
-        calls = job_service_calls(self.services, self._grpc_drain)
+        calls = job_service_calls(self.services)
         return calls | octavius_calls(self.services, self._registrations)
 
     def background_tasks(self) -> tuple[Task, ...]:
@@ -234,8 +232,7 @@ class JobsPart(Part):
         return self.services.logs.writer.problem()
 
     async def close(self) -> None:
-        """End the RPCs that wait for a run, and flush the buffered logs of runs."""
-        self._grpc_drain.begin()
+        """Flush the buffered logs of runs."""
         await self.services.logs.writer.close()
 
     def _register_metrics(self, registry: CollectorRegistry) -> None:

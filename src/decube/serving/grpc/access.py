@@ -24,6 +24,7 @@ if TYPE_CHECKING:
 
     from decube.access.audit.policy import Stage
     from decube.serving.grpc.context import CallContext
+    from decube.serving.rest.streams import Drain
 
 _OK, _INTERNAL = 200, 500
 _CLOCK: Final = SystemClock()
@@ -33,9 +34,10 @@ _IDS: Final = RandomIds()
 class GrpcAccess:
     """Applies access control to gRPC calls."""
 
-    def __init__(self, guard: Guard, mode: GuardedMode | None = None) -> None:
+    def __init__(self, guard: Guard, mode: GuardedMode | None, drain: Drain) -> None:
         self._guard = guard
         self._mode = mode
+        self._drain = drain
 
     def can_skip_checks(self, call: GrpcCall) -> bool:
         """Return whether a call needs neither authorization nor an audit entry."""
@@ -56,7 +58,7 @@ class GrpcAccess:
         Raises `Denied` and `Unauthenticated`.
         """
         mode = self._guarded_mode_for(call)
-        authorized = AuthorizedCall(self._guard, mode, call, request, context)
+        authorized = AuthorizedCall(self._guard, mode, call, request, context, drain=self._drain)
         caller = authorized.caller
         try:
             if call.token and not caller.authorization:
@@ -92,13 +94,15 @@ class GrpcAccess:
 class AuthorizedCall:
     """A call in progress, with the fields of its audit entry. `status` is an HTTP status."""
 
-    def __init__(
+    def __init__(  # noqa: PLR0913 - the server's state, and the call
         self,
         guard: Guard,
         mode: GuardedMode | None,
         call: GrpcCall,
         request: Message,
         context: CallContext,
+        *,
+        drain: Drain,
     ) -> None:
         self._guard = guard
         self._mode = mode
@@ -108,7 +112,7 @@ class AuthorizedCall:
         self._context = context
         self._request_id = _IDS.request_id()
         self._started_s = _CLOCK.monotonic_s()
-        self.caller = Caller(context.metadata(b"authorization"), context.address, self.check)
+        self.caller = Caller(context.metadata(b"authorization"), context.address, self.check, drain)
         self.certificate: bytes | None = None
         self.is_allowed = self.is_stream = False
         self.status, self.reason = _OK, ""

@@ -30,6 +30,7 @@ if TYPE_CHECKING:
     from decube.serving.grpc.metrics import GrpcMetrics, MethodMetrics
     from decube.serving.open_streams import OpenStreams, Revocation
     from decube.serving.part import Call, CallWithCaller, GrpcCall, Stream
+    from decube.serving.rest.streams import Drain
 
 SERVICE_NAME: Final = DESCRIPTOR.services_by_name["DeCubeService"].full_name
 
@@ -44,19 +45,19 @@ def services_of(calls: Mapping[str, GrpcCall]) -> dict[str, dict[str, GrpcCall]]
 
 
 class Services:
-    """Creates the handlers of services. Streams end when `stopping` is set."""
+    """Creates the handlers of services. Streams end when `drain` begins."""
 
     def __init__(
         self,
         metrics: GrpcMetrics,
         access: GrpcAccess,
         streams: OpenStreams,
-        stopping: asyncio.Event,
+        drain: Drain,
     ) -> None:
         self._streams = streams
         self._metrics = metrics
         self._access = access
-        self._stopping = stopping
+        self._drain = drain
 
     def handlers(self, name: str, calls: Mapping[str, GrpcCall]) -> dict[str, Handler]:
         """Return the handlers of one service by path."""
@@ -126,7 +127,7 @@ class Services:
             authorized.record("response-started")
             messages = cast("Stream", call.run)(request, authorized.caller)
             revocation = self._streams.add(authorized.permit())
-            await send_stream(messages, context.send, authorized.check, revocation, self._stopping)
+            await send_stream(messages, context.send, authorized.check, revocation, self._drain)
 
 
 async def _run_handler(
@@ -144,13 +145,13 @@ async def send_stream(
     send: Callable[[Any], Awaitable[None]],
     check: Callable[[], Awaitable[None]],
     revocation: Revocation,
-    stopping: asyncio.Event,
+    drain: Drain,
 ) -> None:
     """Send all messages of a server stream, and revalidate the caller before each.
 
     Raises the error of the check or revocation, and `Unavailable` when the server stops.
     """
-    stop = asyncio.ensure_future(stopping.wait())
+    stop = asyncio.ensure_future(drain.wait_until_begun())
     next_message = asyncio.ensure_future(anext(messages, None))
     interrupts: set[asyncio.Future[Any]] = {revocation, stop}
     try:

@@ -40,7 +40,6 @@ if TYPE_CHECKING:
     from decube.parts.jobs.schedules.types import Schedule
     from decube.parts.jobs.triggers.types import Trigger
     from decube.serving.part import Caller, CallWithCaller, Stream
-    from decube.serving.rest.streams import Drain
 
 _SERVICE: Final = "proto.DeCubeJobService"
 _COUNT_MAX: Final = 1 << 53
@@ -51,13 +50,13 @@ S = TypeVar("S", bound=msgspec.Struct)
 _BYTES_PER_UNIT = 100
 
 
-def job_service_calls(services: JobServices, drain: Drain) -> dict[str, GrpcCall]:
+def job_service_calls(services: JobServices) -> dict[str, GrpcCall]:
     """Return the RPCs of `DeCubeJobService` by method name, each with its permission."""
 
     def call(run: CallWithCaller | Stream, verb: Verb, resource: str, name: str = "") -> GrpcCall:
         return GrpcCall(run=run, permission=Permission(verb, resource), name=name, gets_caller=True)
 
-    runs, schedules = RunRpcHandlers(services, drain), ScheduleRpcHandlers(services)
+    runs, schedules = RunRpcHandlers(services), ScheduleRpcHandlers(services)
     files = FileRpcHandlers(services)
     triggers = TriggerRpcHandlers(services)
     calls = {
@@ -97,9 +96,8 @@ def job_service_calls(services: JobServices, drain: Drain) -> dict[str, GrpcCall
 class RunRpcHandlers:
     """The gRPC handlers for runs, logs and executors."""
 
-    def __init__(self, services: JobServices, drain: Drain) -> None:
+    def __init__(self, services: JobServices) -> None:
         self._services = services
-        self._drain = drain
         self._user_of = services.access.caller_of
         self._runs = services.runs
 
@@ -116,7 +114,7 @@ class RunRpcHandlers:
             raise Invalid(f"wait_seconds is not between 0 and {WAIT_S_MAX}", field="wait_seconds")
         if request.wait_seconds:
             dispatcher = self._services.dispatcher
-            with interruptible() as end, self._drain.calls(end):
+            with interruptible() as end, caller.drain.calls(end):
                 await dispatcher.wait_until_finished(request.id, request.wait_seconds)
             await caller.recheck()
         return self._to_response(await self._runs.get(request.id))
