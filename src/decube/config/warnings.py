@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 
 from decube.config.keys import keys, setting_value
 from decube.config.listeners import configured_addresses, requires_client_certificates
-from decube.kit.net.addresses import parse_address
+from decube.kit.net.addresses import Address, parse_address
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
@@ -48,6 +48,7 @@ def collect_config_warnings(
         *_warn_ineffective_settings(loaded),
         *exposed,
         *_warn_unauthenticated_etcd(settings),
+        *_warn_unreachable_advertised_host(settings),
         *_warn_padded_secrets(settings),
         *_warn_missing_snapshot_directory(settings),
     ]
@@ -103,6 +104,18 @@ def _warn_unreachable_server(settings: Settings) -> Iterator[ConfigWarning]:
     if listening.is_loopback and not all(cluster.is_loopback for cluster in clusters):
         text = "servers on other machines cannot reach this one, which has to write for them"
         yield ConfigWarning(text, {"setting": "node.listen_address", "address": str(listening)})
+
+
+def _warn_unreachable_advertised_host(settings: Settings) -> Iterator[ConfigWarning]:
+    """Warn if a host is advertised although no listener accepts other machines."""
+    host, listeners = settings.node.advertise_host, configured_addresses(settings).values()
+    if not host or Address(host, 0).is_loopback:
+        return
+    if all(address.is_loopback for _, address in listeners):
+        text = "other machines cannot reach node.advertise_host: all listeners are on loopback"
+        hint = "listen on an address of that host, or remove the setting"
+        addresses = {key: str(address) for key, address in listeners}
+        yield ConfigWarning(text, {"listeners": addresses, "hint": hint})
 
 
 def _warn_ineffective_settings(loaded: LoadedSettings) -> Iterator[ConfigWarning]:

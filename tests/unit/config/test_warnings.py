@@ -39,6 +39,16 @@ def test_the_example_of_earlier_versions_causes_warnings() -> None:
     ("settings", "expected"),
     [
         ({}, ""),
+        ({"node.advertise_host": "10.0.0.1"}, "on loopback: api.rest.address (127.0.0.1:8080)"),
+        ({"node.advertise_host": "localhost"}, ""),
+        (
+            {
+                "node.advertise_host": "a.example",
+                "orchestrator.enabled": "true",
+                "orchestrator.address": ":6443",
+            },
+            "",
+        ),
         ({"api.rest.address": ":8080"}, "without TLS or authentication: api.rest.address"),
         ({"api.rest.address": ":8080", "api.rest.enabled": "false"}, "no effect"),
         ({"node.listen_address": ":2379", **TLS}, "without authentication: node.listen_address"),
