@@ -143,3 +143,5 @@ def test_a_restore_from_a_downloaded_file_says_to_unpack_it(tmp_path: Path) -> N
     new = str(tmp_path / "new")
     done = InnerCli({})("snapshots", "restore", "--from", str(file), "--data-dir", new)
     assert (done.returncode, "tar -C snapshots" in hint_of(done)) == (2, True)
+    # `decube install --restore` shows this hint too, and has no such flag.
+    assert "`decube snapshots restore --from-etcd`" in hint_of(done)

@@ -335,16 +335,26 @@ def test_a_user_sees_only_the_actions_that_a_role_allows(
 def test_a_viewer_has_no_buttons_that_change_schedules_and_snapshots(
     server: Orchestrator, chromium: Browser, page: Page
 ) -> None:
-    """Pause, Create and Restore were offered, and then denied."""
+    """Pause, Create and Restore were offered, and then denied. A role can allow them by name."""
     job = server.directory / "job.json"
     job.write_text(json.dumps({"name": "report", "command": ["true"]}))
     decube(server, "jobs", "create", "-f", str(job))
     for name in ("daily", "mine"):
         decube(server, "jobs", "schedule", "create", name, "report", "--cron", "0 3 * * *")
     decube(server, "snapshots", "create", "first")
+    own = json.loads(decube(server, "snapshots", "create", "own", "-o", "json"))["id"]
+    snapshots = {
+        "apiGroups": ["decube"],
+        "resources": ["snapshots/verify", "snapshots/restore"],
+        "verbs": ["get", "create"],
+        "resourceNames": [own],
+    }
     rule = {"apiGroups": ["decube"], "resources": ["schedules"], "verbs": ["update"]}
     role = {"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "ClusterRole"}
-    named = {"metadata": {"name": "pause"}, "rules": [{**rule, "resourceNames": ["mine"]}]}
+    named = {
+        "metadata": {"name": "pause"},
+        "rules": [{**rule, "resourceNames": ["mine"]}, snapshots],
+    }
     server.kubectl("create", "-f", "-", given=json.dumps(role | named))
     for name in ("view", "pause"):
         decube(server, "access", "grant", name, "--user", "vic")
@@ -355,11 +365,13 @@ def test_a_viewer_has_no_buttons_that_change_schedules_and_snapshots(
         assert viewer.get_by_role("button", name="Pause").count() == 0
         go(viewer, "snapshots")
         viewer.get_by_role("cell", name="first").wait_for()
-        for name in ("Create", "Restore…"):
-            assert viewer.get_by_role("button", name=name, exact=True).count() == 0
+        for name in ("Verify", "Restore…"):
+            viewer.get_by_role("row", name="own").get_by_role("button", name=name).wait_for()
+        for name, count in (("Create", 0), ("Restore…", 1)):
+            assert viewer.get_by_role("button", name=name, exact=True).count() == count
     go(page, "snapshots")
     for name in ("Create", "Verify", "Restore…"):
-        page.get_by_role("button", name=name, exact=True).wait_for()
+        page.get_by_role("button", name=name, exact=True).first.wait_for()
 
 
 def test_the_command_in_a_hint_is_shown_as_code(server: Orchestrator, chromium: Browser) -> None:
