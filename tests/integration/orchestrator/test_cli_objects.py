@@ -181,6 +181,21 @@ def test_errors_name_the_next_step(
     assert (done.returncode, message in done.stderr) == (code, True), done.stderr
 
 
+def test_the_hint_for_a_missing_namespace_is_to_create_it(cli: InnerCli) -> None:
+    manifest = "{apiVersion: v1, kind: ConfigMap, metadata: {name: a, namespace: absent}}"
+    assert "create the namespace first" in cli("apply", "-f", "-", typed=manifest).stderr
+
+
+def test_the_hint_for_logs_without_an_agent_points_to_the_node(
+    cli: InnerCli, server: Orchestrator
+) -> None:
+    spec = "{nodeName: absent, containers: [{name: a, image: a}]}"
+    pod = f"{{apiVersion: v1, kind: Pod, metadata: {{name: agentless}}, spec: {spec}}}"
+    assert cli("apply", "-f", "-", typed=pod).returncode == 0
+    assert "decube nodes list" in cli("logs", "agentless").stderr
+    server.kubectl("delete", "pod", "agentless", "--force")
+
+
 def test_fields_of_another_program_are_changed_only_with_force(
     cli: InnerCli, server: Orchestrator
 ) -> None:

@@ -16,6 +16,8 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
     from pathlib import Path
 
+    from tests.support.cli import InnerCli
+
 
 @pytest.fixture(scope="module")
 def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Orchestrator]:
@@ -108,12 +110,15 @@ def test_a_stateful_set_gets_volumes(server: Orchestrator) -> None:
     server.kubectl("wait", "--for=delete", "pv", "--all", "--timeout=50s")
 
 
-def test_logs_of_simulated_pods_are_rejected_with_the_reason(server: Orchestrator) -> None:
+def test_logs_of_simulated_pods_are_rejected_with_the_reason(
+    server: Orchestrator, cli: InnerCli
+) -> None:
     """The message named an agent, which people who simulate nodes have never heard of."""
     server.kubectl("run", "silent", "--image=a")
     server.kubectl("wait", "--for=condition=ready", "pod/silent", "--timeout=50s")
     rejected = server.kubectl("logs", "silent", is_ok=False)
     assert "log is not available: pod silent is on the simulated node" in rejected
+    assert "needs a real node" in cli("logs", "silent").stderr
 
 
 def test_a_running_pod_can_be_examined(server: Orchestrator) -> None:

@@ -189,7 +189,7 @@ def _without_string_data(secret: "Object") -> "Object":
 
 
 def _is_namespace_missing(error: DecubeError) -> bool:
-    return isinstance(error, NotFound) and "namespaces" in error.message
+    return isinstance(error, NotFound) and error.details.get("resource") == "namespaces"
 
 
 async def _wait_until_established(api: "KubernetesClient", crd: Manifest) -> None:
@@ -242,7 +242,7 @@ def error_with_manifest_source(error: DecubeError, manifest: Manifest) -> Decube
     # Kubernetes reports an unknown field or a wrong type as an internal error.
     if error.message.startswith("failed to create typed patch object"):
         error = Invalid(error.message.partition("): ")[2])
-    if isinstance(error, Conflict) and "conflict" in error.message:
+    if isinstance(error, Conflict) and error.details.get("reason") == "FieldManagerConflict":
         error.details = {"hint": "--force-conflicts changes these fields anyway"}
     if _is_namespace_missing(error):
         error.details = {"hint": "create the namespace first, or apply a file that has it"}

@@ -149,7 +149,7 @@ def _restore_in_place(
             server, snapshot_id, "restore", "checking", {**body, "dry_run": True}
         )
     except Invalid as error:
-        if dry_run or "dry_run" not in error.message:
+        if dry_run or error.details.get("field") != "dry_run":
             raise
         planned = {"consequences": []}  # a server of an earlier version
     consequences = planned["consequences"]

@@ -40,11 +40,14 @@ _ERRORS_BY_REASON: Final[Mapping[str, type[DecubeError]]] = {
 }
 _GONE_REASONS: Final = ("Expired", "Gone")
 _SERVER_HINT: Final = "try again; if it persists, run `decube doctor` on a server"
-_AGENT_HINT: Final = (
-    "`decube nodes list` shows whether the node is ready; `decube doctor` on its machine checks "
-    "the agent and its way to the server"
-)
-_SIMULATED_HINT: Final = "this needs a real node: `decube dev` has one as root with containerd"
+AGENT_UNREACHABLE: Final = "AgentUnreachable"
+SIMULATED_NODE: Final = "SimulatedNode"
+"""The reasons of causes that only DeCube's API server sends."""
+_HINTS_BY_CAUSE: Final = {
+    AGENT_UNREACHABLE: "`decube nodes list` shows whether the node is ready; `decube doctor` on "
+    "its machine checks the agent and its way to the server",
+    SIMULATED_NODE: "this needs a real node: `decube dev` has one as root with containerd",
+}
 
 
 def error_from_response(status: int, body: bytes) -> DecubeError:
@@ -61,15 +64,22 @@ def error_from_response(status: int, body: bytes) -> DecubeError:
 
 
 def error_from_status(status: Mapping[str, Any]) -> DecubeError:
-    """Return the error that a `Status` object reports."""
+    """Return the error that a `Status` object reports.
+
+    A `Conflict` has the `reason` of its first cause, and a `NotFound` the missing `resource`.
+    """
     reason, message = str(status.get("reason", "")), str(status.get("message", ""))
     if reason in _GONE_REASONS:
         return Compacted(message, compact_revision=0)
     if reason == "RequestEntityTooLarge":
         return TooLarge(message, limit_bytes=0)
-    if reason == "ServiceUnavailable" and message.startswith("the agent of "):
-        return Unavailable(message, hint=_AGENT_HINT)
-    if reason == "ServiceUnavailable" and " is on the simulated node " in message:
-        return Unavailable(message, hint=_SIMULATED_HINT)
+    details = status.get("details") or {}
+    cause = str((details.get("causes") or [{}])[0].get("reason", ""))
     kind = _ERRORS_BY_REASON.get(reason, Invalid)
-    return Unavailable(message, hint=_SERVER_HINT) if kind is Unavailable else kind(message)
+    if kind is Unavailable:
+        return Unavailable(message, hint=_HINTS_BY_CAUSE.get(cause, _SERVER_HINT))
+    if kind is Conflict and cause:
+        return Conflict(message, reason=cause)
+    if kind is NotFound and (resource := details.get("kind")):
+        return NotFound(message, resource=resource)
+    return kind(message)

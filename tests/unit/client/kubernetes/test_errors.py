@@ -1,12 +1,16 @@
 """Errors of the Kubernetes API get hints that fit their cause."""
 
 from decube.client.kubernetes.errors import error_from_status
-from decube.kit.errors import Unavailable
+from decube.kit.errors import DecubeError, Unavailable
+
+
+def error_with_cause(cause: str) -> DecubeError:
+    details = {"causes": [{"reason": cause}]}
+    return error_from_status({"reason": "ServiceUnavailable", "message": "no", "details": details})
 
 
 def test_the_hint_for_an_absent_agent_points_to_its_node() -> None:
-    message = 'the agent of node "m2" is not connected to this server'
-    error = error_from_status({"reason": "ServiceUnavailable", "message": message})
+    error = error_with_cause("AgentUnreachable")
     assert isinstance(error, Unavailable)
     assert "decube nodes list" in str(error.details["hint"])
 
@@ -19,7 +23,6 @@ def test_a_server_that_responds_is_not_said_to_be_down() -> None:
 
 def test_a_simulated_node_is_not_worth_another_try() -> None:
     """The hint was to try again and to run `decube doctor`."""
-    message = "log is not available: pod a is on the simulated node n1, which runs no containers"
-    error = error_from_status({"reason": "ServiceUnavailable", "message": message})
+    error = error_with_cause("SimulatedNode")
     assert isinstance(error, Unavailable)
     assert "real node" in str(error.details["hint"])

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
 
 import msgspec
 
+from decube.client.kubernetes.errors import AGENT_UNREACHABLE
 from decube.kit.tasks import cancel_and_wait
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.metadata import name_of, namespace_of, uid_of
@@ -71,9 +72,7 @@ class AgentConnection:
         while b"\n" not in self._buffer:
             chunk = await self._received.get()
             if not chunk:
-                raise StatusError(
-                    "ServiceUnavailable", "the agent of the node has closed the stream"
-                )
+                raise _agent_unreachable_error("the agent of the node has closed the stream")
             self._buffer += chunk
         line, _, self._buffer = self._buffer.partition(b"\n")
         head = msgspec.json.decode(line, type=ResponseStatusAndHeaders)
@@ -152,7 +151,7 @@ class AgentConnectionBroker:
         queues = self._agents.get(node)
         if not queues or (queue := queues[-1]).full():
             message = f'the agent of node "{node}" is not connected to this server'
-            raise StatusError("ServiceUnavailable", message)
+            raise _agent_unreachable_error(message)
         link_id = self._ids.uid()
         pending: asyncio.Future[AgentConnection] = asyncio.get_running_loop().create_future()
         self._pending[link_id] = pending
@@ -162,7 +161,7 @@ class AgentConnectionBroker:
                 return await pending
         except TimeoutError as error:
             message = f'the agent of node "{node}" did not respond in time'
-            raise StatusError("ServiceUnavailable", message) from error
+            raise _agent_unreachable_error(message) from error
         except asyncio.CancelledError:
             if pending.done() and not pending.cancelled():
                 pending.result().close()
@@ -242,3 +241,7 @@ async def _relay_agent_bytes_to_client(link: AgentConnection, send: Send) -> Non
 def pod_reference_for_agent(pod: Pod) -> dict[str, str]:
     """Return a pod's namespace, name and UID, as sent in a request to its node agent."""
     return {"namespace": namespace_of(pod), "name": name_of(pod), "uid": uid_of(pod)}
+
+
+def _agent_unreachable_error(message: str) -> StatusError:
+    return StatusError("ServiceUnavailable", message, causes=[{"reason": AGENT_UNREACHABLE}])

@@ -7,9 +7,10 @@ from __future__ import annotations
 
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
-from urllib.parse import parse_qsl
+from urllib.parse import urlencode
 
 from decube.access.users import ADMINISTRATORS, User
+from decube.client.kubernetes.errors import SIMULATED_NODE
 from decube.parts.orchestrator.apiserver.http.responses import (
     ChunkedResponse,
     HijackedResponse,
@@ -60,6 +61,7 @@ _FORWARDED_HEADERS: Final = (
 )
 """The headers that negotiate the streaming protocol between the client and the runtime."""
 _STREAM_OPTIONS: Final = ("stdin", "stdout", "stderr", "tty")
+_BOOLEAN_OPTIONS: Final = (*_STREAM_OPTIONS, "follow", "previous", "timestamps")
 _PULL_FAILURES: Final = {
     "ErrImagePull": "image can't be pulled",
     "ImagePullBackOff": "trying and failing to pull image",
@@ -98,7 +100,7 @@ class PodStreamHandler:
             raise bad_request(f"pod {target.name} does not have a host assigned")
         await self._reject_pod_on_simulated_node(node, target)
         container = _resolve_container_name(pod, target, request)
-        if target.subresource == "log" and request.query.get("previous") != "true":
+        if target.subresource == "log" and not request.query.get_bool("previous"):
             _reject_never_started_container(pod, container)
         headers = {
             name: values
@@ -110,7 +112,7 @@ class PodStreamHandler:
             "method": request.method,
             "pod": pod_reference_for_agent(pod),
             "container": container,
-            "query": request.scope["query_string"].decode("latin-1"),
+            "query": _query_for_agent(request),
             "headers": headers,
         }
         link = await self._links.request_dial_back_connection(node, task)
@@ -133,7 +135,7 @@ class PodStreamHandler:
                 f"{target.subresource} is not available: pod {target.name} is on the simulated "
                 f"node {name}, which runs no containers"
             )
-            raise StatusError("ServiceUnavailable", message)
+            raise StatusError("ServiceUnavailable", message, causes=[{"reason": SIMULATED_NODE}])
 
     async def handle_request_from_node_agent(
         self, user: User, request: ApiRequest
@@ -157,6 +159,13 @@ class PodStreamHandler:
         raise path_not_found_error()
 
 
+def _query_for_agent(request: ApiRequest) -> str:
+    """Return the query in a canonical form, so that the agent reads what admission has seen."""
+    query = request.query
+    flags = {name: str(query.get_bool(name)).lower() for name in _BOOLEAN_OPTIONS if name in query}
+    return urlencode({**query, **flags, "command": request.query_values("command")}, doseq=True)
+
+
 def _connect_options_for_admission(target: ResourceRequest, request: ApiRequest) -> Object:
     """Return the options object, such as `PodExecOptions`, that admission sees for CONNECT."""
     query = request.query
@@ -166,8 +175,7 @@ def _connect_options_for_admission(target: ResourceRequest, request: ApiRequest)
     elif query.get("container"):
         options["container"] = query["container"]
     if target.subresource == "exec":
-        pairs = parse_qsl(request.scope["query_string"].decode("latin-1"), keep_blank_values=True)
-        options["command"] = [value for name, value in pairs if name == "command"]
+        options["command"] = request.query_values("command")
     return {
         "kind": target.kind.subresources[target.subresource].kind,
         "apiVersion": "v1",
