@@ -94,7 +94,8 @@ def _check_rules_held(held: RuleSet, rules: Iterable[Rule], user: User, action: 
         more = f" and {len(missing) - NAMED_MAX} more" if len(missing) > NAMED_MAX else ""
         raise Denied(
             f"{display_name(user)} may not {action}, because it allows more than the user may do: "
-            f"{', '.join(missing[:NAMED_MAX])}{more}"
+            f"{', '.join(missing[:NAMED_MAX])}{more}",
+            user=user.name,
         )
 
 

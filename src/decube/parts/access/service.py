@@ -94,5 +94,7 @@ class AccessSwitch:
             )
         user = await self._tokens.user_of(authorization[len(_SCHEME) :].strip())
         if ADMINISTRATORS not in user.groups:
-            raise Denied(f"{user.name} is not an administrator, and would be locked out")
+            raise Denied(
+                f"{user.name} is not an administrator, and would be locked out", user=user.name
+            )
         return user

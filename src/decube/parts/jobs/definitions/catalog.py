@@ -124,6 +124,7 @@ def _authorize(job: Job, user: User) -> None:
         groups = ", ".join(job.spec.authorized_groups)
         raise Denied(
             f"{user.name} may not run job {job.metadata.name}: only members of {groups} may",
+            user=user.name,
             hint="an administrator can create a token with a group: `decube access tokens "
             f"create {user.name} --group {job.spec.authorized_groups[0]}`",
         )

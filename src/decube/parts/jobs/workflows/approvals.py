@@ -87,10 +87,11 @@ def _authorize(run: Run, approval: Approval, decision: Decision) -> None:
         hint = f"`decube jobs cancel {run.metadata.name}` withdraws the request"
         raise Denied(
             f"{denial}: it needs a member of {groups} who did not request the run",
+            user=user.name,
             hint=f"{hint}. {_OWNER_HINT}" if user.name == OWNER.name else hint,
         )
     if set(approval.groups).isdisjoint(user.groups):
-        raise Denied(f"{denial}: only members of {groups} may")
+        raise Denied(f"{denial}: only members of {groups} may", user=user.name)
 
 
 def _closed_reason(run: Run, approval: Approval, status: StepStatus, now: datetime) -> str:

@@ -113,7 +113,7 @@ async function evict(pod, signal) {
     if (status === 404) return { state: "Evicted", message: "" };
     // 429 is a disruption budget. After a 409, the next list shows whether the pod was replaced.
     const isTemporary =
-      isInterruption(error) || status === 409 || /being terminated/.test(error.message);
+      isInterruption(error) || status === 409 || causes[0]?.reason === "NamespaceTerminating";
     if (!isTemporary) return { state: "Failed", message };
     return { state: "Blocked", message, retryMs: performance.now() + RETRY_MS };
   }

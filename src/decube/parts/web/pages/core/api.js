@@ -11,12 +11,14 @@ export class Failure extends Error {
    * @param {string} message
    * @param {object} [details]
    * @param {string} [details.hint] what to do next
-   * @param {{field?: string, message: string}[]} [details.causes] those of a Kubernetes Status
+   * @param {string} [details.user] the user who was denied
+   * @param {{field?: string, reason?: string, message: string}[]} [details.causes] those of a Kubernetes Status
    */
   constructor(status, message, details) {
     super(message);
     this.status = status;
     this.hint = details?.hint ?? "";
+    this.user = details?.user ?? "";
     this.causes = details?.causes ?? [];
   }
 

@@ -57,7 +57,6 @@ export function State({ children, tone }) {
 
 /** Messages of servers begin with a small letter. @param {string} text */
 export function sentence(text) {
-  if (text.includes(" may not ")) return text; // a denial begins with the name of a user
   return text.charAt(0).toUpperCase() + text.slice(1);
 }
 
@@ -68,8 +67,11 @@ export function withCommands(text) {
 
 /** @param {{failure: import("../core/api.js").Failure}} props */
 export function Problem({ failure }) {
+  const { message, user } = failure;
+  // Bob and bob are different users.
+  const text = user && message.startsWith(user) ? message : sentence(message);
   return html`<div class="problem" role="alert">
-    <p>${sentence(failure.message).replace(/\.$/, "")}.</p>
+    <p>${text.replace(/\.$/, "")}.</p>
     ${failure.hint && html`<p class="soft">${withCommands(failure.hint)}</p>`}
   </div>`;
 }
@@ -87,7 +89,8 @@ export function NotLoaded() {
 export function Waiting({ source: { failure, isLoaded }, tools, children }) {
   if (failure?.needsSignIn) return html`<${SignInNote} />`;
   const hint = failure?.status === 0 ? "The page tries again by itself." : failure?.hint;
-  const problem = failure && html`<${Problem} failure=${{ message: failure.message, hint }} />`;
+  const problem =
+    failure && html`<${Problem} failure=${{ ...failure, message: failure.message, hint }} />`;
   // What is shown stays, with its terminals and texts, while the connection is interrupted.
   if (isLoaded && failure?.status !== 403) return html`${problem}${children}`;
   if (!failure) return html`<p class="soft loading">Loading…</p>`;
