@@ -324,3 +324,34 @@ def test_a_slice_that_was_restored_without_its_owner_is_replaced() -> None:
     restored["metadata"] |= {"name": "restored", "ownerReferences": []}
     (left,) = carried_out(plan(service(), pod(1), restored), restored)
     assert [endpoint["addresses"] for endpoint in left["endpoints"]] == [["10.244.0.1"]]
+
+
+@pytest.mark.parametrize(
+    ("mode", "cpus", "pod_count", "zones", "reason"),
+    [
+        ("Auto", "22", 4, "aabb", "TopologyAwareHintsEnabled"),
+        ("auto", "13", 4, "abbb", "TopologyAwareHintsEnabled"),
+        ("Auto", "22", 3, "", "TopologyAwareHintsDisabled"),
+        ("Auto", "22", 1, "", "TopologyAwareHintsDisabled"),
+        ("Auto", "20", 4, "", "TopologyAwareHintsDisabled"),
+        ("Disabled", "22", 4, "aaaa", ""),
+    ],
+)
+def test_the_topology_mode_precedes_the_traffic_distribution(
+    mode: str, cpus: str, pod_count: int, zones: str, reason: str
+) -> None:
+    """The annotation had no effect."""
+    item = service(trafficDistribution="PreferSameZone")
+    item["metadata"]["annotations"] = {"service.kubernetes.io/topology-mode": mode}
+    ready = [{"type": "Ready", "status": "True"}]
+    nodes = [
+        NODE
+        | {"metadata": {"name": zone, "labels": {"topology.kubernetes.io/zone": zone}}}
+        | {"status": {"allocatable": {"cpu": cpu}, "conditions": ready}}
+        for zone, cpu in zip("ab", cpus, strict=True)
+    ]
+    found = plan(item, *nodes, *(pod(number, nodeName="a") for number in range(pod_count)))
+    (written,) = created(found, ENDPOINT_SLICES)
+    hints = [endpoint["hints"] for endpoint in written["endpoints"] if "hints" in endpoint]
+    assert "".join(sorted(hint["forZones"][0]["name"] for hint in hints)) == zones
+    assert "".join(event.reason for event in found.events) == reason

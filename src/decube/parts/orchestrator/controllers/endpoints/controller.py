@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-import msgspec
 from typing_extensions import override
 
 from decube.parts.orchestrator.controllers.endpoints.pods import (
@@ -25,9 +24,13 @@ from decube.parts.orchestrator.controllers.endpoints.slices import (
     plan_placeholder_endpoint_slice,
 )
 from decube.parts.orchestrator.controllers.endpoints.subsets import repack_subsets
+from decube.parts.orchestrator.controllers.endpoints.topology import (
+    TOPOLOGY_WATCH,
+    add_zone_hints,
+    has_automatic_topology,
+)
 from decube.parts.orchestrator.controllers.runtime.controller import Controller
 from decube.parts.orchestrator.controllers.runtime.indexes import (
-    ObjectIndex,
     SelectorOwnerIndex,
     map_selector_of,
 )
@@ -40,7 +43,6 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
     warning_event,
     with_success_and_failure_events,
 )
-from decube.parts.orchestrator.controllers.runtime.snapshot import new_partial_object_decoder
 from decube.parts.orchestrator.controllers.runtime.watches import (
     Watch,
     map_endpoint_slice_to_service,
@@ -48,13 +50,11 @@ from decube.parts.orchestrator.controllers.runtime.watches import (
 )
 from decube.parts.orchestrator.model.api import (
     Endpoints,
-    Node,
     ObjectMeta,
     Service,
 )
 from decube.parts.orchestrator.model.kinds import ENDPOINT_SLICES, ENDPOINTS, NODES, PODS, SERVICES
 from decube.parts.orchestrator.model.metadata import (
-    ObjectKey,
     annotations_of,
     is_terminating,
     key_of,
@@ -69,7 +69,7 @@ from decube.parts.orchestrator.model.schema.json_values import deep_copy
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, CacheSnapshot
+    from decube.parts.orchestrator.controllers.runtime.snapshot import CacheSnapshot
 
 ENDPOINTS_MANAGED_BY: Final = {"endpoints.kubernetes.io/managed-by": "endpoint-controller"}
 """The label of the Endpoints objects that this controller creates."""
@@ -77,33 +77,6 @@ LAST_CHANGE_TRIGGER_TIME: Final = "endpoints.kubernetes.io/last-change-trigger-t
 _OVER_CAPACITY: Final = "endpoints.kubernetes.io/over-capacity"
 _ADDRESSES_MAX: Final = 1000
 """The capacity of an Endpoints object. EndpointSlices always have all addresses."""
-
-
-class _PartialServiceSpec(msgspec.Struct):
-    traffic_distribution: str = msgspec.field(default="", name="trafficDistribution")
-
-
-class _PartialService(msgspec.Struct):
-    spec: _PartialServiceSpec = msgspec.field(default_factory=_PartialServiceSpec)
-
-
-_PARTIAL_SERVICE: Final = new_partial_object_decoder(_PartialService)
-_SERVICES_BY_TOPOLOGY_AWARENESS: Final = ObjectIndex(
-    SERVICES,
-    lambda service: [
-        bool(service.decode_selected_fields(_PARTIAL_SERVICE).spec.traffic_distribution)
-    ],
-)
-
-
-def _map_node_to_topology_aware_services(
-    _: CachedObject[Node], snapshot: CacheSnapshot
-) -> list[ObjectKey]:
-    return _SERVICES_BY_TOPOLOGY_AWARENESS.find_keys(snapshot, value=True)
-
-
-def _has_node_zone_changed(old: CachedObject[Node] | None, new: CachedObject[Node] | None) -> bool:
-    return bool(old and new and old.labels.get(LABEL_ZONE) != new.labels.get(LABEL_ZONE))
 
 
 class EndpointSliceController(Controller[Service]):
@@ -116,7 +89,7 @@ class EndpointSliceController(Controller[Service]):
         Watch(PODS, SelectorOwnerIndex(SERVICES, map_selector_of).keys_selecting),
         Watch(ENDPOINT_SLICES, map_endpoint_slice_to_service),
         Watch(ENDPOINTS, map_object_to_own_key),
-        Watch(NODES, _map_node_to_topology_aware_services, _has_node_zone_changed),
+        TOPOLOGY_WATCH,
     )
     pause_s_per_summary = 0.0002  # each change rewrites the whole Endpoints object
 
@@ -127,17 +100,14 @@ class EndpointSliceController(Controller[Service]):
             return ReconcilePlan()
         pods = list_pod_endpoints(service, snapshot)
         annotations = {LAST_CHANGE_TRIGGER_TIME: _last_change_trigger_time(service, pods)}
-        return ReconcilePlan(
-            [
-                *_plan_endpoint_slice_writes(service, pods, annotations, snapshot),
-                *_plan_endpoints_write(service, pods, annotations, snapshot),
-            ]
-        )
+        plan = _plan_endpoint_slices(service, pods, annotations, snapshot)
+        plan.steps += _plan_endpoints_write(service, pods, annotations, snapshot)
+        return plan
 
 
-def _plan_endpoint_slice_writes(
+def _plan_endpoint_slices(
     service: Service, pods: list[PodEndpoints], annotations: dict[str, str], snapshot: CacheSnapshot
-) -> list[Step]:
+) -> ReconcilePlan:
     own_labels = {
         SERVICE_NAME: name_of(service),
         SLICE_MANAGED_BY: "endpointslice-controller.k8s.io",
@@ -149,14 +119,21 @@ def _plan_endpoint_slice_writes(
         name: snapshot.object_labels(NODES, "", name).get(LABEL_ZONE, "") for name in node_names
     }
     steps: list[Step] = [*map(plan_delete, stale)]
+    events = []
+    is_automatic = has_automatic_topology(service)
+    distribution = None if is_automatic else service["spec"].get("trafficDistribution")
     for family in families:
         template = EndpointSliceTemplate(service, labels, annotations, family)
         slices = [stored for stored in owned if stored["addressType"] == family]
         desired = [
-            DesiredEndpoint(with_zone_and_hints(endpoint, service, zones[pod.node_name]), pod.ports)
+            DesiredEndpoint(
+                with_zone_and_hints(endpoint, distribution, zones[pod.node_name]), pod.ports
+            )
             for pod in pods
             if (endpoint := pod.by_ip_family.get(family))
         ]
+        if is_automatic:
+            events.append(add_zone_hints([item.endpoint for item in desired], family, snapshot))
         if desired:
             steps += plan_endpoint_slice_sync(template, desired, slices)
         else:
@@ -164,7 +141,8 @@ def _plan_endpoint_slice_writes(
     steps += [plan_delete(stored) for stored in owned if stored["addressType"] not in families]
     message = f"Error updating Endpoint Slices for Service {'/'.join(key_of(service))}: {{error}}"
     failed = warning_event("FailedToUpdateEndpointSlices", message)
-    return [with_success_and_failure_events(step, on_failure=failed) for step in steps]
+    steps = [with_success_and_failure_events(step, on_failure=failed) for step in steps]
+    return ReconcilePlan(steps, events=events)
 
 
 def _plan_endpoints_write(

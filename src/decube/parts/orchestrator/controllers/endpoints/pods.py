@@ -50,11 +50,10 @@ def list_pod_endpoints(service: Service, snapshot: CacheSnapshot) -> list[PodEnd
     return [*filter(None, snapshot.summarize(_PodEndpointsBuilder(service), pods))]
 
 
-def with_zone_and_hints(endpoint: Endpoint, service: Service, zone: str) -> Endpoint:
-    """Add the node's zone to an endpoint, and the `hints` for a Service's `trafficDistribution`."""
+def with_zone_and_hints(endpoint: Endpoint, distribution: str | None, zone: str) -> Endpoint:
+    """Add the node's zone, in a copy, and the `hints` for a Service's `trafficDistribution`."""
     if zone:
         endpoint = {**endpoint, "zone": zone}
-    distribution = service["spec"].get("trafficDistribution")
     if not distribution or not endpoint["conditions"]["ready"]:
         return endpoint
     hints: EndpointHints = {"forZones": [{"name": zone}]} if zone else {}

@@ -1,0 +1,157 @@
+"""Topology-aware routing, like upstream's `TopologyCache`.
+
+With the annotation `service.kubernetes.io/topology-mode: Auto`, each zone gets a share of the ready
+endpoints that matches its share of the CPUs. If that is impossible there are no hints at all, not
+even those of `trafficDistribution`.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import Counter
+from typing import TYPE_CHECKING, Any, Final
+
+import msgspec
+
+from decube.parts.orchestrator.controllers.runtime.indexes import ObjectIndex
+from decube.parts.orchestrator.controllers.runtime.plan import EventToRecord, warning_event
+from decube.parts.orchestrator.controllers.runtime.snapshot import new_partial_object_decoder
+from decube.parts.orchestrator.controllers.runtime.watches import Watch
+from decube.parts.orchestrator.model.conditions import find_condition
+from decube.parts.orchestrator.model.kinds import NODES, SERVICES
+from decube.parts.orchestrator.model.metadata import annotations_of
+from decube.parts.orchestrator.model.nodes import LABEL_ZONE
+from decube.parts.orchestrator.model.quantities import parse_quantity
+
+if TYPE_CHECKING:
+    from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, CacheSnapshot
+    from decube.parts.orchestrator.model.api import Endpoint, Node, Service
+
+_MODE_ANNOTATIONS: Final = (
+    "service.kubernetes.io/topology-aware-hints",
+    "service.kubernetes.io/topology-mode",
+)
+"""The deprecated one comes first, because it has precedence."""
+_CONTROL_PLANE_LABELS: Final = frozenset(
+    {"node-role.kubernetes.io/control-plane", "node-role.kubernetes.io/master"}
+)
+_OVERLOAD_MAX: Final = 1.2
+
+
+class _PartialNodeStatus(msgspec.Struct):
+    allocatable: dict[str, str] | None = None
+    conditions: list[Any] | None = None
+
+
+class _PartialNode(msgspec.Struct):
+    status: _PartialNodeStatus = msgspec.field(default_factory=_PartialNodeStatus)
+
+
+_PARTIAL_NODE: Final = new_partial_object_decoder(_PartialNode)
+
+
+def has_automatic_topology(service: Service) -> bool:
+    """Return whether a Service's annotations ask for zone hints, like `hintsEnabled`."""
+    annotations = annotations_of(service)
+    for name in _MODE_ANNOTATIONS:
+        if name in annotations:
+            return annotations[name] in ("Auto", "auto")
+    return False
+
+
+def _zone_and_cpu(node: CachedObject[Node]) -> list[tuple[str, str]]:
+    """Return nothing for a node that does not count: one that is not ready, or not a worker."""
+    status = node.decode_selected_fields(_PARTIAL_NODE).status
+    is_ready = find_condition(status.conditions, "Ready").get("status") == "True"
+    if not is_ready or not _CONTROL_PLANE_LABELS.isdisjoint(node.labels):
+        return []
+    return [(node.labels.get(LABEL_ZONE, ""), (status.allocatable or {}).get("cpu", "0"))]
+
+
+def _has_topology_changed(old: CachedObject[Node] | None, new: CachedObject[Node] | None) -> bool:
+    if old is None or new is None or old.labels.get(LABEL_ZONE) != new.labels.get(LABEL_ZONE):
+        return True
+    return _zone_and_cpu(old) != _zone_and_cpu(new)
+
+
+def _needs_hints(cached: CachedObject[Service]) -> list[bool]:
+    service = cached.decode()
+    return [bool(service["spec"].get("trafficDistribution")) or has_automatic_topology(service)]
+
+
+_NODES_BY_ZONE_AND_CPU: Final = ObjectIndex(NODES, _zone_and_cpu)
+_SERVICES_BY_NEED_OF_HINTS: Final = ObjectIndex(SERVICES, _needs_hints)
+TOPOLOGY_WATCH: Final = Watch(
+    NODES,
+    lambda _, snapshot: _SERVICES_BY_NEED_OF_HINTS.find_keys(snapshot, value=True),
+    _has_topology_changed,
+)
+"""Enqueues the Services whose hints can depend on a changed node."""
+
+
+def add_zone_hints(
+    endpoints: list[Endpoint], family: str, snapshot: CacheSnapshot
+) -> EventToRecord:
+    """Set the `hints` of endpoints in place, like `AddHints`. Return the event that reports it."""
+    ready = [endpoint for endpoint in endpoints if endpoint["conditions"]["ready"]]
+    if isinstance(targets := _endpoint_count_by_zone(len(ready), snapshot), str):
+        return _hints_disabled(targets, family)
+    if not all("zone" in endpoint for endpoint in ready):
+        return _hints_disabled("One or more endpoints do not have a zone specified", family)
+    zones = _rebalance([endpoint["zone"] for endpoint in ready], targets)
+    for endpoint, zone in zip(ready, zones, strict=True):
+        endpoint["hints"] = {"forZones": [{"name": zone}]}
+    message = f"Topology Aware Hints has been enabled, addressType: {family}"
+    return EventToRecord("TopologyAwareHintsEnabled", message)
+
+
+def _hints_disabled(cause: str, family: str) -> EventToRecord:
+    return warning_event("TopologyAwareHintsDisabled", f"{cause}, addressType: {family}")
+
+
+def _endpoint_count_by_zone(total: int, snapshot: CacheSnapshot) -> dict[str, float] | str:
+    """Return each zone's share of the endpoints, or why there is none, like `getAllocations`."""
+    nodes = [
+        (zone, parse_quantity(cpu).milli_value * count)
+        for (zone, cpu), count in _NODES_BY_ZONE_AND_CPU.count_by_value(snapshot).items()
+    ]
+    cpus: Counter[str] = Counter()
+    for zone, cpu in nodes:
+        cpus[zone] += cpu
+    if len(cpus) <= 1 or not all(zone and cpu for zone, cpu in nodes):
+        return (
+            "Insufficient Node information: allocatable CPU or zone not specified on one or more "
+            "nodes"
+        )
+    counts = f"({total} endpoints, {len(cpus)} zones)"
+    if total < len(cpus):
+        return f"Insufficient number of endpoints {counts}"
+    shares = {zone: cpu / cpus.total() * total for zone, cpu in cpus.items()}
+    minimums = {zone: math.ceil(share * (1 / _OVERLOAD_MAX)) for zone, share in shares.items()}
+    if sum(minimums.values()) > total:
+        return (
+            "Unable to allocate minimum required endpoints to each zone without exceeding "
+            f"overload threshold {counts}"
+        )
+    return {zone: max(shares[zone], minimums[zone]) for zone in sorted(shares)}
+
+
+def _rebalance(zones: list[str], targets: dict[str, float]) -> list[str]:
+    """Return the zone that each endpoint serves: its own, unless that has some to spare.
+
+    Like `getGivingAndReceivingZones`, a move must bring both zones closer to their targets.
+    """
+    members: dict[str, list[int]] = {zone: [] for zone in targets}
+    for index, zone in enumerate(zones):
+        members.get(zone, []).append(index)
+    surplus = {zone: len(members[zone]) - target for zone, target in targets.items()}
+    served = list(zones)
+    while True:
+        giving = max(surplus, key=surplus.__getitem__)
+        receiving = min(surplus, key=surplus.__getitem__)
+        smaller, larger = sorted((surplus[giving], -surplus[receiving]))
+        if larger < 1 or smaller < 1 / 2:
+            return served
+        served[members[giving].pop()] = receiving
+        surplus[giving] -= 1
+        surplus[receiving] += 1
