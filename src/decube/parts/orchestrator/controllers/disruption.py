@@ -18,6 +18,7 @@ from decube.parts.orchestrator.controllers.runtime.indexes import (
     label_selector_of,
 )
 from decube.parts.orchestrator.controllers.runtime.plan import (
+    EventToRecord,
     ReconcilePlan,
     plan_status_update_unless_stale,
     shortest_requeue_delay_s,
@@ -153,9 +154,7 @@ class DisruptionController(Controller[PodDisruptionBudget]):
         is_custom = any("." in owner["apiVersion"] for owner in owners)
         poll_s = _CUSTOM_SCALE_POLL_S if is_custom else None
         plan = ReconcilePlan([], shortest_requeue_delay_s([expiry_s, poll_s]))
-        if error:
-            message = f"Failed to calculate the number of expected pods: {error}"
-            plan.events.append(warning_event("CalculateExpectedPodCountFailed", message))
+        plan.events += _budget_events(budget["spec"], one_per_owner, error)
         if status != budget.get("status"):
             # A concurrent eviction may have decremented `disruptionsAllowed`.
             plan.steps.append(plan_status_update_unless_stale(budget, status))
@@ -168,7 +167,7 @@ class DisruptionController(Controller[PodDisruptionBudget]):
 
         If one has no scale, like a Job, returns 0 and an error, so that no disruption is allowed.
         """
-        if spec.get("maxUnavailable") is None and not isinstance(spec.get("minAvailable"), str):
+        if not _depends_on_scale(spec):
             return 0, ""
         replicas_by_uid: dict[str, int] = {}
         for pod in pods:
@@ -203,6 +202,26 @@ class DisruptionController(Controller[PodDisruptionBudget]):
         return uid_of(workload), workload["spec"].get("replicas", 1)
 
 
+def _depends_on_scale(spec: PodDisruptionBudgetSpec) -> bool:
+    return spec.get("maxUnavailable") is not None or isinstance(spec.get("minAvailable"), str)
+
+
+def _budget_events(
+    spec: PodDisruptionBudgetSpec, pods: list[Pod], error: str
+) -> Iterator[EventToRecord]:
+    if not pods:
+        yield EventToRecord("NoPods", "No matching pods found")
+    elif error:
+        message = f"Failed to calculate the number of expected pods: {error}"
+        yield warning_event("CalculateExpectedPodCountFailed", message)
+    elif _depends_on_scale(spec) and not all(map(controller_of, pods)):
+        yield warning_event(
+            "UnmanagedPods",
+            "Pods selected by this PodDisruptionBudget were found to be unmanaged, so its status "
+            'cannot be calculated correctly. Set ".spec.minAvailable" to an integer to count them.',
+        )
+
+
 def _summarize_pod_with_containers(cached: CachedObject[Pod]) -> PodSummary | None:
     pod = decode_partial_pod(cached)
     return None if has_no_containers(pod) else PodSummary.of(pod)
@@ -217,7 +236,7 @@ def _expected_and_desired_healthy_counts(
         return scale, max(0, scale - resolve_int_or_percent(max_unavailable, scale, round_up=True))
     if isinstance(min_available, str):
         return scale, resolve_int_or_percent(min_available, scale, round_up=True)
-    return pod_count, min_available or 0
+    return (0, 0) if min_available is None else (pod_count, min_available)
 
 
 def _prune_expired_disrupted_pods(

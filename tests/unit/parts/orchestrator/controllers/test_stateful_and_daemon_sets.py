@@ -325,3 +325,29 @@ def test_a_daemon_set_warns_of_a_failed_pod() -> None:
     assert [(event.reason, event.is_warning) for event in plan.events] == [
         ("FailedDaemonPod", True)
     ]
+
+
+@pytest.mark.parametrize(
+    ("spec", "names", "allowed", "reasons"),
+    [
+        ({}, "ab", 0, []),
+        ({"minAvailable": 0}, "ab", 2, []),
+        ({"minAvailable": 1}, "", 0, ["NoPods"]),
+        ({"maxUnavailable": 1}, "ab", 0, ["UnmanagedPods"]),
+    ],
+)
+def test_a_budget_that_cannot_count_its_pods_allows_nothing(
+    spec: Json, names: str, allowed: int, reasons: list[str]
+) -> None:
+    """One without a limit allowed all evictions, and no event explained the others."""
+    item: Json = {
+        "apiVersion": "policy/v1",
+        "kind": "PodDisruptionBudget",
+        "metadata": stateful_set()["metadata"] | {"resourceVersion": "1"},
+        "spec": {"selector": {"matchLabels": {"app": "db"}}, **spec},
+    }
+    found = DisruptionController().plan(item, snapshot_of(NOW, item, *map(pod, names)))
+    (update,) = found.steps
+    assert isinstance(update, UpdateStep)
+    assert update.mutate(item)["status"]["disruptionsAllowed"] == allowed
+    assert [event.reason for event in found.events] == reasons
