@@ -57,6 +57,16 @@ _CREATED: Final = EventToRecord("SuccessfulCreate", "Created job {name}")
 _DELETED: Final = EventToRecord("SuccessfulDelete", "Deleted job {name}")
 _CREATE_FAILED: Final = warning_event("FailedCreate", "Error creating job: {error}")
 _DELETE_FAILED: Final = warning_event("FailedDelete", "Error deleting job: {error}")
+_ALREADY_ACTIVE: Final = EventToRecord(
+    "JobAlreadyActive",
+    "Not starting job because prior execution is running and concurrency policy is Forbid",
+)
+_TOO_MANY_MISSED: Final = warning_event(
+    "TooManyMissedTimes",
+    "too many missed start times. Set or decrease .spec.startingDeadlineSeconds or check clock "
+    "skew",
+)
+_MISSED_TIMES_MAX: Final = 100
 
 
 class _ObservedSchedule(NamedTuple):
@@ -94,8 +104,9 @@ class CronJobController(Controller[CronJob]):
             *_plan_job_history_cleanup(jobs, JOB_COMPLETE, spec.get("successfulJobsHistoryLimit")),
             *_plan_job_history_cleanup(jobs, JOB_FAILED, spec.get("failedJobsHistoryLimit")),
         ]
+        events = list(_manual_job_events(jobs))
         if spec.get("suspend"):
-            return ReconcilePlan(steps)
+            return ReconcilePlan(steps, events=events)
         schedule = CronJobSchedule(*observed.expression_and_zone)
         last_time = datetime.fromisoformat(
             status.get("lastScheduleTime") or cron_job["metadata"]["creationTimestamp"]
@@ -105,10 +116,15 @@ class CronJobController(Controller[CronJob]):
         if deadline_s is not None and deadline_s < (now - window_start).total_seconds():
             window_start = now - timedelta(seconds=deadline_s)
         if (scheduled_time := schedule.most_recent_schedule_time(window_start, now)) is not None:
-            steps += _plan_scheduled_job_create(cron_job, jobs, scheduled_time, snapshot)
+            if _has_missed_too_many_times(schedule, window_start, now):
+                events.append(_TOO_MANY_MISSED)
+            if spec.get("concurrencyPolicy") == "Forbid" and status.get("active"):
+                events.append(_ALREADY_ACTIVE)
+            else:
+                steps += _plan_scheduled_job_create(cron_job, jobs, scheduled_time, snapshot)
         next_time = schedule.next_schedule_time(last_time, now)
         return ReconcilePlan(
-            steps, None if next_time is None else (next_time - now).total_seconds()
+            steps, None if next_time is None else (next_time - now).total_seconds(), events
         )
 
     def _observe_schedule(self, cron_job: CronJob, now: datetime) -> _ObservedSchedule:
@@ -129,6 +145,20 @@ def _jobs_created_by_schedule(jobs: list[Job]) -> list[Job]:
 
 def _active_scheduled_jobs(jobs: list[Job]) -> list[Job]:
     return [job for job in _jobs_created_by_schedule(jobs) if not job_finished_condition(job)]
+
+
+def _manual_job_events(jobs: list[Job]) -> Iterator[EventToRecord]:
+    for job in jobs:
+        if SCHEDULED_TIMESTAMP not in annotations_of(job) and not job_finished_condition(job):
+            message = f"Saw a job that the controller did not create or forgot: {name_of(job)}"
+            yield warning_event("UnexpectedJob", message)
+
+
+def _has_missed_too_many_times(schedule: CronJobSchedule, after: datetime, now: datetime) -> bool:
+    """Estimate the number of missed times from the first interval, as upstream does."""
+    first = schedule.next_schedule_time(after, after)
+    second = first and schedule.next_schedule_time(after, first)
+    return bool(first and second and (now - first) // (second - first) >= _MISSED_TIMES_MAX)
 
 
 def _new_cron_job_status(cron_job: CronJob, jobs: list[Job]) -> CronJobStatus:
@@ -190,14 +220,12 @@ def _plan_job_delete(job: Job) -> Step:
 def _plan_scheduled_job_create(
     cron_job: CronJob, jobs: list[Job], scheduled_time: datetime, snapshot: CacheSnapshot
 ) -> list[Step]:
-    """Plan creating a CronJob's Job for a scheduled time, subject to `concurrencyPolicy`."""
-    active, policy = _active_scheduled_jobs(jobs), cron_job["spec"].get("concurrencyPolicy")
-    if active and policy == "Forbid":
-        return []
+    """Plan creating a CronJob's Job for a scheduled time, and deleting those that it replaces."""
     job = _job_from_template(cron_job, scheduled_time)
     if snapshot.get(JOBS, *key_of(job)) is not None:
         return []
-    replaced = active if policy == "Replace" else []
+    is_replacing = cron_job["spec"].get("concurrencyPolicy") == "Replace"
+    replaced = _active_scheduled_jobs(jobs) if is_replacing else []
     names = frozenset(map(name_of, replaced))
     create = CreateStep(JOBS, job, depends_on=names, on_success=_CREATED, on_failure=_CREATE_FAILED)
     return [*map(_plan_job_delete, replaced), create]

@@ -78,3 +78,18 @@ def test_a_pod_waits_until_its_former_claim_is_deleted(existing: Json, *, is_cre
     )
     created = [step.kind for step in plan.steps if isinstance(step, CreateStep)]
     assert (PODS in created) is is_created
+
+
+@pytest.mark.parametrize(
+    ("policy", "reasons"), [("Delete", ["ConflictingController"]), ("Retain", [])]
+)
+def test_a_policy_that_another_controller_overrides_is_reported(policy: str, reasons: Json) -> None:
+    item = stateful_set(1, whenDeleted=policy)
+    owners = [new_controller_reference(item)]
+    pod = new_object("v1", "Pod", "db-0", labels={"app": "db"}, ownerReferences=owners)
+    pod["metadata"]["creationTimestamp"] = "2026-01-01T00:00:00Z"
+    objects = item, pod | {"spec": {}}, claim(ownerReferences=[BY_OTHER_SET])
+    plan = StatefulSetController().plan(
+        item, snapshot_of(datetime(2026, 1, 1, tzinfo=UTC), *objects)
+    )
+    assert [event.reason for event in plan.events] == reasons

@@ -142,3 +142,19 @@ def test_a_changed_schedule_has_missed_no_times(change: Json) -> None:
     assert created_count(NOW) == 0
     item["spec"] |= change
     assert [created_count(NOW + timedelta(hours=hours)) for hours in (0, 1, 24)] == [0, 0, 1]
+
+
+def test_events_explain_jobs_that_are_skipped_late_or_manual() -> None:
+    """`kubectl describe` did not say why no Job started."""
+
+    def reasons(item: Json, *jobs: Json) -> list[str]:
+        return [event.reason for event in plan(item, *jobs).events]
+
+    item = cron_job(concurrencyPolicy="Forbid")
+    item["metadata"]["creationTimestamp"] = "2026-01-01T00:00:00Z"
+    assert reasons(item, job(item, -1)) == ["JobAlreadyActive"]
+    assert reasons(item, job(item, 0)) == reasons(item, job(item, -100, "Complete")) == []
+    assert reasons(item, job(item, -101, "Complete")) == ["TooManyMissedTimes"]
+    manual = job(item, 5)
+    manual["metadata"]["annotations"] = {}
+    assert reasons(cron_job(suspend=True), manual) == ["UnexpectedJob"]

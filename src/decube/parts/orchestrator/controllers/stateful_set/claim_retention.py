@@ -10,9 +10,11 @@ from typing import TYPE_CHECKING
 
 from decube.parts.orchestrator.controllers.stateful_set.pods import desired_ordinals, pod_ordinal
 from decube.parts.orchestrator.model.metadata import (
+    controller_of,
     is_terminating,
     name_of,
     new_controller_reference,
+    uid_of,
     with_metadata,
 )
 
@@ -56,6 +58,16 @@ def is_claim_owner_up_to_date(
     owners = [(owner.uid, owner.controller) for owner in claim.entry.view.metadata.owner_references]
     desired = _claim_owners_for_retention_policy(stateful_set, pod)
     return owners == [(owner["uid"], True) for owner in desired]
+
+
+def is_retention_policy_overridden(
+    claim: PersistentVolumeClaim, stateful_set: StatefulSet, pod: Pod
+) -> bool:
+    """Return whether a policy `Delete` is ignored for a PVC, like `hasUnexpectedController`."""
+    policy = stateful_set["spec"].get("persistentVolumeClaimRetentionPolicy", {})
+    owner = controller_of(claim)
+    is_foreign = owner is not None and owner["uid"] not in map(uid_of, (stateful_set, pod))
+    return is_foreign and "Delete" in policy.values()
 
 
 def is_claim_terminating_or_stale(claim: PersistentVolumeClaim, missing_pod_name: str) -> bool:

@@ -31,6 +31,7 @@ from decube.parts.orchestrator.controllers.runtime.watches import Watch
 from decube.parts.orchestrator.controllers.stateful_set.claim_retention import (
     is_claim_owner_up_to_date,
     is_claim_terminating_or_stale,
+    is_retention_policy_overridden,
     with_retention_policy_owner_refs,
 )
 from decube.parts.orchestrator.controllers.stateful_set.pods import (
@@ -138,7 +139,7 @@ class StatefulSetController(Controller[StatefulSet]):
         if status != stateful_set.get("status"):
             steps.append(plan_status_update(stateful_set, status))
         delays_s = filter(None, rollout.seconds_until_available.values())
-        return ReconcilePlan(steps, shortest_requeue_delay_s(delays_s))
+        return ReconcilePlan(steps, shortest_requeue_delay_s(delays_s), rollout.events)
 
 
 class _StatefulSetRolloutPlanner:
@@ -155,6 +156,7 @@ class _StatefulSetRolloutPlanner:
         self._history, self._snapshot = history, snapshot
         self._is_ordered = self._spec["podManagementPolicy"] != "Parallel"
         self._ordinals = desired_ordinals(stateful_set)
+        self.events: list[EventToRecord] = []
         self._pods = {
             ordinal: pod
             for pod in pods
@@ -296,6 +298,12 @@ class _StatefulSetRolloutPlanner:
                 if is_claim_owner_up_to_date(cached, self._stateful_set, pod.reference):
                     continue
                 claim = self._snapshot.decode_full_object(cached)
+                if is_retention_policy_overridden(claim, self._stateful_set, pod.reference):
+                    message = (
+                        f"PersistentVolumeClaim {cached.name} has another controller, so the "
+                        "retention policy is ignored for this claim"
+                    )
+                    self.events.append(warning_event("ConflictingController", message))
                 mutate = partial(
                     with_retention_policy_owner_refs,
                     stateful_set=self._stateful_set,
