@@ -93,6 +93,8 @@ def new_node(shape: SimulatedNodeTemplate, name: str, index: int, now: datetime)
         "metadata": {
             "name": name,
             "labels": {
+                "beta.kubernetes.io/arch": "amd64",
+                "beta.kubernetes.io/os": "linux",
                 LABEL_ARCH: "amd64",
                 LABEL_HOSTNAME: name,
                 LABEL_OS: "linux",
