@@ -13,12 +13,12 @@ from typing import TYPE_CHECKING, Any
 from decube.access.users import ANONYMOUS, User
 
 if TYPE_CHECKING:
+    import asyncio
     from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Mapping, Sequence
 
     from decube.access.permissions import Permission
     from decube.serving.problem_source import AnyProblemSource
     from decube.serving.rest.routing import RestRoutes, RestStreams
-    from decube.serving.rest.streams import Drain
 
     Call = Callable[[Any], Awaitable[Any]]
     CallWithCaller = Callable[[Any, "Caller"], Awaitable[Any]]
@@ -34,14 +34,14 @@ class Caller:
     metadata of that name, or "". `address` has no port. A handler that has waited awaits `recheck`
     before it responds, which raises if the token has expired or the permission was revoked.
 
-    `drain` ends such a wait when the server stops. A handler sets `object_name` to name its object
-    in the audit log more precisely.
+    `stopping` is set when the server stops, and must end such a wait. A handler sets `object_name`
+    to name its object in the audit log more precisely.
     """
 
     authorization: str
     address: str
     recheck: Callable[[], Awaitable[None]]
-    drain: Drain
+    stopping: asyncio.Event
     user: User = ANONYMOUS
     object_name: str = ""
 

@@ -24,7 +24,6 @@ if TYPE_CHECKING:
 
     from decube.access.audit.policy import Stage
     from decube.serving.grpc.context import CallContext
-    from decube.serving.rest.streams import Drain
 
 _OK, _INTERNAL = 200, 500
 _CLOCK: Final = SystemClock()
@@ -34,10 +33,10 @@ _IDS: Final = RandomIds()
 class GrpcAccess:
     """Applies access control to gRPC calls."""
 
-    def __init__(self, guard: Guard, mode: GuardedMode | None, drain: Drain) -> None:
+    def __init__(self, guard: Guard, mode: GuardedMode | None, stopping: asyncio.Event) -> None:
         self._guard = guard
         self._mode = mode
-        self._drain = drain
+        self._stopping = stopping
 
     def can_skip_checks(self, call: GrpcCall) -> bool:
         """Return whether a call needs neither authorization nor an audit entry."""
@@ -58,7 +57,9 @@ class GrpcAccess:
         Raises `Denied` and `Unauthenticated`.
         """
         mode = self._guarded_mode_for(call)
-        authorized = AuthorizedCall(self._guard, mode, call, request, context, drain=self._drain)
+        authorized = AuthorizedCall(
+            self._guard, mode, call, request, context, stopping=self._stopping
+        )
         caller = authorized.caller
         try:
             if call.token and not caller.authorization:
@@ -102,7 +103,7 @@ class AuthorizedCall:
         request: Message,
         context: CallContext,
         *,
-        drain: Drain,
+        stopping: asyncio.Event,
     ) -> None:
         self._guard = guard
         self._mode = mode
@@ -112,7 +113,9 @@ class AuthorizedCall:
         self._context = context
         self._request_id = _IDS.request_id()
         self._started_s = _CLOCK.monotonic_s()
-        self.caller = Caller(context.metadata(b"authorization"), context.address, self.check, drain)
+        self.caller = Caller(
+            context.metadata(b"authorization"), context.address, self.check, stopping
+        )
         self.certificate: bytes | None = None
         self.is_allowed = self.is_stream = False
         self.status, self.reason = _OK, ""

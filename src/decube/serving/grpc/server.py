@@ -18,7 +18,6 @@ from decube.serving.grpc.metrics import GrpcMetrics
 from decube.serving.grpc.reflection import Reflection
 from decube.serving.grpc.service import Services, services_of
 from decube.serving.open_streams import OpenStreams
-from decube.serving.rest.streams import Drain
 from decube.serving.rest.transport.listener import (
     ConnectionLimits,
     GrpcLimits,
@@ -39,12 +38,12 @@ class GrpcServer:
     def __init__(self, dependencies: GrpcDependencies) -> None:
         self._options = dependencies.options
         self._address = dependencies.options.listen
-        self._drain = Drain()
+        self._stopping = asyncio.Event()
         self._streams = OpenStreams(SystemClock())
         self._revalidation: asyncio.Task[None] | None = None
-        access = GrpcAccess(dependencies.guard, dependencies.guarded_mode, self._drain)
+        access = GrpcAccess(dependencies.guard, dependencies.guarded_mode, self._stopping)
         metrics = GrpcMetrics(dependencies.metrics)
-        services = Services(metrics, access, self._streams, self._drain)
+        services = Services(metrics, access, self._streams, self._stopping)
         calls = services_of(
             {
                 name: call
@@ -83,7 +82,7 @@ class GrpcServer:
 
     async def stop(self, timeout_s: float = 10.0) -> None:
         """End streams, and finish other calls for at most `timeout_s`; then cancel them."""
-        self._drain.begin()
+        self._stopping.set()
         await self._health.stop()
         await asyncio.gather(*(listener.stop(timeout_s) for listener in self._listeners))
         if self._revalidation is not None:

@@ -30,7 +30,6 @@ if TYPE_CHECKING:
     from decube.serving.grpc.metrics import GrpcMetrics, MethodMetrics
     from decube.serving.open_streams import OpenStreams, Revocation
     from decube.serving.part import Call, CallWithCaller, GrpcCall, Stream
-    from decube.serving.rest.streams import Drain
 
 SERVICE_NAME: Final = DESCRIPTOR.services_by_name["DeCubeService"].full_name
 
@@ -45,19 +44,19 @@ def services_of(calls: Mapping[str, GrpcCall]) -> dict[str, dict[str, GrpcCall]]
 
 
 class Services:
-    """Creates the handlers of services. Streams end when `drain` begins."""
+    """Creates the handlers of services. Streams end when `stopping` is set."""
 
     def __init__(
         self,
         metrics: GrpcMetrics,
         access: GrpcAccess,
         streams: OpenStreams,
-        drain: Drain,
+        stopping: asyncio.Event,
     ) -> None:
         self._streams = streams
         self._metrics = metrics
         self._access = access
-        self._drain = drain
+        self._stopping = stopping
 
     def handlers(self, name: str, calls: Mapping[str, GrpcCall]) -> dict[str, Handler]:
         """Return the handlers of one service by path."""
@@ -127,7 +126,7 @@ class Services:
             authorized.record("response-started")
             messages = cast("Stream", call.run)(request, authorized.caller)
             revocation = self._streams.add(authorized.permit())
-            await send_stream(messages, context.send, authorized.check, revocation, self._drain)
+            await send_stream(messages, context.send, authorized.check, revocation, self._stopping)
 
 
 async def _run_handler(
@@ -145,13 +144,13 @@ async def send_stream(
     send: Callable[[Any], Awaitable[None]],
     check: Callable[[], Awaitable[None]],
     revocation: Revocation,
-    drain: Drain,
+    stopping: asyncio.Event,
 ) -> None:
     """Send all messages of a server stream, and revalidate the caller before each.
 
     Raises the error of the check or revocation, and `Unavailable` when the server stops.
     """
-    stop = asyncio.ensure_future(drain.wait_until_begun())
+    stop = asyncio.ensure_future(stopping.wait())
     next_message = asyncio.ensure_future(anext(messages, None))
     interrupts: set[asyncio.Future[Any]] = {revocation, stop}
     try:

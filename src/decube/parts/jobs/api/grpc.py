@@ -15,6 +15,7 @@ from google.protobuf import json_format
 from decube.access.permissions import Permission, Verb
 from decube.kit.errors import Invalid
 from decube.kit.offload import offload
+from decube.kit.tasks import wait_for_any
 from decube.model.names import quoted
 from decube.parts.jobs.api.rest.executors import executor_view_of
 from decube.parts.jobs.api.rest.runs import WAIT_S_MAX, RunCreation, run_view_of
@@ -28,7 +29,6 @@ from decube.parts.jobs.types import UPLOAD_PREFIX
 from decube.parts.jobs.workflows.approvals import Decision
 from decube.pb.decube import jobs_pb2 as pb
 from decube.serving.part import GrpcCall
-from decube.serving.rest.streams import interruptible
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Sequence
@@ -114,8 +114,8 @@ class RunRpcHandlers:
             raise Invalid(f"wait_seconds is not between 0 and {WAIT_S_MAX}", field="wait_seconds")
         if request.wait_seconds:
             dispatcher = self._services.dispatcher
-            with interruptible() as end, caller.drain.calls(end):
-                await dispatcher.wait_until_finished(request.id, request.wait_seconds)
+            finished = dispatcher.wait_until_finished(request.id, request.wait_seconds)
+            await wait_for_any(finished, caller.stopping.wait())  # `get` raises its errors again.
             await caller.recheck()
         return self._to_response(await self._runs.get(request.id))
 
