@@ -78,11 +78,13 @@ class RestAccess:
 
     async def authorize(self, request: Request) -> None:
         """Check the permission that the route declares. Raises `Denied` and `Unauthenticated`."""
-        required = endpoint_of(request.scope).route.permission
+        endpoint = endpoint_of(request.scope)
+        required = endpoint.route.permission
         mode = None if is_open(required.permission) else self._mode
         if not self._guard.is_on and self._guard.audit is None and mode is None:
             return
-        request.scope["state"][_ATTRIBUTES_KEY] = await attributes_of(required, request)
+        query = endpoint.signature.query_of(request.scope).values
+        request.scope["state"][_ATTRIBUTES_KEY] = await attributes_of(required, request, query)
         if self._guard.is_on:
             self._check_permission(request.scope)
         elif mode is not None:

@@ -131,8 +131,6 @@ def parse_query(scope: Scope, parsers: Mapping[str, Callable[[str], object]]) ->
 
 
 def _split_query(query_string: bytes) -> list[tuple[str, str]]:
-    if not query_string:
-        return []
     try:
         return parse_qsl(
             query_string.decode(),

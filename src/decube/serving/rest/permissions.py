@@ -22,10 +22,10 @@ from decube.access.permissions import (
 )
 from decube.serving.rest.bodies import to_utf8
 from decube.serving.rest.headers import headers_of
-from decube.serving.rest.routing import endpoint_of
 
 if TYPE_CHECKING:
-    from decube.serving.rest.asgi import Scope
+    from collections.abc import Mapping
+
     from decube.serving.rest.request import Request
 
 NamespaceSource = Literal["", "query", "body", "path"]
@@ -70,25 +70,25 @@ class _NamespaceField(msgspec.Struct):
 _namespace_decoder = msgspec.json.Decoder(_NamespaceField)
 
 
-async def attributes_of(required: RoutePermission, request: Request) -> Attributes:
-    """Return the authorization attributes of a request: permission, namespace and name."""
+async def attributes_of(
+    required: RoutePermission, request: Request, query: Mapping[str, Any]
+) -> Attributes:
+    """Return the authorization attributes of a request: permission, namespace and name.
+
+    `query` has the parsed values that the handler receives.
+    """
     permission, scope = required.permission, request.scope
-    if required.can_watch and _query_value(scope, "watch"):
+    if required.can_watch and query.get("watch"):
         permission = msgspec.structs.replace(permission, verb="watch")
     namespace = ""
     if required.namespace == "query":
-        namespace = requested_namespace(_query_value(scope, "namespace") or "")
+        namespace = requested_namespace(query.get("namespace", ""))
     elif required.namespace == "body":
         namespace = requested_namespace(await _namespace_in_body(request))
     elif required.namespace == "path":
         namespace = requested_namespace(scope["path_params"]["namespace"])
     name = scope["path_params"][required.name] if required.name else ""
     return Attributes(permission, namespace, name)
-
-
-def _query_value(scope: Scope, name: str) -> Any:  # noqa: ANN401 - the parameter declares its type
-    """Return what the handler receives for a query parameter, or None."""
-    return endpoint_of(scope).signature.query_of(scope).values.get(name)
 
 
 async def _namespace_in_body(request: Request) -> str:

@@ -72,6 +72,7 @@ ENDPOINT_KEY: Final = "decube.endpoint"
 """Key of the `Endpoint` in the state of the ASGI scope."""
 
 _QUERY_KEY: Final = "decube.query"
+_NO_QUERY: Final = ParsedQuery({})
 _ROUTES_ATTRIBUTE: Final = "__routes__"
 _PARSERS: Final[Mapping[type, Callable[[str, str], object]]] = {
     bool: parse_boolean,
@@ -181,6 +182,8 @@ class HandlerSignature:
 
     def query_of(self, scope: Scope) -> ParsedQuery:
         """Parse the query of a request once, so that authorization sees what the handler gets."""
+        if self._route.ignores_query or not scope["query_string"]:
+            return _NO_QUERY
         state = scope["state"]
         query: ParsedQuery | None = state.get(_QUERY_KEY)
         if query is None:
@@ -194,9 +197,8 @@ class HandlerSignature:
             arguments["scope"] = scope
         for name, keyword in self._path_keywords.items():
             arguments[keyword] = scope["path_params"][name]
-        if not self._route.ignores_query:
-            for name, value in self.query_of(scope).validated().items():
-                arguments[self._query_keywords[name]] = value
+        for name, value in self.query_of(scope).validated().items():
+            arguments[self._query_keywords[name]] = value
         if self.body_type is bytes:
             arguments["body"] = body
         elif self._body_reader is not None:

@@ -15,7 +15,7 @@ from decube.serving.rest.parameters import Limit, Path, Query, parse_word
 from decube.serving.rest.permissions import attributes_of, needs
 from decube.serving.rest.request import Request
 from decube.serving.rest.responses import Response
-from decube.serving.rest.routing import ENDPOINT_KEY, Endpoint, RestRoutes, get
+from decube.serving.rest.routing import Endpoint, RestRoutes, get
 
 if TYPE_CHECKING:
     from decube.access.permissions import Attributes
@@ -79,9 +79,10 @@ class BookRoutes:
 
 async def authorized_request(query: bytes) -> tuple[Attributes, Endpoint, Any]:
     (endpoint,) = RestRoutes(BookRoutes()).endpoints
-    scope: Any = {"path_params": {}, "query_string": query, "state": {ENDPOINT_KEY: endpoint}}
+    scope: Any = {"path_params": {}, "query_string": query, "state": {}}
     request = Request(scope, cast(Any, None), 0)
-    return await attributes_of(endpoint.route.permission, request), endpoint, scope
+    values = endpoint.signature.query_of(scope).values
+    return await attributes_of(endpoint.route.permission, request, values), endpoint, scope
 
 
 async def test_text_keeps_its_spaces_for_authorization_and_for_the_handler() -> None:
