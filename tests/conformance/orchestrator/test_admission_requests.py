@@ -254,3 +254,20 @@ async def test_a_broken_policy_denies_whatever_its_binding_says(
     request = Request("POST", f"{CORE}/secrets?dryRun=All", {"metadata": metadata})
     wait_until(lambda: hooked_server.send(request).status == 422, "the real server has the policy")
     await servers.send(*request)
+
+
+async def test_a_missing_namespace_is_reported_before_any_review(servers: Servers) -> None:
+    """Webhooks were called, and their denials or field errors hid the missing namespace."""
+    for name in ("valid", "Invalid"):
+        await servers.send(
+            "POST", "/api/v1/namespaces/none/configmaps", {"metadata": {"name": name}}
+        )
+        assert servers.reviews == [[], []]
+
+
+async def test_a_service_is_reviewed_once_after_its_namespace_has_changed(servers: Servers) -> None:
+    """The retry of the transaction called the validating webhook again."""
+    await servers.send("PATCH", CORE, {"metadata": {"labels": {"changed": "a"}}}, MERGE)
+    spec = {"ports": [{"port": 80}]}
+    await servers.send("POST", SERVICES, {"metadata": new_metadata(), "spec": spec})
+    servers.assert_reviews_alike("operation")

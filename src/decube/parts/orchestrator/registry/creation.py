@@ -1,6 +1,9 @@
 """Creates objects, like `Store.Create`: defaulting, admission, validation, one transaction.
 
-The transaction requires that the name is unused and the namespace is active.
+All kinds take the same steps: the check of the namespace, mutating admission, validation, the
+allocation of addresses and ports, and validating admission. The transaction requires that the name
+is unused and the namespace is active. A retry repeats validating admission only if it has changed
+the object's name or allocations.
 """
 
 from __future__ import annotations
@@ -22,12 +25,15 @@ from decube.parts.orchestrator.model.errors import (
     forbidden,
     generated_name_conflict_error,
 )
-from decube.parts.orchestrator.model.kinds import NODES, RESOURCE_QUOTAS, SERVICES, ResourceKind
-from decube.parts.orchestrator.model.metadata import Object, is_terminating, name_of
-from decube.parts.orchestrator.registry.admission.attributes import (
-    AdmissionAttributes,
-    name_or_generate_name,
+from decube.parts.orchestrator.model.kinds import (
+    NAMESPACES,
+    NODES,
+    RESOURCE_QUOTAS,
+    SERVICES,
+    ResourceKind,
 )
+from decube.parts.orchestrator.model.metadata import Object, is_terminating, name_of
+from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
 from decube.parts.orchestrator.registry.batches import BATCH_SIZE_MAX, create_many
 from decube.parts.orchestrator.registry.cel_validation import validate_cel_and_raise_errors
 from decube.parts.orchestrator.registry.cpu_cost import estimate_validation_cpu_cost
@@ -71,6 +77,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.registry.quotas.enforcer import QuotaEnforcer
     from decube.parts.orchestrator.registry.storage.transactions import EventTtlLeaseManager
     from decube.store.protocol import Store
+    from decube.store.types import Compare
 
 _GENERATED_NAMES_MAX: Final = 32
 _COPY_ATTEMPTS_MAX: Final = 32
@@ -106,33 +113,29 @@ class ObjectCreator:
 
     async def create(self, kind: ResourceKind, body: Object, options: WriteOptions) -> Object:
         """Create an object whose `metadata.namespace` is set. Raises `StatusError`."""
-        item, is_generated = await self._default_admit_and_validate(kind, body, options)
+        attributes, namespace_conditions, is_generated = await self._default_mutate_and_validate(
+            kind, body, options
+        )
+        item = attributes.new or {}
         metadata = item["metadata"]
         store = store_with_version_conversion(self._store, kind, self._converter)
         deadline_s = self._clock.monotonic_s() + RETRY_S_MAX
-        is_retry, generated_count = False, 1
+        is_retry, generated_count, admitted = False, 1, None
         while self._clock.monotonic_s() < deadline_s:
             key = kind.key(metadata.get("namespace", ""), metadata["name"])
-            namespace_conditions = await self._namespaces.active_namespace_preconditions(
-                kind, metadata
-            )
             read_all = is_retry or options.is_dry_run
             allocated, extra = await plan_ip_and_port_reservations(
-                self._store,
-                kind,
-                item,
-                None,
-                networks=self._networks,
-                read_all=read_all,
+                self._store, kind, item, None, networks=self._networks, read_all=read_all
             )
-            if kind is SERVICES:  # Admission validates the allocated addresses and ports too.
-                await self._admission.validate(_create_attributes(kind, allocated, options))
+            if allocated != admitted:
+                attributes.new = admitted = allocated
+                await self._admission.validate(attributes)
             if options.is_dry_run:
-                await self._quotas.check(kind, allocated)
-                if rows := (await self._store.range(RangeRequest(range=KeyRange(key)))).kvs:
-                    raise _name_in_use_error(kind, rows[0])
-                unwritten = await convert_dry_run_object_for_response(store, allocated)
-                return with_crd_status_defaults(kind, unwritten)
+                return await self._finish_dry_run(store, kind, key, allocated)
+            # In Kubernetes this is an error of the storage: it comes last, and not in a dry run.
+            if metadata.pop("resourceVersion", "") not in ("", "0"):
+                message = "resourceVersion should not be set on objects to be created"
+                raise StatusError("InternalError", message)
             value = require_size_within_limit(encode_for_storage(kind, allocated))
             put = Put(key, value, await self._event_leases.get_or_grant_lease_if_event(kind))
             txn = Txn(
@@ -157,13 +160,22 @@ class ObjectCreator:
                 raise generated_name_conflict_error(kind, metadata["name"])
             else:
                 metadata["name"] = generate_name(metadata["generateName"])
-                generated_count += 1
+                generated_count, admitted = generated_count + 1, None
             is_retry = True
-        contended = (
-            "free cluster IPs or node ports" if kind is SERVICES else "namespace or its quotas"
-        )
-        message = f"other requests kept changing the {contended}: try again"
-        raise StatusError("ServiceUnavailable", message)
+            namespace_conditions = await self._namespaces.active_namespace_preconditions(
+                kind, metadata
+            )
+        raise _contention_error(kind)
+
+    async def _finish_dry_run(
+        self, store: Store, kind: ResourceKind, key: bytes, item: Object
+    ) -> Object:
+        """Check what the transaction would, and return the response. Raises `StatusError`."""
+        await self._quotas.check(kind, item)
+        if rows := (await self._store.range(RangeRequest(range=KeyRange(key)))).kvs:
+            raise _name_in_use_error(kind, rows[0])
+        unwritten = await convert_dry_run_object_for_response(store, item)
+        return with_crd_status_defaults(kind, unwritten)
 
     def _prepare_retry_or_raise_conflict(self, kind: ResourceKind, item: Object) -> None:
         """Prepare to retry a failed create transaction, by dropping the cached namespace.
@@ -192,7 +204,9 @@ class ObjectCreator:
         Returns the last revision and the names, fewer than `count` if some copies fail. Raises
         `StatusError` if none could be created.
         """
-        item, _ = await self._default_admit_and_validate(kind, body, options)
+        attributes, _, _ = await self._default_mutate_and_validate(kind, body, options)
+        await self._admission.validate(attributes)
+        item = attributes.new or {}
         size = len(require_size_within_limit(encode_for_storage(kind, item)))
         batch_size = max(1, min(BATCH_SIZE_MAX, _COPIED_BYTES_MAX // size))
         revisions: dict[str, int] = {}
@@ -205,8 +219,6 @@ class ObjectCreator:
             except (StatusError, DecubeError) as error:
                 errors.append(error)
 
-        # Once here, or each copy would read the namespace itself.
-        await self._namespaces.active_namespace_preconditions(kind, item["metadata"])
         while len(revisions) < count and not errors:
             await run_all(*(store_copy() for _ in range(min(batch_size, count - len(revisions)))))
         for error in errors:
@@ -246,24 +258,31 @@ class ObjectCreator:
         lease = await self._event_leases.get_or_grant_lease_if_event(kind)
         return await create_many(self._store, self._namespaces, kind, items, lease)
 
-    async def _default_admit_and_validate(
+    async def _default_mutate_and_validate(
         self, kind: ResourceKind, body: Object, options: WriteOptions
-    ) -> tuple[Object, bool]:
-        """Return an admitted object, and whether its name is generated. Raises `StatusError`."""
+    ) -> tuple[AdmissionAttributes, tuple[Compare, ...], bool]:
+        """Prepare a new object for validating admission. Raises `StatusError`.
+
+        Also returns the conditions on its namespace, and whether its name is generated.
+        """
         await next_stage()
         _reject_if_crd_terminating(kind, body)
         weight = await estimate_validation_cpu_cost(kind, body, options.body_weight)
         now = rfc3339(self._clock.now())
         item = await offload(weight, _decode_and_default, kind, body, options, now, weight)
         await next_stage()
-        attributes = _create_attributes(kind, item, options)
+        metadata = item["metadata"]
+        conditions = await self._namespaces.active_namespace_preconditions(kind, metadata)
+        if options.is_dry_run:  # It has no transaction that would check the conditions.
+            await self._recheck_namespace_if_changed(kind, metadata)
+        attributes = AdmissionAttributes(
+            kind=kind, operation="CREATE", new=item, old=None, options=options
+        )
         try:
             item = await self._admission.mutate(attributes)
         except StatusError:
             # A missing or terminating namespace is the better reason, as for a lost ServiceAccount.
-            metadata = {**item["metadata"], "name": name_or_generate_name(item)}
-            self._namespaces.invalidate_cached_namespace(metadata.get("namespace", ""))
-            await self._namespaces.active_namespace_preconditions(kind, metadata)
+            await self._recheck_namespace_if_changed(kind, metadata)
             raise
         # Only now: mutating webhooks recognize a new or unnamed object by the lack of these fields.
         is_generated = not item["metadata"].get("name")
@@ -274,20 +293,21 @@ class ObjectCreator:
         await next_stage()
         attributes.new = item
         await validate_cel_and_raise_errors(attributes, errors)
-        if kind is not SERVICES:  # `create` validates a Service after allocating its addresses.
-            await self._admission.validate(attributes)
-        # In Kubernetes this is an error of the storage: it comes last, and not in a dry run.
-        if not options.is_dry_run and item["metadata"].pop("resourceVersion", "") not in ("", "0"):
-            raise StatusError(
-                "InternalError", "resourceVersion should not be set on objects to be created"
-            )
-        return item, is_generated
+        return attributes, conditions, is_generated
+
+    async def _recheck_namespace_if_changed(self, kind: ResourceKind, metadata: Object) -> None:
+        """Check the namespace again unless the watch cache confirms it. Raises `StatusError`."""
+        name = metadata.get("namespace", "")
+        row = self._listers and self._listers.get_raw_from_cache(NAMESPACES, ("", name))
+        if not (row and self._namespaces.is_active_at_revision(name, row.mod_revision)):
+            self._namespaces.invalidate_cached_namespace(name)
+            await self._namespaces.active_namespace_preconditions(kind, metadata)
 
 
-def _create_attributes(
-    kind: ResourceKind, item: Object, options: WriteOptions
-) -> AdmissionAttributes:
-    return AdmissionAttributes(kind=kind, operation="CREATE", new=item, old=None, options=options)
+def _contention_error(kind: ResourceKind) -> StatusError:
+    contended = "free cluster IPs or node ports" if kind is SERVICES else "namespace or its quotas"
+    message = f"other requests kept changing the {contended}: try again"
+    return StatusError("ServiceUnavailable", message)
 
 
 def _name_in_use_error(kind: ResourceKind, row: KeyValue) -> StatusError:

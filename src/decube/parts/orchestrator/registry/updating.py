@@ -46,6 +46,7 @@ from decube.parts.orchestrator.registry.storage.rows import (
     require_size_within_limit,
 )
 from decube.parts.orchestrator.registry.storage.transactions import (
+    NO_EXTRA_OPERATIONS,
     EventTtlLeaseManager,
     ExtraTxnOperations,
     compare_and_swap_txn,
@@ -199,20 +200,21 @@ class ObjectUpdater:
             now = rfc3339(self._clock.now())
             new = await self._mutate_and_validate_update(attributes, now, weight)
             await next_stage()
-            if is_noop_update(new, old) and not has_read_outdated_storage_version(store, kind, row):
-                await self._admission.validate(attributes)
-                return old
+            is_noop = is_noop_update(new, old) and not has_read_outdated_storage_version(
+                store, kind, row
+            )
             read_all = is_retry or options.is_dry_run
-            new, extra = await plan_ip_and_port_reservations(
-                self._store,
-                kind,
-                new,
-                old,
-                networks=self._networks,
-                read_all=read_all,
+            new, extra = (
+                (new, NO_EXTRA_OPERATIONS)
+                if is_noop
+                else await plan_ip_and_port_reservations(
+                    self._store, kind, new, old, networks=self._networks, read_all=read_all
+                )
             )
             attributes.new = new
             await self._admission.validate(attributes)
+            if is_noop:
+                return old
             value = require_size_within_limit(encode_update_for_storage(kind, new, row, now))
             if options.is_dry_run:
                 await self._quotas.check(kind, new, old)

@@ -1,18 +1,20 @@
-"""Copies of an object are validated once and written in batches."""
+"""Creates check their namespace, and copies are validated once and written in batches."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
 import pytest
+from tests.support.orchestrator.api_servers import OwnApi, Request
 from tests.support.store.backends import embedded
 
 from decube.kit.clock import ManualClock
 from decube.kit.ids import SequentialIds
 from decube.parts.orchestrator.model.errors import StatusError
-from decube.parts.orchestrator.model.kinds import CONFIG_MAPS, NAMESPACES
-from decube.parts.orchestrator.registry.options import WriteOptions
+from decube.parts.orchestrator.model.kinds import CONFIG_MAPS, NAMESPACES, PODS
+from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
 from decube.parts.orchestrator.registry.service import Registry
+from decube.parts.orchestrator.registry.storage.transactions import NamespaceLifecycle
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -50,3 +52,30 @@ async def test_copies_need_a_namespace(registry: Registry) -> None:
         await registry.create_many_from_template(
             CONFIG_MAPS, config_map("other"), WriteOptions(), 3
         )
+
+
+async def test_a_dry_run_notices_that_its_namespace_terminates(registry: Registry) -> None:
+    """It trusted that the namespace of an earlier create was still active."""
+    await registry.create(NAMESPACES, {"metadata": {"name": "other"}}, WriteOptions())
+    await registry.create(CONFIG_MAPS, config_map("other"), WriteOptions())
+    await registry.delete(NAMESPACES, "", "other", DeleteOptions(), WriteOptions())
+    with pytest.raises(StatusError, match="being terminated"):
+        await registry.create(CONFIG_MAPS, config_map("other"), WriteOptions(is_dry_run=True))
+
+
+async def test_a_denied_create_does_not_read_its_namespace_again(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """Each denial dropped the cached namespace."""
+    spec = {"containers": [{"name": "a", "image": "a"}], "serviceAccountName": "absent"}
+    create = Request("POST", PODS.path("default"), {"metadata": {"name": "a"}, "spec": spec})
+    dropped: list[str] = []
+    monkeypatch.setattr(
+        NamespaceLifecycle, "invalidate_cached_namespace", lambda _, name: dropped.append(name)
+    )
+    async with embedded() as store:
+        api = OwnApi(store, with_admission=True)
+        await api.start()
+        await api.watch_caches.wait_until_synced(NAMESPACES)
+        assert (await api.send(create)).status == 403
+    assert not dropped

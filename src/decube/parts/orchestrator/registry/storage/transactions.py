@@ -107,7 +107,7 @@ class NamespaceLifecycle:
             if is_terminating(decode_stored_object(NAMESPACES, row.value, 0)):
                 error = forbidden(
                     kind,
-                    metadata["name"],
+                    metadata.get("name") or metadata.get("generateName", ""),
                     f"unable to create new content in namespace {name} because it is being "
                     "terminated",
                 )
@@ -120,6 +120,10 @@ class NamespaceLifecycle:
                 self._active_revisions.clear()
             self._active_revisions[name] = row.mod_revision
         return (has_revision(key, self._active_revisions[name]),)
+
+    def is_active_at_revision(self, name: str, revision: int) -> bool:
+        """Return whether this revision of a namespace is the one that was found active."""
+        return self._active_revisions.get(name) == revision
 
     def invalidate_cached_namespace(self, name: str) -> None:
         """Forget that a namespace is active, so that the next create reads it from the store."""
