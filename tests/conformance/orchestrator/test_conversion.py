@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import copy
 import json
+import threading
 from typing import TYPE_CHECKING, Any
 
 import pytest
@@ -13,10 +14,14 @@ from tests.support.orchestrator.webhook_server import WebhookServer
 from tests.support.store.backends import embedded
 from tests.support.waiting import wait_until
 
+from decube.parts.orchestrator.registry.custom import compiled_schema
+from decube.parts.orchestrator.registry.webhooks import conversion
 from decube.store.types import KeyRange, RangeRequest
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
+
+    from decube.parts.orchestrator.model.custom_types import CustomResourceVersion
 
 DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 NEW = "/apis/example.com/v1/namespaces/default/boxes"
@@ -102,23 +107,51 @@ def compared(value: Any) -> Any:  # noqa: ANN401 - any JSON
     return [compared(element) for element in value] if isinstance(value, list) else value
 
 
+async def establish_boxes(own: OwnApi, webhooks: WebhookServer) -> None:
+    condition = {"type": "Established", "status": "True", "reason": "a", "message": "b"}
+    condition["lastTransitionTime"] = "2026-01-01T00:00:00Z"
+    status = {"acceptedNames": NAMES, "storedVersions": ["v1"], "conditions": [condition]}
+    assert (await own.send(Request("POST", DEFINITIONS, definition(webhooks)))).status == 201
+    path = f"{DEFINITIONS}/boxes.example.com/status"
+    assert (await own.send(Request("PATCH", path, {"status": status}, MERGE))).status == 200
+
+
+async def test_large_conversions_share_schemas_and_leave_the_event_loop(
+    webhooks: WebhookServer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Each served version compiled the schemas of all versions, and pruning blocked the loop."""
+    get_compiled_schema, schemas, threads = compiled_schema.get_compiled_schema, set(), set()
+
+    def record(version: CustomResourceVersion) -> object:
+        schemas.add(version)
+        threads.add(threading.current_thread())
+        return get_compiled_schema(version)
+
+    monkeypatch.setattr(conversion, "get_compiled_schema", record)
+    metadata = {"name": "a", "annotations": {"a": "a" * 150_000}}
+    box = {"apiVersion": "example.com/v1beta1", "kind": "Box", "metadata": metadata}
+    async with embedded() as store:
+        own = OwnApi(store, with_admission=True)
+        await own.start()
+        await establish_boxes(own, webhooks)
+        created = await own.send(Request("POST", OLD, {**box, "spec": {"size": "1x2"}}))
+        assert created.status == 201
+        for kind in own.watch_caches.catalogue.custom_kinds():
+            assert kind.custom
+            assert set(kind.custom.conversion_targets.values()) == schemas
+    assert threading.current_thread() not in threads
+
+
 async def test_objects_are_converted_for_reads_and_writes(
     real: RealApiServer, webhooks: WebhookServer
 ) -> None:
     """Definitions with such a webhook were rejected."""
-    names = {"acceptedNames": NAMES, "storedVersions": ["v1"]}
-    condition = {"type": "Established", "status": "True", "reason": "a", "message": "b"}
-    condition["lastTransitionTime"] = "2026-01-01T00:00:00Z"
-    status = {"status": {**names, "conditions": [condition]}}
     box = {"apiVersion": "example.com/v1beta1", "kind": "Box", "metadata": {"name": "a"}}
     async with embedded() as store:
         own = OwnApi(store, with_admission=True)
         await own.start()
-        create = Request("POST", DEFINITIONS, definition(webhooks))
-        assert real.send(create).status == 201
-        assert (await own.send(create)).status == 201
-        established = Request("PATCH", f"{DEFINITIONS}/boxes.example.com/status", status, MERGE)
-        assert (await own.send(established)).status == 200
+        assert real.send(Request("POST", DEFINITIONS, definition(webhooks))).status == 201
+        await establish_boxes(own, webhooks)
         wait_until(lambda: real.exchange(Request("GET", NEW)).status == 200, "boxes are served")
         for request in (
             # Dry runs did not call the webhook, and so accepted what a write could not store.

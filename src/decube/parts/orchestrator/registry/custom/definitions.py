@@ -191,6 +191,14 @@ def _served_kinds_of_crd(row: KeyValue) -> Iterator[ResourceKind]:
     names = definition.status.accepted_names
     if conditions.get("Established") != "True" or not names.plural:
         return
+    # All served versions share these, so that each schema is compiled once for conversions.
+    conversion_targets = {
+        f"{definition.spec.group}/{version.name}": CustomResourceVersion(
+            definition.metadata.name, version.schema.schema
+        )
+        for version in definition.spec.versions
+        if definition.spec.conversion.webhook is not None and version.schema is not None
+    }
     for version in definition.spec.versions:
         if version.served:
             api_version = f"{definition.spec.group}/{version.name}"
@@ -206,7 +214,7 @@ def _served_kinds_of_crd(row: KeyValue) -> Iterator[ResourceKind]:
                 subresources=dict(_subresources_of_crd_version(version, names.kind, api_version)),
                 singular=names.singular,
                 list_kind=names.list_kind,
-                custom=_parse_crd_version(definition, version, api_version),
+                custom=_parse_crd_version(definition, version, api_version, conversion_targets),
             )
 
 
@@ -231,7 +239,10 @@ def _successor_of_deprecated_version(spec: _CrdSpec, version: _CrdVersion) -> st
 
 
 def _parse_crd_version(
-    definition: _PartialCrd, version: _CrdVersion, api_version: str
+    definition: _PartialCrd,
+    version: _CrdVersion,
+    api_version: str,
+    conversion_targets: dict[str, CustomResourceVersion],
 ) -> CustomResourceVersion:
     warning = ""
     if version.deprecated:
@@ -256,13 +267,7 @@ def _parse_crd_version(
         ),
         is_terminating=bool(definition.metadata.deletion_timestamp),
         conversion=None if webhook is None else ConversionWebhookConfig(storage_version, webhook),
-        conversion_targets={
-            f"{definition.spec.group}/{target.name}": CustomResourceVersion(
-                definition.metadata.name, target.schema.schema
-            )
-            for target in definition.spec.versions
-            if webhook is not None and target.schema is not None
-        },
+        conversion_targets=conversion_targets,
         deprecation_warning=warning,
         storage_version=storage_version,
     )

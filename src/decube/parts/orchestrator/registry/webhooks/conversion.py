@@ -8,6 +8,7 @@ import msgspec
 
 from decube.kit.documents.limits import TooLarge
 from decube.kit.ids import RandomIds
+from decube.kit.offload import estimate_json_cost, offload
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.field_errors import FieldErrorList
 from decube.parts.orchestrator.model.schema.decoder import UnknownFieldCollector
@@ -63,13 +64,8 @@ class CustomResourceConverter:
             return [{**item, "apiVersion": api_version} for item in items]
         source = f"{unconverted[0]['apiVersion']}, Kind={kind.kind}"
         try:
-            responses = await self._call_webhook(conversion.webhook, unconverted, api_version)
-            pairs = zip(unconverted, responses, strict=True)
             converted = iter(
-                [
-                    _prune(kind, _restore_metadata_after_conversion(*pair, api_version))
-                    for pair in pairs
-                ]
+                await self._call_webhook(kind, conversion.webhook, unconverted, api_version)
             )
         except WebhookFailed as error:
             reason = str(error).removeprefix("failed to call webhook: ")
@@ -78,9 +74,9 @@ class CustomResourceConverter:
         return [item if item["apiVersion"] == api_version else next(converted) for item in items]
 
     async def _call_webhook(
-        self, webhook: Object, items: list[Object], version: str
+        self, kind: ResourceKind, webhook: Object, items: list[Object], version: str
     ) -> list[Object]:
-        """Send a ConversionReview and return its `convertedObjects`. Raises `WebhookFailed`."""
+        """Send a ConversionReview and return the pruned objects. Raises `WebhookFailed`."""
         negotiated = pick_review_version(webhook["conversionReviewVersions"]) or "v1"
         api_version, uid = f"apiextensions.k8s.io/{negotiated}", self._ids.uid()
         review = {
@@ -89,23 +85,35 @@ class CustomResourceConverter:
             "request": {"uid": uid, "desiredAPIVersion": version, "objects": items},
         }
         body = await post_review_to_webhook(webhook["clientConfig"], review, _TIMEOUT_S, self._pool)
-        try:
-            decoded = _DECODER.decode(body)
-        except (msgspec.DecodeError, UnicodeDecodeError) as error:
-            raise WebhookFailed(f"cannot read the response: {error}") from error
-        response = decoded.response
-        if response is None:
-            raise WebhookFailed("no response provided")
-        if negotiated == "v1" and response.uid != uid:
-            raise WebhookFailed(f'expected response.uid="{uid}", got "{response.uid}"')
-        status = response.result.get("status", "")
-        if status != "Success":
-            fallback = f"response.result.status was '{status}', not 'Success'"
-            raise WebhookFailed(response.result.get("message") or fallback)
-        if len(response.converted_objects) != len(items):
-            count = len(response.converted_objects)
-            raise WebhookFailed(f"returned {count} objects, expected {len(items)}")
-        return response.converted_objects
+        expected_uid = uid if negotiated == "v1" else None
+
+        def decode_and_prune() -> list[Object]:
+            converted = _decode_converted_objects(body, expected_uid, len(items))
+            return [
+                _prune(kind, _restore_metadata_after_conversion(*pair, version))
+                for pair in zip(items, converted, strict=True)
+            ]
+
+        return await offload(estimate_json_cost(body), decode_and_prune)
+
+
+def _decode_converted_objects(body: bytes, uid: str | None, count: int) -> list[Object]:
+    """Return the `convertedObjects` of a successful ConversionReview. Raises `WebhookFailed`."""
+    try:
+        response = _DECODER.decode(body).response
+    except (msgspec.DecodeError, UnicodeDecodeError) as error:
+        raise WebhookFailed(f"cannot read the response: {error}") from error
+    if response is None:
+        raise WebhookFailed("no response provided")
+    if uid is not None and response.uid != uid:
+        raise WebhookFailed(f'expected response.uid="{uid}", got "{response.uid}"')
+    status = response.result.get("status", "")
+    if status != "Success":
+        fallback = f"response.result.status was '{status}', not 'Success'"
+        raise WebhookFailed(response.result.get("message") or fallback)
+    if len(response.converted_objects) != count:
+        raise WebhookFailed(f"returned {len(response.converted_objects)} objects, expected {count}")
+    return response.converted_objects
 
 
 def _prune(kind: ResourceKind, converted: Object) -> Object:
