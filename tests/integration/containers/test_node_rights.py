@@ -113,10 +113,13 @@ def test_a_node_gets_tokens_only_for_its_pods(cluster: Cluster) -> None:
 
 def test_a_mirror_pod_refers_to_nothing(cluster: Cluster) -> None:
     """A node could read every Secret by naming it in such a pod."""
+    uid = cluster.kubectl("get", "node", "one", "-o=jsonpath={.metadata.uid}")
+    owner = {"apiVersion": "v1", "kind": "Node", "name": "one", "uid": uid, "controller": True}
     for volume in VOLUMES:
         spec = {"nodeName": "one", "containers": [{"name": "a", "image": "a"}], "volumes": [volume]}
         pod = item("Pod", "mirror", spec=spec)
         pod["metadata"]["annotations"] = {"kubernetes.io/config.mirror": "a"}
+        pod["metadata"]["ownerReferences"] = [owner]
         create = ("create", "--raw", f"{BASE}/pods", "-f", "-")
         # As in Kubernetes, the plugin ServiceAccount rejects Secrets before NodeRestriction does.
         reason = "may not reference secrets" if "secret" in volume else "that reference"

@@ -38,6 +38,7 @@ from decube.parts.orchestrator.registry.admission.plugins.limit_ranger import (
 )
 from decube.parts.orchestrator.registry.admission.plugins.node_restriction import (
     admit_node_restriction,
+    requesting_node_name,
     validate_pod_certificate_request,
 )
 from decube.parts.orchestrator.registry.admission.plugins.pod_resize import (
@@ -261,6 +262,9 @@ class AdmissionChain:
             and (pod := _new_pod_if_spec_changed(attributes))
         ):
             await set_default_container_resources(pod, self._listers)
+        # Before webhooks and policies, which may add what a node itself may not.
+        if node := requesting_node_name(attributes):
+            await admit_node_restriction(node, attributes, self._listers)
         if self._dynamic is not None and self._dynamic.may_apply_to_write(kind, options.user):
             await self._dynamic.mutate(attributes)
         return attributes.new or {}
@@ -276,7 +280,6 @@ class AdmissionChain:
     async def validate(self, attributes: AdmissionAttributes) -> None:
         """Run validating admission on a valid object. Raises `StatusError` to deny the request."""
         kind, options = attributes.kind, attributes.options
-        admit_node_restriction(attributes)
         if kind is POD_CERTIFICATE_REQUESTS and self._listers is not None:
             await validate_pod_certificate_request(attributes, self._listers)
         if options.authorize_grant is not None and attributes.new is not None:

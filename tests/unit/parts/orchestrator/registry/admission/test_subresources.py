@@ -53,6 +53,14 @@ async def add_mutation(api: OwnApi, resource: str, path: str, value: object) -> 
     )
 
 
+async def test_a_policy_can_add_a_label_that_the_node_may_not_set(api: OwnApi) -> None:
+    """NodeRestriction ran after mutating admission, so the node could not register."""
+    await add_mutation(api, "nodes", "/metadata/labels", {"node-role.kubernetes.io/worker": "a"})
+    api.guard.user = User(name="system:node:a", groups=("system:nodes",), method="certificate")
+    node = await create(api, "/api/v1/nodes")
+    assert node["metadata"]["labels"] == {"node-role.kubernetes.io/worker": "a"}
+
+
 async def test_policies_limit_the_lifetime_of_tokens(api: OwnApi) -> None:
     """Token requests skipped admission."""
     resource, long = "serviceaccounts/token", {"expirationSeconds": 7200}

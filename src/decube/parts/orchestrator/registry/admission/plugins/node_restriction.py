@@ -28,6 +28,7 @@ from decube.parts.orchestrator.model.metadata import (
     namespace_of,
     uid_of,
 )
+from decube.parts.orchestrator.model.namespaces import NODE_LEASE_NAMESPACE
 from decube.parts.orchestrator.model.node_users import node_name_of_user
 from decube.parts.orchestrator.model.nodes import LABEL_ARCH, LABEL_HOSTNAME, LABEL_OS, LABEL_ZONE
 from decube.parts.orchestrator.model.pods import (
@@ -36,6 +37,7 @@ from decube.parts.orchestrator.model.pods import (
     projected_volume_sources,
     pvc_name_of_pod_volume,
 )
+from decube.parts.orchestrator.registry.admission.attributes import name_or_generate_name
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import (
@@ -57,6 +59,11 @@ _RESIZE_STATUS_FIELDS: Final = (
     "allocatedResources",
     "allocatedResourceStatuses",
 )
+_CLAIM_STATUS_FIELDS: Final = (
+    "resourceClaimStatuses",
+    "extendedResourceClaimStatus",
+    "nodeAllocatableResourceClaimStatuses",
+)
 _SERVER_METADATA: Final = ("resourceVersion", "managedFields")
 _KUBELET_LABELS: Final = (
     LABEL_HOSTNAME,
@@ -72,33 +79,50 @@ _KUBELET_LABELS: Final = (
 )
 
 
-def admit_node_restriction(attributes: AdmissionAttributes) -> None:
-    """Raise a 403 `StatusError` if NodeRestriction forbids a kubelet's write."""
+def requesting_node_name(attributes: AdmissionAttributes) -> str:
+    """Return the node whose kubelet makes a request, or "" for any other user."""
     user = attributes.options.user
-    if user is None or not (node := node_name_of_user(user)):
+    return "" if user is None else node_name_of_user(user)
+
+
+async def admit_node_restriction(
+    node: str, attributes: AdmissionAttributes, listers: ObjectLister | None
+) -> None:
+    """Raise a 403 `StatusError` if a kubelet may not make a write, whatever RBAC grants it.
+
+    The new object is defaulted, but not yet validated.
+    """
+    if attributes.operation == "CONNECT":
         return
-    resource = attributes.kind.group_resource
-    violation = ""
-    if resource in ("nodes", "csinodes.storage.k8s.io", "leases.coordination.k8s.io"):
-        if attributes.name != node:
+    match resource := attributes.kind.group_resource:
+        case "nodes" | "csinodes.storage.k8s.io" | "leases.coordination.k8s.io" if (
+            attributes.name != node
+        ):
             violation = f'node "{node}" is not allowed to modify {resource} "{attributes.name}"'
-        elif resource == "nodes" and attributes.new is not None:
+        case "leases.coordination.k8s.io" if attributes.namespace != NODE_LEASE_NAMESPACE:
+            violation = f'can only access leases in the "{NODE_LEASE_NAMESPACE}" system namespace'
+        case "nodes" if attributes.new is not None:
             violation = _node_write_denial_reason(
                 node, cast("Node", attributes.new), cast("Node | None", attributes.old)
             )
-    elif resource == "persistentvolumeclaims" and attributes.operation == "UPDATE":
-        new, old = attributes.new or {}, attributes.old or {}
-        if _claim_without_resize_status(new) != _claim_without_resize_status(old):
-            violation = (
-                f'node "{node}" is not allowed to update fields other than status.quantity and '
-                "status.conditions"
-            )
-    elif resource == "persistentvolumes":
-        violation = _pv_write_denial_reason(node, attributes)
-    elif resource == "pods":
-        violation = _pod_write_denial_reason(node, attributes)
+        case "persistentvolumeclaims":
+            violation = _claim_write_denial_reason(node, attributes)
+        case "persistentvolumes":
+            violation = _pv_write_denial_reason(node, attributes)
+        case "pods":
+            violation = await _pod_write_denial_reason(node, attributes, listers)
+        case "resourceslices.resource.k8s.io" if (attributes.old or attributes.new or {}).get(
+            "spec", {}
+        ).get("nodeName") != node:
+            violation = f'node "{node}" can only modify ResourceSlices with its own nodeName'
+        case _:
+            return
     if violation:
-        raise forbidden(attributes.kind, attributes.name, violation)
+        raise forbidden(
+            attributes.kind,
+            name_or_generate_name(attributes.new or attributes.old or {}),
+            violation,
+        )
 
 
 async def validate_node_token_request(
@@ -166,8 +190,7 @@ async def validate_pod_certificate_request(
 
     Signers rely on this check to trust the pod identity in the request. Raises `StatusError`.
     """
-    user = attributes.options.user
-    if user is None or attributes.new is None or not (node := node_name_of_user(user)):
+    if attributes.new is None or not (node := requesting_node_name(attributes)):
         return
     request = cast("PodCertificateRequest", attributes.new)
     if violation := await _pod_certificate_denial_reason(node, request, listers):
@@ -207,8 +230,11 @@ async def _pod_certificate_denial_reason(
 
 def _node_write_denial_reason(node: str, new: Node, old: Node | None) -> str:
     """Return why a kubelet may not make this write to its Node object, or "" if it may."""
-    if old is not None and new.get("spec", {}).get("taints") != old.get("spec", {}).get("taints"):
+    spec, old_spec = new.get("spec", {}), {} if old is None else old.get("spec", {})
+    if old is not None and spec.get("taints") != old_spec.get("taints"):
         return f'node "{node}" is not allowed to modify taints'
+    if spec.get("configSource") not in (None, old_spec.get("configSource")):
+        return f'node "{node}" is not allowed to set configSource'
     if _is_metadata_field_changed("ownerReferences", new, old):
         return f'node "{node}" is not allowed to modify ownerReferences'
     old_labels = {} if old is None else labels_of(old)
@@ -223,6 +249,19 @@ def _node_write_denial_reason(node: str, new: Node, old: Node | None) -> str:
         is_kubelet_label = name in _KUBELET_LABELS or domain.endswith(_KUBELET_LABEL_DOMAINS)
         if domain.endswith(_KUBERNETES_LABEL_DOMAINS) and not is_kubelet_label:
             return f'node "{node}" is not allowed to modify the label "{name}"'
+    return ""
+
+
+def _claim_write_denial_reason(node: str, attributes: AdmissionAttributes) -> str:
+    """Return why a node may not make a write to a PersistentVolumeClaim, or "" if it may."""
+    if attributes.options.subresource != "status":
+        return "may only update PVC status"
+    new, old = attributes.new or {}, attributes.old or {}
+    if _claim_without_resize_status(new) != _claim_without_resize_status(old):
+        return (
+            f'node "{node}" is not allowed to update fields other than status.quantity and '
+            "status.conditions"
+        )
     return ""
 
 
@@ -250,20 +289,39 @@ def _pv_without_node_writable_fields(volume: PersistentVolume) -> Object:
     return {**volume, "metadata": {**metadata, "annotations": annotations}}
 
 
-def _pod_write_denial_reason(node: str, attributes: AdmissionAttributes) -> str:
+async def _pod_write_denial_reason(
+    node: str, attributes: AdmissionAttributes, listers: ObjectLister | None
+) -> str:
     """Return why a node may not make a write to a pod, or "" if it may."""
-    new, old = cast("Pod", attributes.new or {}), cast("Pod | None", attributes.old)
-    subresource = attributes.options.subresource
-    if old is not None and old["spec"].get("nodeName") != node:
+    new, old = cast("Pod", attributes.new), cast("Pod | None", attributes.old)
+    match attributes.operation, attributes.options.subresource:
+        case "CREATE", "":
+            registered = listers and await listers.get_from_cache_or_store(NODES, "", node)
+            return _pod_create_denial_reason(node, uid_of(registered) if registered else "", new)
+        case "CREATE", "eviction":
+            key = attributes.namespace, attributes.name
+            old = await listers.get_from_cache_or_store(PODS, *key) if listers else None
+        case ("DELETE", _) | ("UPDATE", "status"):
+            pass
+        case _:
+            return f'node "{node}" can only create, delete and evict pods, and update their status'
+    if old is None or old.get("spec", {}).get("nodeName") != node:
         return f'node "{node}" can only modify pods with spec.nodeName set to itself'
-    if subresource == "status" and _is_metadata_field_changed("labels", new, old):
+    return _pod_status_denial_reason(node, new, old) if attributes.operation == "UPDATE" else ""
+
+
+def _pod_status_denial_reason(node: str, new: Pod, old: Pod) -> str:
+    """Return why a node may not make an update to the status of its pod, or "" if it may."""
+    if _is_metadata_field_changed("labels", new, old):
         return f'node "{node}" cannot update labels through pod status'
-    if attributes.creates_object:
-        return _pod_create_denial_reason(node, new)
+    status, old_status = new.get("status", {}), old.get("status", {})
+    for name in _CLAIM_STATUS_FIELDS:
+        if status.get(name) != old_status.get(name):
+            return f'node "{node}" cannot update status.{name}'
     return ""
 
 
-def _pod_create_denial_reason(node: str, pod: Pod) -> str:
+def _pod_create_denial_reason(node: str, node_uid: str, pod: Pod) -> str:
     """Return why a node may not create a pod, or "" for a permitted mirror pod."""
     if MIRROR_ANNOTATION not in annotations_of(pod):
         return (
@@ -272,9 +330,17 @@ def _pod_create_denial_reason(node: str, pod: Pod) -> str:
         )
     if pod["spec"].get("nodeName") != node:
         return f'node "{node}" can only create pods with spec.nodeName set to itself'
-    for owner in pod["metadata"].get("ownerReferences", ()):
-        if (owner.get("apiVersion"), owner.get("kind"), owner.get("name")) != ("v1", "Node", node):
-            return f'node "{node}" can only create pods with an owner reference set to itself'
+    match pod["metadata"].get("ownerReferences"):
+        case [{"apiVersion": "v1", "kind": "Node", "controller": True} as owner] if (
+            owner["name"] == node and owner["uid"] == node_uid
+        ):
+            if owner.get("blockOwnerDeletion"):
+                return f'node "{node}" must not set blockOwnerDeletion on an owner reference'
+        case _:
+            return (
+                f'node "{node}" can only create pods with a single controller owner reference '
+                "set to itself"
+            )
     # A reference would give the agent read access to that Secret or ConfigMap.
     if references := objects_referenced_by_pod(pod):
         return f'node "{node}" can not create pods that reference {min(references)[0]}'

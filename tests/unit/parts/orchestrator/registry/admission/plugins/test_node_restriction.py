@@ -1,9 +1,12 @@
-"""NodeRestriction limits what a node writes to its own Node."""
+"""NodeRestriction limits what a node writes, whatever RBAC grants it."""
 
 from __future__ import annotations
 
 import pytest
+from tests.support.orchestrator.api_servers import OwnApi, Request
 from tests.support.orchestrator.registries import registry_with_admission
+from tests.support.orchestrator.scenarios import MERGE
+from tests.support.store.backends import embedded
 
 from decube.access.users import User
 from decube.parts.orchestrator.model.errors import StatusError
@@ -36,3 +39,51 @@ async def test_an_authorized_node_deletes_itself() -> None:
             NODES, "", "one", DeleteOptions(), WriteOptions(user=AGENT)
         )
     assert is_gone
+
+
+async def test_a_node_is_denied_what_kubernetes_denies() -> None:
+    """Each of the denied writes was accepted. The statuses are those of a kube-apiserver."""
+    core, containers = "/api/v1/namespaces/default", [{"name": "a", "image": "a"}]
+    pods, named = f"{core}/pods", {"metadata": {"name": "one"}}
+    leases = "/apis/coordination.k8s.io/v1/namespaces/default/leases"
+    async with embedded() as store:
+        api = OwnApi(store, with_admission=True)
+        await api.start()
+        uid = (await api.send(Request("POST", "/api/v1/nodes", named))).item["metadata"]["uid"]
+        owner = {"apiVersion": "v1", "kind": "Node", "name": "one", "uid": uid, "controller": True}
+
+        def mirror(*owners: object, name: str = "mirror", node: str = "one") -> Request:
+            annotations = {"kubernetes.io/config.mirror": "a"}
+            metadata = {"name": name, "annotations": annotations, "ownerReferences": owners}
+            spec = {"nodeName": node, "containers": containers}
+            return Request("POST", pods, {"metadata": metadata, "spec": spec})
+
+        def patch(path: str, **fields: object) -> Request:
+            return Request("PATCH", path, fields, MERGE)
+
+        for name in ("one", "two"):
+            assert (await api.send(mirror(name=name, node=name))).status == 201
+        api.guard.user = AGENT
+        for request in (
+            patch(f"{pods}/one/status", status={"resourceClaimStatuses": [{"name": "a"}]}),
+            patch(f"{pods}/one/status", status={"extendedResourceClaimStatus": {}}),
+            patch(f"{pods}/one", metadata={"labels": {"a": "b"}}),
+            patch("/api/v1/nodes/one", spec={"configSource": {}}),
+            Request("POST", f"{pods}/two/eviction", {}),
+            Request("POST", f"{pods}/one/binding", {**named, "target": {"name": "one"}}),
+            Request("POST", leases, named),
+            Request("POST", f"{core}/persistentvolumeclaims", named),
+            Request("POST", "/apis/resource.k8s.io/v1/resourceslices", named),
+            mirror(),
+            mirror(owner, owner),
+            mirror(owner | {"uid": "other"}),
+            mirror(owner | {"controller": False}),
+            mirror(owner | {"blockOwnerDeletion": True}),
+        ):
+            assert (await api.send(request)).status == 403, request
+        for request in (
+            patch(f"{pods}/one/status", status={"message": "a"}),
+            Request("POST", f"{pods}/one/eviction", {}),
+            mirror(owner),
+        ):
+            assert (await api.send(request)).status in (200, 201), request
