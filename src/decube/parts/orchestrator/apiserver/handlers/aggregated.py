@@ -22,7 +22,6 @@ from decube.parts.orchestrator.aggregation.client import (
 )
 from decube.parts.orchestrator.apiserver.http.limits import InFlightLimiter
 from decube.parts.orchestrator.apiserver.http.request_info import (
-    QueryParameters,
     parse_unknown_resource_request,
 )
 from decube.parts.orchestrator.apiserver.http.responses import HijackedResponse, Response
@@ -117,7 +116,7 @@ class AggregatedApiHandler:
 
 
 def _normalize_request_url_in_place(request: ApiRequest) -> str:
-    """Normalize a request's path and query in place, and return the URL to proxy.
+    """Normalize a request's path in place, and return the URL to proxy.
 
     Follows Go's URL parsing, so that authorization sees the same request as the extension server.
     """
@@ -126,9 +125,6 @@ def _normalize_request_url_in_place(request: ApiRequest) -> str:
     if "//" in request.path or {".", ".."} & set(request.path.split("/")):
         raise bad_request("the path may not have an empty segment, '.' or '..'")
     pairs = parse_qsl(request.scope["query_string"].decode("latin-1"), keep_blank_values=True)
-    request.query = QueryParameters(reversed(pairs))  # The first of repeated parameters counts.
-    if request.query.get("watch", "false").lower() not in ("0", "false"):
-        request.query["watch"] = "true"
     return f"{request.path}?{urlencode(pairs)}" if pairs else request.path
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from contextlib import ExitStack
 from typing import TYPE_CHECKING, Any, Final, cast
+from urllib.parse import parse_qsl
 
 from decube.parts.orchestrator.apiserver.http.content import prefers_protobuf_metadata
 from decube.parts.orchestrator.apiserver.http.request_info import ResourceRequest, parse_query
@@ -127,6 +128,11 @@ class ApiRequest:
     def header_values(self, name: bytes) -> list[str]:
         """Return all values of a header field."""
         return [value.decode("latin-1") for field, value in self.scope["headers"] if field == name]
+
+    def query_values(self, name: str) -> list[str]:
+        """Return all values of a query parameter that can be repeated."""
+        pairs = parse_qsl(self.scope["query_string"].decode("latin-1"), keep_blank_values=True)
+        return [value for field, value in pairs if field == name]
 
     @property
     def user_name(self) -> str:

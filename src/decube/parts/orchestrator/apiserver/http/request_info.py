@@ -22,16 +22,13 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.registry.cache.catalogue import KindCatalogue
 
 _VERBS: Final = {"POST": "create", "PUT": "update", "PATCH": "patch", "DELETE": "delete"}
-_FALSE: Final = frozenset({"0", "f", "false"})
+_FALSE: Final = frozenset({"0", "false"})
 _REQUEST_INFO_VERBS: Final = {"GET": "get", "HEAD": "get", "POST": "create", "PUT": "update"}
 _NAMESPACE_SUBRESOURCES: Final = ("status", "finalize")
 
 
 class QueryParameters(dict[str, str]):
-    """The query parameters of a URL. Of repeated parameters, the last one counts.
-
-    Kubernetes takes the first. Agents take the last, and admission must see the `exec` they run.
-    """
+    """The query parameters of a URL. Of repeated parameters, the first one counts."""
 
     def get_bool(self, name: str) -> bool:
         """Return whether a URL query parameter is true, as one without a value is."""
@@ -90,9 +87,10 @@ def parse_query(query_string: bytes) -> QueryParameters:
         return QueryParameters()
     text = query_string.decode("latin-1")
     if "%" in text or "+" in text:
-        return QueryParameters(parse_qsl(text, keep_blank_values=True))
+        return QueryParameters(reversed(parse_qsl(text, keep_blank_values=True)))
     # Nothing is escaped, as in the `timeout=10s` of most clients.
-    return QueryParameters([field.partition("=")[::2] for field in text.split("&") if field])
+    fields = reversed(text.split("&"))
+    return QueryParameters([field.partition("=")[::2] for field in fields if field])
 
 
 def resolve_resource_request(

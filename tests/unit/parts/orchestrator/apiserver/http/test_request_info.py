@@ -14,9 +14,10 @@ from decube.parts.orchestrator.apiserver.http.request_info import (
 from decube.parts.orchestrator.registry.cache.catalogue import KindCatalogue
 
 
-@pytest.mark.parametrize("text", ["", "a=1&a=2", "&a&&b=&=c&", "a==b=c;d=e", "a=b+c", "a=%3D"])
+@pytest.mark.parametrize("text", ["", "a=1&a=2", "&a&&b=&=c&", "a==b=c;d=e", "a=b+c", "a=%3D&a"])
 def test_a_query_is_parsed_like_urllib_does(text: str) -> None:
-    assert parse_query(text.encode()) == dict(parse_qsl(text, keep_blank_values=True))
+    """Of repeated parameters the last one counted, and in Kubernetes the first does."""
+    assert parse_query(text.encode()) == dict(reversed(parse_qsl(text, keep_blank_values=True)))
 
 
 @pytest.mark.parametrize(
