@@ -116,6 +116,11 @@ VERSION: Final = {
 _CREATED: Final = 201
 _OWN_PATHS: Final = (*PROBE_PATHS, JOIN_PATH)
 """The prefixes of probes and DeCube's own paths, which decide themselves whom they serve."""
+_OPENID_PATH: Final = "/.well-known/openid-configuration"
+_INDEXED_PATHS: Final = (
+    *PROBE_PATHS, *METRICS_PATHS, KEYS_PATH, _OPENID_PATH, "/openapi/v2", "/openapi/v3", "/version"
+)  # fmt: skip
+"""What `/` lists besides discovery."""
 _HUGE_BODY_BYTES: Final = 256 * 1024
 _HUGE_WRITES_MAX: Final = 4
 """Further large writes wait undecoded: a decoded body needs up to 30 times the memory."""
@@ -249,7 +254,10 @@ class Router:
     ) -> Response | ChunkedResponse | HijackedResponse:
         """Route a health check, `/version`, or a DeCube-specific endpoint."""
         if request.path.startswith(PROBE_PATHS):
-            return health_endpoint_response(request.path, request.query, self._readiness)
+            excluded = [name for name in request.query_values("exclude") if name]
+            return health_endpoint_response(
+                request.path, self._readiness, excluded, is_verbose="verbose" in request.query
+            )
         if request.path.rstrip("/") == "/version":
             return await self._serve_version(request)
         if request.path.startswith((HISTORY_PATH, WHY_PATH)):
@@ -355,13 +363,13 @@ class Router:
         if request.path == KEYS_PATH:
             keys = json_response(self._token_key.public_jwks())
             return Response(200, keys.body, b"application/jwk-set+json")
-        if request.path == "/.well-known/openid-configuration":
+        if request.path == _OPENID_PATH:
             return json_response(self._token_key.openid_configuration(request.server_address))
-        path, accept = request.path, request.header(b"accept")
-        response = self._discovery.handle(path, accept)
-        encoding = request.header(b"accept-encoding")
-        aggregated = self._aggregator.openapi_v3_hashes()
-        response = response or openapi_v3_response(path, encoding, self._catalogue, aggregated)
+        if request.path == "/":
+            return json_response({"paths": sorted((*_INDEXED_PATHS, *self._discovery.paths()))})
+        response = self._discovery.handle(request) or openapi_v3_response(
+            request, self._catalogue, self._aggregator.openapi_v3_hashes()
+        )
         if response is None:
             raise path_not_found_error()
         return response

@@ -60,9 +60,8 @@ async def test_a_verbose_probe_lists_its_checks(api: OwnApi) -> None:
 async def test_a_check_can_be_requested_alone_or_excluded(api: OwnApi) -> None:
     paths = ("/readyz/etcd", "/readyz/poststarthook/bootstrap-controller", "/readyz/absent")
     assert [(await api.exchange(Request("GET", path))).status for path in paths] == [200, 500, 404]
-    assert (
-        b"etcd" not in (await api.exchange(Request("GET", "/livez?verbose&exclude=etcd"))).content
-    )
+    live = await api.exchange(Request("GET", "/livez?verbose&exclude=etcd&exclude=ping"))
+    assert live.content == b"livez check passed\n"
 
 
 async def test_discovery_has_the_hash_of_the_storage_version(api: OwnApi) -> None:
@@ -73,3 +72,8 @@ async def test_discovery_has_the_hash_of_the_storage_version(api: OwnApi) -> Non
     assert await hash_of("/api/v1", "pods") == "xPOwRZ+Yhw8="
     assert await hash_of("/apis/events.k8s.io/v1", "events") == await hash_of("/api/v1", "events")
     assert await hash_of("/api/v1", "bindings") is None
+
+
+async def test_the_root_lists_the_served_paths(api: OwnApi) -> None:
+    paths = (await api.send(Request("GET", "/"))).item["paths"]
+    assert {"/api", "/api/v1", "/apis/apps", "/apis/apps/v1", "/livez", "/version"} <= set(paths)

@@ -13,7 +13,13 @@ from weakref import WeakKeyDictionary
 
 import msgspec
 
-from decube.parts.orchestrator.apiserver.http.responses import Response, json_response
+from decube.parts.orchestrator.apiserver.http.responses import (
+    REVALIDATE,
+    Response,
+    conditional_response,
+    entity_tag_of,
+    json_response,
+)
 from decube.parts.orchestrator.registry.custom.definitions import version_sort_key
 from decube.parts.orchestrator.registry.storage.versions import storage_group_and_version
 from decube.parts.orchestrator.registry.strategies.apiregistration import (
@@ -26,6 +32,7 @@ if TYPE_CHECKING:
 
     from decube.parts.orchestrator.aggregation.aggregator import Aggregator
     from decube.parts.orchestrator.aggregation.extension_server import ApiResource, ExtensionServer
+    from decube.parts.orchestrator.apiserver.http.request import ApiRequest
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.registry.cache.catalogue import ApiGroupKindIndex, KindCatalogue
 
@@ -47,13 +54,14 @@ class DiscoveryHandler:
             WeakKeyDictionary()
         )
 
-    def handle(self, path: str, accept: str) -> Response | None:
+    def handle(self, request: ApiRequest) -> Response | None:
         """Return the discovery document at a path, or None if there is none."""
-        root, *segments = path.strip("/").split("/")
+        root, *segments = request.path.strip("/").split("/")
+        accept = request.header(b"accept")
         if root not in ("api", "apis") or len(segments) > _SEGMENTS_MAX:
             return None
         if not segments and _AGGREGATED in accept and "v=v2;" in f"{accept};":
-            return self._aggregated_discovery_response(is_core=root == "api")
+            return self._aggregated_discovery_response(request, is_core=root == "api")
         if root == "api":
             segments = ["", *segments]
         match segments:
@@ -76,6 +84,14 @@ class DiscoveryHandler:
             case [group]:
                 return self._api_group_response(group)
         return self._resource_list_response(*segments) if len(segments) == _SEGMENTS_MAX else None
+
+    def paths(self) -> Iterable[str]:
+        """Yield the path of each discovery document."""
+        yield "/apis"
+        for group, versions in self._versions_by_api_group().items():
+            prefix = f"/apis/{group}" if group else "/api"
+            yield prefix
+            yield from (f"{prefix}/{version}" for version in versions)
 
     def _versions_by_api_group(self) -> dict[str, list[str]]:
         """Map each API group to its versions. Groups and versions are sorted by priority."""
@@ -147,7 +163,7 @@ class DiscoveryHandler:
             }
         )
 
-    def _aggregated_discovery_response(self, *, is_core: bool) -> Response:
+    def _aggregated_discovery_response(self, request: ApiRequest, *, is_core: bool) -> Response:
         items, groups = [], self._catalogue.groups()
         extended = {server.group for server in self._aggregator.servers.values()}
         # Only extension servers change the order of the catalogue.
@@ -161,7 +177,7 @@ class DiscoveryHandler:
                 encoded = self._encode_api_group_discovery(name, list(group.by_version))
                 self._encoded_groups[group] = encoded
             items.append(encoded)
-        response = json_response(
+        body = msgspec.json.encode(
             {
                 "kind": "APIGroupDiscoveryList",
                 "apiVersion": "apidiscovery.k8s.io/v2",
@@ -169,7 +185,12 @@ class DiscoveryHandler:
                 "items": items,
             }
         )
-        return Response(200, response.body, _AGGREGATED_CONTENT_TYPE)
+        return conditional_response(
+            request.header(b"if-none-match"),
+            entity_tag_of(body),
+            REVALIDATE,
+            lambda: Response(200, body, _AGGREGATED_CONTENT_TYPE),
+        )
 
 
 def _api_group_document(name: str, versions: list[str]) -> dict[str, Any]:

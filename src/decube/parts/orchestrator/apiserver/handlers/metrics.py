@@ -55,4 +55,4 @@ class MetricsHandler:
         return page.encode()
 
     def _health_check_gauge_value(self, probe: str) -> int:
-        return int(health_endpoint_response(f"/{probe}", {}, self._readiness).status == _OK)
+        return int(health_endpoint_response(f"/{probe}", self._readiness).status == _OK)

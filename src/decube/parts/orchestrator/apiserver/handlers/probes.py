@@ -22,7 +22,7 @@ from decube.parts.orchestrator.apiserver.http.responses import (
 from decube.parts.orchestrator.health import POST_START_HOOKS
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Collection
 
     from decube.parts.orchestrator.health import ApiServerReadinessTracker
 
@@ -35,31 +35,35 @@ _NOT_BOOTSTRAPPED: Final = "the first objects are missing, or the roles of users
 
 
 def health_endpoint_response(
-    path: str, query: Mapping[str, str], readiness: ApiServerReadinessTracker
+    path: str,
+    readiness: ApiServerReadinessTracker,
+    excluded: Collection[str] = (),
+    *,
+    is_verbose: bool = False,
 ) -> Response:
     """Respond to `/livez`, `/healthz` or `/readyz`, or to one of its checks, as in `/readyz/etcd`.
 
-    `exclude` names a check, or an etcd alarm, to ignore. Raises `StatusError`.
+    `excluded` has the checks and etcd alarms to ignore. Raises `StatusError`.
     """
     endpoint, _, check = path.strip("/").partition("/")
-    server, excluded = readiness.server, query.get("exclude", "")
+    server = readiness.server
     failures = _run_health_checks(f"/{endpoint}", excluded, readiness)
     if check and check not in failures:
         raise path_not_found_error()
     failures = {check: failures[check]} if check else failures
-    failures.pop(excluded, None)
+    failures = {name: failure for name, failure in failures.items() if name not in excluded}
     is_quiet = path.startswith(_LIVE) or excluded or check
     warning = "" if server is None or is_quiet else server.degraded()
     failure = next(filter(None, failures.values()), "")
     text = failure or (f"degraded: {warning}" if warning else "ok")
-    if "verbose" in query:
+    if is_verbose:
         text = _format_health_check_results(endpoint, failures)
     response = Response(_FAILED if failure else _OK, text.encode(), _TEXT)
     return add_warning_headers(response, (warning,)) if warning and not failure else response
 
 
 def _run_health_checks(
-    endpoint: str, excluded_alarm: str, readiness: ApiServerReadinessTracker
+    endpoint: str, excluded_alarms: Collection[str], readiness: ApiServerReadinessTracker
 ) -> dict[str, str]:
     """Map each health check's name to its failure message, or to "" if it passed.
 
@@ -67,7 +71,7 @@ def _run_health_checks(
     """
     failures = {"ping": "", "etcd": ""}
     if (server := readiness.server) is not None:
-        alarm = "" if endpoint == _LIVE or server.alarm() == excluded_alarm else server.alarm()
+        alarm = "" if endpoint == _LIVE or server.alarm() in excluded_alarms else server.alarm()
         failures["etcd"] = server.stopped() or (alarm and f"ALARM {alarm}")
     if endpoint == _READY:
         failures["bootstrap"] = "" if readiness.is_ready else _NOT_BOOTSTRAPPED

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import msgspec
@@ -25,6 +26,9 @@ if TYPE_CHECKING:
 
 _JSON: Final = b"application/json"
 _PROTOBUF: Final = protobuf.MEDIA_TYPE.encode()
+_NOT_MODIFIED: Final = 304
+REVALIDATE: Final = "no-cache, private"
+"""The `Cache-Control` of a document that can change at any time."""
 _WARNINGS_CHARACTERS_MAX: Final = 4096
 _WARNING_CHARACTERS_MAX: Final = 256
 
@@ -70,6 +74,27 @@ class HijackedResponse(NamedTuple):
 def json_response(value: Any, status: int = 200) -> Response:  # noqa: ANN401 - any JSON
     """Return a response with a JSON body."""
     return Response(status, msgspec.json.encode(value))
+
+
+def entity_tag_of(content: bytes) -> str:
+    """Return an `ETag`, without its quotes, that identifies some content."""
+    return hashlib.sha256(content).hexdigest()
+
+
+def conditional_response(
+    if_none_match: str, tag: str, cache_control: str, build: Callable[[], Response]
+) -> Response:
+    """Build a document and add caching headers, or return 304 if the client already has it."""
+    etag = f'"{tag}"'
+    response = Response(_NOT_MODIFIED, b"") if etag in if_none_match else build()
+    if response.status == _NOT_MODIFIED:
+        response.headers.clear()  # A cache would store them in place of the document's own.
+    response.headers += (
+        (b"etag", etag.encode()),
+        (b"vary", b"Accept, Accept-Encoding"),
+        (b"cache-control", cache_control.encode()),
+    )
+    return response
 
 
 def written_object_response(

@@ -13,6 +13,7 @@ from weakref import WeakKeyDictionary
 
 import msgspec
 
+from decube.kit.version import product_version
 from decube.parts.orchestrator.model import schema
 
 if TYPE_CHECKING:
@@ -67,11 +68,14 @@ def crd_openapi_hashes(catalogue: KindCatalogue) -> dict[str, str]:
 
 
 def _openapi_hashes_of_api_group(group: ApiGroupKindIndex) -> dict[str, str]:
+    """Hash all that the documents of a group depend on, without building them."""
     digests: dict[str, Any] = {}
     for kind in group.custom_kinds:
         if kind.custom is not None:
             digest = digests.setdefault(f"apis/{kind.api_version}", hashlib.sha256())
-            digest.update(f"{kind.kind} {kind.custom.schema_digest}".encode())
+            names = kind.kind, kind.list_kind, kind.resource, kind.is_namespaced, *kind.subresources
+            schemas = product_version(), kind.custom.schema_digest, kind.custom.selectable_fields
+            digest.update(msgspec.json.encode((names, schemas)))
     return {path: digest.hexdigest() for path, digest in digests.items()}
 
 
@@ -82,13 +86,10 @@ def custom_resource_schemas(kind: ResourceKind) -> dict[str, Any]:
     return {name: _custom_resource_schema(kind), list_name: _custom_resource_list_schema(kind)}
 
 
-def crd_openapi_document(catalogue: KindCatalogue, path: str) -> dict[str, Any] | None:
-    """Return the OpenAPI v3 document of a path such as `apis/example.com/v1`, if CRDs define it."""
-    group = catalogue.groups().get(path.removeprefix("apis/").partition("/")[0])
-    custom_kinds = () if group is None else group.custom_kinds
-    kinds = [kind for kind in custom_kinds if path == f"apis/{kind.api_version}"]
-    if not kinds:
-        return None
+def crd_openapi_document(catalogue: KindCatalogue, path: str) -> dict[str, Any]:
+    """Return the OpenAPI v3 document of one of the paths in `crd_openapi_hashes`."""
+    group = catalogue.groups()[path.split("/")[1]]
+    kinds = [kind for kind in group.custom_kinds if path == f"apis/{kind.api_version}"]
     schemas = {**_meta_v1_schemas()}
     paths: dict[str, Any] = {}
     for kind in kinds:
@@ -108,6 +109,8 @@ def _custom_resource_schema(kind: ResourceKind) -> dict[str, Any]:
     _add_embedded_resource_properties(source)
     fields = {**(source.get("properties") or {}), **_TYPE_META, "metadata": _METADATA}
     extension = {"x-kubernetes-group-version-kind": [_group_version_kind(kind)]}
+    if selectable := kind.custom and kind.custom.selectable_fields:
+        extension["x-kubernetes-selectable-fields"] = [{"fieldPath": path} for path in selectable]
     return {**source, "type": "object", "properties": fields, **extension}
 
 

@@ -1,13 +1,22 @@
-"""Serves `/openapi/v3`. The built-in documents are generated at build time."""
+"""Serves `/openapi/v3`. The built-in documents are generated at build time.
+
+The index links to each document with a hash of its content. Clients cache such a URL for good, so a
+request with an outdated hash is redirected to the current one.
+"""
 
 from __future__ import annotations
 
 import gzip
-import hashlib
 from functools import cache
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.apiserver.http.responses import Response, json_response
+from decube.parts.orchestrator.apiserver.http.responses import (
+    REVALIDATE,
+    Response,
+    conditional_response,
+    entity_tag_of,
+    json_response,
+)
 from decube.parts.orchestrator.apiserver.openapi.custom_resources import (
     crd_openapi_document,
     crd_openapi_hashes,
@@ -17,49 +26,56 @@ from decube.parts.orchestrator.model import schema
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
+    from decube.parts.orchestrator.apiserver.http.request import ApiRequest
     from decube.parts.orchestrator.registry.cache.catalogue import KindCatalogue
 
 _V3_PATH: Final = "/openapi/v3"
 _SUFFIX: Final = ".json.gz"
+_IMMUTABLE: Final = "public, immutable, max-age=31536000"
 
 
 @cache
 def _built_in_document_hashes() -> dict[str, str]:
     """Return the hash of each built-in OpenAPI document, by its path such as `apis/apps/v1`."""
     return {
-        file.name.removesuffix(_SUFFIX).replace("_", "/"): hashlib.sha256(
-            file.read_bytes()
-        ).hexdigest()
+        file.name.removesuffix(_SUFFIX).replace("_", "/"): entity_tag_of(file.read_bytes())
         for file in schema.DIRECTORY.joinpath("openapi").iterdir()
         if file.name.endswith(_SUFFIX)
     }
 
 
 def openapi_v3_response(
-    path: str, encoding: str, catalogue: KindCatalogue, aggregated: Mapping[str, str]
+    request: ApiRequest, catalogue: KindCatalogue, aggregated: Mapping[str, str]
 ) -> Response | None:
     """Serve the `/openapi/v3` index or a group version's document; None for any other path.
 
     `aggregated` has the hashes of the documents that extension servers serve, for the index.
     """
-    if not path.startswith(_V3_PATH):
+    if not request.path.startswith(_V3_PATH):
         return None
-    name = path.removeprefix(_V3_PATH).strip("/")
+    name = request.path.removeprefix(_V3_PATH).strip("/")
+    built_in, custom = _built_in_document_hashes(), crd_openapi_hashes(catalogue)
     if not name:
-        custom = crd_openapi_hashes(catalogue)
-        paths = {
-            name: {"serverRelativeURL": f"{_V3_PATH}/{name}?hash={digest}"}
-            for name, digest in sorted(
-                {**custom, **aggregated, **_built_in_document_hashes()}.items()
-            )
-        }
+        hashes = sorted({**custom, **aggregated, **built_in}.items())
+        paths = {name: {"serverRelativeURL": _url_with_hash(name, tag)} for name, tag in hashes}
         return json_response({"paths": paths})
-    if name not in _built_in_document_hashes():
-        document = crd_openapi_document(catalogue, name)
-        return None if document is None else json_response(document)
-    file = schema.DIRECTORY.joinpath("openapi", f"{name.replace('/', '_')}{_SUFFIX}")
-    content = file.read_bytes()
-    cached = (b"cache-control", b"public, max-age=31536000")
-    if "gzip" in encoding:
-        return Response(200, content, headers=[(b"content-encoding", b"gzip"), cached])
-    return Response(200, gzip.decompress(content), headers=[cached])
+    if (tag := built_in.get(name) or custom.get(name)) is None:
+        return None
+    if (requested := request.query.get("hash")) and requested != tag:
+        location = (b"location", _url_with_hash(name, tag).encode())
+        return Response(301, b"", headers=[location, (b"cache-control", REVALIDATE.encode())])
+
+    def build() -> Response:
+        if name not in built_in:
+            return json_response(crd_openapi_document(catalogue, name))
+        file = schema.DIRECTORY.joinpath("openapi", f"{name.replace('/', '_')}{_SUFFIX}")
+        if "gzip" in request.header(b"accept-encoding"):
+            return Response(200, file.read_bytes(), headers=[(b"content-encoding", b"gzip")])
+        return Response(200, gzip.decompress(file.read_bytes()))
+
+    cache_control = _IMMUTABLE if requested else REVALIDATE
+    return conditional_response(request.header(b"if-none-match"), tag, cache_control, build)
+
+
+def _url_with_hash(name: str, tag: str) -> str:
+    return f"{_V3_PATH}/{name}?hash={tag}"

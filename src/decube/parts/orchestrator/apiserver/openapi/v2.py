@@ -10,7 +10,6 @@ encoded when it is first needed, and cached compressed.
 from __future__ import annotations
 
 import gzip
-import hashlib
 import struct
 import zlib
 from functools import cache, lru_cache
@@ -21,7 +20,12 @@ import msgspec
 import structlog
 
 from decube.kit.offload import HUGE, offload
-from decube.parts.orchestrator.apiserver.http.responses import Response
+from decube.parts.orchestrator.apiserver.http.responses import (
+    REVALIDATE,
+    Response,
+    conditional_response,
+    entity_tag_of,
+)
 from decube.parts.orchestrator.apiserver.openapi import v2_protobuf
 from decube.parts.orchestrator.apiserver.openapi.custom_resources import custom_resource_schemas
 from decube.parts.orchestrator.apiserver.openapi.v2_paths import (
@@ -96,22 +100,17 @@ async def openapi_v2_response(
     cached_tags = request.header(b"if-none-match")
     served = tuple(kinds)
 
+    def build(fragments: list[_Fragment]) -> Response:
+        body = _merge_partial_openapi_specs(wire_format, fragments)
+        if not may_compress:
+            return Response(200, body, wire_format.content_type)
+        body = gzip.compress(body, _FASTEST_COMPRESSION)
+        return Response(200, body, wire_format.content_type, [(b"content-encoding", b"gzip")])
+
     def respond() -> Response:
         fragments = _collect_partial_openapi_specs(wire_format, served, aggregated)
-        digest = hashlib.sha256(b"".join(part for fragment in fragments for part in fragment))
-        tag = f'"{digest.hexdigest()}"'
-        headers = [
-            (b"etag", tag.encode()),
-            (b"vary", b"Accept, Accept-Encoding"),
-            (b"cache-control", b"no-cache, private"),
-        ]
-        if tag in cached_tags:
-            return Response(304, b"", wire_format.content_type, headers)
-        body = _merge_partial_openapi_specs(wire_format, fragments)
-        if may_compress:
-            body = gzip.compress(body, _FASTEST_COMPRESSION)
-            headers.append((b"content-encoding", b"gzip"))
-        return Response(200, body, wire_format.content_type, headers)
+        tag = entity_tag_of(b"".join(part for fragment in fragments for part in fragment))
+        return conditional_response(cached_tags, tag, REVALIDATE, lambda: build(fragments))
 
     return await offload(HUGE, respond)
 
