@@ -22,6 +22,7 @@ if TYPE_CHECKING:
 _HOST_LABEL_MAX: Final = 63
 _HOST_MAX: Final = 255
 _DURATION_MAX: Final = 1024
+_ISBN_10_LENGTH: Final = 10
 _EMAIL_MAX: Final = 400
 """An address has at most 254 characters. The parser recurses for each parenthesis."""
 _DATE_TIME: Final = re.compile(
@@ -33,10 +34,11 @@ _DURATION: Final = re.compile(
     rf"[+-]?(?:0|(?:(?:\d++\.?\d*+|\.\d++)(?:{_UNITS}))+)"
     rf"|(?:\d++\s*+(?:{_UNITS}|(?:{_LONG_UNITS})(?:second)?s?)\s*)+"
 )
-UNSUPPORTED_FORMATS: Final = frozenset(
-    {"bsonobjectid", "creditcard", "isbn", "isbn10", "isbn13", "rgbcolor", "ssn"}
+_COLOR_CHANNEL: Final = r"\s*(?:[1-9]?\d|1\d\d|2[0-4]\d|25[0-5])\s*"
+_CARD_NUMBER: Final = re.compile(
+    r"4\d{12}(?:\d{3})?|(?:5[1-5]\d\d|6011|65\d\d|35\d\d)\d{12}|3[47]\d{13}"
+    r"|(?:30[0-5]|3[68]\d)\d{11}|(?:2131|1800)\d{11}"
 )
-"""Formats that Kubernetes validates and DeCube does not. CRDs that use them are rejected."""
 
 
 def _regex_matcher(text: str) -> FormatCheck:
@@ -75,9 +77,30 @@ def _is_base64(text: str) -> bool:
     return bool(text) and bool(decode_base64(text))
 
 
+def _is_isbn(text: str, lengths: tuple[int, ...] = (10, 13)) -> bool:
+    compact = re.sub(r"[\s-]+", "", text, flags=re.ASCII)
+    if len(compact) not in lengths or not re.fullmatch(r"[0-9]{9}(?:X|[0-9]+)", compact):
+        return False
+    digits = [10 if digit == "X" else int(digit) for digit in compact]
+    if len(digits) == _ISBN_10_LENGTH:
+        return sum(weight * digit for weight, digit in enumerate(digits, 1)) % 11 == 0
+    return (sum(digits[::2]) + 3 * sum(digits[1::2])) % 10 == 0
+
+
+def _is_credit_card(text: str) -> bool:
+    """Check the issuer's prefix, the length, and the Luhn checksum."""
+    compact = re.sub(r"[^0-9]+", "", text)
+    if not _CARD_NUMBER.fullmatch(compact):
+        return False
+    digits = [int(digit) for digit in reversed(compact)]
+    return (sum(digits[::2]) + sum(sum(divmod(2 * digit, 10)) for digit in digits[1::2])) % 10 == 0
+
+
 FORMAT_CHECKS: Final[dict[str, FormatCheck]] = {
+    "bsonobjectid": _regex_matcher(r"[0-9a-f]{24}"),
     "byte": predicate_from_parser(_is_base64),
     "cidr": lambda text: "/" in text and predicate_from_parser(ip_interface)(text),
+    "creditcard": _is_credit_card,
     "date": predicate_from_parser(date.fromisoformat),
     "datetime": _is_date_time,
     "duration": lambda text: len(text) <= _DURATION_MAX and _DURATION.fullmatch(text),
@@ -86,12 +109,17 @@ FORMAT_CHECKS: Final[dict[str, FormatCheck]] = {
     "hostname": _is_hostname,
     "ipv4": predicate_from_parser(IPv4Address),
     "ipv6": predicate_from_parser(IPv6Address),
+    "isbn": _is_isbn,
+    "isbn10": lambda text: _is_isbn(text, (10,)),
+    "isbn13": lambda text: _is_isbn(text, (13,)),
     "k8slongname": lambda text: not formats.subdomain(text),
     "k8sshortname": lambda text: not formats.dns_label_error(text),
     "mac": _regex_matcher(
         r"[0-9a-f]{2}(?:([:-])[0-9a-f]{2}(?:\1[0-9a-f]{2}){4}(?:(?:\1[0-9a-f]{2}){2})?)"
     ),
     "password": lambda _: True,
+    "rgbcolor": re.compile(rf"rgb\({','.join([_COLOR_CHANNEL] * 3)}\)", re.ASCII).fullmatch,
+    "ssn": _regex_matcher(r"\d{3}[- ]\d{2}[- ]\d{4}"),
     "uri": predicate_from_parser(_is_uri),
     "uuid": _uuid_matcher(),
     "uuid3": _uuid_matcher("3"),

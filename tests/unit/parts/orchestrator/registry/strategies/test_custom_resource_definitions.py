@@ -69,7 +69,6 @@ def validation_errors(schema: Any, **changes: Any) -> list[str]:  # noqa: ANN401
             },
             "[a].items.properties[b].default: Required value: this property is in",
         ),
-        ({"type": "string", "format": "isbn"}, "[a].format: Forbidden: this server does not"),
     ],
 )
 def test_schemas_are_structural(schema: Any, expected: str) -> None:  # noqa: ANN401 - any JSON

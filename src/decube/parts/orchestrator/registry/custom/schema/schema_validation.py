@@ -22,9 +22,7 @@ from decube.parts.orchestrator.registry.custom.schema.structural import (
     prune_and_default,
 )
 from decube.parts.orchestrator.validation.string_formats import (
-    UNSUPPORTED_FORMATS,
     compile_schema_pattern,
-    normalize_format_name,
 )
 
 if TYPE_CHECKING:
@@ -116,9 +114,6 @@ def _validate_keywords_and_cel_rules(schema: Object, path: str, errors: FieldErr
     if isinstance(schema.get("items"), list):
         errors.forbidden(f"{path}.items", "items must be a schema object and not an array")
     validate_cel_rule_definitions(schema, path, errors)
-    name = schema.get("format", "")
-    if normalize_format_name(name) in UNSUPPORTED_FORMATS:
-        errors.forbidden(f"{path}.format", f"this server does not support the format {name}")
 
 
 def _validate_schema_type(schema: Object, path: str, level: str, errors: FieldErrorList) -> None:

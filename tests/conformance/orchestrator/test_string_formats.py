@@ -1,0 +1,48 @@
+"""The formats with checksums and fixed shapes accept the same strings as in Kubernetes."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from tests.support.orchestrator.api_servers import Request
+
+from decube.parts.orchestrator.validation.string_formats import FORMAT_CHECKS
+
+if TYPE_CHECKING:
+    from tests.support.orchestrator.api_servers import RealApiServer
+
+ISBNS = ["0321751043", "0321751044", "0-8044-2957-X", "080442957x", "978-0321751041", "", "1"]
+ISBNS += ["978 0321751042", "03217510430"]
+TEXTS = {
+    "bsonobjectid": ["507f1f77bcf86cd799439011", "507F1F77BCF86CD799439011", "507f", "g" * 24],
+    "creditcard": [
+        *("4111-1111-1111-1111", "4111111111111112", "x5555555555554444", "378282246310005"),
+        *("6011111111111117", "30569309025904", "3530111333300000", "0" * 16, "4222222222222"),
+    ],
+    "isbn": ISBNS,
+    "isbn10": ISBNS,
+    "isbn13": ISBNS,
+    "rgbcolor": ["rgb(0,109, 255 )", "rgb(0,0,256)", "rgb(01,0,0)", "RGB(0,0,0)", "rgb(0,0)"],
+    "ssn": ["111-11-1111", "111 11-1111", "111111111", "111-111111"],
+}
+
+
+def test_formats_accept_the_same_strings(real: RealApiServer) -> None:
+    """CRDs with these formats were rejected. The real server validates each text as a default."""
+    cases = [(name, text) for name, texts in TEXTS.items() for text in texts]
+    properties = {
+        f"p{index}": {"type": "string", "format": name, "default": text}
+        for index, (name, text) in enumerate(cases)
+    }
+    schema = {"openAPIV3Schema": {"type": "object", "properties": properties}}
+    spec = {
+        "group": "example.com",
+        "scope": "Cluster",
+        "names": {"plural": "texts", "kind": "Text"},
+        "versions": [{"name": "v1", "served": True, "storage": True, "schema": schema}],
+    }
+    path = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions?dryRun=All"
+    definition = {"metadata": {"name": "texts.example.com"}, "spec": spec}
+    message = real.send(Request("POST", path, definition)).item["message"]
+    rejected = [case for index, case in enumerate(cases) if f"[p{index}]" in message]
+    assert [(name, text) for name, text in cases if not FORMAT_CHECKS[name](text)] == rejected
