@@ -56,8 +56,5 @@ def _cel_type_of_go_type(go_type: str) -> types.Type:
 
 
 def _cel_type_of_go_struct_field(struct: str, identifier: str) -> types.Type | None:
-    name = unescape_field_name(identifier)
-    if name in ("apiVersion", "kind"):
-        return types.STRING
-    field = json_fields_of_struct(struct).get(name)
+    field = json_fields_of_struct(struct).get(unescape_field_name(identifier))
     return None if field is None else _cel_type_of_go_type(field.type)

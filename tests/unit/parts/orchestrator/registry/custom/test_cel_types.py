@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from decube.parts.orchestrator.model.custom_types import CustomResourceVersion
-from decube.parts.orchestrator.model.kinds import ResourceKind
+from decube.parts.orchestrator.model.kinds import PODS, ResourceKind
 from decube.parts.orchestrator.registry.admission.expressions.definitions import (
     find_policy_type_check_errors,
 )
@@ -42,3 +42,12 @@ def test_an_expression_suits_the_schema(expression: str, error: str) -> None:
     found = "".join(find_policy_type_check_errors(policy, cel_type_of_kind(kind), None).values())
     assert error in found
     assert bool(error) is bool(found)
+
+
+def test_only_whole_objects_have_a_kind() -> None:
+    """Every struct of a built-in kind had `kind` and `apiVersion`, so there was no warning."""
+    rules = [{"expression": f"{path}.kind == 'a'"} for path in ("object", "object.spec")]
+    errors = find_policy_type_check_errors(
+        {"spec": {"validations": rules}}, cel_type_of_kind(PODS), None
+    )
+    assert list(errors) == ["spec.validations[1].expression"]
