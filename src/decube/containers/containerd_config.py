@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-import ctypes
 import os
 import re
 import tempfile
 from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
+
+from decube.kit.process.libc import LIBC
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -50,7 +51,6 @@ version = 3
   [plugins."io.containerd.cri.v1.runtime".cni]
 """
 _BIN_DIRS_SINCE: Final = (2, 1)
-_LIBC: Final = ctypes.CDLL(None, use_errno=True)
 _MNT_DETACH: Final = 2
 
 
@@ -111,7 +111,7 @@ def supports_overlayfs(directory: Path) -> bool:
             path.mkdir()
         lower, upper, work, merged = map(os.fsencode, paths)
         options = b"lowerdir=%s,upperdir=%s,workdir=%s" % (lower, upper, work)
-        if _LIBC.mount(b"overlay", merged, b"overlay", 0, options):
+        if LIBC.mount(b"overlay", merged, b"overlay", 0, options):
             return False
-        _LIBC.umount2(merged, _MNT_DETACH)
+        LIBC.umount2(merged, _MNT_DETACH)
         return True

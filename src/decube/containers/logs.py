@@ -16,6 +16,7 @@ import struct
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
+from decube.kit.process.libc import LIBC, check_libc_result
 from decube.kit.tasks import wait_at_most
 
 if TYPE_CHECKING:
@@ -27,7 +28,6 @@ _KEEP_SIZE_PUNCH_HOLE: Final = 1 | 2
 _PIPE_FLAGS: Final = os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC
 _PIPE_BYTES: Final = 1 << 20
 """containerd drops the output that it has not written a few seconds after the container's exit."""
-_LIBC: Final = ctypes.CDLL(None, use_errno=True)
 _IN_MODIFY: Final = 0x2
 _IN_CLOSE_WRITE: Final = 0x8
 _IN_CREATE: Final = 0x100
@@ -68,7 +68,7 @@ class LogFile:
         self._read_to += len(data)
         if self._punches_holes and self._read_to >= self._freed_to + _HOLE_BYTES_MIN:
             start, size = map(ctypes.c_longlong, (self._freed_to, self._read_to - self._freed_to))
-            _LIBC.fallocate(self._file, _KEEP_SIZE_PUNCH_HOLE, start, size)
+            LIBC.fallocate(self._file, _KEEP_SIZE_PUNCH_HOLE, start, size)
             self._freed_to = self._read_to
         return data
 
@@ -171,21 +171,23 @@ class LogWatcher:
 
     def __init__(self) -> None:
         """Create the inotify instance. Raises `OSError`."""
-        self._file = _check_errno(_LIBC.inotify_init1(os.O_NONBLOCK | os.O_CLOEXEC))
+        self._file = check_libc_result(LIBC.inotify_init1(os.O_NONBLOCK | os.O_CLOEXEC))
         self._watched: dict[int, LogWatch] = {}
         asyncio.get_running_loop().add_reader(self._file, self._read_inotify_events)
 
     def watch(self, directory: Path) -> LogWatch:
         """Watch a directory until `forget`. Raises `OSError`."""
         mask = _IN_MODIFY | _IN_CLOSE_WRITE | _IN_CREATE
-        descriptor = _check_errno(_LIBC.inotify_add_watch(self._file, os.fsencode(directory), mask))
+        descriptor = check_libc_result(
+            LIBC.inotify_add_watch(self._file, os.fsencode(directory), mask)
+        )
         watch = self._watched[descriptor] = LogWatch(descriptor)
         return watch
 
     def forget(self, watch: LogWatch) -> None:
         """Remove the inotify watch of a log directory."""
         self._watched.pop(watch.descriptor, None)
-        _LIBC.inotify_rm_watch(self._file, watch.descriptor)
+        LIBC.inotify_rm_watch(self._file, watch.descriptor)
 
     def _read_inotify_events(self) -> None:
         data = b""
@@ -202,10 +204,3 @@ class LogWatcher:
         """Remove all watches."""
         asyncio.get_running_loop().remove_reader(self._file)
         os.close(self._file)
-
-
-def _check_errno(result: int) -> int:
-    if result < 0:
-        code = ctypes.get_errno()
-        raise OSError(code, os.strerror(code))
-    return result

@@ -96,11 +96,7 @@ def create_memfd(name: str) -> int:
     """Return the descriptor of a new memfd, for secrets that libraries read only from files."""
     if hasattr(os, "memfd_create"):
         return os.memfd_create(name)
-    import ctypes  # noqa: PLC0415 - only conda-forge's Python lacks the call
+    # Only conda-forge's Python lacks the call.
+    from decube.kit.process.libc import LIBC, check_libc_result  # noqa: PLC0415 - see above
 
-    system = ctypes.CDLL(None, use_errno=True)
-    descriptor = int(system.memfd_create(name.encode(), _CLOSE_ON_EXEC))
-    if descriptor < 0:
-        code = ctypes.get_errno()
-        raise OSError(code, os.strerror(code))
-    return descriptor
+    return check_libc_result(LIBC.memfd_create(name.encode(), _CLOSE_ON_EXEC))

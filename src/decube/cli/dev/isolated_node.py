@@ -31,10 +31,10 @@ from decube.cli.dev.real_node import (
 from decube.cli.terminal.output import log_to_stderr
 from decube.containers.cgroups import remove_container_cgroups
 from decube.containers.managed_containerd import ManagedContainerd
-from decube.containers.simulated.namespaces import LIBC, check_libc_result
 from decube.containers.types import CONTAINERD_SOCKET
 from decube.kit.errors import Conflict, DecubeError, Unavailable, system_reason
 from decube.kit.process.interpreter import python_command
+from decube.kit.process.libc import LIBC, check_libc_result
 from decube.parts.orchestrator.agent.reset import AgentPaths, remove_node_network, remove_pods
 
 STOP_S_MAX: Final = 30.0

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import ctypes
 import fcntl
 import os
 import socket
@@ -11,13 +10,14 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from decube.kit.process.libc import LIBC, check_libc_result
+
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
 CLONE_FLAGS: Final[Mapping[str, int]] = {"net": 0x40000000, "ipc": 0x08000000, "uts": 0x04000000}
 _SIOCSIFFLAGS: Final = 0x8914
 _IFF_UP: Final = 1
-LIBC: Final = ctypes.CDLL(None, use_errno=True)
 
 
 class Namespaces:
@@ -87,10 +87,3 @@ def entered_network_namespace(netns_path: str) -> Iterator[None]:
             yield
         finally:
             check_libc_result(LIBC.setns(own.fileno(), CLONE_FLAGS["net"]))
-
-
-def check_libc_result(result: int) -> None:
-    """Raise `OSError` if a libc call failed."""
-    if result:
-        code = ctypes.get_errno()
-        raise OSError(code, os.strerror(code))

@@ -20,8 +20,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, ParamSpec, TypeVar
 
 from decube.containers.simulated import launcher
-from decube.containers.simulated.namespaces import LIBC, check_libc_result
 from decube.kit.files import create_memfd
+from decube.kit.process.libc import LIBC, check_libc_result
 from decube.kit.process.pidfd import open_pidfd, send_signal
 from decube.kit.tasks import wait_until_readable
 

@@ -7,7 +7,6 @@ The server's own user runs the programs that read and write its directory.
 
 from __future__ import annotations
 
-import ctypes
 import os
 import shutil
 import subprocess
@@ -19,6 +18,7 @@ from decube.installation.server_settings import load_server_settings, read_servi
 from decube.keyring.sources import SecretSources
 from decube.kit.errors import Unavailable
 from decube.kit.files import file_signature, sync_directory
+from decube.kit.process.libc import LIBC, check_libc_result
 from decube.kit.release import user_environment
 from decube.store.embedded.wal import last_revision_in_log
 
@@ -99,10 +99,8 @@ def ensure_exchanged(layout: Layout, directory: Path, restored_inode: int) -> No
     """
     store, restored = (path / EMBEDDED_DIRECTORY for path in (layout.server_data, directory))
     if store.stat().st_ino != restored_inode:
-        system = ctypes.CDLL(None, use_errno=True)
-        if system.renameat2(_AT_FDCWD, bytes(store), _AT_FDCWD, bytes(restored), _RENAME_EXCHANGE):
-            code = ctypes.get_errno()
-            raise OSError(code, os.strerror(code), str(store))
+        paths = (_AT_FDCWD, bytes(store), _AT_FDCWD, bytes(restored))
+        check_libc_result(LIBC.renameat2(*paths, _RENAME_EXCHANGE), store)
     sync_directory(layout.server_data)
     sync_directory(directory)
 

@@ -161,7 +161,7 @@ def certificate_info(certificate: x509.Certificate) -> CertificateInfo:
             names=_subject_alt_names(certificate),
             not_before=certificate.not_valid_before_utc,
             not_after=certificate.not_valid_after_utc,
-            is_ca=_is_ca(certificate),
+            is_ca=is_ca_certificate(certificate),
             usages=_key_usages(certificate),
             purposes=_extended_key_usages(certificate),
             key=_describe_key_algorithm(certificate.public_key()),
@@ -206,10 +206,11 @@ def _subject_alt_names(certificate: x509.Certificate) -> tuple[str, ...]:
     return tuple(str(value) for value in values if isinstance(value, shown))
 
 
-def _is_ca(certificate: x509.Certificate) -> bool:
+def is_ca_certificate(certificate: x509.Certificate) -> bool:
+    """Return whether a certificate has the CA bit. It has none if its extensions are malformed."""
     try:
         return certificate.extensions.get_extension_for_class(x509.BasicConstraints).value.ca
-    except x509.ExtensionNotFound:
+    except (x509.ExtensionNotFound, ValueError):
         return False
 
 

@@ -11,10 +11,11 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from decube.kit.process.libc import LIBC, check_libc_result
+
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-_LIBC: Final = ctypes.CDLL(None, use_errno=True)
 _MS_BIND, _MS_REC, _MS_PRIVATE, _MS_SHARED = 0x1000, 0x4000, 0x40000, 0x100000
 _MNT_DETACH: Final = 2
 """A lazy unmount, which succeeds even while files are open."""
@@ -52,7 +53,7 @@ def bind_mount_file_descriptor(descriptor: int, target: Path, *, is_private: boo
 
 def unmount(target: Path) -> None:
     """Unmount a path lazily. Errors, such as nothing being mounted, are ignored."""
-    _LIBC.umount2(os.fsencode(target), _MNT_DETACH | _UMOUNT_NOFOLLOW)
+    LIBC.umount2(os.fsencode(target), _MNT_DETACH | _UMOUNT_NOFOLLOW)
 
 
 def unmount_all_below(directory: Path) -> None:
@@ -136,6 +137,5 @@ def _call_mount_syscall(
     flags: int = 0,
     options: bytes | None = None,
 ) -> None:
-    if _LIBC.mount(source, os.fsencode(target), filesystem, ctypes.c_ulong(flags), options):
-        code = ctypes.get_errno()
-        raise OSError(code, os.strerror(code), str(target))
+    result = LIBC.mount(source, os.fsencode(target), filesystem, ctypes.c_ulong(flags), options)
+    check_libc_result(result, target)

@@ -21,6 +21,7 @@ from decube.kit.clock import SystemClock
 from decube.kit.errors import Unavailable, system_reason
 from decube.kit.net.addresses import Address
 from decube.kit.net.ip_families import ip_family_of, socket_family_of
+from decube.kit.process.libc import LIBC, check_libc_result
 from decube.kit.process.subprocesses import run_program
 from decube.model.cluster_networks import DEFAULT_NETWORKS, ClusterNetworks, node_prefix_length
 from decube.parts.orchestrator.agent.connectivity import probes
@@ -157,7 +158,7 @@ async def _run_in_new_network_namespace(function: Callable[[], Coroutine[Any, An
 
     def unshare_network_and_run() -> T:
         try:
-            namespaces.check_libc_result(namespaces.LIBC.unshare(namespaces.CLONE_FLAGS["net"]))
+            check_libc_result(LIBC.unshare(namespaces.CLONE_FLAGS["net"]))
         except OSError as error:
             text = f"cannot create a network namespace: {system_reason(error)}"
             raise Unavailable(text) from error

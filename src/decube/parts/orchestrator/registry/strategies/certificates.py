@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final, cast
 from cryptography import x509
 
 from decube.access.users import User, groups_of_user
+from decube.kit.crypto.certificates import is_ca_certificate
 from decube.parts.orchestrator.model.api import (
     CertificateSigningRequest,
     CertificateSigningRequestSpec,
@@ -208,16 +209,8 @@ def _trust_bundle_pem_error(pem: str) -> str:
     except ValueError:
         return "an entry does not parse as X.509"
     for index, certificate, is_repeated in enumerate_with_duplicate_flag(certificates):
-        if not _is_ca_certificate(certificate):
+        if not is_ca_certificate(certificate):
             return f"entry {index} does not have the CA bit set"
         if is_repeated:
             return f"duplicate trust anchor (indices [{certificates.index(certificate)} {index}])"
     return ""
-
-
-def _is_ca_certificate(certificate: x509.Certificate) -> bool:
-    try:
-        constraints = certificate.extensions.get_extension_for_class(x509.BasicConstraints)
-    except (x509.ExtensionNotFound, ValueError):
-        return False
-    return constraints.value.ca

@@ -13,7 +13,6 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from decube.containers.simulated.namespaces import LIBC, check_libc_result
 from decube.kit.net.ip_families import IP_FAMILIES, IPV4, IPV6
 from decube.kit.net.netlink import (
     NETLINK_NETFILTER,
@@ -22,6 +21,7 @@ from decube.kit.net.netlink import (
     decode_string,
     encode_string_attribute,
 )
+from decube.kit.process.libc import LIBC, check_libc_result
 from decube.parts.orchestrator.service_proxy.nftables_monitor import read_nftables_generation_id
 
 if TYPE_CHECKING:
