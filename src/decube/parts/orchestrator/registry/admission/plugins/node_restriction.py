@@ -296,7 +296,7 @@ async def _pod_write_denial_reason(
     new, old = cast("Pod", attributes.new), cast("Pod | None", attributes.old)
     match attributes.operation, attributes.options.subresource:
         case "CREATE", "":
-            registered = listers and await listers.get_from_cache_or_store(NODES, "", node)
+            registered = await listers.get_from_cache_or_store(NODES, "", node) if listers else None
             return _pod_create_denial_reason(node, uid_of(registered) if registered else "", new)
         case "CREATE", "eviction":
             key = attributes.namespace, attributes.name
