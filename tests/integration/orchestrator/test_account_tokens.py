@@ -62,6 +62,11 @@ def call(server: Orchestrator, token: str, path: str) -> tuple[int, dict[str, An
         connection.close()
 
 
+def key_set(server: Orchestrator, token: str) -> KeySet:
+    """Return the keys that verify tokens."""
+    return KeySet.import_key_set(call(server, token, "/openid/v1/jwks")[1])
+
+
 def review(server: Orchestrator, token: str, *audiences: str) -> dict[str, Any]:
     spec = {"token": token, "audiences": audiences}
     item = {"apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview", "spec": spec}
@@ -113,7 +118,13 @@ def test_a_secret_gets_a_token_that_ends_with_it(server: Orchestrator) -> None:
     cluster_ca = server.kubeconfig.with_name("ca.crt").read_text()
     assert base64.b64decode(data()["ca.crt"]).decode() == cluster_ca
     token = base64.b64decode(data()["token"]).decode()
-    assert call(server, token, "/api")[0] == 200
+    claims = jwt.decode(token, key_set(server, token), algorithms=["ES256"]).claims
+    assert claims["kubernetes.io/serviceaccount/service-account.name"] == "robot"
+    label = ("label", "secret", "lasting")
+    server.kubectl(*label, "kubernetes.io/legacy-token-invalid-since=2026-01-01")
+    wait_until(lambda: call(server, token, "/api")[0] == 401, "the label invalidates the token")
+    server.kubectl(*label, "kubernetes.io/legacy-token-invalid-since-")
+    wait_until(lambda: call(server, token, "/api")[0] == 200, "the token is valid again")
     server.kubectl("delete", "secret", "lasting")
     wait_until(lambda: call(server, token, "/api")[0] == 401, "the token is refused")
 
@@ -122,11 +133,10 @@ def test_others_can_check_a_token(server: Orchestrator) -> None:
     token = server.kubectl("create", "token", "robot", "--duration=10m").strip()
     _, about = call(server, token, "/.well-known/openid-configuration")
     assert about["jwks_uri"] == f"https://{server.kubernetes_address}/openid/v1/jwks"
-    _, keys = call(server, token, "/openid/v1/jwks")
-    claims = jwt.decode(token, KeySet.import_key_set(keys), algorithms=["ES256"]).claims
+    claims = jwt.decode(token, key_set(server, token), algorithms=["ES256"]).claims
     assert claims["iss"] == about["issuer"]
     assert claims["exp"] - claims["iat"] == 600
-    assert "d" not in keys["keys"][0]
+    assert "d" not in call(server, token, "/openid/v1/jwks")[1]["keys"][0]
 
 
 def test_a_token_needs_an_account_and_a_sensible_duration(server: Orchestrator) -> None:

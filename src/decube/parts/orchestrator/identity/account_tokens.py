@@ -44,8 +44,9 @@ BINDABLE_KINDS: Final[Mapping[str, ResourceKind]] = {
 }
 """The kinds that a token can be bound to, by the name of their claim."""
 _LEGACY_ISSUER: Final = "kubernetes/serviceaccount"
-_LEGACY_PREFIX: Final = f"{_LEGACY_ISSUER}/"
+_LEGACY_PREFIX: Final = "kubernetes.io/serviceaccount/"
 """The prefix of the claims in a legacy token."""
+_INVALID_SINCE_LABEL: Final = "kubernetes.io/legacy-token-invalid-since"
 _EXTRA_PREFIX: Final = "authentication.kubernetes.io/"
 _LEEWAY_S: Final = 10.0
 _DELETION_LEEWAY_S: Final = 60.0
@@ -190,22 +191,23 @@ class ServiceAccountAuthenticator:
 
     async def _user_of_legacy_token(self, claims: dict[str, Any], encoded: str) -> User:
         """Return the user of a legacy token, if its Secret still holds it."""
-        namespace, name = (
-            claims[f"{_LEGACY_PREFIX}namespace"],
-            claims[f"{_LEGACY_PREFIX}secret.name"],
-        )
+        # Earlier releases issued the claims with another prefix.
+        claims = {name.rpartition("/")[2]: value for name, value in claims.items()}
+        namespace, name = claims["namespace"], claims["secret.name"]
         secret = await self._listers.get_from_cache_or_store(SECRETS, namespace, name)
         stored = "" if secret is None else secret.get("data", {}).get("token", "")
         if secret is None or not hmac.compare_digest(base64.b64decode(stored), encoded.encode()):
             raise token_error("its Secret does not have it any more")
-        # A legacy token has no `iat` claim.
         metadata = secret["metadata"]
+        if metadata.get("labels", {}).get(_INVALID_SINCE_LABEL):
+            raise token_error(f"its Secret has the label {_INVALID_SINCE_LABEL}")
+        # A legacy token has no `iat` claim.
         issued_s = datetime.fromisoformat(metadata["creationTimestamp"]).timestamp()
         await self._reject_if_object_gone_or_revoked(
             _TokenBoundObject(SECRETS, namespace, metadata), issued_s
         )
-        uid = claims[f"{_LEGACY_PREFIX}service-account.uid"]
-        account = {"name": claims[f"{_LEGACY_PREFIX}service-account.name"], "uid": uid}
+        uid = claims["service-account.uid"]
+        account = {"name": claims["service-account.name"], "uid": uid}
         await self._reject_if_object_gone_or_revoked(
             _TokenBoundObject(SERVICE_ACCOUNTS, namespace, account), issued_s
         )

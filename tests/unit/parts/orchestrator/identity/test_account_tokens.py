@@ -79,3 +79,20 @@ async def test_a_finalizer_does_not_keep_a_token_valid(accepted: Accepted) -> No
     await api.clock.advance(2)
     with pytest.raises(Unauthenticated, match="has been deleted"):
         await accounts.authenticate_token(token)
+
+
+async def test_a_legacy_token_with_the_claims_of_a9347073_stays_valid(accepted: Accepted) -> None:
+    api, accounts, _ = accepted
+    uid = (await api.send(Request("GET", f"{ACCOUNTS}/a"))).item["metadata"]["uid"]
+    names = {"namespace": "default", "secret.name": "a", "service-account.name": "a"}
+    claims = {
+        f"kubernetes/serviceaccount/{name}": value
+        for name, value in {**names, "service-account.uid": uid}.items()
+    }
+    subject = "system:serviceaccount:default:a"
+    token = accounts.key.sign({"iss": "kubernetes/serviceaccount", "sub": subject, **claims})
+    secret = {"metadata": {"name": "a"}, "stringData": {"token": token}}
+    await api.send(Request("POST", "/api/v1/namespaces/default/secrets", secret))
+    identified = await accounts.authenticate_token(token)
+    assert identified is not None
+    assert (identified.user.name, identified.user.uid) == (subject, uid)
