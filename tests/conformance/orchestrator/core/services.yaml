@@ -30,6 +30,14 @@ then:
 ---
 apiVersion: v1
 kind: Service
+metadata: {name: topology, annotations: {service.kubernetes.io/topology-mode: Auto}}
+spec: {ports: [{port: 80}]}
+then:
+- {metadata: {annotations: {service.kubernetes.io/topology-aware-hints: auto}}}
+- {metadata: {annotations: {service.kubernetes.io/topology-aware-hints: Auto}}}
+---
+apiVersion: v1
+kind: Service
 metadata: {name: headless-without-selector}
 spec: {clusterIP: None}
 ---

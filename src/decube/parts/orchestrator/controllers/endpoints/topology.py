@@ -20,6 +20,10 @@ from decube.parts.orchestrator.controllers.runtime.watches import Watch
 from decube.parts.orchestrator.model.conditions import find_condition
 from decube.parts.orchestrator.model.kinds import NODES, SERVICES
 from decube.parts.orchestrator.model.metadata import annotations_of
+from decube.parts.orchestrator.model.networks import (
+    TOPOLOGY_HINTS_ANNOTATION,
+    TOPOLOGY_MODE_ANNOTATION,
+)
 from decube.parts.orchestrator.model.nodes import LABEL_ZONE
 from decube.parts.orchestrator.model.quantities import parse_quantity
 
@@ -27,11 +31,6 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, CacheSnapshot
     from decube.parts.orchestrator.model.api import Endpoint, Node, Service
 
-_MODE_ANNOTATIONS: Final = (
-    "service.kubernetes.io/topology-aware-hints",
-    "service.kubernetes.io/topology-mode",
-)
-"""The deprecated one comes first, because it has precedence."""
 _CONTROL_PLANE_LABELS: Final = frozenset(
     {"node-role.kubernetes.io/control-plane", "node-role.kubernetes.io/master"}
 )
@@ -53,10 +52,8 @@ _PARTIAL_NODE: Final = new_partial_object_decoder(_PartialNode)
 def has_automatic_topology(service: Service) -> bool:
     """Return whether a Service's annotations ask for zone hints, like `hintsEnabled`."""
     annotations = annotations_of(service)
-    for name in _MODE_ANNOTATIONS:
-        if name in annotations:
-            return annotations[name] in ("Auto", "auto")
-    return False
+    mode = annotations.get(TOPOLOGY_HINTS_ANNOTATION, annotations.get(TOPOLOGY_MODE_ANNOTATION))
+    return mode in ("Auto", "auto")
 
 
 def _zone_and_cpu(node: CachedObject[Node]) -> list[tuple[str, str]]:

@@ -5,6 +5,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, Literal
 
 from decube.parts.orchestrator.model.metadata import annotations_of
+from decube.parts.orchestrator.model.networks import (
+    TOPOLOGY_HINTS_ANNOTATION,
+    TOPOLOGY_MODE_ANNOTATION,
+)
 from decube.parts.orchestrator.validation.warnings.fields import non_canonical_ipv6_warnings
 
 if TYPE_CHECKING:
@@ -12,7 +16,6 @@ if TYPE_CHECKING:
 
     from decube.parts.orchestrator.model.api import Service, ServiceSpec
 
-_HINTS_ANNOTATION: Final = "service.kubernetes.io/topology-aware-hints"
 _ADDRESS_LISTS: Final[
     tuple[Literal["clusterIPs", "externalIPs", "loadBalancerSourceRanges"], ...]
 ] = ("clusterIPs", "externalIPs", "loadBalancerSourceRanges")
@@ -21,10 +24,10 @@ _ADDRESS_LISTS: Final[
 def service_warnings(service: Service) -> Iterator[str]:
     """Yield the warnings for a valid Service."""
     spec = service["spec"]
-    if _HINTS_ANNOTATION in annotations_of(service):
+    if TOPOLOGY_HINTS_ANNOTATION in annotations_of(service):
         yield (
-            f"annotation {_HINTS_ANNOTATION} is deprecated, please use "
-            "service.kubernetes.io/topology-mode instead"
+            f"annotation {TOPOLOGY_HINTS_ANNOTATION} is deprecated, please use "
+            f"{TOPOLOGY_MODE_ANNOTATION} instead"
         )
     for name in _ADDRESS_LISTS:
         for index, address in enumerate(spec.get(name, ())):

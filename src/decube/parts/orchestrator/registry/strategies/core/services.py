@@ -10,6 +10,8 @@ from decube.parts.orchestrator.model.field_errors import IMMUTABLE, FieldErrorLi
 from decube.parts.orchestrator.model.metadata import annotations_of
 from decube.parts.orchestrator.model.networks import (
     SOURCE_RANGES_ANNOTATION,
+    TOPOLOGY_HINTS_ANNOTATION,
+    TOPOLOGY_MODE_ANNOTATION,
     allocates_node_ports,
     needs_health_check_node_port,
 )
@@ -201,6 +203,7 @@ def _is_externally_accessible(spec: ServiceSpec) -> bool:
 
 def _validate_service(service: Service, errors: FieldErrorList) -> None:
     """Validate a defaulted Service, like `ValidateService`."""
+    _validate_topology_annotations(service, errors)
     spec = service["spec"]
     is_headless = spec.get("clusterIPs") == ["None"]
     if not spec.get("ports") and not is_headless and spec["type"] != "ExternalName":
@@ -222,6 +225,14 @@ def _validate_service(service: Service, errors: FieldErrorList) -> None:
     _validate_source_ranges_annotation(service, errors)
     _validate_load_balancer_fields(spec, errors)
     _validate_traffic_policies(spec, errors)
+
+
+def _validate_topology_annotations(service: Service, errors: FieldErrorList) -> None:
+    annotations = annotations_of(service)
+    mode = annotations.get(TOPOLOGY_MODE_ANNOTATION)
+    if mode is not None and annotations.get(TOPOLOGY_HINTS_ANNOTATION, mode) != mode:
+        detail = f"must match annotations[{TOPOLOGY_HINTS_ANNOTATION}] when both are specified"
+        errors.invalid(f"metadata.annotations[{TOPOLOGY_MODE_ANNOTATION}]", mode, detail)
 
 
 def _validate_external_name(spec: ServiceSpec, errors: FieldErrorList) -> None:
