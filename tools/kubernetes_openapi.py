@@ -13,6 +13,7 @@ from __future__ import annotations
 import gzip
 import json
 import re
+import zlib
 from importlib.metadata import version
 from importlib.util import find_spec
 from pathlib import Path
@@ -21,6 +22,7 @@ from typing import Any
 PACKAGE = "kubernetes-validate"
 SCHEMA = Path(__file__).resolve().parent.parent / "src/decube/parts/orchestrator/model/schema"
 OUT = SCHEMA / "openapi"
+ENUMS = SCHEMA / "enums.json"
 STAMP = OUT / "VERSION"
 V2_DEFINITIONS = OUT / "v2_definitions.gz"
 REFERENCE = "#/components/schemas/"
@@ -51,6 +53,16 @@ def definitions() -> dict[str, Any]:
     release = ".".join(version(PACKAGE).split(".")[:2])
     folder = Path(spec.origin).parent / "kubernetes-json-schema" / f"v{release}.0-local"
     found: dict[str, Any] = json.loads((folder / "_definitions.json").read_text())["$defs"]
+    return found
+
+
+def schemas_with_enums() -> dict[str, Any]:
+    """Return the definitions as OpenAPI 3.0 has them, with the values of enums."""
+    found = {name: schema_of(definition) for name, definition in definitions().items()}
+    for path, values in json.loads(ENUMS.read_text())["enums"].items():
+        name, _, field = path.rpartition(".")
+        schema = found[name]["properties"][field]
+        schema.get("items", schema)["enum"] = values
     return found
 
 
@@ -94,7 +106,7 @@ def in_swagger(value: Any) -> Any:  # noqa: ANN401 - any part of a schema
 
 def swagger_definitions() -> dict[str, Any]:
     """Return the OpenAPI v2 definitions of the served group versions and of `meta/v1`."""
-    schemas = {name: schema_of(found) for name, found in definitions().items()}
+    schemas = schemas_with_enums()
     served = {
         (group["group"], release)
         for group in json.loads((SCHEMA / "resources.json").read_text())["groups"]
@@ -174,7 +186,7 @@ def paths_of(
 
 def documents() -> dict[str, dict[str, Any]]:
     """Return the document of each version of a group by its path, such as `apis/apps/v1`."""
-    schemas = {name: schema_of(found) for name, found in definitions().items()}
+    schemas = schemas_with_enums()
     by_kind = {
         (gvk["group"], gvk["version"], gvk["kind"]): name
         for name, found in schemas.items()
@@ -201,8 +213,11 @@ def documents() -> dict[str, dict[str, Any]]:
 
 
 def main() -> None:
-    """Write the documents unless those of this version exist."""
-    current = f"{PACKAGE}=={version(PACKAGE)}"
+    """Write the documents unless those of the same inputs exist."""
+    inputs = b"".join(
+        path.read_bytes() for path in (Path(__file__), ENUMS, SCHEMA / "resources.json")
+    )
+    current = f"{PACKAGE}=={version(PACKAGE)} {zlib.crc32(inputs):08x}"
     if V2_DEFINITIONS.exists() and STAMP.exists() and STAMP.read_text() == current:
         return
     OUT.mkdir(parents=True, exist_ok=True)

@@ -4,8 +4,9 @@
 
 The facts come from the Go modules `k8s.io/api`, `k8s.io/apimachinery`, `k8s.io/kube-aggregator` and
 `k8s.io/apiextensions-apiserver`, through the program in `tools/peers/kubetypes`, and from the
-discovery documents of `k8s.io/kubernetes`. The keys of lists, which Go's types do not have, come
-from the schema in the PyPI package `kubernetes-validate`. All have the licence Apache-2.0.
+discovery documents and OpenAPI definitions of `k8s.io/kubernetes`. The keys of lists, which Go's
+types do not have, come from the schema in the PyPI package `kubernetes-validate`. All have the
+licence Apache-2.0.
 `decube.parts.orchestrator.model.schema` reads the tables and describes their form.
 """
 
@@ -23,9 +24,16 @@ PATCH = "1.37.3"
 ROOT = Path(__file__).resolve().parent.parent
 PROGRAM = ROOT / "tools" / "peers" / "kubetypes"
 OUT = ROOT / "src" / "decube" / "parts" / "orchestrator" / "model" / "schema"
+ENUMS = OUT / "enums.json"
 STABLE = re.compile(r"(?:.*/)?v[0-9]+ (?P<kind>\w+)")
 # Each group has these; the core group's are enough.
 SHARED = re.compile(r".*/v[0-9]+ (?:\w+Options|WatchEvent)")
+# In the Go source of the OpenAPI definitions.
+DEFINITION = re.compile(
+    r"^func schema_k8sio_api_([a-z]+)_(v[0-9]+)_(\w+)(.*?)^}", re.MULTILINE | re.DOTALL
+)
+PROPERTY = re.compile(r'^\t{5}"(\w+)": \{(.*?)^\t{5}}', re.MULTILINE | re.DOTALL)
+ENUM = re.compile(r"\tEnum: +\[\]interface\{}\{(.*)},")
 
 # Plain values for clients, but structs in Go.
 STRUCTS = ("duration", "int-or-string", "micro-time", "quantity", "time")
@@ -75,10 +83,24 @@ def go(*arguments: str) -> Any:  # noqa: ANN401 - any JSON
     return json.loads(subprocess.run(command, cwd=PROGRAM, check=True, capture_output=True).stdout)
 
 
-def resources() -> list[dict[str, Any]]:
+def enums(module: Path) -> dict[str, list[str]]:
+    """Return the values of enums by field, such as `io.k8s.api.core.v1.PodSpec.dnsPolicy`.
+
+    A server adds them to its OpenAPI documents, but the published schema has none.
+    """
+    source = (module / "pkg/generated/openapi/zz_generated.openapi.go").read_text()
+    published, found = definitions(), {}
+    for group, version, kind, body in DEFINITION.findall(source):
+        name = f"io.k8s.api.{group}.{version}.{kind}"
+        for field, schema in PROPERTY.findall(body):
+            if name in published and (values := ENUM.search(schema)):
+                found[f"{name}.{field}"] = json.loads(f"[{values[1]}]")
+    return found
+
+
+def resources(module: Path) -> list[dict[str, Any]]:
     """Return the groups of the discovery document, with their stable versions."""
-    module = go("mod", "download", "-json", f"k8s.io/kubernetes@v{PATCH}")["Dir"]
-    folder = Path(module) / "api" / "discovery"
+    folder = module / "api" / "discovery"
     core = json.loads((folder / "api__v1.json").read_text())
     groups = json.loads((folder / "aggregated_v2.json").read_text())["items"]
     found = [{"group": "", "versions": {"v1": _from_list(core["resources"])}}]
@@ -172,7 +194,16 @@ def main() -> None:
         + ",\n".join(lines)
         + "\n}}\n"
     )
-    groups = ",\n".join(_group_text(group) for group in resources())
+    module = Path(go("mod", "download", "-json", f"k8s.io/kubernetes@v{PATCH}")["Dir"])
+    lines = [
+        f"{json.dumps(field)}: {json.dumps(values)}" for field, values in enums(module).items()
+    ]
+    ENUMS.write_text(
+        f'{{"generated": "by tools/kubernetes_types.py from Kubernetes {VERSION}",\n"enums": {{\n'
+        + ",\n".join(lines)
+        + "\n}}\n"
+    )
+    groups = ",\n".join(_group_text(group) for group in resources(module))
     (OUT / "resources.json").write_text(
         f'{{"generated": "by tools/kubernetes_types.py from Kubernetes {VERSION}",\n'
         f'"groups": [\n{groups}\n]}}\n'

@@ -70,6 +70,7 @@ def test_each_type_of_patch_treats_lists_in_its_own_way(server: Orchestrator) ->
 
 def test_a_field_is_explained(server: Orchestrator) -> None:
     assert "Number of desired pods" in server.kubectl("explain", "deployment.spec.replicas")
+    assert "ENUM:\n    Always\n    Never\n" in server.kubectl("explain", "pod.spec.restartPolicy")
 
 
 def test_a_large_object_is_rejected(server: Orchestrator) -> None:
