@@ -259,13 +259,16 @@ def test_an_agent_is_confined_to_its_node(cluster: Cluster, agent: Agent) -> Non
     cluster.kubectl("label", "node", "one", "example.com/a=b", *own)
 
 
-def test_logs_commands_and_ports(cluster: Cluster) -> None:
+def test_logs_commands_and_ports(cluster: Cluster, agent: Agent) -> None:
     """They pass over connections that the agent opened."""
     script = "echo one; echo two; echo hello > /tmp/file; httpd -f -p 80 -h /tmp & sleep 1000"
     cluster.run_pod("web", "sh", "-c", script)
     cluster.wait_for_ready_pods("web")
     wait_until(lambda: cluster.kubectl("logs", "web") == "one\ntwo\n", "the log is complete")
     assert cluster.kubectl("logs", "web", "--tail=1") == "two\n"
+    container_id = cluster.pod("web")["status"]["containerStatuses"][0]["containerID"]
+    (link,) = agent.directory.glob(f"containers/web_default_*-{container_id.split('/')[-1]}.log")
+    assert link.read_text().endswith(" stdout F two\n")
     copied = cluster.kubectl("exec", "-i", "web", "--", "sh", "-c", "cat; exit 0", given="typed")
     assert copied == "typed"
     failed = cluster.kubectl("exec", "web", "--", "sh", "-c", "echo bad >&2; exit 7", is_ok=False)

@@ -13,6 +13,7 @@ import structlog
 from decube.kit.errors import DecubeError
 from decube.parts.orchestrator.agent.host_stats import image_gc_bytes_to_free, lacks_inodes
 from decube.parts.orchestrator.agent.runtime.cri_config import POD_UID_LABEL, NodeConfig
+from decube.parts.orchestrator.agent.runtime.logs import remove_dangling_log_links
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -54,6 +55,7 @@ class ImageAndLogGarbageCollector:
         while True:
             await self._clock.sleep(_INTERVAL_S)
             try:
+                await asyncio.to_thread(remove_dangling_log_links, self._log_root)
                 await self._rotate_logs()
                 if missing := image_gc_bytes_to_free(await self._runtime.images.directory()):
                     await self.remove_unused_images(missing)

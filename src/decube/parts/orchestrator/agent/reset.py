@@ -29,7 +29,10 @@ from decube.parts.orchestrator.agent.runtime.cri_config import (
     GRACE_PERIOD_ANNOTATION,
     POD_UID_LABEL,
 )
-from decube.parts.orchestrator.agent.runtime.logs import pod_log_directory
+from decube.parts.orchestrator.agent.runtime.logs import (
+    pod_log_directory,
+    remove_dangling_log_links,
+)
 from decube.parts.orchestrator.agent.volumes.pod_directories import (
     list_pod_directories,
     remove_pod_directory,
@@ -118,6 +121,7 @@ async def remove_pods(paths: AgentPaths) -> None:
             PodCgroup(sandbox.uid).remove()
             metadata = {"namespace": sandbox.namespace, "name": sandbox.name, "uid": sandbox.uid}
             shutil.rmtree(pod_log_directory({"metadata": metadata}, paths.logs), ignore_errors=True)
+        remove_dangling_log_links(paths.logs)
     finally:
         await runtime.close()
 

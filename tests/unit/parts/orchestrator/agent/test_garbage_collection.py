@@ -104,3 +104,21 @@ async def test_unused_images_go_when_only_inodes_are_low(tmp_path: Path) -> None
     with patch("os.statvfs", return_value=disk):
         await collector.remove_images_under_disk_pressure()
     runtime.images.remove.assert_awaited_once_with("b")
+
+
+async def test_only_links_to_removed_logs_are_removed(tmp_path: Path) -> None:
+    logs, links = tmp_path / "pods", tmp_path / "containers"
+    logs.mkdir()
+    links.mkdir()
+    (logs / "0.log").touch()
+    (links / "kept.log").symlink_to(logs / "0.log")
+    (links / "dead.log").symlink_to(logs / "1.log")
+    (links / "foreign.log").symlink_to(tmp_path / "other")
+    (links / "file.log").touch()
+    clock = ManualClock()
+    runtime = AsyncMock(**{"images.directory.side_effect": Unavailable("down")})
+    collector = ImageAndLogGarbageCollector(runtime, Mock(log_root=logs), clock)
+    one_pass = AsyncMock(side_effect=[None, EOFError])
+    with patch.object(clock, "sleep", one_pass), pytest.raises(EOFError):
+        await collector.run()
+    assert {link.stem for link in links.iterdir()} == {"kept", "foreign", "file"}

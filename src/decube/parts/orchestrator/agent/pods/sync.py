@@ -97,9 +97,10 @@ class PodSyncer:
             await self._start_sandbox(pod, action.attempt, state)
         elif isinstance(action, StopContainerAction):
             name = action.instance.name
-            if node.prober.startup_and_liveness_result(action.instance.id).failure:
-                self.unhealthy_ids[name] = action.instance.id
             message = f"Stopping container {name}: it {action.reason}"
+            if failure := node.prober.startup_and_liveness_result(action.instance.id).failure:
+                self.unhealthy_ids[name] = action.instance.id
+                message = _failed_probe_message(pod, name, failure)
             node.events.record_pod_event(pod, "Killing", message, container=name)
             grace_s = termination_grace_period_s(pod) if action.grace_s is None else action.grace_s
             pod = pod_for_pre_stop_hooks(node, pod, pod_ips)
@@ -309,6 +310,14 @@ class PodSyncer:
             await self._node.runtime.remove_container(instance.id)
             for file in logs.glob(f"{instance.attempt}.log*"):
                 file.unlink(missing_ok=True)
+
+
+def _failed_probe_message(pod: Pod, name: str, failure: str) -> str:
+    """Return the kubelet's message for the `Killing` event, which alerts match."""
+    spec = pod["spec"]
+    container = next(item for item in init_and_regular_containers(spec) if item["name"] == name)
+    is_final = container.get("restartPolicy", spec.get("restartPolicy")) == "Never"
+    return f"Container {name} {failure}{'' if is_final else ', will be restarted'}"
 
 
 def _ephemeral_container_target_id(name: str, state: PodRuntimeState) -> str:

@@ -22,6 +22,7 @@ from decube.parts.orchestrator.agent.pods.status_manager import PodStatusManager
 from decube.parts.orchestrator.agent.pods.sync import PodSyncer
 from decube.parts.orchestrator.agent.pods.sync_terminating import POD_REMOVED, TerminatingPodSyncer
 from decube.parts.orchestrator.agent.pods.termination import PodKillRequest, deletion_grace_period_s
+from decube.parts.orchestrator.agent.runtime.logs import ensure_log_links
 from decube.parts.orchestrator.agent.runtime.plan import (
     PodAction,
     never_restart_pod_lost_sandbox,
@@ -258,6 +259,7 @@ class PodWorker:
         Returns None if no requeue is needed, and `POD_REMOVED` once nothing is left of the pod.
         """
         state = await self.read_runtime_state()
+        ensure_log_links(self.pod, state.containers, self._node.config.log_root)
         if self.is_stopping:
             return await self._terminating.sync(state)
         self._terminating.reset()

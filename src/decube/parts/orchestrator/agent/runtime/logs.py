@@ -1,4 +1,8 @@
-"""Locates container logs on disk, and reads their last lines."""
+"""Locates container logs on disk, links them for log collectors, and reads their last lines.
+
+/var/log/pods/NAMESPACE_POD_UID/CONTAINER/ATTEMPT.log   written by the runtime
+/var/log/containers/POD_NAMESPACE_CONTAINER-ID.log      a link, whose name collectors parse
+"""
 
 from __future__ import annotations
 
@@ -10,16 +14,45 @@ from decube.containers.logs import parse_log_line
 from decube.parts.orchestrator.model.metadata import AnyObject, name_of, namespace_of, uid_of
 
 if TYPE_CHECKING:
+    from collections.abc import Iterable
     from pathlib import Path
+
+    from decube.containers.types import ContainerInstance
 
 _BLOCK_BYTES: Final = 1 << 16
 _MESSAGE_LINES_MAX: Final = 80
 _MESSAGE_BYTES_MAX: Final = 2048
+_LINKS_DIRECTORY: Final = "containers"
+_LINK_STEM_LENGTH_MAX: Final = 255 - len(".log")
 
 
 def pod_log_directory(pod: AnyObject, log_root: Path) -> Path:
     """Return the directory of a pod's logs, like the kubelet's `BuildPodLogsDirectory`."""
     return log_root / f"{namespace_of(pod)}_{name_of(pod)}_{uid_of(pod)}"
+
+
+def ensure_log_links(
+    pod: AnyObject, instances: Iterable[ContainerInstance], log_root: Path
+) -> None:
+    """Link the existing logs of a pod's containers, like the kubelet's `legacyLogSymlink`."""
+    links, logs = log_root.parent / _LINKS_DIRECTORY, pod_log_directory(pod, log_root).absolute()
+    for instance in instances:
+        log = logs / instance.name / f"{instance.attempt}.log"
+        stem = f"{name_of(pod)}_{namespace_of(pod)}_{instance.name}-{instance.id}"
+        link = links / f"{stem[:_LINK_STEM_LENGTH_MAX]}.log"
+        with suppress(OSError):  # The pod runs without it, and its next sync tries again.
+            if not link.exists() and log.exists():
+                links.mkdir(exist_ok=True)
+                link.unlink(missing_ok=True)  # Instances share a name that is cut before the id.
+                link.symlink_to(log)
+
+
+def remove_dangling_log_links(log_root: Path) -> None:
+    """Remove the links to logs that are gone, but no file or link of another program."""
+    for link in (log_root.parent / _LINKS_DIRECTORY).glob("*.log"):
+        with suppress(OSError):
+            if not link.exists() and link.readlink().is_relative_to(log_root.absolute()):
+                link.unlink()
 
 
 def termination_message_from_log(log: Path) -> str:

@@ -34,6 +34,7 @@ class Lab:
 
     def __init__(self, directory: Path) -> None:
         self.instances = [instance("a")]
+        self.logs = directory / "pods"
         self.container: Container = {"name": "a", "image": "a"}
         self.pod: Pod = {
             "metadata": {"namespace": "default", "name": "a", "uid": "u"},
@@ -50,7 +51,7 @@ class Lab:
             "apply_network_policies",
         ):
             setattr(node, name, AsyncMock())
-        node.config, node.addresses.addresses = NodeConfig(directory, 2**30, ()), ["127.0.0.1"]
+        node.config, node.addresses.addresses = NodeConfig(self.logs, 2**30, ()), ["127.0.0.1"]
         node.volumes.pod_directory = lambda _: directory
         node.references.list_services = lambda _: ()
         node.isolation.ensure_cgroup_and_userns.side_effect = lambda _, config, __: config
@@ -194,6 +195,9 @@ async def test_a_failed_probe_restarts_a_container_that_exits_with_zero(
     await lab.run_until(lambda: runtime.start_container.called or runtime.stop_sandbox.called)
     await lab.run_until(lambda: lab.worker.pod["status"]["phase"] == phase)
     assert runtime.start_container.called is (phase == "Running")
+    suffix = ", will be restarted" if phase == "Running" else ""
+    event = lab.node.events.record_pod_event.call_args_list[0].args[1:]
+    assert event == ("Killing", f"Container a failed liveness probe{suffix}")
 
 
 async def test_a_retried_final_status_keeps_what_controllers_wrote_meanwhile(lab: Lab) -> None:
@@ -217,3 +221,13 @@ async def test_a_preempted_pod_has_stopped_while_the_api_server_hangs(lab: Lab) 
     await lab.run_until(lab.worker.has_stopped.is_set)
     lab.node.volumes.tear_down.assert_awaited()
     assert not lab.worker.has_reported_stop.is_set()
+
+
+async def test_the_log_of_an_adopted_container_gets_a_link(lab: Lab, tmp_path: Path) -> None:
+    """Collectors that read `/var/log/containers`, such as Fluent Bit, found no logs."""
+    log = lab.logs / "default_a_u/a/0.log"
+    log.parent.mkdir(parents=True)
+    log.touch()
+    await lab.run_until(lambda: lab.node.patch_pod_status.called)
+    assert (tmp_path / "containers/a_default_a-a-0.log").readlink() == log
+    lab.node.runtime.stop_container.assert_not_called()
