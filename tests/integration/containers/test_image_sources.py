@@ -59,7 +59,7 @@ def test_archives_are_imported_and_a_broken_one_fails_alone(cluster: Cluster) ->
     (agent,) = cluster.agents
     archive = gzip.compress(Image(("NEW=1",)).archive("localhost/new:1"), compresslevel=1)
     cluster.run_pod("new", containers=[{"name": "main", "image": "localhost/new:1"}])
-    cluster.wait_for_event("new", "failed to pull image")
+    cluster.wait_for_event("new", "Failed to pull image")
     agent.images.mkdir()
     (agent.images / "broken.tgz").write_bytes(archive[:-1000])
     (agent.images / "new.tar.gz").write_bytes(archive)

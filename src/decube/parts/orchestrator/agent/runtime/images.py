@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import base64
 import binascii
+import re
 from fnmatch import fnmatchcase
 from typing import TYPE_CHECKING, Final, NamedTuple
 
@@ -29,6 +30,14 @@ if TYPE_CHECKING:
 
 _BACKOFF_INITIAL_S, _BACKOFF_MAX_S = 10.0, 300.0
 _DOUBLINGS_MAX: Final = 5
+_PATH_COMPONENT: Final = r"[a-z0-9]+(?:(?:[._]|__|-+)[a-z0-9]+)*"
+_IMAGE_REFERENCE: Final = re.compile(
+    r"(?:(?:[a-zA-Z0-9.-]+|\[[a-fA-F0-9:]+\])(?::\d+)?/)?"
+    rf"{_PATH_COMPONENT}(?:/{_PATH_COMPONENT})*"
+    r"(?::\w[\w.-]{0,127})?(?:@[\w+.-]+:[a-fA-F0-9]{32,})?",
+    re.ASCII,
+)
+"""Registry, repository, tag and digest."""
 
 
 class _PullBackoff(NamedTuple):
@@ -79,6 +88,12 @@ class ImageManager:
         if not is_present:  # The agent may have just started, and an archive may have the image.
             await self._sources.wait_for_initial_archive_import()
             is_present = await self._runtime.images.find(image) is not None
+        if not is_present and not _IMAGE_REFERENCE.fullmatch(image):
+            message = f'Failed to apply default image tag "{image}": invalid reference format'
+            self._events.record_pod_event(
+                pod, "InspectFailed", message, container=name, is_warning=True
+            )
+            raise ContainerStartError(name, "InvalidImageName", message, _BACKOFF_MAX_S)
         if policy == "Never" and not is_present:
             message = f'Container image "{image}" is not present with pull policy of Never'
             self._events.record_pod_event(
@@ -118,7 +133,7 @@ class ImageManager:
             by_image[image] = _PullBackoff(
                 failures + 1, self._clock.monotonic_s() + backoff_s, reason
             )
-            message = f'failed to pull image "{image}": {reason}'
+            message = f'Failed to pull image "{image}": {reason}'
             self._events.record_pod_event(pod, "Failed", message, container=name, is_warning=True)
             raise ContainerStartError(name, "ErrImagePull", message, backoff_s) from error
         by_image.pop(image, None)
@@ -141,6 +156,14 @@ class ImageManager:
                         namespace_of(pod), {"name": name, "optional": True}
                     )
                 cached[name] = secret.get("data") or {}
+                if not secret:
+                    message = (
+                        f"Unable to retrieve some image pull secrets ({name}); "
+                        "attempting to pull the image may not succeed."
+                    )
+                    self._events.record_pod_event(
+                        pod, "FailedToRetrieveImagePullSecret", message, is_warning=True
+                    )
             except (Unavailable, TimeoutError):
                 if name not in cached:
                     raise

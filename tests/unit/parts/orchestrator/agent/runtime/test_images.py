@@ -6,9 +6,12 @@ from base64 import b64encode
 from typing import TYPE_CHECKING
 from unittest.mock import AsyncMock, Mock
 
+import pytest
+
 from decube.kit.clock import ManualClock
 from decube.kit.errors import Unavailable
 from decube.parts.orchestrator.agent.runtime.images import ImageManager
+from decube.parts.orchestrator.agent.runtime.state import ContainerStartError
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import Container, ObjectMeta, Pod
@@ -34,3 +37,36 @@ async def test_a_restart_without_the_api_server_uses_the_last_credentials() -> N
     for users in (["me"], ["me"], []):
         await images.ensure_image_exists(pod, CONTAINER)
         assert [auth.username for auth in sources.puller.pull.call_args.args[1]] == users
+
+
+async def test_a_missing_pull_secret_is_reported() -> None:
+    references, events = AsyncMock(), Mock()
+    references.get_secret.return_value = {}
+    images = ImageManager(AsyncMock(), AsyncMock(), references, events, ManualClock())
+    pod: Pod = {"metadata": METADATA, "spec": {"imagePullSecrets": [{"name": "login"}]}}
+    await images.ensure_image_exists(pod, CONTAINER)
+    reasons = [call.args[1] for call in events.record_pod_event.call_args_list]
+    assert reasons == ["Pulling", "FailedToRetrieveImagePullSecret", "Pulled"]
+
+
+@pytest.mark.parametrize(
+    ("image", "reason"),
+    [
+        *((name, "InvalidImageName") for name in ("Web", "web:", "${IMAGE}", "https://a.test/b")),
+        *(
+            (name, "ErrImagePull")
+            for name in ("web", "A.test:5/b__c/d--e:V_1.0", f"[::1]:5/a:1@sha256:{'0' * 64}")
+        ),
+    ],
+)
+async def test_a_malformed_image_name_is_not_pulled(image: str, reason: str) -> None:
+    """It was retried as `ErrImagePull`, so programs that give up on `InvalidImageName` waited."""
+    runtime, sources = AsyncMock(), AsyncMock()
+    runtime.images.find.return_value = None
+    sources.puller.pull.side_effect = Unavailable("down")
+    images = ImageManager(runtime, sources, AsyncMock(), Mock(), ManualClock())
+    with pytest.raises(ContainerStartError) as raised:
+        await images.ensure_image_exists(
+            {"metadata": METADATA, "spec": {}}, {"name": "a", "image": image}
+        )
+    assert raised.value.waiting.reason == reason
