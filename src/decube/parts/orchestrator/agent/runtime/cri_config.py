@@ -8,6 +8,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+import msgspec
+
 from decube.containers.types import ContainerConfig, PortMapping, SandboxConfig
 from decube.model.cluster_networks import DEFAULT_NETWORKS, ClusterNetworks
 from decube.parts.orchestrator.agent.references import PodConfigError
@@ -145,6 +147,7 @@ def container_config(
             GRACE_PERIOD_ANNOTATION: str(termination_grace_period_s(pod)),
             IMAGE_ANNOTATION: container["image"],
             MESSAGE_POLICY_ANNOTATION: container.get("terminationMessagePolicy", "File"),
+            **_informational_annotations(container, attempt),
             **({RECURSIVE_READ_ONLY_ANNOTATION: "true"} if is_recursive else {}),
         },
         has_stdin=bool(container.get("stdin")),
@@ -156,6 +159,18 @@ def container_config(
         security=container_security_options(pod, container, inputs.image_user),
         target_container_id=inputs.target_container_id,
     )
+
+
+def _informational_annotations(container: Container, attempt: int) -> dict[str, str]:
+    """Return the kubelet's annotations that only other programs read, such as cAdvisor."""
+    path = container.get("terminationMessagePath", "/dev/termination-log")
+    annotations = {
+        "io.kubernetes.container.restartCount": str(attempt),
+        "io.kubernetes.container.terminationMessagePath": path,
+    }
+    if ports := container.get("ports"):
+        annotations["io.kubernetes.container.ports"] = msgspec.json.encode(ports).decode()
+    return annotations
 
 
 def _host_port_mappings(spec: PodSpec) -> tuple[PortMapping, ...]:

@@ -128,6 +128,8 @@ def pod_etc_hosts_content(pod: Pod, domain: str) -> str:
     """Return a pod's `/etc/hosts`: the host's file or the pod's own IPs, then `hostAliases`."""
     spec, header = pod["spec"], _HOSTS_HEADER
     entries = [(alias["ip"], *alias.get("hostnames", ())) for alias in spec.get("hostAliases", ())]
+    if entries:
+        entries.insert(0, ("\n# Entries added by HostAliases.",))
     if not spec.get("hostNetwork"):
         addresses = pod.get("status", {}).get("podIPs", ())
         entries[:0] = [

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+import json
 from collections import ChainMap
 from typing import TYPE_CHECKING, Final
 
@@ -168,15 +169,11 @@ def resolve_pod_field_ref(pod: Pod, path: str) -> str:
     for field, values in (("labels", labels_of(pod)), ("annotations", annotations_of(pod))):
         if path == f"metadata.{field}":
             return "\n".join(
-                f'{name}="{_escape_quotes_and_newlines(values[name])}"' for name in sorted(values)
+                f"{name}={json.dumps(values[name], ensure_ascii=False)}" for name in sorted(values)
             )
         if path.startswith(f"metadata.{field}['"):
             return values.get(path.removeprefix(f"metadata.{field}['").removesuffix("']"), "")
     return ""
-
-
-def _escape_quotes_and_newlines(value: str) -> str:
-    return value.replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n")
 
 
 def resolve_resource_field_ref(

@@ -38,7 +38,6 @@ _SUCCESS_MIN, _ERROR_MIN = 200, 400
 _REDIRECT_STATUSES: Final = (301, 302, 303, 307, 308)
 _REDIRECTS_MAX: Final = 10
 _DEFAULT_PORTS: Final = {"http": 80, "https": 443}
-_DEFAULT_HEADERS: Final = (("user-agent", "kube-probe/1.37"), ("accept", "*/*"))
 _URL_CHARACTERS: Final = "/?&=%:@+,;!$'()*~#[]"
 _GRPC_RESPONSE_BYTES_MAX: Final = 4 * 1024 * 1024
 """gRPC's default. The response takes the memory of the agent, not of its pod."""
@@ -76,7 +75,7 @@ async def run_probe_or_hook(
         async with asyncio.timeout(timeout_s):
             if is_hook and (http_get := handler.get("httpGet")):
                 # Like `runHTTPHandler`: a hook only has to be delivered.
-                return await _run_http_get_action(http_get, target, warn, accepts_errors=True)
+                return await _run_http_get_action(http_get, target, warn, is_hook=True)
             return await _run_network_probe_action(handler, target, warn)
     except TimeoutError:
         return f"no response within {timeout_s:g} s"
@@ -133,7 +132,7 @@ async def _run_http_get_action(
     target: ProbeOrHookTarget,
     warn: Callable[[str], None],
     *,
-    accepts_errors: bool = False,
+    is_hook: bool = False,
 ) -> str:
     """Run an `httpGet` action. Like the kubelet, it follows redirects only to the same host."""
     port = _resolve_container_port(action["port"], target.container)
@@ -141,12 +140,13 @@ async def _run_http_get_action(
     path = action.get("path", "").removeprefix("/")
     url = urlsplit(f"{action.get('scheme', 'HTTP').lower()}://{address}/{path}")
     headers = [(field["name"].lower(), field["value"]) for field in action.get("httpHeaders", ())]
+    user_agent = f"kube-{'lifecycle' if is_hook else 'probe'}/1.37"
     for _ in range(_REDIRECTS_MAX):
         try:
-            status, location, body = await _send_http_get(url, headers)
+            status, location, body = await _send_http_get(url, headers, user_agent)
         except (EOFError, MalformedMessage):
             return "the response is not HTTP"
-        if not accepts_errors and not _SUCCESS_MIN <= status < _ERROR_MIN:
+        if not is_hook and not _SUCCESS_MIN <= status < _ERROR_MIN:
             return f"HTTP probe failed with statuscode: {status}"
         if status not in _REDIRECT_STATUSES or not location:
             return ""
@@ -157,15 +157,19 @@ async def _run_http_get_action(
     return f"stopped after {_REDIRECTS_MAX} redirects"
 
 
-async def _send_http_get(url: SplitResult, custom_headers: Headers) -> tuple[int, str, str]:
+async def _send_http_get(
+    url: SplitResult, custom_headers: Headers, user_agent: str
+) -> tuple[int, str, str]:
     """Return the status of a URL, and a redirect's `Location` and body. TLS is not verified."""
     custom_names = {name for name, _ in custom_headers}
-    defaults = (("host", url.netloc), *_DEFAULT_HEADERS)
+    defaults = (("host", url.netloc), ("user-agent", user_agent), ("accept", "*/*"))
     headers = [
         *(header for header in defaults if header[0] not in custom_names),
         *(header for header in custom_headers if header != ("accept", "")),
         ("connection", "close"),
     ]
+    # Go's spelling: the simple servers behind some probes compare names exactly.
+    headers = [("-".join(map(str.capitalize, name.split("-"))), value) for name, value in headers]
     target = (url.path or "/") + (f"?{url.query}" if url.query else "")
     address = Address(url.hostname or "", url.port or _DEFAULT_PORTS[url.scheme])
     reader, writer = await _dial(address, is_tls=url.scheme == "https")

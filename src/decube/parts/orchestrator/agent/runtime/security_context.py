@@ -102,16 +102,18 @@ def verify_run_as_non_root(pod: Pod, container: Container, image_user: str) -> N
     context = _merged_security_context(pod, container)
     if not context.get("runAsNonRoot"):
         return
-    user, name = str(context.get("runAsUser", image_user or 0)), container["name"]
-    if user == "root" or (user.isdecimal() and not int(user)):
-        raise PodConfigError(f"container {name} has runAsNonRoot and would run as root")
-    if not user.isdecimal():
-        message = f'container {name} has runAsNonRoot, but the user "{user}" of its image'
-        raise PodConfigError(f"{message} is not a number: set runAsUser")
-    if int(user) > _USER_ID_MAX:  # A runtime may truncate it to 32 bits, and so to root.
-        raise PodConfigError(
-            f"container {name} has runAsNonRoot and image has an invalid user id ({user})"
-        )
+    user, prefix = str(context.get("runAsUser", image_user or 0)), "container has runAsNonRoot and"
+    if context.get("runAsUser") == 0:
+        problem = "container's runAsUser breaks non-root policy"
+    elif not user.isdecimal():
+        problem = f"{prefix} image has non-numeric user ({user}), cannot verify user is non-root"
+    elif not int(user):
+        problem = f"{prefix} image will run as root"
+    elif int(user) > _USER_ID_MAX:  # A runtime may truncate it to 32 bits, and so to root.
+        problem = f"{prefix} image has an invalid user id ({user})"
+    else:
+        return
+    raise PodConfigError(f"{problem} (container: {container['name']})")
 
 
 def _merged_security_context(pod: Pod, container: Container) -> SecurityContext:

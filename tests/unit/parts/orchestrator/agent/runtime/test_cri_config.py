@@ -23,7 +23,10 @@ from decube.parts.orchestrator.agent.runtime.dns import (
     pod_etc_hosts_content,
     pod_hostname,
 )
-from decube.parts.orchestrator.agent.runtime.environment import resolve_resource_field_ref
+from decube.parts.orchestrator.agent.runtime.environment import (
+    resolve_pod_field_ref,
+    resolve_resource_field_ref,
+)
 from decube.parts.orchestrator.agent.runtime.security_context import verify_run_as_non_root
 from decube.parts.orchestrator.agent.volumes.sub_paths import volume_mount_sub_path
 from decube.pb.cri import runtime_pb2 as pb
@@ -133,7 +136,7 @@ def test_names_of_a_pod() -> None:
     aliases = [{"ip": "10.0.0.1", "hostnames": ["one"]}]
     assert pod_etc_hosts_content(
         pod(hostNetwork=True, hostAliases=aliases), "cluster.local"
-    ).endswith("\n10.0.0.1\tone\n")
+    ).endswith("\n\n# Entries added by HostAliases.\n10.0.0.1\tone\n")
 
 
 def test_the_hosts_file_begins_with_the_kubelets_header() -> None:
@@ -188,7 +191,7 @@ def test_only_a_number_shows_that_a_user_is_not_root() -> None:
     main = target["spec"]["containers"][0]
     verify_run_as_non_root(target, main, "101")
     for user in ("", "0", "root", "admin", "4294967296"):
-        with pytest.raises(PodConfigError, match="runAsNonRoot"):
+        with pytest.raises(PodConfigError, match="container has runAsNonRoot and image"):
             verify_run_as_non_root(target, main, user)
 
 
@@ -199,3 +202,21 @@ def test_a_part_of_a_volume_needs_its_variables_and_stays_inside() -> None:
         volume_mount_sub_path(mount, {"POD": ""})
     with pytest.raises(PodConfigError, match="leads out"):
         volume_mount_sub_path(mount, {"POD": "../.."})
+
+
+def test_a_container_has_the_annotations_that_monitoring_agents_read() -> None:
+    target = pod({"ports": [{"containerPort": 80}]})
+    inputs = ResolvedContainerEnvAndMounts({}, ())
+    config = container_config(target, target["spec"]["containers"][0], None, inputs, 2**30)
+    assert config.annotations.items() >= {
+        ("io.kubernetes.container.restartCount", "0"),
+        ("io.kubernetes.container.ports", '[{"containerPort":80}]'),
+        ("io.kubernetes.container.terminationMessagePath", "/dev/termination-log"),
+    }
+
+
+def test_the_downward_api_escapes_control_characters() -> None:
+    """A carriage return split the line of an annotation."""
+    target = pod()
+    target["metadata"]["annotations"] = {"a": '"é"\t\\\r\n'}
+    assert resolve_pod_field_ref(target, "metadata.annotations") == r'a="\"é\"\t\\\r\n"'

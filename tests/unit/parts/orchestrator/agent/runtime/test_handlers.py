@@ -80,3 +80,25 @@ async def test_any_response_completes_a_hook() -> None:
             },
             "a-0",
         )
+
+
+@pytest.mark.parametrize("sender", ["probe", "lifecycle"])
+async def test_headers_are_spelled_as_by_the_kubelet(sender: str) -> None:
+    """Their names were in lower case, and hooks called themselves probes."""
+    heads: list[bytes] = []
+
+    async def record(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        heads.append(await reader.readuntil(b"\r\n\r\n"))
+        writer.close()
+
+    target = ProbeOrHookTarget(cast("ContainerRuntime", None), "", "127.0.0.1", {})
+    async with await asyncio.start_server(record, "127.0.0.1") as server:
+        port = server.sockets[0].getsockname()[1]
+        await run_probe_or_hook(
+            {"httpGet": {"port": port, "httpHeaders": [{"name": "x-b3ID", "value": "a"}]}},
+            target,
+            30,
+            is_hook=sender == "lifecycle",
+        )
+    assert f"\r\nUser-Agent: kube-{sender}/".encode() in heads[0]
+    assert b"\r\nX-B3id: a\r\n" in heads[0]
