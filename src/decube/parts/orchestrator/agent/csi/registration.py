@@ -10,13 +10,14 @@ import asyncio
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+import msgspec
 import structlog
 
 from decube.containers.rpc import SocketClient
 from decube.kit.errors import DecubeError, Invalid, NotFound, Unavailable
 from decube.parts.orchestrator.agent.csi.client import CsiDriverClient
 from decube.parts.orchestrator.model.kinds import CSI_NODES, NODES
-from decube.parts.orchestrator.model.metadata import labels_of
+from decube.parts.orchestrator.model.metadata import annotations_of, labels_of
 from decube.parts.orchestrator.model.nodes import node_owner_reference
 from decube.pb.csi import registration_pb2 as pb
 
@@ -34,6 +35,7 @@ _CALL_TIMEOUT_S: Final = 10.0
 """Short, so that one unresponsive driver does not block the others."""
 
 
+_NODE_IDS_ANNOTATION: Final = "csi.volume.kubernetes.io/nodeid"
 _INT32_MAX: Final = 2**31 - 1
 _log = structlog.get_logger("decube.agent")
 
@@ -174,7 +176,7 @@ class CsiNodeWriter:
     async def publish_registered_drivers(
         self, node_infos: Mapping[str, NodeGetInfoResponse]
     ) -> None:
-        """Write the registered drivers to the CSINode and label the Node. Raises `DecubeError`."""
+        """Write the registered drivers to the CSINode and the Node. Raises `DecubeError`."""
         drivers = [
             _build_csi_node_driver_entry(name, node_info)
             for name, node_info in sorted(node_infos.items())
@@ -187,8 +189,12 @@ class CsiNodeWriter:
             for node_info in node_infos.values()
             for name, value in node_info.accessible_topology.segments.items()
         }
-        if not labels.items() <= labels_of(node).items():
-            patch = {"metadata": {"labels": labels}}
+        ids = {driver["name"]: driver["nodeID"] for driver in drivers}
+        annotation = msgspec.json.encode(ids).decode() if ids else None
+        has_ids = annotations_of(node).get(_NODE_IDS_ANNOTATION) == annotation
+        if not (has_ids and labels.items() <= labels_of(node).items()):
+            annotations = {_NODE_IDS_ANNOTATION: annotation}
+            patch = {"metadata": {"labels": labels, "annotations": annotations}}
             await self._api.patch(NODES, "", self._name, patch)
         await self._write_csi_node(node, drivers)
         self._drivers = drivers

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import os
 from contextlib import AsyncExitStack
 from dataclasses import replace
 from functools import partial
@@ -377,10 +378,11 @@ class VolumeManager:
         ]
 
     def read_termination_message(self, uid: str, container: str) -> str:
-        """Return the content of a container's `terminationMessagePath`."""
+        """Return the last 4 KiB of a container's `terminationMessagePath`."""
         path = self._directories.pod_path(uid) / _MESSAGES_DIRECTORY / container
         try:
             with path.open("rb") as file:
+                file.seek(max(0, file.seek(0, os.SEEK_END) - _MESSAGE_BYTES_MAX))
                 return file.read(_MESSAGE_BYTES_MAX).decode(errors="replace")
         except FileNotFoundError:
             return ""

@@ -24,6 +24,7 @@ from decube.parts.orchestrator.agent.csi.paths import CsiDirectoryLayout
 from decube.parts.orchestrator.agent.csi.registration import CsiDriverRegistry, CsiNodeWriter
 from decube.parts.orchestrator.agent.references import PodReferencedObjectReader
 from decube.parts.orchestrator.agent.volumes.manager import VolumeManager
+from decube.pb.csi.csi_pb2 import NodeGetInfoResponse
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -327,3 +328,24 @@ async def test_each_node_expands_a_shared_volume(
         claim["status"]["capacity"] = {"storage": size}
         await node.volumes.set_up(pod_with("data"))
     assert (node.calls().count("Expand"), len(node.events)) == (calls, events)
+
+
+async def test_the_node_has_the_ids_of_its_drivers_in_an_annotation(tmp_path: Path) -> None:
+    api: Any = Node(tmp_path)
+    writer, key = CsiNodeWriter(api, "one"), "csi.volume.kubernetes.io/nodeid"
+    await writer.publish_registered_drivers({"disks": NodeGetInfoResponse(node_id="n1")})
+    api.objects["Node", "one"]["metadata"] |= api.patches[0]["metadata"]
+    await writer.publish_registered_drivers({})
+    assert [patch["metadata"]["annotations"][key] for patch in api.patches] == [
+        '{"disks":"n1"}',
+        None,
+    ]
+
+
+def test_a_long_termination_message_keeps_its_end(tmp_path: Path) -> None:
+    """It kept its beginning, and lost the error."""
+    volumes = Node(tmp_path).volumes
+    file = tmp_path / "agent/pods/u/messages/a"
+    file.parent.mkdir(parents=True)
+    file.write_text("x" * 5000 + "error")
+    assert volumes.read_termination_message("u", "a") == "x" * 4091 + "error"
