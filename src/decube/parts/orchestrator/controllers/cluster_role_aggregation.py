@@ -46,6 +46,7 @@ class ClusterRoleAggregationController(Controller[ClusterRole]):
     """Copies the rules of the selected ClusterRoles into an aggregated one."""
 
     name = "clusterrole-aggregation-controller"
+    field_manager = name
     kind = CLUSTER_ROLES
     watches = (Watch(CLUSTER_ROLES, _map_to_aggregated_cluster_roles),)
 
