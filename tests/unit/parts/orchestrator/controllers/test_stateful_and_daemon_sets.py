@@ -317,13 +317,14 @@ def test_a_revision_has_the_hash_label_of_its_owners_kind(kind: str, label: str)
     assert metadata["labels"] == {"app": "db", label: metadata["name"].removeprefix("db-")}
 
 
-def test_a_daemon_set_warns_of_a_failed_pod() -> None:
-    """It replaced the pod without a warning."""
+@pytest.mark.parametrize("phase", ["Failed", "Succeeded"])
+def test_a_daemon_set_reports_a_finished_pod(phase: str) -> None:
+    """It replaced the pod without an event."""
     item = stateful_set() | {"kind": "DaemonSet"}
-    failed = pod("a", owner=item) | {"status": {"phase": "Failed"}}
-    plan = DaemonSetController().plan(item, snapshot_of(NOW, item, node("a"), failed))
+    finished = pod("a", owner=item) | {"status": {"phase": phase}}
+    plan = DaemonSetController().plan(item, snapshot_of(NOW, item, node("a"), finished))
     assert [(event.reason, event.is_warning) for event in plan.events] == [
-        ("FailedDaemonPod", True)
+        (f"{phase}DaemonPod", phase == "Failed")
     ]
 
 

@@ -16,10 +16,10 @@ from decube.parts.orchestrator.controllers.daemon_set.placement import (
 from decube.parts.orchestrator.controllers.daemon_set.rollout import DaemonSetRolloutPlanner
 from decube.parts.orchestrator.controllers.runtime.controller import Controller
 from decube.parts.orchestrator.controllers.runtime.plan import (
+    EventToRecord,
     ReconcilePlan,
     plan_status_update,
     shortest_requeue_delay_s,
-    warning_event,
 )
 from decube.parts.orchestrator.controllers.runtime.watches import (
     Watch,
@@ -106,11 +106,13 @@ class DaemonSetController(Controller[DaemonSet]):
         has_unavailable_ready_pods = status["numberReady"] != status.get("numberAvailable", 0)
         min_ready_s = spec.get("minReadySeconds") if has_unavailable_ready_pods else None
         events = [
-            warning_event(
-                "FailedDaemonPod", f"Deleting failed pod {pod.name} on node {pod.node_name}"
+            EventToRecord(
+                f"{pod.phase}DaemonPod",
+                f"Deleting {pod.phase.lower()} pod {pod.name} on node {pod.node_name}",
+                is_warning=pod.phase == "Failed",
             )
             for pod in rollout.pods_to_delete
-            if pod.phase == "Failed"
+            if pod.is_terminal
         ]
         return ReconcilePlan(
             steps, shortest_requeue_delay_s([rollout.requeue_after_s, min_ready_s or None]), events
