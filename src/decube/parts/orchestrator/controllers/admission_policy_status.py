@@ -99,14 +99,19 @@ async def _cel_type_check_warnings(
 def _kinds_matched_by_policy(
     spec: ValidatingAdmissionPolicySpec, catalogue: KindCatalogue
 ) -> Iterator[ResourceKind]:
-    """Yield the served kinds in an admission policy's `resourceRules`, skipping wildcard rules."""
+    """Yield the served kinds in an admission policy's `resourceRules`, skipping wildcard rules.
+
+    Like `RESTMapper.KindsFor`, the empty group stands for any, and a name can be the singular.
+    """
     for rule in spec["matchConstraints"].get("resourceRules") or ():
         if "*" in (*rule["apiGroups"], *rule["apiVersions"]):
             continue
-        for group in sorted(rule["apiGroups"]):
-            for version in sorted(rule["apiVersions"]):
-                for resource in sorted(rule["resources"]):
-                    if (
-                        kind := catalogue.resolve_group_version_resource(group, version, resource)
-                    ) is not None:
-                        yield kind
+        groups, names = set(rule["apiGroups"]), {name.lower() for name in rule["resources"]}
+        kinds = (
+            kind
+            for kind in catalogue
+            if not groups.isdisjoint((kind.group, ""))
+            and kind.version in rule["apiVersions"]
+            and not names.isdisjoint((kind.resource, kind.singular))
+        )
+        yield from sorted(kinds, key=lambda kind: (kind.group, kind.version, kind.resource))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from tests.support.orchestrator.controllers import cluster
 
 from decube.parts.orchestrator.model.kinds import VALIDATING_ADMISSION_POLICIES
@@ -15,8 +16,9 @@ DEPLOYMENTS = {
 }
 
 
-async def test_a_policy_shows_which_expressions_have_wrong_types() -> None:
-    """`status.typeChecking` stayed empty."""
+@pytest.mark.parametrize("rule", [{}, {"apiGroups": [""], "resources": ["Deployment"]}])
+async def test_a_policy_shows_which_expressions_have_wrong_types(rule: dict[str, object]) -> None:
+    """`status.typeChecking` stayed empty, later only for a rule without a group or the plural."""
     rules = [
         {"expression": "object.spec.replicas < 5 && object.metadata.labels['a'] == 'b'"},
         {"expression": "object.spec.replica > 1"},
@@ -24,7 +26,7 @@ async def test_a_policy_shows_which_expressions_have_wrong_types() -> None:
         {"expression": "params.data.all(k, k != '') && request.dryRun"},
     ]
     spec = {
-        "matchConstraints": {"resourceRules": [DEPLOYMENTS]},
+        "matchConstraints": {"resourceRules": [DEPLOYMENTS | rule]},
         "paramKind": {"apiVersion": "v1", "kind": "ConfigMap"},
         "validations": rules,
     }
