@@ -71,6 +71,15 @@ def _csr_parse_error(pem: bytes) -> str:
     return ""
 
 
+def common_names_in_csr(encoded: str) -> list[str]:
+    """Return the common names in the subject of a `spec.request`; none if it is malformed."""
+    try:
+        subject = load_pem_x509_csr(base64.b64decode(encoded)).subject
+    except (ValueError, TypeError, InvalidVersion):
+        return []
+    return [str(name.value) for name in subject.get_attributes_for_oid(NameOID.COMMON_NAME)]
+
+
 def issued_certificate_error(encoded: str) -> str:
     """Return why a `status.certificate` is not a chain of PEM certificates, or ""."""
     pem = base64.b64decode(encoded)

@@ -29,7 +29,7 @@ from decube.parts.orchestrator.model.metadata import (
     uid_of,
 )
 from decube.parts.orchestrator.model.namespaces import NODE_LEASE_NAMESPACE
-from decube.parts.orchestrator.model.node_users import node_name_of_user
+from decube.parts.orchestrator.model.node_users import NODE_USER_PREFIX, node_name_of_user
 from decube.parts.orchestrator.model.nodes import LABEL_ARCH, LABEL_HOSTNAME, LABEL_OS, LABEL_ZONE
 from decube.parts.orchestrator.model.pods import (
     MIRROR_ANNOTATION,
@@ -38,6 +38,7 @@ from decube.parts.orchestrator.model.pods import (
     pvc_name_of_pod_volume,
 )
 from decube.parts.orchestrator.registry.admission.attributes import name_or_generate_name
+from decube.parts.orchestrator.validation.certificate_requests import common_names_in_csr
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import (
@@ -63,6 +64,10 @@ _CLAIM_STATUS_FIELDS: Final = (
     "resourceClaimStatuses",
     "extendedResourceClaimStatus",
     "nodeAllocatableResourceClaimStatuses",
+)
+_KUBELET_SIGNERS: Final = (
+    "kubernetes.io/kubelet-serving",
+    "kubernetes.io/kube-apiserver-client-kubelet",
 )
 _SERVER_METADATA: Final = ("resourceVersion", "managedFields")
 _KUBELET_LABELS: Final = (
@@ -94,6 +99,18 @@ async def admit_node_restriction(
     """
     if attributes.operation == "CONNECT":
         return
+    if violation := await _write_denial_reason(node, attributes, listers):
+        raise forbidden(
+            attributes.kind,
+            name_or_generate_name(attributes.new or attributes.old or {}),
+            violation,
+        )
+
+
+async def _write_denial_reason(
+    node: str, attributes: AdmissionAttributes, listers: ObjectLister | None
+) -> str:
+    """Return why a node may not make a write, or "" if it may."""
     match resource := attributes.kind.group_resource:
         case "nodes" | "csinodes.storage.k8s.io" | "leases.coordination.k8s.io" if (
             attributes.name != node
@@ -105,6 +122,8 @@ async def admit_node_restriction(
             violation = _node_write_denial_reason(
                 node, cast("Node", attributes.new), cast("Node | None", attributes.old)
             )
+        case "certificatesigningrequests.certificates.k8s.io" if attributes.operation == "CREATE":
+            violation = _csr_denial_reason(node, (attributes.new or {}).get("spec", {}))
         case "persistentvolumeclaims":
             violation = _claim_write_denial_reason(node, attributes)
         case "persistentvolumes":
@@ -116,13 +135,8 @@ async def admit_node_restriction(
         ).get("nodeName") != node:
             violation = f'node "{node}" can only modify ResourceSlices with its own nodeName'
         case _:
-            return
-    if violation:
-        raise forbidden(
-            attributes.kind,
-            name_or_generate_name(attributes.new or attributes.old or {}),
-            violation,
-        )
+            violation = ""
+    return violation
 
 
 async def validate_node_token_request(
@@ -250,6 +264,15 @@ def _node_write_denial_reason(node: str, new: Node, old: Node | None) -> str:
         if domain.endswith(_KUBERNETES_LABEL_DOMAINS) and not is_kubelet_label:
             return f'node "{node}" is not allowed to modify the label "{name}"'
     return ""
+
+
+def _csr_denial_reason(node: str, spec: Object) -> str:
+    """Return why a node may not create a CertificateSigningRequest, or "" if it may."""
+    if spec.get("signerName") not in _KUBELET_SIGNERS:
+        return ""
+    user = f"{NODE_USER_PREFIX}{node}"
+    is_own = common_names_in_csr(spec.get("request") or "") == [user]
+    return "" if is_own else f"can only create a node CSR with CN={user}"
 
 
 def _claim_write_denial_reason(node: str, attributes: AdmissionAttributes) -> str:

@@ -2,7 +2,12 @@
 
 from __future__ import annotations
 
+import base64
+
 import pytest
+from cryptography import x509
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+from cryptography.hazmat.primitives.serialization import Encoding
 from tests.support.orchestrator.api_servers import OwnApi, Request
 from tests.support.orchestrator.registries import registry_with_admission
 from tests.support.orchestrator.scenarios import MERGE
@@ -41,6 +46,14 @@ async def test_an_authorized_node_deletes_itself() -> None:
     assert is_gone
 
 
+def _csr(signer: str, subject: str) -> Request:
+    builder = x509.CertificateSigningRequestBuilder(x509.Name.from_rfc4514_string(subject))
+    pem = builder.sign(Ed25519PrivateKey.generate(), None).public_bytes(Encoding.PEM)
+    spec = {"signerName": signer, "usages": ["any"], "request": base64.b64encode(pem).decode()}
+    path = "/apis/certificates.k8s.io/v1/certificatesigningrequests"
+    return Request("POST", path, {"metadata": {"generateName": "a"}, "spec": spec})
+
+
 async def test_a_node_is_denied_what_kubernetes_denies() -> None:
     """Each of the denied writes was accepted. The statuses are those of a kube-apiserver."""
     core, containers = "/api/v1/namespaces/default", [{"name": "a", "image": "a"}]
@@ -74,6 +87,9 @@ async def test_a_node_is_denied_what_kubernetes_denies() -> None:
             Request("POST", leases, named),
             Request("POST", f"{core}/persistentvolumeclaims", named),
             Request("POST", "/apis/resource.k8s.io/v1/resourceslices", named),
+            _csr("kubernetes.io/kubelet-serving", "CN=system:node:two"),
+            _csr("kubernetes.io/kubelet-serving", "CN=system:node:two,CN=system:node:one"),
+            _csr("kubernetes.io/kube-apiserver-client-kubelet", "O=system:nodes"),
             mirror(),
             mirror(owner, owner),
             mirror(owner | {"uid": "other"}),
@@ -84,6 +100,8 @@ async def test_a_node_is_denied_what_kubernetes_denies() -> None:
         for request in (
             patch(f"{pods}/one/status", status={"message": "a"}),
             Request("POST", f"{pods}/one/eviction", {}),
+            _csr("kubernetes.io/kubelet-serving", "CN=system:node:one"),
+            _csr("example.com/a", "CN=system:node:two"),
             mirror(owner),
         ):
             assert (await api.send(request)).status in (200, 201), request
