@@ -206,6 +206,7 @@ async def plane_with_extension_server(
     server = FakeExtensionServer(directory)
     async with new_control_plane(server) as plane:
         await plane.create({"kind": "Namespace", "metadata": {"name": "kube-system"}})
+        await plane.create({"kind": "Node", "metadata": {"name": "one"}})
         await run_pod(plane, "api", {"app": "api"})
         spec = {"selector": {"app": "api"}, "ports": [{"port": 443}]}
         metadata = {"namespace": "default", "name": "api"}

@@ -84,7 +84,7 @@ NODE = {
 
 
 def plan(item: Json, *others: Json) -> ReconcilePlan:
-    return EndpointSliceController().plan(item, snapshot_of(NOW, item, *others))
+    return EndpointSliceController().plan(item, snapshot_of(NOW, item, NODE, *others))
 
 
 def created(found: ReconcilePlan, kind: object) -> list[Json]:
@@ -110,7 +110,7 @@ def carried_out(found: ReconcilePlan, *before: Json) -> list[Json]:
 
 def test_an_endpoint_says_whether_its_pod_is_ready_serves_and_ends() -> None:
     pods = [pod(1), pod(2, ready=False), pod(3, terminating=True)]
-    (found,) = created(plan(service(), NODE, *pods), ENDPOINT_SLICES)
+    (found,) = created(plan(service(), *pods), ENDPOINT_SLICES)
     assert [tuple(endpoint["conditions"].values()) for endpoint in found["endpoints"]] == [
         (True, True, False),
         (False, False, False),
@@ -123,6 +123,16 @@ def test_an_endpoint_says_whether_its_pod_is_ready_serves_and_ends() -> None:
         "kubernetes.io/service-name": "web",
         "endpointslice.kubernetes.io/managed-by": "endpointslice-controller.k8s.io",
     }
+
+
+@pytest.mark.parametrize(("publishes_not_ready", "nodes"), [(False, ["n"]), (True, ["n", "gone"])])
+def test_slices_omit_the_pods_of_a_missing_node(*, publishes_not_ready: bool, nodes: Json) -> None:
+    """They got traffic until they were collected."""
+    item = service(publishNotReadyAddresses=publishes_not_ready)
+    found = plan(item, pod(1), pod(2, nodeName="gone"))
+    (written,) = created(found, ENDPOINT_SLICES)
+    assert [endpoint["nodeName"] for endpoint in written["endpoints"]] == nodes
+    assert len(created(found, ENDPOINTS)[0]["subsets"][0]["addresses"]) == 2
 
 
 def test_older_endpoints_have_no_pods_that_end() -> None:
@@ -281,7 +291,7 @@ def test_each_ip_family_has_its_own_slices() -> None:
 def test_ready_endpoints_get_the_hints_of_the_traffic_distribution(
     distribution: str, hints: Json
 ) -> None:
-    found = plan(service(trafficDistribution=distribution), NODE, pod(1), pod(2, ready=False))
+    found = plan(service(trafficDistribution=distribution), pod(1), pod(2, ready=False))
     (item,) = created(found, ENDPOINT_SLICES)
     assert [endpoint.get("hints") for endpoint in item["endpoints"]] == [hints, None]
 
@@ -302,7 +312,7 @@ def test_a_plan_reuses_the_endpoints_of_pods_until_their_service_changes() -> No
     written["endpoints"][0]["addresses"].clear()  # as admission may
     assert plan_again(service()) == (expected, 0)
 
-    del indexers[NODES]
+    indexers[NODES] = indexers_of(NODE | {"metadata": {"name": "n"}})[NODES]
     written, decoded = plan_again(service())
     assert (written["endpoints"][0].get("zone"), decoded) == (None, 0)
 

@@ -45,6 +45,7 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
 )
 from decube.parts.orchestrator.controllers.runtime.watches import (
     Watch,
+    is_create_or_delete_event,
     map_endpoint_slice_to_service,
     map_object_to_own_key,
 )
@@ -67,9 +68,11 @@ from decube.parts.orchestrator.model.nodes import LABEL_ZONE
 from decube.parts.orchestrator.model.schema.json_values import deep_copy
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Iterator, Mapping
 
-    from decube.parts.orchestrator.controllers.runtime.snapshot import CacheSnapshot
+    from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, CacheSnapshot
+    from decube.parts.orchestrator.model.api import Node
+    from decube.parts.orchestrator.model.metadata import ObjectKey
 
 ENDPOINTS_MANAGED_BY: Final = {"endpoints.kubernetes.io/managed-by": "endpoint-controller"}
 """The label of the Endpoints objects that this controller creates."""
@@ -77,6 +80,12 @@ LAST_CHANGE_TRIGGER_TIME: Final = "endpoints.kubernetes.io/last-change-trigger-t
 _OVER_CAPACITY: Final = "endpoints.kubernetes.io/over-capacity"
 _ADDRESSES_MAX: Final = 1000
 """The capacity of an Endpoints object. EndpointSlices always have all addresses."""
+_SERVICES_BY_SELECTOR: Final = SelectorOwnerIndex(SERVICES, map_selector_of)
+
+
+def _map_node_to_services(node: CachedObject[Node], snapshot: CacheSnapshot) -> Iterator[ObjectKey]:
+    for pod in snapshot.list_by_index(PODS, "node", node.name):
+        yield from _SERVICES_BY_SELECTOR.keys_selecting(pod, snapshot)
 
 
 class EndpointSliceController(Controller[Service]):
@@ -86,7 +95,8 @@ class EndpointSliceController(Controller[Service]):
     event_source = "endpoint-slice-controller"
     kind = SERVICES
     watches = (
-        Watch(PODS, SelectorOwnerIndex(SERVICES, map_selector_of).keys_selecting),
+        Watch(PODS, _SERVICES_BY_SELECTOR.keys_selecting),
+        Watch(NODES, _map_node_to_services, is_create_or_delete_event),
         Watch(ENDPOINT_SLICES, map_endpoint_slice_to_service),
         Watch(ENDPOINTS, map_object_to_own_key),
         TOPOLOGY_WATCH,
@@ -118,6 +128,9 @@ def _plan_endpoint_slices(
     zones = {
         name: snapshot.object_labels(NODES, "", name).get(LABEL_ZONE, "") for name in node_names
     }
+    missing = {name for name in node_names if _is_node_missing(name, snapshot)}
+    if missing and not service["spec"].get("publishNotReadyAddresses"):
+        pods = [pod for pod in pods if pod.node_name not in missing]
     steps: list[Step] = [*map(plan_delete, stale)]
     events = []
     is_automatic = has_automatic_topology(service)
@@ -143,6 +156,13 @@ def _plan_endpoint_slices(
     failed = warning_event("FailedToUpdateEndpointSlices", message)
     steps = [with_success_and_failure_events(step, on_failure=failed) for step in steps]
     return ReconcilePlan(steps, events=events)
+
+
+def _is_node_missing(name: str, snapshot: CacheSnapshot) -> bool:
+    """Return whether a pod names a Node that does not exist, so that nothing updates its status."""
+    if not name or snapshot.object_resource_version(NODES, "", name):
+        return False
+    return not snapshot.is_object_unreadable(NODES, "", name)
 
 
 def _plan_endpoints_write(

@@ -12,6 +12,7 @@ from decube.parts.orchestrator.controllers.cluster_role_aggregation import (
     ClusterRoleAggregationController,
 )
 from decube.parts.orchestrator.controllers.disruption import DisruptionController
+from decube.parts.orchestrator.controllers.endpoints.controller import EndpointSliceController
 from decube.parts.orchestrator.controllers.job.controller import JobPodFinalizerController
 from decube.parts.orchestrator.controllers.replica_set import ReplicaSetController
 from decube.parts.orchestrator.controllers.runtime.watches import spec_labels_or_owners_changed
@@ -33,6 +34,7 @@ from decube.parts.orchestrator.model.kinds import (
     POD_DISRUPTION_BUDGETS,
     PODS,
     REPLICA_SETS,
+    SERVICES,
     STATEFUL_SETS,
     STORAGE_CLASSES,
     VOLUME_ATTACHMENTS,
@@ -150,6 +152,18 @@ def test_nodes_drivers_and_pods_enqueue_their_csi_volumes() -> None:
         (pod, {"data"}),
     ):
         assert enqueued(AttachDetachController(), changed, volume, claim, attachment) == expected
+
+
+def test_a_node_enqueues_the_services_of_its_pods() -> None:
+    objects = [
+        obj
+        for name in "ab"
+        for obj in (
+            build(SERVICES, name, spec={"selector": {"app": name}}),
+            build(PODS, name, {"labels": {"app": name}}, spec={"nodeName": name}),
+        )
+    ]
+    assert enqueued(EndpointSliceController(), build(NODES, "a"), *objects) == {"a"}
 
 
 def test_any_cluster_role_enqueues_the_aggregated_ones() -> None:
