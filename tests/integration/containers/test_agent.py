@@ -181,6 +181,27 @@ def test_the_end_of_the_log_can_be_the_message(cluster: Cluster) -> None:
     assert state["message"] == "one\nno disk"
 
 
+def test_each_instance_keeps_its_termination_message(cluster: Cluster, agent: Agent) -> None:
+    """They shared a file, so the next agent reported the running one's message in `lastState`."""
+    script = "cd /data; [ -e again ] || { touch again; printf first > /dev/termination-log; exit; }"
+    script += "; printf second > /dev/termination-log; echo written; sleep 1000"
+    mounts = [{"name": "data", "mountPath": "/data"}]
+    main = {"name": "main", "image": IMAGE, "command": ["sh", "-c", script], "volumeMounts": mounts}
+    cluster.run_pod("web", containers=[main], volumes=[{"name": "data", "emptyDir": {}}])
+
+    def last_state(status: dict[str, Any]) -> dict[str, Any]:
+        return dict(status.get("containerStatuses", [{}])[0].get("lastState", {}))
+
+    cluster.wait_for_status("web", lambda status: last_state(status) and is_ready(status), "again")
+    wait_until(lambda: cluster.logs("web"), "the second instance has written")
+    agent.stop()
+    unreported = '[{"op": "remove", "path": "/status/containerStatuses"}]'
+    cluster.kubectl("patch", "pod", "web", "--subresource=status", "--type=json", "-p", unreported)
+    agent.start()
+    status = cluster.wait_for_status("web", last_state, "the exit is reported")
+    assert last_state(status)["terminated"]["message"] == "first"
+
+
 def test_containers_continue_while_no_agent_runs(
     cluster: Cluster, agent: Agent, containerd: Containerd
 ) -> None:

@@ -166,7 +166,8 @@ class PodWorkerDependencies:
 
     def _read_termination_message(self, uid: str, instance: ContainerInstance) -> str:
         """Return the termination message of an exited container, by `terminationMessagePolicy`."""
-        message = self.volumes.read_termination_message(uid, instance.name) or instance.message
+        written = self.volumes.read_termination_message(uid, instance.name, instance.attempt)
+        message = written or instance.message
         falls_back = instance.annotations.get(MESSAGE_POLICY_ANNOTATION) == "FallbackToLogsOnError"
         if message or not instance.exit_code or not falls_back:
             return message

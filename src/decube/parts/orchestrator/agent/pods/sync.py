@@ -40,6 +40,7 @@ from decube.parts.orchestrator.agent.runtime.state import (
     ContainerStartError,
     PodRuntimeState,
     WaitingReason,
+    next_container_attempt,
 )
 from decube.parts.orchestrator.agent.volumes.manager import ContainerMountContext
 from decube.parts.orchestrator.agent.volumes.sources import mounts_need_runtime_features
@@ -264,7 +265,8 @@ class PodSyncer:
         features = RuntimeFeatures()
         if mounts_need_runtime_features(pod, container):
             features = await node.runtime.features(self._runtime_handler or "")
-        context = ContainerMountContext(environment, features, running)
+        attempt = next_container_attempt(action.previous)
+        context = ContainerMountContext(environment, features, running, attempt)
         mounts = await node.volumes.prepare_container_mounts(pod, container, context)
         target_id = _ephemeral_container_target_id(action.target_container_name, state)
         return ResolvedContainerEnvAndMounts(environment, mounts, target_id, image_user)

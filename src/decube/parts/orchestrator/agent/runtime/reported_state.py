@@ -46,7 +46,7 @@ def restore_containers_from_api_status(
         for reported in _exited_containers_from_status(container):
             key = (reported.name, reported.attempt)
             if (known := instances.setdefault(key, reported)).id == reported.id:
-                # The file with the termination message goes with the next start, or the volumes.
+                # The file with the termination message goes with the volumes.
                 instances[key] = replace(known, message=reported.message)
         running = container.get("state", {}).get("running")
         if running is not None and "containerID" in container:

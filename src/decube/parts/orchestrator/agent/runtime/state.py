@@ -87,6 +87,11 @@ class ContainerStartError(Exception):
         self.retry_after_s = retry_after_s
 
 
+def next_container_attempt(previous: ContainerInstance | None) -> int:
+    """Return the restart count of the container instance that follows `previous`."""
+    return 0 if previous is None else previous.attempt + 1
+
+
 def count_consecutive_container_exits(instance: ContainerInstance) -> int:
     """Return how many times in a row a container has exited, including this instance."""
     # An instance that failed to start has no `started_ns`.

@@ -73,6 +73,8 @@ class ContainerMountContext(NamedTuple):
     features: RuntimeFeatures
     running_containers: Collection[str]
     """The names of those in the same pod."""
+    attempt: int
+    """The restart count of the new container instance."""
 
 
 class MountedClaim(NamedTuple):
@@ -304,7 +306,7 @@ class VolumeManager:
         paths = {mount.path for mount in mounts}
         mounts += [
             default
-            for default in self._make_hosts_and_termination_mounts(pod, container)
+            for default in self._make_hosts_and_termination_mounts(pod, container, context.attempt)
             if default.path not in paths
         ]
         for mount, outer in zip(container.get("volumeMounts", ()), mounts, strict=False):
@@ -356,10 +358,14 @@ class VolumeManager:
             await self._directories.run_file_operation_in_thread(uid_of(pod), bind)
         return replace(mount, source=str(target))
 
-    def _make_hosts_and_termination_mounts(self, pod: Pod, container: Container) -> list[Mount]:
+    def _make_hosts_and_termination_mounts(
+        self, pod: Pod, container: Container, attempt: int
+    ) -> list[Mount]:
         """Return the mounts of the termination message file and of `/etc/hosts`."""
         pod_directory = self._directories.pod_path(uid_of(pod))
-        message = pod_directory / _MESSAGES_DIRECTORY / container["name"]
+        message_path = partial(self._termination_message_path, uid_of(pod), container["name"])
+        message_path(attempt - 2).unlink(missing_ok=True)  # `lastState` needs only the previous.
+        message = message_path(attempt)
         message.parent.mkdir(parents=True, exist_ok=True)
         message.write_bytes(b"")
         message.chmod(0o666)
@@ -377,9 +383,14 @@ class VolumeManager:
             for target, source in ((path, message), ("/etc/hosts", hosts))
         ]
 
-    def read_termination_message(self, uid: str, container: str) -> str:
-        """Return the last 4 KiB of a container's `terminationMessagePath`."""
-        path = self._directories.pod_path(uid) / _MESSAGES_DIRECTORY / container
+    def _termination_message_path(self, uid: str, container: str, attempt: int) -> Path:
+        return self._directories.pod_path(uid) / _MESSAGES_DIRECTORY / f"{container}.{attempt}"
+
+    def read_termination_message(self, uid: str, container: str, attempt: int) -> str:
+        """Return the last 4 KiB of a container instance's `terminationMessagePath`."""
+        path = self._termination_message_path(uid, container, attempt)
+        if not path.exists():  # The instances of earlier releases share one file.
+            path = path.with_name(container)
         try:
             with path.open("rb") as file:
                 file.seek(max(0, file.seek(0, os.SEEK_END) - _MESSAGE_BYTES_MAX))

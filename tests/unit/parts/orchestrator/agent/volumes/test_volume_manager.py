@@ -16,6 +16,7 @@ import pytest
 from tests.support.nodes import csi_driver
 from tests.support.waiting import WAIT_S_MAX
 
+from decube.containers.features import RuntimeFeatures
 from decube.kit.clock import ManualClock
 from decube.kit.errors import DecubeError, NotFound
 from decube.kit.tasks import cancel_and_wait
@@ -23,7 +24,10 @@ from decube.parts.orchestrator.agent.csi.mounter import CsiMounter
 from decube.parts.orchestrator.agent.csi.paths import CsiDirectoryLayout
 from decube.parts.orchestrator.agent.csi.registration import CsiDriverRegistry, CsiNodeWriter
 from decube.parts.orchestrator.agent.references import PodReferencedObjectReader
-from decube.parts.orchestrator.agent.volumes.manager import VolumeManager
+from decube.parts.orchestrator.agent.volumes.manager import (
+    ContainerMountContext,
+    VolumeManager,
+)
 from decube.pb.csi.csi_pb2 import NodeGetInfoResponse
 
 if TYPE_CHECKING:
@@ -345,7 +349,19 @@ async def test_the_node_has_the_ids_of_its_drivers_in_an_annotation(tmp_path: Pa
 def test_a_long_termination_message_keeps_its_end(tmp_path: Path) -> None:
     """It kept its beginning, and lost the error."""
     volumes = Node(tmp_path).volumes
-    file = tmp_path / "agent/pods/u/messages/a"
+    file = tmp_path / "agent/pods/u/messages/a.0"
     file.parent.mkdir(parents=True)
     file.write_text("x" * 5000 + "error")
-    assert volumes.read_termination_message("u", "a") == "x" * 4091 + "error"
+    assert volumes.read_termination_message("u", "a", 0) == "x" * 4091 + "error"
+
+
+async def test_termination_messages_continue_after_an_earlier_release(tmp_path: Path) -> None:
+    volumes, directory = Node(tmp_path).volumes, tmp_path / "agent/pods/u/messages"
+    directory.mkdir(parents=True)
+    (directory / "a").write_text("adopted")
+    pod: Any = {"metadata": {"name": "web", "namespace": "shop", "uid": "u"}, "spec": {}}
+    for attempt in (1, 2, 3):
+        context = ContainerMountContext({}, RuntimeFeatures(), (), attempt)
+        await volumes.prepare_container_mounts(pod, {"name": "a"}, context)
+    assert [volumes.read_termination_message("u", "a", n) for n in (0, 3)] == ["adopted", ""]
+    assert {file.name for file in directory.iterdir()} == {"a", "a.2", "a.3"}
