@@ -33,6 +33,7 @@ from decube.parts.orchestrator.agent.volumes.sources import (
     ensure_host_path,
     is_recursive_read_only,
     is_volume_read_only,
+    mount_options_of,
     verify_claim_owner,
     verify_node_affinity,
     verify_volume_mode,
@@ -495,9 +496,8 @@ class VolumeManager:
 
 
 def _nfs_export_of_claim(volume: Volume, persistent: PersistentVolume) -> NfsExport:
-    spec = persistent["spec"]
-    is_read_only = is_volume_read_only(volume)
-    return nfs_export(spec["nfs"], spec.get("mountOptions", ()), is_read_only=is_read_only)
+    source, is_read_only = persistent["spec"]["nfs"], is_volume_read_only(volume)
+    return nfs_export(source, mount_options_of(persistent), is_read_only=is_read_only)
 
 
 def _volume_names_mounted_by_containers(pod: Pod, container_names: Collection[str]) -> set[str]:

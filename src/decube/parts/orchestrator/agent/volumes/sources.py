@@ -14,6 +14,7 @@ from decube.parts.orchestrator.agent.references import PodConfigError
 from decube.parts.orchestrator.agent.volumes.projected import is_atomic_writer_volume
 from decube.parts.orchestrator.model.local_volumes import is_local_path_volume
 from decube.parts.orchestrator.model.metadata import (
+    annotations_of,
     controller_of,
     labels_of,
     name_of,
@@ -209,3 +210,14 @@ def ensure_host_path(source: HostPathVolumeSource) -> None:
             path.touch(mode=0o644)
     if not path.exists() or not _HOST_PATH_CHECKS[path_type](path.stat().st_mode):
         raise PodConfigError(f"hostPath type check failed: {path} is not a {path_type}")
+
+
+def mount_options_of(volume: PersistentVolume) -> tuple[str, ...]:
+    """Return the options of an `nfs` or `local` volume, like `MountOptionFromSpec`.
+
+    The deprecated annotation takes precedence. As with the kubelet, CSI volumes ignore it.
+    """
+    annotated = annotations_of(volume).get("volume.beta.kubernetes.io/mount-options")
+    if annotated is None:
+        return tuple(volume["spec"].get("mountOptions", ()))
+    return tuple(filter(None, annotated.split(",")))

@@ -10,7 +10,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 from tests.support.nodes import csi_driver
@@ -24,9 +24,11 @@ from decube.parts.orchestrator.agent.csi.mounter import CsiMounter
 from decube.parts.orchestrator.agent.csi.paths import CsiDirectoryLayout
 from decube.parts.orchestrator.agent.csi.registration import CsiDriverRegistry, CsiNodeWriter
 from decube.parts.orchestrator.agent.references import PodReferencedObjectReader
+from decube.parts.orchestrator.agent.volumes.devices import block_device_of_local_volume
 from decube.parts.orchestrator.agent.volumes.manager import (
     ContainerMountContext,
     VolumeManager,
+    _nfs_export_of_claim,
 )
 from decube.pb.csi.csi_pb2 import NodeGetInfoResponse
 
@@ -365,3 +367,21 @@ async def test_termination_messages_continue_after_an_earlier_release(tmp_path: 
         await volumes.prepare_container_mounts(pod, {"name": "a"}, context)
     assert [volumes.read_termination_message("u", "a", n) for n in (0, 3)] == ["adopted", ""]
     assert {file.name for file in directory.iterdir()} == {"a", "a.2", "a.3"}
+
+
+@pytest.mark.parametrize(
+    ("annotation", "options"), [(None, ("hard",)), ("soft,nolock", ("soft", "nolock")), ("", ())]
+)
+def test_the_annotation_replaces_mount_options(
+    annotation: str | None, options: tuple[str, ...]
+) -> None:
+    """It was ignored."""
+    key = "volume.beta.kubernetes.io/mount-options"
+    volume: Any = {
+        "metadata": {"annotations": {} if annotation is None else {key: annotation}},
+        "spec": {"mountOptions": ["hard"], "nfs": {"server": "a", "path": "/"}, "local": {}},
+    }
+    assert _nfs_export_of_claim({"name": "a"}, volume).options == ("retry=0", *options)
+    device = block_device_of_local_volume(volume, Mock())
+    assert device is not None
+    assert device.options == options
