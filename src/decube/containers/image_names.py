@@ -26,6 +26,11 @@ def registry_of(name: str) -> str:
     return full_name(name).partition("/")[0]
 
 
+def repository_of(name: str) -> str:
+    """Return an image's full name without its tag and digest."""
+    return full_name(name.partition("@")[0]).rpartition(":")[0]
+
+
 def validated_full_name(name: str) -> str:
     """Return the full reference for a locally built image. Raises `Invalid`."""
     reference = full_name(name)

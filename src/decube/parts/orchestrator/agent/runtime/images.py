@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 
-from decube.containers.image_names import DOCKER_HUB, pull_failure_reason, registry_of
+from decube.containers.image_names import DOCKER_HUB, pull_failure_reason, repository_of
 from decube.containers.types import RegistryAuth
 from decube.kit.errors import DecubeError, Unavailable
 from decube.parts.orchestrator.agent.references import CACHE_REFRESH_S_MAX
@@ -38,6 +38,24 @@ _IMAGE_REFERENCE: Final = re.compile(
     re.ASCII,
 )
 """Registry, repository, tag and digest."""
+
+
+class _Repository(NamedTuple):
+    """An image repository, or a pattern for some: a host with globs, and a prefix of the path."""
+
+    host: str
+    port: str
+    path: str
+
+    def matches(self, other: _Repository) -> bool:
+        """Return whether this pattern matches a repository, like `URLsMatch`."""
+        patterns, labels = self.host.split("."), other.host.split(".")
+        return (
+            self.port == other.port
+            and other.path.startswith(self.path)
+            and len(patterns) == len(labels)
+            and all(map(fnmatchcase, labels, patterns))
+        )
 
 
 class _PullBackoff(NamedTuple):
@@ -141,8 +159,12 @@ class ImageManager:
         self._events.record_pod_event(pod, "Pulled", message, container=name)
 
     async def _read_pull_credentials(self, pod: Pod, image: str) -> list[RegistryAuth]:
-        secrets, registry = await self.get_pull_secrets(pod), registry_of(image)
-        return [auth for data in secrets for auth in _credentials_from_pull_secret(data, registry)]
+        """Return an image's credentials, the most specific first, like `BasicDockerKeyring`."""
+        secrets = await self.get_pull_secrets(pod)
+        keyring = [entry for data in secrets for entry in _parse_pull_secret(data)]
+        keyring.sort(key=lambda entry: entry[0], reverse=True)  # `*` sorts before any name.
+        repository = _parse_repository(repository_of(image))
+        return [auth for pattern, auth in keyring if pattern.matches(repository)]
 
     async def get_pull_secrets(self, pod: Pod) -> list[Mapping[str, str]]:
         """Return the pull Secrets' data, like `getPullSecretsForPod`. Raises `DecubeError`."""
@@ -170,8 +192,8 @@ class ImageManager:
         return list(cached.values())
 
 
-def _credentials_from_pull_secret(data: Mapping[str, str], registry: str) -> list[RegistryAuth]:
-    """Return the credentials for a registry in the Docker configuration of a pull Secret."""
+def _parse_pull_secret(data: Mapping[str, str]) -> list[tuple[_Repository, RegistryAuth]]:
+    """Return the credentials in the Docker configuration of a pull Secret, with their patterns."""
     try:
         if encoded := data.get(".dockerconfigjson"):
             servers = msgspec.json.decode(base64.b64decode(encoded)).get("auths", {})
@@ -181,18 +203,29 @@ def _credentials_from_pull_secret(data: Mapping[str, str], registry: str) -> lis
             return []
     except (msgspec.DecodeError, binascii.Error, AttributeError):
         return []
-    auths = []
-    for server, entry in servers.items():
-        host = server.removeprefix("https://").removeprefix("http://").partition("/")[0]
-        if _matches_registry_host(host, registry) or (
-            registry == DOCKER_HUB and host.endswith(f".{DOCKER_HUB}")
-        ):
-            fields = {name: str(entry.get(name, "")) for name in ("username", "password", "auth")}
-            auths.append(RegistryAuth(**fields, identity_token=str(entry.get("identitytoken", ""))))
-    return auths
+    return [
+        (
+            _parse_docker_config_key(key),
+            RegistryAuth(
+                **{name: str(entry.get(name, "")) for name in ("username", "password", "auth")},
+                identity_token=str(entry.get("identitytoken", "")),
+            ),
+        )
+        for key, entry in servers.items()
+    ]
 
 
-def _matches_registry_host(pattern: str, registry: str) -> bool:
-    """Return whether a host pattern such as `*.example.com` matches a registry."""
-    pattern_labels, labels = pattern.split("."), registry.split(".")
-    return len(pattern_labels) == len(labels) and all(map(fnmatchcase, labels, pattern_labels))
+def _parse_docker_config_key(key: str) -> _Repository:
+    """Parse a key such as `https://index.docker.io/v1/`, whose API version is not its path."""
+    pattern = _parse_repository(re.sub(r"^https?://", "", key))
+    return pattern._replace(path=re.sub(r"^v[12](?:/|$)", "", pattern.path))
+
+
+def _parse_repository(name: str) -> _Repository:
+    address, _, path = name.partition("/")
+    host, colon, port = address.rpartition(":")
+    if not colon or address.endswith("]"):
+        host, port = address, ""
+    if host.endswith(f".{DOCKER_HUB}"):
+        host = DOCKER_HUB
+    return _Repository(host.strip("[]"), port, path)

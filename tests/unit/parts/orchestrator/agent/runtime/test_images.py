@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from base64 import b64encode
 from typing import TYPE_CHECKING
 from unittest.mock import AsyncMock, Mock
@@ -37,6 +38,35 @@ async def test_a_restart_without_the_api_server_uses_the_last_credentials() -> N
     for users in (["me"], ["me"], []):
         await images.ensure_image_exists(pod, CONTAINER)
         assert [auth.username for auth in sources.puller.pull.call_args.args[1]] == users
+
+
+@pytest.mark.parametrize(
+    ("image", "keys"),
+    [
+        ("a.test/team-a/web:1", ["a.test/team-a/web", "a.test/team-a", "http://a.test/v2/", "*.*"]),
+        ("a.test/team-b/web", ["http://a.test/v2/", "*.*"]),
+        ("a.test:5000/team-a/web", ["a.test:5000"]),
+        ("b.a.test/web", []),
+        ("[::1]:5000/web", ["[::1]:5000"]),
+        ("web", ["https://index.docker.io/v1/", "*.*"]),
+        ("me/web", ["docker.io/me", "https://index.docker.io/v1/", "*.*"]),
+    ],
+)
+async def test_pull_secrets_match_by_host_port_and_path(image: str, keys: list[str]) -> None:
+    """The credentials for one path were tried for the whole registry, in the Secret's order."""
+    secrets = (
+        ("*.*", "http://a.test/v2/", "a.test/team-a", "a.test:5000", "https://index.docker.io/v1/"),
+        ("a.test/team-a/web", "a.test/team-a/web:1", "[::1]:5000", "docker.io/me"),
+    )
+    configs = (json.dumps({key: {"username": key} for key in secret}) for secret in secrets)
+    sources, references = AsyncMock(), AsyncMock()
+    references.get_secret.side_effect = [
+        {"data": {".dockercfg": b64encode(config.encode()).decode()}} for config in configs
+    ]
+    images = ImageManager(AsyncMock(), sources, references, Mock(), ManualClock())
+    pod: Pod = {"metadata": METADATA, "spec": {"imagePullSecrets": [{"name": "a"}, {"name": "b"}]}}
+    await images.ensure_image_exists(pod, {**CONTAINER, "image": image})
+    assert [auth.username for auth in sources.puller.pull.call_args.args[1]] == keys
 
 
 async def test_a_missing_pull_secret_is_reported() -> None:
