@@ -186,7 +186,9 @@ def _endpoints_of_slices(
                 continue
             hostname = endpoint.get("hostname", "")
             for ip in endpoint["addresses"]:
-                label = hostname or ip.replace(".", "-").replace(":", "-")
+                # Like CoreDNS: a hostname must not end with a hyphen.
+                padded_ip = f"{ip}0" if ip.endswith(":") else ip
+                label = hostname or padded_ip.replace(".", "-").replace(":", "-")
                 yield _ServiceEndpoint(
                     encode_subdomain_name(label, service_name), ip, bool(hostname), ports
                 )

@@ -77,3 +77,10 @@ def test_large_responses_are_truncated_to_the_size_of_the_client() -> None:
         assert answer.flags & dns.flags.TC
         assert len(answer.answer[0]) == count
     assert len(service_dns_records_by_name(item, slices, zone.domain)) == 401
+
+
+def test_the_name_of_an_endpoint_does_not_end_with_a_hyphen() -> None:
+    """It was no valid hostname, and not the one that CoreDNS has."""
+    slices = [endpoint_slice(endpoint("fd00:1::"))]
+    zone = zone_of((service("a", clusterIP="None"), slices))
+    assert texts(ask(zone, "fd00-1--0.a.default.svc.cluster.local", "AAAA")) == ["fd00:1::"]
