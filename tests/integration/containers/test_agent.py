@@ -18,7 +18,7 @@ from tests.support.waiting import wait_until
 
 from decube.containers.client import ContainerRuntime
 from decube.parts.orchestrator.agent.runtime.dns import host_dns_config
-from decube.parts.orchestrator.model.kinds import ENDPOINTS, PERSISTENT_VOLUMES, PODS
+from decube.parts.orchestrator.model.kinds import ENDPOINTS, NODES, PERSISTENT_VOLUMES, PODS
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -461,6 +461,14 @@ def test_the_use_of_pods_is_reported(cluster: Cluster) -> None:
     assert container["usage"]["cpu"] != "0"
     with urllib.request.urlopen("http://127.0.0.1:10250/status", timeout=10) as response:
         assert json.loads(response.read())["node"] == "one"
+
+
+def test_the_node_lists_its_images(cluster: Cluster) -> None:
+    def sizes(node: dict[str, Any]) -> list[int]:
+        images = node["status"].get("images", ())
+        return [image["sizeBytes"] for image in images if IMAGE in image["names"]]
+
+    assert sizes(cluster.objects.wait_for(NODES, "one", sizes, "it has the image"))[0] > 0
 
 
 def test_a_stateful_set_keeps_its_data(cluster: Cluster, agent: Agent) -> None:

@@ -22,10 +22,15 @@ if TYPE_CHECKING:
     from decube.containers.client import ContainerRuntime
     from decube.containers.types import Image
     from decube.kit.clock import Clock
+    from decube.parts.orchestrator.model.api import ContainerImage
 
 _INTERVAL_S: Final = 10.0
 _DETECT_INTERVAL_S: Final = 60.0
 _IMAGE_AGE_S_MIN: Final = 120.0
+_STATUS_INTERVAL_S_MIN: Final = 30.0
+"""The images in the Node's status change at most this often, as with the kubelet."""
+_STATUS_IMAGES_MAX: Final = 50
+_STATUS_NAMES_MAX: Final = 5
 _LOG_BYTES_MAX: Final = 10 * 2**20
 _LOG_FILES_MAX: Final = 5
 _log = structlog.get_logger("decube.agent")
@@ -42,6 +47,9 @@ class ImageAndLogGarbageCollector:
         protected_images: Callable[[], Iterable[str]] = tuple,
     ) -> None:
         """`protected_images` returns the names of images that are never removed."""
+        self.status_images: list[ContainerImage] | None = None
+        """The Node's `status.images`; None until the images were listed."""
+        self._status_at_s = -math.inf
         self._protected_images = protected_images
         self._runtime = runtime
         self._log_root = config.log_root
@@ -128,11 +136,27 @@ class ImageAndLogGarbageCollector:
             if protected := await self._runtime.images.find(name):
                 in_use.add(protected.id)
         now_s = self._detected_at_s = self._clock.monotonic_s()
+        if now_s - self._status_at_s >= _STATUS_INTERVAL_S_MIN:
+            self.status_images, self._status_at_s = _largest_images_for_status(images), now_s
         ids = {image.id for image in images}
         used_s = self._last_used_s | dict.fromkeys(in_use, now_s)
         self._first_detected_s = {id_: self._first_detected_s.get(id_, now_s) for id_ in ids}
         self._last_used_s = {id_: used_s[id_] for id_ in ids & used_s.keys()}
         return [image for image in images if image.id not in in_use and not image.is_pinned]
+
+
+def _largest_images_for_status(images: list[Image]) -> list[ContainerImage]:
+    """Return `status.images` in a stable order, with digests before tags like the kubelet."""
+    largest = sorted(images, key=lambda image: (-image.size_bytes, image.id))[:_STATUS_IMAGES_MAX]
+    return [
+        {
+            "names": sorted(image.names, key=lambda name: ("@" not in name, name))[
+                :_STATUS_NAMES_MAX
+            ],
+            "sizeBytes": image.size_bytes,
+        }
+        for image in largest
+    ]
 
 
 def _find_oversized_logs(logs: Path) -> list[Path]:

@@ -54,6 +54,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.agent.eviction import NodePressureTracker
     from decube.parts.orchestrator.agent.node_addresses import NodeAddressTracker
     from decube.parts.orchestrator.model.api import (
+        ContainerImage,
         Lease,
         Node,
         NodeAddress,
@@ -94,8 +95,9 @@ class NodeStatusUpdater:
         *,
         problems: NodeProblemTracker,
         events: NodeEventRecorder,
+        images: Callable[[], list[ContainerImage] | None],
     ) -> None:
-        """`nodes` is an informer of this node only."""
+        """`nodes` is an informer of this node only. While `images` is None, the old ones stay."""
         self._api = api.with_timeout(_REQUEST_S_MAX)
         self._nodes = nodes
         self._runtime = runtime
@@ -103,6 +105,8 @@ class NodeStatusUpdater:
         self._clock = clock
         self._problems = problems
         self._events = events
+        self._images = images
+        self._reported_images: list[ContainerImage] | None = None
         self._logged: dict[NodeProblemType, str] = {}
         self._recorded: dict[NodeProblemType, str] = {}
         self._reported_conditions: list[NodeCondition] | None = None
@@ -218,7 +222,7 @@ class NodeStatusUpdater:
         self._lease = await renew_lease(self._api, lease, now)
 
     async def _report_status(self) -> None:
-        """Write the Node's status if a condition or address has changed, or every five minutes.
+        """Write the Node's status if conditions, addresses or images differ, or every five minutes.
 
         Also corrects a status that the node lifecycle controller or a restore has overwritten.
         """
@@ -240,10 +244,12 @@ class NodeStatusUpdater:
         is_current &= (
             not node or _merge_external_node_addresses(status["addresses"], node) == reported
         )
+        is_current &= status.get("images") == self._reported_images
         if not is_current or now_s - self._reported_at_s >= _REPORT_INTERVAL_S:
             status |= await read_runtime_feature_status(self._runtime)
             await self._patch_node_status(status, node)
             self._reported_conditions, self._reported_at_s = conditions, now_s
+            self._reported_images = status.get("images")
         self._record_node_problem_events()
 
     def _cached_node(self) -> Node:
@@ -256,6 +262,8 @@ class NodeStatusUpdater:
         """Return the node's status. Unchanged conditions keep their `lastTransitionTime`."""
         now, observed = self._clock.now(), self._cached_node_conditions()
         status = self._host.status(runtime_problems, now)
+        if (images := self._images()) is not None:
+            status["images"] = images
         times = _new_condition_timestamps(now)
         # `Ready` stays the last condition, as with the kubelet: scripts rely on that.
         status["conditions"][:0] = [

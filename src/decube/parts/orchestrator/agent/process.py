@@ -214,18 +214,25 @@ class _NodeAgent:
             local=self._local_volumes,
             image_sources=self._image_sources,
         )
+        self._collector = ImageAndLogGarbageCollector(
+            runtime, config, clock, self._images_exempt_from_gc
+        )
         self._nodes = _create_own_node_informer(api, options.name)
         self.node_status = NodeStatusUpdater(
-            api, runtime, host, self._nodes, clock, problems=problems, events=self.node.events
+            api,
+            runtime,
+            host,
+            self._nodes,
+            clock,
+            problems=problems,
+            events=self.node.events,
+            images=lambda: self._collector.status_images,
         )
         self.node_status.on_node_created = self._csi.node_writer.force_next_write
         self._pods = PodManager(
             api, self.node, options.unsafe_sysctls, self.node_status.allocatable
         )
         self.kubelet_api = KubeletApi(KubeletApiDataSources(self.node, self._pods, options))
-        self._collector = ImageAndLogGarbageCollector(
-            runtime, config, clock, self._images_exempt_from_gc
-        )
 
     def _create_network_components(
         self, runtime: ContainerRuntime, networks: ClusterNetworks

@@ -122,3 +122,19 @@ async def test_only_links_to_removed_logs_are_removed(tmp_path: Path) -> None:
     with patch.object(clock, "sleep", one_pass), pytest.raises(EOFError):
         await collector.run()
     assert {link.stem for link in links.iterdir()} == {"kept", "foreign", "file"}
+
+
+async def test_the_status_has_the_largest_images_and_changes_slowly() -> None:
+    runtime, clock, names = AsyncMock(), ManualClock(), (*(f"a:{n}" for n in "54321"), "a@sha256:0")
+    runtime.images.all.return_value = [
+        Image(id=str(size), names=names, size_bytes=size, user="", is_pinned=False)
+        for size in range(60)
+    ]
+    collector = ImageAndLogGarbageCollector(runtime, Mock(), clock)
+    listed = ["a@sha256:0", "a:1", "a:2", "a:3", "a:4"]
+    largest = [{"names": listed, "sizeBytes": size} for size in range(59, 9, -1)]
+    for expected in (largest, largest, []):
+        await collector.remove_unused_images(0)
+        assert collector.status_images == expected
+        runtime.images.all.return_value = []
+        await clock.advance(20)
