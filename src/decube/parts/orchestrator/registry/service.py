@@ -27,7 +27,6 @@ from decube.parts.orchestrator.registry.admission.attributes import AdmissionAtt
 from decube.parts.orchestrator.registry.admission.chain import AdmissionChain
 from decube.parts.orchestrator.registry.admission.plugins.node_restriction import (
     admit_node_restriction,
-    requesting_node_name,
 )
 from decube.parts.orchestrator.registry.batches import BatchUpdateItem, update_many
 from decube.parts.orchestrator.registry.binding import bind_pod_to_node
@@ -238,8 +237,7 @@ class Registry:
             )
             if not is_readable:
                 # Webhooks and policies need the object, and would make the row undeletable.
-                if node := requesting_node_name(attributes):
-                    await admit_node_restriction(node, attributes, self._listers)
+                await admit_node_restriction(attributes, self._listers)
                 return
             if kind is PODS and not is_terminating(item):  # `CheckGracefulDelete` sets this option.
                 grace_s = strategy_of(kind).deletion_grace_period_s(

@@ -38,7 +38,6 @@ from decube.parts.orchestrator.registry.admission.plugins.limit_ranger import (
 )
 from decube.parts.orchestrator.registry.admission.plugins.node_restriction import (
     admit_node_restriction,
-    requesting_node_name,
     validate_pod_certificate_request,
 )
 from decube.parts.orchestrator.registry.admission.plugins.pod_resize import (
@@ -221,6 +220,7 @@ class _PolicyAndWebhookChain:
             return
         if attributes.creates_object:
             await _run_built_in_plugins_on_create(attributes, self._listers, self._disabled)
+        await admit_node_restriction(attributes, self._listers)
         for mutator, reinvocation in mutators:
             await mutator.mutate(exposed, reinvocation, is_first_pass=False)
         _copy_replicas_from_mutated_scale(attributes, exposed)
@@ -262,9 +262,7 @@ class AdmissionChain:
             and (pod := _new_pod_if_spec_changed(attributes))
         ):
             await set_default_container_resources(pod, self._listers)
-        # Before webhooks and policies, which may add what a node itself may not.
-        if node := requesting_node_name(attributes):
-            await admit_node_restriction(node, attributes, self._listers)
+        await admit_node_restriction(attributes, self._listers)
         if self._dynamic is not None and self._dynamic.may_apply_to_write(kind, options.user):
             await self._dynamic.mutate(attributes)
         return attributes.new or {}

@@ -53,12 +53,13 @@ async def add_mutation(api: OwnApi, resource: str, path: str, value: object) -> 
     )
 
 
-async def test_a_policy_can_add_a_label_that_the_node_may_not_set(api: OwnApi) -> None:
-    """NodeRestriction ran after mutating admission, so the node could not register."""
+async def test_a_policy_cannot_add_what_the_node_may_not_set(api: OwnApi) -> None:
+    """NodeRestriction was not reinvoked, so a mirror pod could get a reference to a ConfigMap."""
     await add_mutation(api, "nodes", "/metadata/labels", {"node-role.kubernetes.io/worker": "a"})
     api.guard.user = User(name="system:node:a", groups=("system:nodes",), method="certificate")
-    node = await create(api, "/api/v1/nodes")
-    assert node["metadata"]["labels"] == {"node-role.kubernetes.io/worker": "a"}
+    denied = await api.send(Request("POST", "/api/v1/nodes", {"metadata": {"name": "a"}}))
+    assert denied.status == 403
+    assert "node-role.kubernetes.io/worker" in denied.item["message"]
 
 
 async def test_policies_limit_the_lifetime_of_tokens(api: OwnApi) -> None:

@@ -84,20 +84,20 @@ _KUBELET_LABELS: Final = (
 )
 
 
-def requesting_node_name(attributes: AdmissionAttributes) -> str:
+def _requesting_node_name(attributes: AdmissionAttributes) -> str:
     """Return the node whose kubelet makes a request, or "" for any other user."""
     user = attributes.options.user
     return "" if user is None else node_name_of_user(user)
 
 
 async def admit_node_restriction(
-    node: str, attributes: AdmissionAttributes, listers: ObjectLister | None
+    attributes: AdmissionAttributes, listers: ObjectLister | None
 ) -> None:
     """Raise a 403 `StatusError` if a kubelet may not make a write, whatever RBAC grants it.
 
     The new object is defaulted, but not yet validated.
     """
-    if attributes.operation == "CONNECT":
+    if attributes.operation == "CONNECT" or not (node := _requesting_node_name(attributes)):
         return
     if violation := await _write_denial_reason(node, attributes, listers):
         raise forbidden(
@@ -204,7 +204,7 @@ async def validate_pod_certificate_request(
 
     Signers rely on this check to trust the pod identity in the request. Raises `StatusError`.
     """
-    if attributes.new is None or not (node := requesting_node_name(attributes)):
+    if attributes.new is None or not (node := _requesting_node_name(attributes)):
         return
     request = cast("PodCertificateRequest", attributes.new)
     if violation := await _pod_certificate_denial_reason(node, request, listers):
