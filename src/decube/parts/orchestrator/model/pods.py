@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.model.conditions import find_condition, is_condition_true
-from decube.parts.orchestrator.model.metadata import is_terminating, name_of, namespace_of
+from decube.parts.orchestrator.model.metadata import is_terminating, namespace_of
 from decube.parts.orchestrator.model.volumes import ephemeral_claim_name
 
 if TYPE_CHECKING:
@@ -121,7 +121,8 @@ def pvc_name_of_pod_volume(pod: Pod, volume: Volume) -> str | None:
     if "persistentVolumeClaim" in volume:
         return volume["persistentVolumeClaim"]["claimName"]
     if "ephemeral" in volume:
-        return ephemeral_claim_name(name_of(pod), volume["name"])
+        # Mutating admission sees a pod before its name is generated.
+        return ephemeral_claim_name(pod["metadata"].get("name", ""), volume["name"])
     return None
 
 

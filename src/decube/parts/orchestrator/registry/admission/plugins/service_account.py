@@ -60,8 +60,7 @@ async def admit_service_account(pod: Pod, listers: ObjectLister | None) -> None:
             message = "a mirror pod may not reference service accounts"
             raise forbidden(PODS, name_or_generate_name(pod), message)
         # A mirror pod has no account that could limit its Secrets.
-        named: Pod = {"metadata": {"name": "", **metadata}, "spec": spec}
-        if any(resource == "secrets" for resource, _, _ in objects_referenced_by_pod(named)):
+        if any(resource == "secrets" for resource, _, _ in objects_referenced_by_pod(pod)):
             message = "a mirror pod may not reference secrets"
             raise forbidden(PODS, name_or_generate_name(pod), message)
         if any("serviceAccountToken" in source for source in projected_volume_sources(pod)):

@@ -65,10 +65,12 @@ async def test_a_node_is_denied_what_kubernetes_denies() -> None:
         uid = (await api.send(Request("POST", "/api/v1/nodes", named))).item["metadata"]["uid"]
         owner = {"apiVersion": "v1", "kind": "Node", "name": "one", "uid": uid, "controller": True}
 
-        def mirror(*owners: object, name: str = "mirror", node: str = "one") -> Request:
+        def mirror(
+            *owners: object, name: str = "mirror", node: str = "one", **fields: object
+        ) -> Request:
             annotations = {"kubernetes.io/config.mirror": "a"}
             metadata = {"name": name, "annotations": annotations, "ownerReferences": owners}
-            spec = {"nodeName": node, "containers": containers}
+            spec = {"nodeName": node, "containers": containers, **fields}
             return Request("POST", pods, {"metadata": metadata, "spec": spec})
 
         def patch(path: str, **fields: object) -> Request:
@@ -95,6 +97,7 @@ async def test_a_node_is_denied_what_kubernetes_denies() -> None:
             mirror(owner | {"uid": "other"}),
             mirror(owner | {"controller": False}),
             mirror(owner | {"blockOwnerDeletion": True}),
+            mirror(owner, name="", volumes=[{"name": "a", "ephemeral": {}}]),  # It got a 500.
         ):
             assert (await api.send(request)).status == 403, request
         for request in (
