@@ -18,7 +18,7 @@ from tests.support.waiting import wait_until
 
 from decube.containers.client import ContainerRuntime
 from decube.parts.orchestrator.agent.runtime.dns import host_dns_config
-from decube.parts.orchestrator.model.kinds import ENDPOINTS, NODES, PERSISTENT_VOLUMES, PODS
+from decube.parts.orchestrator.model.kinds import ENDPOINTS, EVENTS, NODES, PERSISTENT_VOLUMES, PODS
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -51,6 +51,13 @@ def cluster(
     yield shared
     shared.delete_pods(*shared.objects.list(PODS))
     wait_until(lambda: not containerd.pods(), "nothing is left of the pods")
+
+
+def wait_for_event_about(cluster: Cluster, field_path: str) -> None:
+    def has_it(events: dict[str, Any]) -> bool:
+        return field_path in (event["involvedObject"].get("fieldPath") for event in events.values())
+
+    cluster.objects.wait_for_all(EVENTS, has_it, f"an event about {field_path}")
 
 
 def test_a_pod_runs_and_goes(cluster: Cluster, containerd: Containerd) -> None:
@@ -86,6 +93,7 @@ def test_a_sandbox_that_keeps_dying_backs_off(cluster: Cluster, containerd: Cont
     cluster.run_pod("dying")
     wait_until(backs_off, "the status says why the pod waits")
     cluster.wait_for_event("dying", "failed pod sandbox")
+    cluster.wait_for_event("dying", "SandboxChanged")
 
 
 def test_a_pod_fails_at_its_deadline(cluster: Cluster) -> None:
@@ -248,6 +256,7 @@ def test_init_containers_variables_and_restarts(cluster: Cluster, agent: Agent) 
     cluster.wait_for_ready_pods("web")
     status = cluster.pod("web")["status"]["containerStatuses"][0]
     assert (status["restartCount"], status["lastState"]["terminated"]["exitCode"]) == (1, 4)
+    wait_for_event_about(cluster, "spec.initContainers{first}")
     (log,) = agent.directory.glob("logs/default_web_*/main/1.log")
     assert [line.split(" ", 3)[3] for line in log.read_text().splitlines()] == [
         "hello web",
@@ -367,6 +376,7 @@ def test_a_running_pod_can_be_debugged(cluster: Cluster) -> None:
         session.stdin.flush()
         assert session.stdout.readline() == "typed\n"
     assert cluster.pod("web")["status"]["containerStatuses"][0]["restartCount"] == 0
+    wait_for_event_about(cluster, "spec.ephemeralContainers{shell}")
 
 
 def test_volumes_have_the_files_of_other_objects(cluster: Cluster) -> None:
@@ -461,6 +471,13 @@ def test_the_use_of_pods_is_reported(cluster: Cluster) -> None:
     assert container["usage"]["cpu"] != "0"
     with urllib.request.urlopen("http://127.0.0.1:10250/status", timeout=10) as response:
         assert json.loads(response.read())["node"] == "one"
+
+
+def test_the_node_has_the_events_of_a_kubelet(cluster: Cluster) -> None:
+    cluster.wait_for_event("one", "Starting: Starting kubelet.")
+    for command, reason in (("cordon", "NodeNotSchedulable"), ("uncordon", "NodeSchedulable")):
+        cluster.kubectl(command, "one")
+        cluster.wait_for_event("one", f"{reason}: Node one status is now: {reason}")
 
 
 def test_the_node_lists_its_images(cluster: Cluster) -> None:

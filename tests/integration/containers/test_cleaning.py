@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from typing import TYPE_CHECKING
+from unittest.mock import Mock
 
 from tests.support.nodes.containerd import IMAGE
 from tests.support.nodes.images import Image
@@ -30,6 +31,7 @@ def test_unused_images_go_but_not_that_of_all_pods(containerd: Containerd, tmp_p
             runtime,
             NodeConfig(tmp_path, 2**30, cluster_dns=()),
             clock,
+            Mock(),
             lambda: ["localhost/archived:1"],
         )
         try:

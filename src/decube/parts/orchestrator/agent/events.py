@@ -9,7 +9,6 @@ from decube.kit.errors import NotFound
 from decube.parts.orchestrator.events import EventRecorder, EventType, InvolvedObject, PendingEvent
 from decube.parts.orchestrator.model.kinds import EVENTS
 from decube.parts.orchestrator.model.metadata import (
-    AnyObject,
     ObjectKey,
     key_of,
     name_of,
@@ -22,7 +21,7 @@ if TYPE_CHECKING:
 
     from decube.client.kubernetes.client import KubernetesClient
     from decube.kit.clock import Clock
-    from decube.parts.orchestrator.model.api import Event
+    from decube.parts.orchestrator.model.api import Event, Pod
 
 _WARNING_REASONS: Final = ("Failed", "BackOff")
 
@@ -75,7 +74,7 @@ class NodeEventRecorder:
 
     def record_pod_event(
         self,
-        pod: AnyObject,
+        pod: Pod,
         reason: str,
         message: str,
         *,
@@ -83,7 +82,7 @@ class NodeEventRecorder:
         is_warning: bool = False,
     ) -> None:
         """Record an event about a pod, or about one of its containers."""
-        field_path = f"spec.containers{{{container}}}" if container else ""
+        field_path = _container_field_path(pod, container) if container else ""
         involved = InvolvedObject("v1", "Pod", *key_of(pod), uid_of(pod), field_path)
         self._record_event(involved, reason, message, is_warning=is_warning)
 
@@ -100,3 +99,13 @@ class NodeEventRecorder:
     ) -> None:
         event_type: EventType = "Warning" if is_warning or reason in _WARNING_REASONS else "Normal"
         self._recorder.record(PendingEvent(involved, reason, message, type=event_type))
+
+
+def _container_field_path(pod: Pod, name: str) -> str:
+    """Return the `fieldPath` of a container, like `GenerateContainerRef`."""
+    spec = pod["spec"]
+    if any(container["name"] == name for container in spec.get("initContainers", ())):
+        return f"spec.initContainers{{{name}}}"
+    if any(container["name"] == name for container in spec.get("ephemeralContainers", ())):
+        return f"spec.ephemeralContainers{{{name}}}"
+    return f"spec.containers{{{name}}}"

@@ -22,11 +22,14 @@ if TYPE_CHECKING:
     from decube.containers.client import ContainerRuntime
     from decube.containers.types import Image
     from decube.kit.clock import Clock
+    from decube.parts.orchestrator.agent.events import NodeEventRecorder
     from decube.parts.orchestrator.model.api import ContainerImage
 
 _INTERVAL_S: Final = 10.0
 _DETECT_INTERVAL_S: Final = 60.0
 _IMAGE_AGE_S_MIN: Final = 120.0
+_FAILURE_EVENT_INTERVAL_S: Final = 300.0
+"""Image GC must fail this long for each event: the kubelet reports its second failure in a row."""
 _STATUS_INTERVAL_S_MIN: Final = 30.0
 """The images in the Node's status change at most this often, as with the kubelet."""
 _STATUS_IMAGES_MAX: Final = 50
@@ -44,6 +47,7 @@ class ImageAndLogGarbageCollector:
         runtime: ContainerRuntime,
         config: NodeConfig,
         clock: Clock,
+        events: NodeEventRecorder,
         protected_images: Callable[[], Iterable[str]] = tuple,
     ) -> None:
         """`protected_images` returns the names of images that are never removed."""
@@ -54,23 +58,34 @@ class ImageAndLogGarbageCollector:
         self._runtime = runtime
         self._log_root = config.log_root
         self._clock = clock
+        self._events = events
         self._detected_at_s = -math.inf
         self._first_detected_s: dict[str, float] = {}
         self._last_used_s: dict[str, float] = {}
 
     async def run(self) -> None:
         """Rotate logs, and remove images if their filesystem is too full, until cancelled."""
+        failing_since_s = self._clock.monotonic_s()
         while True:
             await self._clock.sleep(_INTERVAL_S)
+            failure = ""
             try:
                 await asyncio.to_thread(remove_dangling_log_links, self._log_root)
                 await self._rotate_logs()
                 if missing := image_gc_bytes_to_free(await self._runtime.images.directory()):
-                    await self.remove_unused_images(missing)
+                    if await self.remove_unused_images(missing):
+                        failure = "Failed to free sufficient space by deleting unused images"
                 elif self._clock.monotonic_s() - self._detected_at_s >= _DETECT_INTERVAL_S:
                     await self._detect_unused_images()
             except DecubeError as error:
                 _log.warning("log rotation or image GC failed", error=error.message)
+                failure = error.message
+            now_s = self._clock.monotonic_s()
+            if not failure:
+                failing_since_s = now_s
+            elif now_s - failing_since_s >= _FAILURE_EVENT_INTERVAL_S:
+                self._events.record_node_event("ImageGCFailed", failure, is_warning=True)
+                failing_since_s = now_s
 
     async def _rotate_logs(self) -> None:
         """Rotate the logs of running containers that exceed 10 MiB."""
@@ -104,17 +119,18 @@ class ImageAndLogGarbageCollector:
         missing = sys.maxsize if lacks_inodes(directory) else image_gc_bytes_to_free(directory)
         await self.remove_unused_images(missing, is_urgent=True)
 
-    async def remove_unused_images(self, bytes_to_free: int, *, is_urgent: bool = False) -> None:
+    async def remove_unused_images(self, bytes_to_free: int, *, is_urgent: bool = False) -> int:
         """Remove unused images, least recently used first, like the kubelet's `freeSpace`.
 
-        Unless `is_urgent`, keeps newly detected images, which a starting pod may need.
+        Unless `is_urgent`, keeps newly detected images, which a starting pod may need. Returns
+        the bytes that remain to be freed.
         """
         unused = await self._detect_unused_images()
         detected_s, used_s = self._first_detected_s, self._last_used_s
         unused.sort(key=lambda image: (used_s.get(image.id, -math.inf), detected_s[image.id]))
         for image in unused:
             if bytes_to_free <= 0:
-                return
+                break
             if not is_urgent and self._detected_at_s - detected_s[image.id] < _IMAGE_AGE_S_MIN:
                 continue
             name = (*image.names, image.id)[0]
@@ -125,6 +141,7 @@ class ImageAndLogGarbageCollector:
                 _log.warning("cannot remove an image", image=name, error=error.message)
             else:
                 bytes_to_free -= image.size_bytes
+        return max(0, bytes_to_free)
 
     async def _detect_unused_images(self) -> list[Image]:
         """Record which images are new or in use, like `detectImages`. Return the removable ones."""

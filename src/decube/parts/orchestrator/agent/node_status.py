@@ -114,7 +114,9 @@ class NodeStatusUpdater:
         self._is_shutting_down = False
         self._lease: Lease | None = None
         self._is_ready = self._was_ready = False
-        self._is_registered = False
+        self._is_registered = self._is_unschedulable = False
+        self._written_readiness: str | None = None
+        """The `status` of the last written `Ready` condition, until the informer has synced."""
         self.on_node_created: Callable[[], None] = lambda: None
         """Called after the Node was created, so that other writers of it start over."""
 
@@ -131,15 +133,25 @@ class NodeStatusUpdater:
             "spec": {},
             "status": status,
         }
+        existing = None
         try:
             await self._api.create(NODES, "", node)
         except AlreadyExists:
             existing = await self._api.get(NODES, "", host.name)
+        if self._written_readiness is None:  # Earlier, the event is lost if no server responds.
+            self._events.record_node_event("Starting", "Starting kubelet.")
+        if existing is not None:
             # Like the kubelet's `reconcileDefaultLabels`: the machine may have been replaced.
             if not host.labels().items() <= labels_of(existing).items():
                 await self._api.patch(NODES, "", host.name, {"metadata": node["metadata"]})
             await self._patch_node_status(status, existing)
+            boot_id = status["nodeInfo"]["bootID"]
+            old_boot_id = existing.get("status", {}).get("nodeInfo", {}).get("bootID")
+            if old_boot_id and old_boot_id != boot_id:
+                message = f"Node {host.name} has been rebooted, boot id: {boot_id}"
+                self._events.record_node_event("Rebooted", message, is_warning=True)
         else:
+            self._written_readiness = _readiness_of(status)
             self._events.record_node_event("Registered", "the agent has registered this node")
             self.on_node_created()
         self._is_registered = True
@@ -153,15 +165,24 @@ class NodeStatusUpdater:
         """Update the Node's Lease and status until cancelled. Call `ready` when first Ready."""
         await run_all(
             self._heartbeat_loop(ready),
-            self._reregister_on_node_deletion(),
+            self._follow_node_changes(),
             self._update_status_on_address_change(),
         )
 
-    async def _reregister_on_node_deletion(self) -> None:
+    async def _follow_node_changes(self) -> None:
+        """Register a deleted Node again, and record when it is cordoned or uncordoned."""
         async for _ in self._nodes.changes():
-            if not self._cached_node():
+            if not (node := self._cached_node()):
                 self._is_registered = False
                 self._problems.changed.set()
+            elif node.get("spec", {}).get("unschedulable", False) != self._is_unschedulable:
+                self._is_unschedulable = not self._is_unschedulable
+                self._record_status_event(
+                    "NodeNotSchedulable" if self._is_unschedulable else "NodeSchedulable"
+                )
+
+    def _record_status_event(self, reason: str) -> None:
+        self._events.record_node_event(reason, f"Node {self._host.name} status is now: {reason}")
 
     async def _update_status_on_address_change(self) -> None:
         tracker = self._host.addresses
@@ -323,6 +344,14 @@ class NodeStatusUpdater:
         path = NODES.path(name=self._host.name, subresource="status")
         media_type = "application/strategic-merge-patch+json"
         await self._api.call("PATCH", path, {"status": patch}, media_type=media_type)
+        old = _readiness_of(node.get("status", {})) or self._written_readiness
+        new = self._written_readiness = _readiness_of(status)
+        if old not in (None, new):
+            self._record_status_event("NodeReady" if new == "True" else "NodeNotReady")
+
+
+def _readiness_of(status: NodeStatus) -> str | None:
+    return find_condition(status.get("conditions"), "Ready").get("status")
 
 
 def _merge_external_node_addresses(own: list[NodeAddress], node: Node) -> list[NodeAddress]:

@@ -214,21 +214,7 @@ class _NodeAgent:
             local=self._local_volumes,
             image_sources=self._image_sources,
         )
-        self._collector = ImageAndLogGarbageCollector(
-            runtime, config, clock, self._images_exempt_from_gc
-        )
-        self._nodes = _create_own_node_informer(api, options.name)
-        self.node_status = NodeStatusUpdater(
-            api,
-            runtime,
-            host,
-            self._nodes,
-            clock,
-            problems=problems,
-            events=self.node.events,
-            images=lambda: self._collector.status_images,
-        )
-        self.node_status.on_node_created = self._csi.node_writer.force_next_write
+        self._create_node_status_components(host)
         self._pods = PodManager(
             api, self.node, options.unsafe_sysctls, self.node_status.allocatable
         )
@@ -261,6 +247,24 @@ class _NodeAgent:
             addresses=self.addresses,
             pod_cidrs=self._pod_cidrs,
         )
+
+    def _create_node_status_components(self, host: NodeStatusBuilder) -> None:
+        api, clock, node = self._api, self._clock, self.node
+        self._collector = ImageAndLogGarbageCollector(
+            node.runtime, node.config, clock, node.events, self._images_exempt_from_gc
+        )
+        self._nodes = _create_own_node_informer(api, host.name)
+        self.node_status = NodeStatusUpdater(
+            api,
+            node.runtime,
+            host,
+            self._nodes,
+            clock,
+            problems=self.problems,
+            events=node.events,
+            images=lambda: self._collector.status_images,
+        )
+        self.node_status.on_node_created = self._csi.node_writer.force_next_write
 
     def _images_exempt_from_gc(self) -> set[str]:
         return {

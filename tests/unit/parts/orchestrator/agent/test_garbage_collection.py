@@ -39,7 +39,7 @@ async def test_a_log_keeps_its_name_if_the_runtime_cannot_reopen_it(tmp_path: Pa
     runtime = AsyncMock()
     runtime.list_containers.return_value = [instance("a", labels={POD_UID_LABEL: "u"})]
     runtime.reopen_log.side_effect = Unavailable("restarting")
-    collector = ImageAndLogGarbageCollector(runtime, Mock(log_root=tmp_path), ManualClock())
+    collector = ImageAndLogGarbageCollector(runtime, Mock(log_root=tmp_path), ManualClock(), Mock())
     await collector._rotate_logs()
     assert log.exists()
 
@@ -58,7 +58,7 @@ async def test_a_log_that_cannot_be_reopened_delays_no_other_cleanup(tmp_path: P
     runtime.reopen_log.side_effect = [Unavailable("no space left on device"), None]
     runtime.images.directory.return_value = tmp_path
     runtime.images.all.return_value = []
-    collector = ImageAndLogGarbageCollector(runtime, Mock(log_root=tmp_path), clock)
+    collector = ImageAndLogGarbageCollector(runtime, Mock(log_root=tmp_path), clock, Mock())
     one_pass = AsyncMock(side_effect=[None, EOFError])
     with patch.object(clock, "sleep", one_pass), pytest.raises(EOFError):
         await collector.run()
@@ -78,7 +78,7 @@ async def test_images_go_in_the_order_of_their_last_use(tmp_path: Path) -> None:
         await clock.advance(60)
         runtime.list_containers.return_value = [Mock(image_id=used.pop(0))]
 
-    collector = ImageAndLogGarbageCollector(runtime, Mock(log_root=tmp_path), clock)
+    collector = ImageAndLogGarbageCollector(runtime, Mock(log_root=tmp_path), clock, Mock())
     with (
         patch("os.statvfs", return_value=Mock(f_frsize=4096, f_blocks=100, f_bavail=50)),
         patch.object(clock, "sleep", use_next_image),
@@ -99,7 +99,7 @@ async def test_unused_images_go_when_only_inodes_are_low(tmp_path: Path) -> None
         Image(id=name, names=(), size_bytes=100, user="", is_pinned=False) for name in "ab"
     ]
     runtime.list_containers.return_value = [Mock(image_id="a")]
-    collector = ImageAndLogGarbageCollector(runtime, Mock(), ManualClock())
+    collector = ImageAndLogGarbageCollector(runtime, Mock(), ManualClock(), Mock())
     disk = Mock(f_frsize=4096, f_blocks=100, f_bavail=50, f_files=100, f_favail=1)
     with patch("os.statvfs", return_value=disk):
         await collector.remove_images_under_disk_pressure()
@@ -117,7 +117,7 @@ async def test_only_links_to_removed_logs_are_removed(tmp_path: Path) -> None:
     (links / "file.log").touch()
     clock = ManualClock()
     runtime = AsyncMock(**{"images.directory.side_effect": Unavailable("down")})
-    collector = ImageAndLogGarbageCollector(runtime, Mock(log_root=logs), clock)
+    collector = ImageAndLogGarbageCollector(runtime, Mock(log_root=logs), clock, Mock())
     one_pass = AsyncMock(side_effect=[None, EOFError])
     with patch.object(clock, "sleep", one_pass), pytest.raises(EOFError):
         await collector.run()
@@ -130,7 +130,7 @@ async def test_the_status_has_the_largest_images_and_changes_slowly() -> None:
         Image(id=str(size), names=names, size_bytes=size, user="", is_pinned=False)
         for size in range(60)
     ]
-    collector = ImageAndLogGarbageCollector(runtime, Mock(), clock)
+    collector = ImageAndLogGarbageCollector(runtime, Mock(), clock, Mock())
     listed = ["a@sha256:0", "a:1", "a:2", "a:3", "a:4"]
     largest = [{"names": listed, "sizeBytes": size} for size in range(59, 9, -1)]
     for expected in (largest, largest, []):
@@ -138,3 +138,25 @@ async def test_the_status_has_the_largest_images_and_changes_slowly() -> None:
         assert collector.status_images == expected
         runtime.images.all.return_value = []
         await clock.advance(20)
+
+
+@pytest.mark.parametrize(("free_blocks", "count"), [(1, 2), (50, 0)])
+async def test_a_disk_that_stays_full_is_an_event_every_five_minutes(
+    tmp_path: Path, free_blocks: int, count: int
+) -> None:
+    runtime, clock, events, passes = AsyncMock(), ManualClock(), Mock(), [60] * 12
+    runtime.images.directory.return_value = tmp_path
+    runtime.images.all.return_value = []
+
+    async def sleep(_: float) -> None:
+        await clock.advance(passes.pop())
+
+    collector = ImageAndLogGarbageCollector(runtime, Mock(log_root=tmp_path), clock, events)
+    with (
+        patch("os.statvfs", return_value=Mock(f_frsize=4096, f_blocks=100, f_bavail=free_blocks)),
+        patch.object(clock, "sleep", sleep),
+        pytest.raises(IndexError),
+    ):
+        await collector.run()
+    reasons = [call.args[0] for call in events.record_node_event.call_args_list]
+    assert reasons == ["ImageGCFailed"] * count

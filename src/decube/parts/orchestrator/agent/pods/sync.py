@@ -19,6 +19,7 @@ from decube.parts.orchestrator.agent.runtime.cri_config import (
     sandbox_config,
     verify_container_features_supported,
 )
+from decube.parts.orchestrator.agent.runtime.dns import dns_limit_warnings
 from decube.parts.orchestrator.agent.runtime.environment import (
     container_env_vars,
     service_env_vars,
@@ -80,6 +81,7 @@ class PodSyncer:
         self._node = node
         self._waiting_reasons = waiting_reasons
         self._sandbox_backoff = SandboxBackoff(node.clock)
+        self._replaced_sandbox_ids: set[str] = set()
         self._runtime_handler: str | None = None
         self._variables: dict[str, dict[str, str]] = {}
         """The last environment of each container, for restarts while the API server is down."""
@@ -138,6 +140,11 @@ class PodSyncer:
     async def _start_sandbox(self, pod: Pod, attempt: int, state: PodRuntimeState) -> None:
         """Release the IPs of old sandboxes, set up the volumes, and start a new sandbox."""
         node = self._node
+        old_ids = {sandbox.id for sandbox in state.sandboxes}
+        if old_ids - self._replaced_sandbox_ids:
+            message = "Pod sandbox changed, it will be killed and re-created."
+            node.events.record_pod_event(pod, "SandboxChanged", message)
+        self._replaced_sandbox_ids = old_ids
         with_containers = {instance.sandbox_id for instance in state.containers}
         for old in state.sandboxes:
             if old.id in with_containers:
@@ -148,6 +155,9 @@ class PodSyncer:
             self._sandbox_backoff.reset()
         self._raise_if_in_sandbox_backoff(pod)
         await self._set_up_volumes(pod)
+        domain = node.config.networks.cluster_domain
+        for message in dns_limit_warnings(pod, node.config.cluster_dns, domain):
+            node.events.record_pod_event(pod, "DNSConfigForming", message, is_warning=True)
         try:
             with node.metrics.track_sandbox_start(pod):
                 config = await self._prepare_cgroup_and_sandbox_config(pod, attempt)
@@ -240,10 +250,12 @@ class PodSyncer:
             raise self._record_and_return_start_error(pod, name, reason, error) from error
         node.events.record_pod_event(pod, "Started", f"Container started: {name}", container=name)
         self._waiting_reasons.pop(name, None)
-        if not await node.hooks.run_post_start_hook(pod, container, container_id):
+        if failure := await node.hooks.run_post_start_hook(pod, container, container_id):
             await stop_container(node, pod, name, container_id, termination_grace_period_s(pod))
         if action.previous is not None:
             await self._remove_old_container_instances(pod, name, container_id)
+        if failure:
+            raise ContainerStartError(name, "PostStartHookError", failure, _RETRY_AFTER_S)
 
     def _record_and_return_start_error(
         self, pod: Pod, name: str, reason: str, error: DecubeError

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Final, Protocol
 
+from decube.kit.errors import DecubeError
 from decube.kit.tasks import cancel_and_wait
 from decube.parts.orchestrator.agent.pods.status_manager import PodStateProvider
 from decube.parts.orchestrator.agent.pods.termination import pod_for_pre_stop_hooks, stop_pod
@@ -107,6 +108,10 @@ class TerminatingPodSyncer:
         reporter = asyncio.create_task(self._report_status_while_stopping(state), name="pod-status")
         try:
             await stop_pod(self._node, pod, state, deadline_s)
+        except DecubeError as error:
+            message = f"error killing pod: {error.message}"
+            self._node.events.record_pod_event(pod, "FailedKillPod", message, is_warning=True)
+            raise
         finally:
             await cancel_and_wait(reporter)
 

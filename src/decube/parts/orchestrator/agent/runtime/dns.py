@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -10,6 +11,8 @@ from decube.containers.types import DnsConfig
 from decube.parts.orchestrator.model.metadata import namespace_of
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
+
     from decube.parts.orchestrator.model.api import Pod, PodDNSConfigOption
 
 _HOSTNAME_LENGTH_MAX: Final = 63
@@ -57,6 +60,28 @@ def pod_dns_config(
 
     `host` is the host's resolver configuration, by default the current one.
     """
+    return _fit_resolver_limits(_unlimited_dns_config(pod, cluster_dns, domain, host))
+
+
+def dns_limit_warnings(pod: Pod, cluster_dns: tuple[str, ...], domain: str) -> Iterator[str]:
+    """Yield the kubelet's message for each limit of resolvers that a pod's settings exceed."""
+    desired = _unlimited_dns_config(pod, cluster_dns, domain, None)
+    applied = _fit_resolver_limits(desired)
+    if applied.servers != desired.servers:
+        yield (
+            "Nameserver limits were exceeded, some nameservers have been omitted, "
+            f"the applied nameserver line is: {' '.join(applied.servers)}"
+        )
+    if applied.searches != desired.searches:
+        yield (
+            "Search Line limits were exceeded, some search paths have been omitted, "
+            f"the applied search line is: {' '.join(applied.searches)}"
+        )
+
+
+def _unlimited_dns_config(
+    pod: Pod, cluster_dns: tuple[str, ...], domain: str, host: DnsConfig | None
+) -> DnsConfig:
     spec = pod["spec"]
     policy, custom = spec.get("dnsPolicy", "ClusterFirst"), spec.get("dnsConfig", {})
     uses_cluster = policy == "ClusterFirstWithHostNet" or (
@@ -74,24 +99,20 @@ def pod_dns_config(
         base = DnsConfig() if policy == "None" else host
     # Deduplicate options by name: glibc uses the last occurrence, and musl the first.
     options = (*base.options, *map(_format_resolver_option, custom.get("options", ())))
-    servers = dict.fromkeys((*base.servers, *custom.get("nameservers", ())))
     return DnsConfig(
-        servers=tuple(servers)[:_NAMESERVERS_MAX],
-        searches=_limit_search_domains((*base.searches, *custom.get("searches", ()))),
+        servers=tuple(dict.fromkeys((*base.servers, *custom.get("nameservers", ())))),
+        searches=tuple(dict.fromkeys((*base.searches, *custom.get("searches", ())))),
         options=tuple({option.partition(":")[0]: option for option in options}.values()),
     )
 
 
-def _limit_search_domains(domains: tuple[str, ...]) -> tuple[str, ...]:
-    """Deduplicate DNS search domains and fit them to resolver limits.
-
-    Like the kubelet's `formDNSSearchFitsLimits`.
-    """
-    unique = list(dict.fromkeys(domains))[:_SEARCH_DOMAINS_MAX]
-    searches = [domain for domain in unique if len(domain) <= _DOMAIN_LENGTH_MAX]
+def _fit_resolver_limits(config: DnsConfig) -> DnsConfig:
+    """Omit what resolvers do not accept, like the kubelet's `formDNSConfigFitsLimits`."""
+    first = config.searches[:_SEARCH_DOMAINS_MAX]
+    searches = [domain for domain in first if len(domain) <= _DOMAIN_LENGTH_MAX]
     while len(" ".join(searches)) > _SEARCH_LINE_LENGTH_MAX:
         searches.pop()
-    return tuple(searches)
+    return replace(config, servers=config.servers[:_NAMESERVERS_MAX], searches=tuple(searches))
 
 
 def host_dns_config(

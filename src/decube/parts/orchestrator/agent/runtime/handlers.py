@@ -217,11 +217,11 @@ class LifecycleHookRunner:
         self._runtime = runtime
         self._events = events
 
-    async def run_post_start_hook(self, pod: Pod, container: Container, container_id: str) -> bool:
-        """Run a container's `postStart` hook, if it has one. Return False if the hook failed."""
+    async def run_post_start_hook(self, pod: Pod, container: Container, container_id: str) -> str:
+        """Run a container's `postStart` hook, if it has one. Return why it failed, or ""."""
         hook = container.get("lifecycle", {}).get("postStart")
         if not hook:
-            return True
+            return ""
         target = self._build_hook_target(pod, container, container_id)
         return await self._run_lifecycle_hook(pod, target, hook, None, "FailedPostStartHook")
 
@@ -248,12 +248,12 @@ class LifecycleHookRunner:
         hook: LifecycleHandler,
         timeout_s: float | None,
         failure_reason: str,
-    ) -> bool:
+    ) -> str:
         try:
             async with asyncio.timeout(timeout_s):
                 if "sleep" in hook:
                     await asyncio.sleep(hook["sleep"]["seconds"])
-                    return True
+                    return ""
                 # The other actions of a hook are those of a probe.
                 failure = await run_probe_or_hook(
                     cast("Probe", hook), target, timeout_s or _HOOK_S_MAX, is_hook=True
@@ -267,4 +267,4 @@ class LifecycleHookRunner:
             self._events.record_pod_event(
                 pod, failure_reason, failure, container=name, is_warning=True
             )
-        return not failure
+        return failure

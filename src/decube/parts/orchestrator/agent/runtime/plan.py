@@ -273,6 +273,17 @@ def is_pod_finished(pod: Pod, state: PodRuntimeState) -> bool:
     )
 
 
+def finished_container_names(pod: Pod, state: PodRuntimeState) -> set[str]:
+    """Return the regular containers that have exited and will not restart."""
+    policy = pod["spec"].get("restartPolicy", "Always")
+    state = current_restart_all_round(pod, state).without_pre_restart_containers(state)
+    return {
+        container["name"]
+        for container in pod["spec"]["containers"]
+        if _has_exited_permanently(container, policy, state)
+    }
+
+
 def has_pod_succeeded(pod: Pod, state: PodRuntimeState) -> bool:
     """Return whether all regular containers have exited with 0, and will not restart."""
     names = (container["name"] for container in pod["spec"]["containers"])

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, NamedTuple, cast
 
 from decube.model.timestamps import rfc3339, rfc3339_of_unix_ns
-from decube.parts.orchestrator.agent.runtime.plan import is_pod_finished
+from decube.parts.orchestrator.agent.runtime.plan import finished_container_names, is_pod_finished
 from decube.parts.orchestrator.agent.runtime.reported_state import STATUS_UNKNOWN
 from decube.parts.orchestrator.agent.runtime.restart_rules import current_restart_all_round
 from decube.parts.orchestrator.agent.runtime.state import (
@@ -75,6 +75,8 @@ def generate_pod_status(
     is_over = bool(terminal_phase) or inputs.is_stopping
     restarting = [] if is_over else _containers_awaiting_restart_all(pod, state)
     waiting_reasons = {**dict.fromkeys(restarting, _RESTARTING_ALL), **inputs.waiting_reasons}
+    for name in finished_container_names(pod, state) if waiting_reasons else ():
+        waiting_reasons.pop(name, None)  # Its start has failed, and is not retried.
     inputs = inputs._replace(waiting_reasons={} if is_over else waiting_reasons)
     init_statuses = [
         _init_container_status(container, state, inputs)

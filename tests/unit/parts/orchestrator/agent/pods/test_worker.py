@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
     from pathlib import Path
 
-    from decube.parts.orchestrator.model.api import Container, Pod, PodCondition
+    from decube.parts.orchestrator.model.api import Container, ContainerState, Pod, PodCondition
 
 PODS = "decube.parts.orchestrator.agent.pods"
 
@@ -62,6 +62,7 @@ class Lab:
         node.read_pod_runtime_state = AsyncMock(
             side_effect=lambda _: PodRuntimeState([sandbox()], [*self.instances])
         )
+        node.hooks.run_post_start_hook.return_value = ""
         node.runtime.create_container.side_effect = self.create
         node.runtime.stop_container.side_effect = self.exit
         node.patch_pod_status = AsyncMock()
@@ -71,6 +72,9 @@ class Lab:
 
     def accept_writes(self) -> None:
         self.node.patch_pod_status.side_effect = lambda pod, status, **_: pod | {"status": status}
+
+    def event_reasons(self) -> list[str]:
+        return [call.args[1] for call in self.node.events.record_pod_event.call_args_list]
 
     def create(self, *_: object) -> str:
         self.instances.append(instance("a", attempt=len(self.instances)))
@@ -158,7 +162,7 @@ async def test_an_evicted_pod_has_stopped_while_the_api_server_hangs(lab: Lab) -
 
 async def test_pre_stop_runs_after_a_failed_post_start(lab: Lab) -> None:
     lab.container["lifecycle"] = {"preStop": {"sleep": {"seconds": 1}}}
-    lab.node.hooks.run_post_start_hook.side_effect = [False, True]
+    lab.node.hooks.run_post_start_hook.side_effect = ["failed", ""]
     lab.instances.clear()
     await lab.run_until(lambda: lab.node.runtime.stop_container.called)
     lab.node.hooks.run_pre_stop_hook.assert_awaited_once()
@@ -231,3 +235,38 @@ async def test_the_log_of_an_adopted_container_gets_a_link(lab: Lab, tmp_path: P
     await lab.run_until(lambda: lab.node.patch_pod_status.called)
     assert (tmp_path / "containers/a_default_a-a-0.log").readlink() == log
     lab.node.runtime.stop_container.assert_not_called()
+
+
+@pytest.mark.parametrize(("policy", "reason"), [("Always", "PostStartHookError"), ("Never", None)])
+async def test_a_failed_post_start_is_a_waiting_reason_if_a_restart_follows(
+    lab: Lab, policy: str, reason: str | None
+) -> None:
+    lab.pod["spec"]["containers"].append({"name": "b", "image": "a"})
+    lab.pod["spec"]["restartPolicy"] = policy
+    lab.instances[:] = [instance("b")]
+    lab.worker = PodWorker(lab.node, lab.pod, AsyncMock(), lambda _: "", AsyncMock())
+    lab.node.hooks.run_post_start_hook.side_effect = ["failed", ""]
+
+    def states() -> list[ContainerState]:
+        statuses = (call.args[1] for call in lab.node.patch_pod_status.call_args_list)
+        containers = (status["containerStatuses"][0] for status in statuses)
+        return [container["state"] for container in containers if "containerID" in container]
+
+    await lab.run_until(states)
+    assert states()[0].get("waiting", {}).get("reason") == reason
+
+
+async def test_a_pod_that_cannot_be_stopped_has_an_event(lab: Lab) -> None:
+    lab.node.runtime.stop_sandbox.side_effect = Unavailable("the network plugin fails")
+    lab.worker.kill(PodKillRequest("Evicted", ""))
+    await lab.run_until(lambda: "FailedKillPod" in lab.event_reasons())
+
+
+async def test_omitted_dns_settings_are_events(lab: Lab) -> None:
+    lab.pod["spec"]["dnsPolicy"] = "None"
+    lab.pod["spec"]["dnsConfig"] = {"nameservers": list("abcd"), "searches": ["a" * 254]}
+    lab.node.read_pod_runtime_state.side_effect = lambda _: PodRuntimeState([], [])
+    lab.node.runtime.run_sandbox.side_effect = hang
+    lab.worker._is_admitted = True
+    await lab.run_until(lambda: lab.node.runtime.run_sandbox.called)
+    assert lab.event_reasons() == ["DNSConfigForming", "DNSConfigForming"]

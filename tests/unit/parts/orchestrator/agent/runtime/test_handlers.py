@@ -72,7 +72,7 @@ async def test_any_response_completes_a_hook() -> None:
     """The container was killed."""
     async with await asyncio.start_server(respond, "127.0.0.1") as server:
         port = server.sockets[0].getsockname()[1]
-        assert await LifecycleHookRunner(Mock(), Mock()).run_post_start_hook(
+        assert not await LifecycleHookRunner(Mock(), Mock()).run_post_start_hook(
             {"status": {"podIP": "127.0.0.1"}},
             {
                 "name": "a",
