@@ -326,9 +326,12 @@ class ContainerRuntime:
         request = pb.ExecRequest(container_id=container_id, cmd=command, **streams)
         return (await self._client.call(request, pb.StreamResponse)).url
 
-    async def port_forward_url(self, sandbox_id: str) -> str:
-        """Return the runtime's streaming URL for port forwarding to a sandbox."""
-        request = pb.PortForwardRequest(pod_sandbox_id=sandbox_id)
+    async def port_forward_url(self, sandbox_id: str, ports: Sequence[int]) -> str:
+        """Return the runtime's streaming URL for port forwarding to a sandbox.
+
+        WebSocket clients get channels for `ports`; SPDY clients name a port in each stream instead.
+        """
+        request = pb.PortForwardRequest(pod_sandbox_id=sandbox_id, port=ports)
         return (await self._client.call(request, pb.StreamResponse)).url
 
     async def reopen_log(self, container_id: str) -> None:

@@ -167,3 +167,18 @@ async def test_a_log_arrives_over_websocket(
     async with websocket_to(str(admin.base_url.join(f"{POD}/log?limitBytes=8")), **headers) as log:
         assert [await log.read(), await log.read()] == [(opcode, b""), (opcode, payload)]
         assert (await log.read()).opcode == CLOSE
+
+
+async def test_ports_are_forwarded_over_websocket(admin: httpx2.Client) -> None:
+    """As the clients for Python and JavaScript do it. The runtime got no ports, and closed."""
+    headers = {
+        "Authorization": admin.headers["authorization"],
+        "Sec-WebSocket-Protocol": "v4.channel.k8s.io",
+    }
+    url = str(admin.base_url.join(f"{POD}/portforward"))
+    async with websocket_to(f"{url}?ports=8080,8080&ports=8081", **headers) as channels:
+        for channel, port in enumerate((8080, 8080, 8080, 8080, 8081, 8081)):  # data and errors
+            assert (await channels.read()).payload == bytes([channel]) + port.to_bytes(2, "little")
+        assert (await channels.read()).payload.startswith(b"\x04HTTP/1.1 101")
+    rejected = admin.get(f"{url}?ports=65536")
+    assert (rejected.status_code, "not a port" in rejected.text) == (400, True)

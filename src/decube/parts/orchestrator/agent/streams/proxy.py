@@ -202,7 +202,8 @@ async def _get_cri_streaming_url(request: PodStreamRequest, node: PodWorkerDepen
     if state.ready_sandbox is None:
         raise Unavailable(f"pod {request.pod['name']} does not run")
     if request.kind == "portforward":
-        return await node.runtime.port_forward_url(state.ready_sandbox.id)
+        ports = [int(port) for port in query.get("ports", ())]
+        return await node.runtime.port_forward_url(state.ready_sandbox.id, ports)
     instance = state.latest_container_instance(request.container)
     if instance is None or instance.state != "running":
         raise NotFound(f"container {request.container} of pod {request.pod['name']} does not run")

@@ -5,12 +5,15 @@ Also the endpoints that agents call, since they open all connections (see `agent
 
 from __future__ import annotations
 
+import re
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import urlencode
 
 from decube.access.users import ADMINISTRATORS, User
 from decube.client.kubernetes.errors import SIMULATED_NODE
+from decube.kit.net.addresses import PORT_MAX
+from decube.model.names import quoted
 from decube.parts.orchestrator.apiserver.http.responses import (
     ChunkedResponse,
     HijackedResponse,
@@ -62,6 +65,7 @@ _FORWARDED_HEADERS: Final = (
 """The headers that negotiate the streaming protocol between the client and the runtime."""
 _STREAM_OPTIONS: Final = ("stdin", "stdout", "stderr", "tty")
 _BOOLEAN_OPTIONS: Final = (*_STREAM_OPTIONS, "follow", "previous", "timestamps")
+_PORT: Final = re.compile(r"[0-9]{1,5}")
 _PULL_FAILURES: Final = {
     "ErrImagePull": "image can't be pulled",
     "ImagePullBackOff": "trying and failing to pull image",
@@ -163,7 +167,17 @@ def _query_for_agent(request: ApiRequest) -> str:
     """Return the query in a canonical form, so that the agent reads what admission has seen."""
     query = request.query
     flags = {name: str(query.get_bool(name)).lower() for name in _BOOLEAN_OPTIONS if name in query}
-    return urlencode({**query, **flags, "command": request.query_values("command")}, doseq=True)
+    lists = {"command": request.query_values("command"), "ports": _forwarded_ports(request)}
+    return urlencode({**query, **flags, **lists}, doseq=True)
+
+
+def _forwarded_ports(request: ApiRequest) -> list[int]:
+    """Return the ports that a WebSocket client names up front. Raises `StatusError`."""
+    ports = [port for value in request.query_values("ports") for port in value.split(",")]
+    for port in ports:
+        if not (_PORT.fullmatch(port) and 0 < int(port) <= PORT_MAX):
+            raise bad_request(f"ports: {quoted(port)} is not a port between 1 and {PORT_MAX}")
+    return list(map(int, ports))
 
 
 def _connect_options_for_admission(target: ResourceRequest, request: ApiRequest) -> Object:
@@ -172,6 +186,8 @@ def _connect_options_for_admission(target: ResourceRequest, request: ApiRequest)
     options: Object = {name: True for name in _STREAM_OPTIONS if query.get_bool(name)}
     if target.subresource == "proxy":
         options = {"path": proxy_backend_path(target, request) or "/"}
+    elif target.subresource == "portforward":
+        options = {"ports": ports} if (ports := _forwarded_ports(request)) else {}
     elif query.get("container"):
         options["container"] = query["container"]
     if target.subresource == "exec":
