@@ -64,13 +64,23 @@ async def cancel_and_wait(*tasks: asyncio.Future[Any]) -> None:
     await asyncio.gather(*tasks, return_exceptions=True)
 
 
-async def finish_or_cancel(tasks: Collection[asyncio.Task[Any]], timeout_s: float) -> None:
+async def finish_or_cancel(tasks: Collection[asyncio.Future[Any]], timeout_s: float) -> None:
     """Give tasks some time to finish, then cancel the rest and wait until they have ended."""
     try:
         if tasks:
             await asyncio.wait(tasks, timeout=timeout_s)
     finally:
         await cancel_and_wait(*tasks)
+
+
+async def delay_cancellation(awaitable: Awaitable[T], delay_s_max: float) -> T:
+    """Await something. If the caller is cancelled, it still gets some time to finish."""
+    task = asyncio.ensure_future(awaitable)
+    try:
+        return await asyncio.shield(task)
+    except asyncio.CancelledError:
+        await finish_or_cancel([task], delay_s_max)
+        raise
 
 
 async def wait_at_most(awaitable: Awaitable[object], timeout_s: float | None) -> None:

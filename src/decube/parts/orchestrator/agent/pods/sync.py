@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final
 from decube.containers.cgroups import PodCgroup
 from decube.containers.features import RuntimeFeatures
 from decube.kit.errors import DecubeError, Internal, Unavailable
+from decube.kit.tasks import delay_cancellation
 from decube.parts.orchestrator.agent.pods.sandbox_backoff import SandboxBackoff
 from decube.parts.orchestrator.agent.pods.termination import pod_for_pre_stop_hooks, stop_container
 from decube.parts.orchestrator.agent.references import CACHE_REFRESH_S_MAX, PodConfigError
@@ -61,6 +62,8 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import Container, Pod
 
 _RETRY_AFTER_S: Final = 2.0
+_START_S_MAX: Final = 10.0
+"""How long a stop waits for a start. An interrupted one ends the container with `StartError`."""
 _SANDBOX_BACKOFF: Final = "Back-off restarting failed pod sandbox"
 
 
@@ -244,7 +247,7 @@ class PodSyncer:
                 pod, "Created", f"Container created: {name}", container=name
             )
             with node.metrics.track_runtime_operation("start_container"):
-                await node.runtime.start_container(container_id)
+                await delay_cancellation(node.runtime.start_container(container_id), _START_S_MAX)
         except DecubeError as error:
             reason = "RunContainerError" if container_id else "CreateContainerError"
             raise self._record_and_return_start_error(pod, name, reason, error) from error

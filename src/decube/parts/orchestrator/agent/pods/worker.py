@@ -104,7 +104,7 @@ class PodWorker:
         self._backoff = Backoff(_ERROR_BACKOFF)
         self._admit = admit
         self._rejection: PodRejection | None = None
-        self._is_admitted = "startTime" in pod.get("status", {})
+        self.is_admitted = "startTime" in pod.get("status", {})
         self.kill_request: PodKillRequest | None = None
 
     @property
@@ -112,7 +112,7 @@ class PodWorker:
         """Whether the pod still counts against the node's allocatable resources and host ports."""
         if self.is_gone or self._rejection is not None or is_terminal(self.pod):
             return False
-        return self._is_admitted or is_scheduled(self.pod)
+        return self.is_admitted or is_scheduled(self.pod)
 
     @property
     def allocated_pod(self) -> Pod:
@@ -332,15 +332,15 @@ class PodWorker:
 
         A static pod has no controller that would replace it, so its rejection is not final.
         """
-        if self._is_admitted or state.sandboxes:
-            self._is_admitted = True
+        if self.is_admitted or state.sandboxes:
+            self.is_admitted = True
             return True
         if is_terminal(self.pod):
             return False
         if self._rejection is None or self.is_static:
             self._rejection, victims = await self._admit(self)
             if self._rejection is None:
-                self._is_admitted = True
+                self.is_admitted = True
                 await self._preempt_pods(victims)
                 return True
         old, failed = self.pod.get("status", {}), self._rejection.status()

@@ -160,6 +160,21 @@ async def test_an_evicted_pod_has_stopped_while_the_api_server_hangs(lab: Lab) -
     lab.node.runtime.remove_sandbox.assert_awaited()
 
 
+async def test_a_stop_does_not_interrupt_the_start_of_a_container(lab: Lab) -> None:
+    """The container ended with `StartError` and the message `context canceled`."""
+    started = asyncio.get_running_loop().create_future()
+
+    async def start_container(_: str) -> None:
+        lab.worker.kill(PodKillRequest("Preempting", ""))
+        await asyncio.sleep(0.01)
+        started.set_result(None)
+
+    lab.node.runtime.start_container.side_effect = start_container
+    lab.instances.clear()
+    await lab.run_until(lambda: lab.node.runtime.stop_container.called)
+    assert started.done()
+
+
 async def test_pre_stop_runs_after_a_failed_post_start(lab: Lab) -> None:
     lab.container["lifecycle"] = {"preStop": {"sleep": {"seconds": 1}}}
     lab.node.hooks.run_post_start_hook.side_effect = ["failed", ""]
@@ -267,6 +282,6 @@ async def test_omitted_dns_settings_are_events(lab: Lab) -> None:
     lab.pod["spec"]["dnsConfig"] = {"nameservers": list("abcd"), "searches": ["a" * 254]}
     lab.node.read_pod_runtime_state.side_effect = lambda _: PodRuntimeState([], [])
     lab.node.runtime.run_sandbox.side_effect = hang
-    lab.worker._is_admitted = True
+    lab.worker.is_admitted = True
     await lab.run_until(lambda: lab.node.runtime.run_sandbox.called)
     assert lab.event_reasons() == ["DNSConfigForming", "DNSConfigForming"]
