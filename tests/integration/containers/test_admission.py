@@ -67,6 +67,11 @@ def test_a_full_node_rejects_only_new_pods(cluster: Cluster) -> None:
     cluster.run_pod("second", nodeName="one", containers=using("1m"))
     assert outcome(cluster, "first") == "Running"
     assert outcome(cluster, "second") == "OutOfcpu"
+    cluster.run_pod("bound", schedulerName="other", containers=using("1m"))
+    binding = {"metadata": {"name": "bound"}, "target": {"name": "one"}}
+    path = "/api/v1/namespaces/default/pods/bound/binding"
+    cluster.kubectl("create", f"--raw={path}", "-f-", given=json.dumps(binding))
+    assert outcome(cluster, "bound") == "OutOfcpu"  # Another scheduler could overcommit the node.
     agent.stop()
     write_static_pod(agent, "static", containers=using(str(CORES + 1)))
     write_static_pod(agent, "unsafe", containers=using("0"), securityContext=sysctls)

@@ -3,7 +3,8 @@
 Agents and simulated nodes share these checks. A rejected pod fails. What the scheduler has checked
 against the Node is checked only for pods that were created with `nodeName`: a second check could
 only reject a pod because two caches differ. Host ports are checked for all pods, because the
-scheduler learns about static pods late.
+scheduler learns about static pods late. Agents also check the resources of all pods, because
+several schedulers can fill the same room.
 """
 
 from __future__ import annotations
@@ -96,6 +97,18 @@ def check_kubelet_admission(
     )
 
 
+def check_pod_fits_resources(
+    pod: Pod, active_pods: Iterable[Pod], allocatable: Mapping[str, str]
+) -> PodRejection | None:
+    """Reject a pod whose requests do not fit, unless it is critical: that one preempts others."""
+    if has_critical_priority(pod):
+        return None
+    shortages = find_resource_shortages(pod, active_pods, allocatable)
+    return (
+        PodRejection(f"OutOf{shortages[0].resource}", shortages[0].message) if shortages else None
+    )
+
+
 def find_resource_shortages(
     pod: Pod, active_pods: Iterable[Pod], allocatable: Mapping[str, str]
 ) -> list[ResourceShortage]:
@@ -152,13 +165,11 @@ def _check_pod_os_matches_node(pod: Pod) -> PodRejection | None:
 def _check_pod_fits_node(pod: Pod, active_pods: Iterable[Pod], node: Node) -> PodRejection | None:
     """Check a pod against the Node's pressure, resources, labels and `NoExecute` taints."""
     spec = pod["spec"]
-    if not has_critical_priority(pod):  # A critical pod preempts others instead.
-        if rejection := _check_node_pressure(pod, node):
-            return rejection
-        allocatable = node.get("status", {}).get("allocatable", {})
-        if shortages := find_resource_shortages(pod, active_pods, allocatable):
-            first = shortages[0]
-            return PodRejection(f"OutOf{first.resource}", first.message)
+    allocatable = node.get("status", {}).get("allocatable", {})
+    if rejection := (
+        _check_node_pressure(pod, node) or check_pod_fits_resources(pod, active_pods, allocatable)
+    ):
+        return rejection
     if not RequiredNodeAffinityMatcher(spec).matches(name_of(node), labels_of(node)):
         return _new_predicate_failure("NodeAffinity", "didn't match Pod's node affinity/selector")
     taints = untolerated_blocking_taints(taints_of(node), spec.get("tolerations", ()))
@@ -169,6 +180,8 @@ def _check_pod_fits_node(pod: Pod, active_pods: Iterable[Pod], node: Node) -> Po
 
 def _check_node_pressure(pod: Pod, node: Node) -> PodRejection | None:
     """Reject a pod under node pressure, like the `Admit` of the kubelet's eviction manager."""
+    if has_critical_priority(pod):
+        return None
     spec, conditions = pod["spec"], node.get("status", {}).get("conditions")
     pressures = [name for name in _PRESSURE_CONDITIONS if is_condition_true(conditions, name)]
     if pressures == ["MemoryPressure"] and (

@@ -29,6 +29,7 @@ from decube.parts.orchestrator.model.pods import (
 from decube.parts.orchestrator.node_state.admission import (
     PodRejection,
     check_kubelet_admission,
+    check_pod_fits_resources,
     find_resource_shortages,
     pod_requests_with_pod_count,
 )
@@ -139,7 +140,11 @@ class PodManager:
             return PodAdmitResult(rejection)
         if worker.is_static or (node is not None and has_critical_priority(pod)):
             return PodAdmitResult(None, self._select_workers_to_preempt(pod, others))
-        return PodAdmitResult(None)
+        # Only pods that its scheduler must have counted: it learns about static pods late.
+        admitted = (
+            other.allocated_pod for other in others if other.is_admitted and not other.is_static
+        )
+        return PodAdmitResult(check_pod_fits_resources(pod, admitted, self._allocatable()))
 
     def _select_workers_to_preempt(self, pod: Pod, others: list[PodWorker]) -> list[PodWorker]:
         """Return the workers whose pods make room for a critical pod, if that is possible."""
