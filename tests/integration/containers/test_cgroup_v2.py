@@ -166,7 +166,8 @@ def test_a_pod_has_dns_its_app_armor_profile_and_huge_pages(node: Node) -> None:
 
 def test_a_pod_with_a_user_namespace_owns_its_volumes(node: Node) -> None:
     words = " ".join(node.wait_for_log("cgroupfs", "done")).split()
-    assert words == ["0", "0", "0", str(0x7000_0000), "65536", "done"]
+    assert int(words.pop(3)) >= 0x7000_0000
+    assert words == ["0", "0", "0", "65536", "done"]
 
 
 @pytest.mark.parametrize("name", ["systemd", "cgroupfs"])

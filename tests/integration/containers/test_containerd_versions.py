@@ -128,7 +128,9 @@ def test_root_in_a_user_namespace_is_nobody_on_the_host(cluster: Cluster) -> Non
     )
     handlers = node_status(cluster).get("runtimeHandlers", ())
     if any(handler["features"]["userNamespaces"] for handler in handlers):
-        assert output_of(cluster, "users").split() == ["0", "0", "0", str(0x7000_0000), "65536"]
+        words = output_of(cluster, "users").split()
+        assert int(words.pop(3)) >= 0x7000_0000
+        assert words == ["0", "0", "0", "65536"]
     else:
         cluster.wait_for_event("users", "does not support hostUsers: false")
     cluster.delete_pods("users")

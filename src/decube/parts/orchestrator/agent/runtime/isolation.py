@@ -9,6 +9,7 @@ from __future__ import annotations
 from dataclasses import replace
 from itertools import count
 from typing import TYPE_CHECKING, Final
+from zlib import crc32
 
 from decube.containers.cgroups import PodCgroup
 from decube.containers.types import IdRange
@@ -28,6 +29,8 @@ if TYPE_CHECKING:
 _IDS_PER_POD: Final = 65_536
 _FIRST_HOST_ID: Final = 0x7000_0000
 """Above the default ranges of `/etc/subuid` and of systemd's containers."""
+_STARTS: Final = 2048
+"""Half of the ranges below 2^31, so that the search for a free one stays there."""
 _FIRST_ID_FILE: Final = "first-host-id"
 
 
@@ -87,7 +90,9 @@ def ensure_user_namespace_id_range(pod_directory: Path) -> IdRange:
                     pod_directory.parent.glob(f"*/{_FIRST_ID_FILE}"),
                 )
             )
-            free = next(i for i in count(_FIRST_HOST_ID, _IDS_PER_POD) if i not in taken)
+            # The start depends on the UID, so that a pod rarely inherits its predecessor's IDs.
+            start = _FIRST_HOST_ID + crc32(pod_directory.name.encode()) % _STARTS * _IDS_PER_POD
+            free = next(i for i in count(start, _IDS_PER_POD) if i not in taken)
             pod_directory.mkdir(exist_ok=True)
             replace_file(file, b"%d\n" % free)
         return IdRange(int(file.read_text()), _IDS_PER_POD)

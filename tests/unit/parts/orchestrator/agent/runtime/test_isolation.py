@@ -85,7 +85,16 @@ def test_both_versions_of_cgroups_and_systemd_get_the_same_limits() -> None:
     assert render_slice_unit(limits).endswith("CPUWeight=50\nCPUQuota=50%\nMemoryMax=9\n")
 
 
-def test_pods_keep_their_own_ids_until_their_directory_is_removed(tmp_path: Path) -> None:
+def test_a_pod_does_not_get_the_ids_of_its_predecessor(tmp_path: Path) -> None:
+    first = ensure_user_namespace_id_range(tmp_path / "a")
+    shutil.rmtree(tmp_path / "a")
+    assert ensure_user_namespace_id_range(tmp_path / "b") != first
+
+
+def test_pods_keep_their_own_ids_until_their_directory_is_removed(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("decube.parts.orchestrator.agent.runtime.isolation._STARTS", 1)
     first, second = (ensure_user_namespace_id_range(tmp_path / uid) for uid in "ab")
     assert first.first + first.length <= second.first
     shutil.rmtree(tmp_path / "a")
