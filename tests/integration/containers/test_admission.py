@@ -60,6 +60,19 @@ def test_unsafe_sysctls_need_a_setting(cluster: Cluster) -> None:
     cluster.delete_pods("forbidden", "allowed")
 
 
+def test_extended_resources_in_the_capacity_become_allocatable(cluster: Cluster) -> None:
+    """Pods that requested one stayed `Pending`."""
+    name, patch = "example.com/dongle", ("patch", "node", "one", "--subresource=status", "-p")
+    container = {"name": "main", "image": IMAGE, "resources": {"limits": {name: "1"}}}
+    cluster.run_pod("user", containers=[container])
+    cluster.kubectl(*patch, json.dumps({"status": {"capacity": {name: "1"}}}))
+    assert outcome(cluster, "user") == "Running"
+    cluster.delete_pods("user")
+    cluster.kubectl(*patch, json.dumps({"status": {"capacity": {name: None}}}))
+    allocatable = ("get", "node", "one", "-o", "jsonpath={.status.allocatable}")
+    wait_until(lambda: name not in cluster.kubectl(*allocatable), "the resource is gone")
+
+
 def test_a_full_node_rejects_only_new_pods(cluster: Cluster) -> None:
     (agent,) = cluster.agents
     sysctls = {"sysctls": [{"name": "kernel.msgmax", "value": "5000"}]}

@@ -31,7 +31,7 @@ from decube.parts.orchestrator.model.nodes import (
     pressure_conditions,
 )
 from decube.parts.orchestrator.model.quantities import Quantity
-from decube.parts.orchestrator.model.resource_lists import HUGE_PAGES_PREFIX
+from decube.parts.orchestrator.model.resource_lists import HUGE_PAGES_PREFIX, is_native_resource
 from decube.parts.orchestrator.model.version import GIT_VERSION, kubelet_version
 from decube.parts.orchestrator.model.volumes import SUPPORTS_LOCAL_VOLUMES
 from decube.parts.orchestrator.node_state.lease import (
@@ -170,12 +170,13 @@ class NodeStatusUpdater:
         )
 
     async def _follow_node_changes(self) -> None:
-        """Register a deleted Node again, and record when it is cordoned or uncordoned."""
+        """React when the Node is deleted or cordoned, or its extended resources change."""
         async for _ in self._nodes.changes():
             if not (node := self._cached_node()):
                 self._is_registered = False
+            if not node or _extended_resources_patch(node):
                 self._problems.changed.set()
-            elif node.get("spec", {}).get("unschedulable", False) != self._is_unschedulable:
+            if node and node.get("spec", {}).get("unschedulable", False) != self._is_unschedulable:
                 self._is_unschedulable = not self._is_unschedulable
                 self._record_status_event(
                     "NodeNotSchedulable" if self._is_unschedulable else "NodeSchedulable"
@@ -243,7 +244,7 @@ class NodeStatusUpdater:
         self._lease = await renew_lease(self._api, lease, now)
 
     async def _report_status(self) -> None:
-        """Write the Node's status if conditions, addresses or images differ, or every five minutes.
+        """Write the Node's status if it differs, or every five minutes.
 
         Also corrects a status that the node lifecycle controller or a restore has overwritten.
         """
@@ -266,6 +267,7 @@ class NodeStatusUpdater:
             not node or _merge_external_node_addresses(status["addresses"], node) == reported
         )
         is_current &= status.get("images") == self._reported_images
+        is_current &= not _extended_resources_patch(node)
         if not is_current or now_s - self._reported_at_s >= _REPORT_INTERVAL_S:
             status |= await read_runtime_feature_status(self._runtime)
             await self._patch_node_status(status, node)
@@ -337,6 +339,7 @@ class NodeStatusUpdater:
     async def _patch_node_status(self, status: NodeStatus, node: Node) -> None:
         """Patch the Node's status. `node` is the cached Node, {} until the informer has synced."""
         patch: dict[str, object] = {**status}
+        patch["allocatable"] = {**status["allocatable"], **_extended_resources_patch(node)}
         del patch["addresses"]
         if node:  # Their merge key is `type`, which two addresses share if dual-stack.
             addresses = _merge_external_node_addresses(status["addresses"], node)
@@ -352,6 +355,17 @@ class NodeStatusUpdater:
 
 def _readiness_of(status: NodeStatus) -> str | None:
     return find_condition(status.get("conditions"), "Ready").get("status")
+
+
+def _extended_resources_patch(node: Node) -> dict[str, str | None]:
+    """Return the changes that make `allocatable` follow what users have put into `capacity`."""
+    status = node.get("status", {})
+    capacity, allocatable = status.get("capacity", {}), status.get("allocatable", {})
+    return {
+        name: capacity.get(name)
+        for name in capacity | allocatable
+        if not is_native_resource(name) and capacity.get(name) != allocatable.get(name)
+    }
 
 
 def _merge_external_node_addresses(own: list[NodeAddress], node: Node) -> list[NodeAddress]:

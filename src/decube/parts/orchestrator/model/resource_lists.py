@@ -23,6 +23,11 @@ POD_COUNT: Final = "pods"
 _ZERO: Final = Quantity(0)
 
 
+def is_native_resource(name: str) -> bool:
+    """Return whether Kubernetes itself defines a resource, like `IsNativeResource`."""
+    return "/" not in name or "kubernetes.io/" in name
+
+
 def parse_resources(quantities: Mapping[str, str] | None) -> ResourceList:
     """Parse a map such as `resources.requests` or `status.allocatable`."""
     return {name: parse_quantity(quantity) for name, quantity in (quantities or {}).items()}

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.model.field_errors import NOT_NEGATIVE, FieldErrorList
 from decube.parts.orchestrator.model.quantities import Quantity, parse_quantity
-from decube.parts.orchestrator.model.resource_lists import HUGE_PAGES_PREFIX
+from decube.parts.orchestrator.model.resource_lists import HUGE_PAGES_PREFIX, is_native_resource
 from decube.parts.orchestrator.validation import formats
 
 if TYPE_CHECKING:
@@ -57,11 +57,6 @@ def round_up_requests_and_limits(
         round_up_quantities_to_milli(limits)
     if requests := resources.get("requests"):
         round_up_quantities_to_milli(requests)
-
-
-def is_native_resource(name: str) -> bool:
-    """Return whether Kubernetes itself defines a resource, like `IsNativeResource`."""
-    return "/" not in name or "kubernetes.io/" in name
 
 
 def _is_extended_resource(name: str) -> bool:
