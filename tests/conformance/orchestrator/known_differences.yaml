@@ -64,7 +64,6 @@ Only Kubernetes rejects these:
 - '^VolumeAttachment: status \.status\.attachError\.errorCode = -1'
 Only DeCube rejects these:
 - '^LimitRange: create with \{.name.: ..\}'
-- '^Node: update \.spec\.podCIDRs'
 - '^PodTemplate: create \S+localhostProfile = ..:'
 Kubernetes fails with 500:
 - '^Pod: bind to nothing'

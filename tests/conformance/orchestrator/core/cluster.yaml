@@ -19,6 +19,8 @@ metadata: {name: one, labels: {kubernetes.io/hostname: one}}
 then:
 - {spec: {unschedulable: true, podCIDR: 10.1.0.0/24, providerID: cloud://1}}
 - {spec: {podCIDR: 10.2.0.0/24, podCIDRs: [10.2.0.0/24]}}
+- {spec: {podCIDR: 10.2.0.0/24}}
+- {spec: {podCIDRs: [10.2.0.0/24]}}
 - {spec: {taints: [{key: a, effect: NoSchedule}, {key: a, effect: NoSchedule}, {key: b, value: "x y", effect: Odd}, {key: c}]}}
 - {subresource: status, status: {capacity: {cpu: 2, memory: 4Gi, pods: 110}, addresses: [{type: InternalIP, address: 10.0.0.1}], conditions: [{type: Ready, status: "True"}]}}
 - {subresource: status, status: {capacity: {cpu: -2, pods: 1500m}}}

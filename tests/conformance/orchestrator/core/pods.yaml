@@ -211,3 +211,27 @@ spec:
   hostUsers: false
   containers: [{name: main, image: nginx, startupProbe: {}, resizePolicy: [{resourceName: cpu, restartPolicy: NotRequired}, {resourceName: cpu, restartPolicy: NotRequired}], volumeDevices: [{name: disk, devicePath: ../a}]}]
   volumes: [{name: disk, persistentVolumeClaim: {claimName: a}, downwardAPI: {}}]
+---
+apiVersion: v1
+kind: Pod
+metadata: {name: optional-sources}
+spec:
+  containers: [{name: main, image: nginx, envFrom: [{configMapRef: {name: web-, optional: true}}, {secretRef: {name: web-, optional: true}}]}]
+---
+apiVersion: v1
+kind: Pod
+metadata: {name: own-claim}
+spec:
+  containers: [{name: main, image: nginx}]
+  volumes:
+  - {name: again, persistentVolumeClaim: {claimName: own-claim-data}}
+  - {name: data, ephemeral: {volumeClaimTemplate: {spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}}}
+---
+apiVersion: v1
+kind: Pod
+metadata: {name: contradiction}
+spec:
+  containers: [{name: main, image: nginx}]
+  affinity:
+    podAffinity:
+      requiredDuringSchedulingIgnoredDuringExecution: [{topologyKey: a, labelSelector: {}, matchLabelKeys: [b], mismatchLabelKeys: [b]}]

@@ -84,3 +84,38 @@ apiVersion: storage.k8s.io/v1
 kind: CSIDriver
 metadata: {name: odd.example.com}
 spec: {fsGroupPolicy: Odd, volumeLifecycleModes: [Short]}
+---
+apiVersion: v1
+kind: PersistentVolume
+metadata: {name: upgraded}
+spec:
+  accessModes: [ReadWriteOnce]
+  capacity: {storage: 1Gi}
+  csi: {driver: disks.example.com, volumeHandle: one}
+  nodeAffinity: {required: {nodeSelectorTerms: [{matchExpressions: [{key: failure-domain.beta.kubernetes.io/zone, operator: In, values: [a]}]}]}}
+then:
+- {spec: {csi: {controllerExpandSecretRef: {name: a, namespace: a}}}}
+- {spec: {nodeAffinity: {required: {nodeSelectorTerms: [{matchExpressions: [{key: topology.kubernetes.io/zone, operator: In, values: [b]}]}]}}}}
+- {spec: {nodeAffinity: {required: {nodeSelectorTerms: [{matchExpressions: [{key: topology.kubernetes.io/zone, operator: In, values: [a]}]}]}}}}
+- {spec: {nodeAffinity: {required: {nodeSelectorTerms: [{matchExpressions: [{key: failure-domain.beta.kubernetes.io/zone, operator: In, values: [a]}]}]}}}}
+- {spec: {csi: {controllerExpandSecretRef: {name: b}}}}
+---
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: {name: annotated, annotations: {volume.beta.kubernetes.io/storage-class: fast}}
+spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}
+then:
+- {metadata: {annotations: {volume.beta.kubernetes.io/storage-class: slow}}}
+- {metadata: {annotations: {volume.beta.kubernetes.io/storage-class: null}}}
+- {metadata: {annotations: {volume.beta.kubernetes.io/storage-class: null}}, spec: {storageClassName: fast}}
+---
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: {name: modified}
+spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}, volumeAttributesClassName: gold}
+then:
+- {subresource: status, status: {phase: Bound, currentVolumeAttributesClassName: gold}}
+- {spec: {volumeAttributesClassName: null}}
+- {spec: {volumeAttributesClassName: ""}}
+- {spec: {volumeAttributesClassName: Silver}}
+- {spec: {volumeAttributesClassName: silver}}

@@ -16,7 +16,16 @@ KUBELET_PORT: Final = 10250
 LABEL_ARCH: Final = "kubernetes.io/arch"
 LABEL_HOSTNAME: Final = "kubernetes.io/hostname"
 LABEL_OS: Final = "kubernetes.io/os"
+LABEL_REGION: Final = "topology.kubernetes.io/region"
 LABEL_ZONE: Final = "topology.kubernetes.io/zone"
+BETA_NODE_LABELS: Final = {
+    "beta.kubernetes.io/arch": ("v1.14", LABEL_ARCH),
+    "beta.kubernetes.io/os": ("v1.14", LABEL_OS),
+    "beta.kubernetes.io/instance-type": ("v1.17", "node.kubernetes.io/instance-type"),
+    "failure-domain.beta.kubernetes.io/region": ("v1.17", LABEL_REGION),
+    "failure-domain.beta.kubernetes.io/zone": ("v1.17", LABEL_ZONE),
+}
+"""For each beta label of nodes, the release that deprecated it and its stable successor."""
 SIMULATED_PROVIDER: Final = "simulated://"
 """The prefix of `spec.providerID` on simulated nodes."""
 MEMORY_PRESSURE, DISK_PRESSURE, PID_PRESSURE = "MemoryPressure", "DiskPressure", "PIDPressure"

@@ -52,8 +52,9 @@ def validate_claim_spec(spec: PersistentVolumeClaimSpec, path: str, errors: Fiel
         errors.required(size_path)
     elif parse_quantity(size).nano <= 0:
         errors.invalid(size_path, size, "must be greater than zero")
-    if class_name := spec.get("storageClassName"):
-        validate_string_format(class_name, formats.subdomain, f"{path}.storageClassName", errors)
+    for field in ("storageClassName", "volumeAttributesClassName"):
+        if spec.get(field):
+            validate_string_format(spec[field], formats.subdomain, f"{path}.{field}", errors)
     if spec["volumeMode"] not in VOLUME_MODES:
         errors.unsupported(f"{path}.volumeMode", spec["volumeMode"], VOLUME_MODES)
     for name in ("dataSource", "dataSourceRef"):

@@ -130,7 +130,7 @@ def _validate_container(
     if "ports" in container:
         _validate_ports(container["ports"], f"{path}.ports", errors)
     if "env" in container or "envFrom" in container:
-        validate_env(container, path, errors)
+        validate_env(container, pod.spec, path, errors)
     validate_volume_mounts(container, pod.volumes, path, errors)
     if "volumeDevices" in container and not pod.spec.get("hostUsers", True):
         errors.forbidden(f"{path}.volumeDevices", "when `hostUsers` is false")

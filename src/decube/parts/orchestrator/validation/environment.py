@@ -22,6 +22,7 @@ if TYPE_CHECKING:
         EphemeralContainer,
         FileKeySelector,
         ObjectFieldSelector,
+        PodSpec,
         ResourceFieldSelector,
         SecretKeySelector,
     )
@@ -84,8 +85,13 @@ def _env_var_name_error(name: str) -> str:
     )
 
 
+def _env_source_name_error(name: str) -> str:
+    """Return the error message for a name in `envFrom`, which Kubernetes validates as a prefix."""
+    return formats.subdomain(f"{name[:-2]}a" if len(name) > 1 and name.endswith("-") else name)
+
+
 def validate_env(
-    container: Container | EphemeralContainer, path: str, errors: FieldErrorList
+    container: Container | EphemeralContainer, spec: PodSpec, path: str, errors: FieldErrorList
 ) -> None:
     """Validate a container's `env` and `envFrom`, like `ValidateEnv` and `ValidateEnvFrom`."""
     for index, variable in enumerate(container.get("env", ())):
@@ -94,7 +100,7 @@ def validate_env(
             variable["name"], _env_var_name_error, f"{variable_path}.name", errors
         )
         if "valueFrom" in variable:
-            _validate_env_value_from(variable, f"{variable_path}.valueFrom", errors)
+            _validate_env_value_from(variable, spec, f"{variable_path}.valueFrom", errors)
     for index, source in enumerate(container.get("envFrom", ())):
         source_path = f"{path}.envFrom[{index}]"
         if source.get("prefix"):
@@ -107,7 +113,7 @@ def validate_env(
                 references += 1
                 name_path = f"{source_path}.{field}.name"
                 validate_required_string_format(
-                    source[field].get("name"), formats.subdomain, name_path, errors
+                    source[field].get("name"), _env_source_name_error, name_path, errors
                 )
         if not references:
             detail = "must specify one of: `configMapRef` or `secretRef`"
@@ -117,7 +123,9 @@ def validate_env(
             errors.invalid(f"{path}.envFrom", "", detail)
 
 
-def _validate_env_value_from(variable: EnvVar, path: str, errors: FieldErrorList) -> None:
+def _validate_env_value_from(
+    variable: EnvVar, spec: PodSpec, path: str, errors: FieldErrorList
+) -> None:
     source: Mapping[str, object] = variable["valueFrom"]
     present = [name for name in _SOURCE_VALIDATORS if name in source]
     for name in present:
@@ -132,6 +140,17 @@ def _validate_env_value_from(variable: EnvVar, path: str, errors: FieldErrorList
         errors.invalid(path, "", "may not be specified when `value` is not empty")
     elif len(present) > 1:
         errors.invalid(path, "", "may not have more than one field specified at a time")
+    if file := variable["valueFrom"].get("fileKeyRef"):
+        _validate_env_file_volume(file["volumeName"], spec, f"{path}.fileKeyRef.volumeName", errors)
+
+
+def _validate_env_file_volume(name: str, spec: PodSpec, path: str, errors: FieldErrorList) -> None:
+    """Validate that a `fileKeyRef` names an `emptyDir`, like `validateFileKeyRefVolumes`."""
+    volume = next((volume for volume in spec.get("volumes", ()) if volume["name"] == name), None)
+    if volume is None:
+        errors.not_found(path, name)
+    elif "emptyDir" not in volume:
+        errors.invalid(path, name, "referenced volume must be of type emptyDir")
 
 
 def validate_field_ref(

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Any, Final, cast
 from decube.parts.orchestrator.model.errors import invalid
 from decube.parts.orchestrator.model.field_errors import NOT_NEGATIVE, FieldErrorList
 from decube.parts.orchestrator.model.kinds import PODS
-from decube.parts.orchestrator.model.metadata import Object, labels_of
-from decube.parts.orchestrator.model.pods import init_and_regular_containers
+from decube.parts.orchestrator.model.metadata import Object, annotations_of, labels_of
+from decube.parts.orchestrator.model.pods import MIRROR_ANNOTATION, init_and_regular_containers
 from decube.parts.orchestrator.model.resource_lists import (
     qos_class,
 )
@@ -135,6 +135,20 @@ def validate_pod_create(pod: Pod, errors: FieldErrorList) -> None:
     if spec.get("nodeName") and spec.get("schedulingGates"):
         detail = "cannot be set until all schedulingGates have been cleared"
         errors.forbidden("spec.nodeName", detail)
+    for volume in spec.get("volumes", ()):
+        if "ephemeral" in volume:
+            _validate_ephemeral_claim_is_not_referenced(pod, volume["name"], errors)
+
+
+def _validate_ephemeral_claim_is_not_referenced(
+    pod: Pod, volume_name: str, errors: FieldErrorList
+) -> None:
+    """Validate that no other volume names the claim that is created for an ephemeral volume."""
+    claim = f"{pod['metadata'].get('name', '')}-{volume_name}"
+    for index, volume in enumerate(pod["spec"]["volumes"]):
+        if volume.get("persistentVolumeClaim", {}).get("claimName") == claim:
+            detail = "must not reference a PVC that gets created for an ephemeral volume"
+            errors.invalid(f"spec.volumes[{index}].persistentVolumeClaim.claimName", claim, detail)
 
 
 def add_default_tolerations(spec: PodSpec) -> None:
@@ -272,7 +286,10 @@ def _validate_node_selector_only_added(new: PodSpec, old: PodSpec, errors: Field
 
 
 def validate_ephemeral_containers_update(pod: Pod, old_pod: Pod, errors: FieldErrorList) -> None:
-    """Validate that no existing ephemeral container is changed or removed."""
+    """Validate that the pod is not static, and no ephemeral container is changed or removed."""
+    if MIRROR_ANNOTATION in annotations_of(old_pod):
+        errors.forbidden("[]", "static pods do not support ephemeral containers")
+        return
     containers = {
         container["name"]: container for container in pod["spec"].get("ephemeralContainers", ())
     }

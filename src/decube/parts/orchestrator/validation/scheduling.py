@@ -144,6 +144,11 @@ def _validate_pod_affinity_term(term: PodAffinityTerm, path: str, errors: FieldE
         validate_string_format(namespace, formats.dns_label_error, f"{path}.namespace", errors)
     for name in ("matchLabelKeys", "mismatchLabelKeys"):
         _validate_match_label_keys(term, name, path, errors)
+    mismatch_keys = set(term.get("mismatchLabelKeys", ()))
+    for index, key in enumerate(term.get("matchLabelKeys", ())):
+        if key in mismatch_keys:
+            detail = "exists in both matchLabelKeys and mismatchLabelKeys"
+            errors.invalid(f"{path}.matchLabelKeys[{index}]", key, detail)
     if not term["topologyKey"]:
         errors.required(f"{path}.topologyKey", "can not be empty")
     validate_string_format(

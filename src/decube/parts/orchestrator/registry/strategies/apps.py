@@ -291,7 +291,10 @@ class StatefulSetStrategy(WorkloadStrategy[StatefulSet]):
 def _pod_template_with_claim_volumes(spec: StatefulSetSpec) -> PodTemplateSpec:
     """Return the pod template with a volume for each of the `volumeClaimTemplates`."""
     names = [claim["metadata"].get("name", "") for claim in spec.get("volumeClaimTemplates", ())]
-    pod_spec = spec["template"]["spec"]
+    pod_spec = spec["template"]["spec"].copy()
+    # The controller replaces these.
+    pod_spec.pop("hostname", None)
+    pod_spec.pop("subdomain", None)
     claimed = set(names)
     own_volumes = [
         volume for volume in pod_spec.get("volumes", ()) if volume["name"] not in claimed

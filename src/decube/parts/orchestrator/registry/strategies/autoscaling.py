@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final, cast
 
 from decube.parts.orchestrator.model.api import HorizontalPodAutoscaler
+from decube.parts.orchestrator.model.field_errors import NOT_NEGATIVE
 from decube.parts.orchestrator.model.quantities import parse_quantity
 from decube.parts.orchestrator.model.schema.json_values import deep_copy
 from decube.parts.orchestrator.registry.strategies.base import Strategy
@@ -19,7 +20,7 @@ from decube.parts.orchestrator.validation.values import (
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from decube.parts.orchestrator.model.api import HPAScalingRules, MetricSpec
+    from decube.parts.orchestrator.model.api import HPAScalingPolicy, HPAScalingRules, MetricSpec
     from decube.parts.orchestrator.model.field_errors import FieldErrorList
     from decube.parts.orchestrator.model.metadata import Object
 
@@ -211,10 +212,18 @@ def _validate_scaling_rules(rules: HPAScalingRules, path: str, errors: FieldErro
         errors.invalid(f"{path}.{field_path}", window_s, detail)
     if rules["selectPolicy"] not in _SELECT_POLICIES:
         errors.unsupported(f"{path}.selectPolicy", rules["selectPolicy"], _SELECT_POLICIES)
-    if not rules["policies"]:
-        errors.required(f"{path}.policies", "must specify at least one Policy")
-    for index, policy in enumerate(rules["policies"]):
-        policy_path = f"{path}.policies[{index}]"
+    if parse_quantity(rules.get("tolerance", "0")).nano < 0:
+        errors.invalid(f"{path}.tolerance", rules["tolerance"], NOT_NEGATIVE)
+    _validate_scaling_policies(rules["policies"], f"{path}.policies", errors)
+
+
+def _validate_scaling_policies(
+    policies: list[HPAScalingPolicy], path: str, errors: FieldErrorList
+) -> None:
+    if not policies:
+        errors.required(path, "must specify at least one Policy")
+    for index, policy in enumerate(policies):
+        policy_path = f"{path}[{index}]"
         if policy["type"] not in _POLICY_TYPES:
             errors.unsupported(f"{policy_path}.type", policy["type"], _POLICY_TYPES)
         for name in ("value", "periodSeconds"):

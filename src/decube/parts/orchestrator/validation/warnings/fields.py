@@ -6,6 +6,7 @@ import ipaddress
 from typing import TYPE_CHECKING, Any, Final
 
 from decube.parts.orchestrator.model.metadata import annotations_of, name_of
+from decube.parts.orchestrator.model.nodes import BETA_NODE_LABELS
 from decube.parts.orchestrator.model.quantities import parse_quantity
 from decube.parts.orchestrator.validation import formats
 
@@ -18,13 +19,7 @@ if TYPE_CHECKING:
 DEPRECATED_NODE_LABELS: Final = {
     **{
         label: f'deprecated since {release}; use "{successor}" instead'
-        for label, release, successor in (
-            ("beta.kubernetes.io/arch", "v1.14", "kubernetes.io/arch"),
-            ("beta.kubernetes.io/os", "v1.14", "kubernetes.io/os"),
-            ("beta.kubernetes.io/instance-type", "v1.17", "node.kubernetes.io/instance-type"),
-            ("failure-domain.beta.kubernetes.io/region", "v1.17", "topology.kubernetes.io/region"),
-            ("failure-domain.beta.kubernetes.io/zone", "v1.17", "topology.kubernetes.io/zone"),
-        )
+        for label, (release, successor) in BETA_NODE_LABELS.items()
     },
     "app.kubernetes.io/created-by": "deprecated since v1.9",
     "scheduler.alpha.kubernetes.io/preferAvoidPods": (

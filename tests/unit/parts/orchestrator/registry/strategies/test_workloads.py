@@ -198,3 +198,15 @@ async def test_a_schedule_of_an_earlier_release_leaves_its_cron_job_writable(
     suspended = {"spec": {**spec, "suspend": True}}
     updated = await registry.update(kind, ("a", "b"), lambda old: old | suspended, WriteOptions())
     assert updated["spec"]["suspend"]
+
+
+async def test_a_stateful_set_ignores_the_hostname_of_its_template(registry: Registry) -> None:
+    """It was validated, although the controller replaces it."""
+    template = {"metadata": {"labels": LABELS}, "spec": {**POD, "hostname": "A", "subdomain": "B"}}
+    await create(registry, "StatefulSet", {**APP, "template": template})
+
+
+async def test_an_autoscaler_has_no_negative_tolerance(registry: Registry) -> None:
+    spec = {"scaleTargetRef": TARGET, "maxReplicas": 2, "behavior": {"scaleUp": {"tolerance": -1}}}
+    with pytest.raises(StatusError, match=r"scaleUp\.tolerance: .* greater than or equal to 0"):
+        await create(registry, "HorizontalPodAutoscaler", spec)

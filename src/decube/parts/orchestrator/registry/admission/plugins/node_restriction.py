@@ -30,7 +30,13 @@ from decube.parts.orchestrator.model.metadata import (
 )
 from decube.parts.orchestrator.model.namespaces import NODE_LEASE_NAMESPACE
 from decube.parts.orchestrator.model.node_users import NODE_USER_PREFIX, node_name_of_user
-from decube.parts.orchestrator.model.nodes import LABEL_ARCH, LABEL_HOSTNAME, LABEL_OS, LABEL_ZONE
+from decube.parts.orchestrator.model.nodes import (
+    LABEL_ARCH,
+    LABEL_HOSTNAME,
+    LABEL_OS,
+    LABEL_REGION,
+    LABEL_ZONE,
+)
 from decube.parts.orchestrator.model.pods import (
     MIRROR_ANNOTATION,
     objects_referenced_by_pod,
@@ -75,7 +81,7 @@ _KUBELET_LABELS: Final = (
     LABEL_ARCH,
     LABEL_OS,
     LABEL_ZONE,
-    "topology.kubernetes.io/region",
+    LABEL_REGION,
     "beta.kubernetes.io/arch",
     "beta.kubernetes.io/instance-type",
     "beta.kubernetes.io/os",

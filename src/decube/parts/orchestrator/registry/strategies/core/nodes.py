@@ -40,19 +40,26 @@ class NodeStrategy(CoreV1BaseStrategy[Node]):
     """The strategy of Nodes."""
 
     def set_defaults(self, node: Node) -> None:
-        """Default `allocatable` to `capacity`, and `podCIDR` and `podCIDRs` from each other."""
+        """Default `allocatable`, and `podCIDR` and `podCIDRs` from each other; `podCIDR` wins."""
         status, spec = node["status"], node["spec"]
         if "capacity" in status:
             status.setdefault("allocatable", dict(status["capacity"]))
         for name in _RESOURCE_FIELDS:
             round_up_quantities_to_milli(status.get(name))
-        if spec.get("podCIDR"):
-            spec.setdefault("podCIDRs", [spec["podCIDR"]])
+        if not _is_pod_cidr_first(node):
+            spec["podCIDRs"] = [spec["podCIDR"]]
         elif spec.get("podCIDRs"):
             spec["podCIDR"] = spec["podCIDRs"][0]
 
     def prepare_for_create(self, node: Node) -> None:
         """Keep the status that a new Node registers with, instead of resetting it."""
+
+    def prepare_for_update(self, node: Node, old: Node) -> None:
+        """Keep the status, and `podCIDRs` that an earlier release stored with another `podCIDR`."""
+        super().prepare_for_update(node, old)
+        spec, old_spec = node["spec"], old["spec"]
+        if not _is_pod_cidr_first(old) and spec.get("podCIDR") == old_spec["podCIDR"]:
+            spec["podCIDRs"] = old_spec.get("podCIDRs") or spec["podCIDRs"]
 
     def validate(self, node: Node, errors: FieldErrorList) -> None:
         """Validate the taints and resource quantities."""
@@ -96,6 +103,12 @@ class NodeStrategy(CoreV1BaseStrategy[Node]):
             yield "spec.externalID: this field is deprecated, and is unused by Kubernetes"
         for index, cidr in enumerate(spec.get("podCIDRs", ())):
             yield from non_canonical_ipv6_warnings(cidr, f"spec.podCIDRs[{index}]")
+
+
+def _is_pod_cidr_first(node: Node) -> bool:
+    """Return whether `podCIDR`, if it is set, is the first of `podCIDRs`."""
+    cidr = node["spec"].get("podCIDR")
+    return not cidr or node["spec"].get("podCIDRs", [])[:1] == [cidr]
 
 
 def _validate_pod_cidrs(node: Node, errors: FieldErrorList) -> None:

@@ -11,7 +11,9 @@ from decube.parts.orchestrator.model.api import (
 )
 from decube.parts.orchestrator.model.field_errors import IMMUTABLE, FieldErrorList
 from decube.parts.orchestrator.model.metadata import Object, annotations_of
+from decube.parts.orchestrator.model.nodes import BETA_NODE_LABELS
 from decube.parts.orchestrator.model.quantities import parse_quantity
+from decube.parts.orchestrator.model.schema.json_values import deep_copy
 from decube.parts.orchestrator.model.volumes import BETA_STORAGE_CLASS
 from decube.parts.orchestrator.registry.strategies.base import (
     CoreV1BaseStrategy,
@@ -52,6 +54,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import (
         CSIPersistentVolumeSource,
         LocalVolumeSource,
+        NodeSelectorRequirement,
         PersistentVolumeClaimSpec,
         PersistentVolumeSpec,
         VolumeResourceRequirements,
@@ -139,7 +142,8 @@ class PersistentVolumeStrategy(CoreV1BaseStrategy[PersistentVolume]):
         self, volume: PersistentVolume, old: PersistentVolume, errors: FieldErrorList
     ) -> None:
         """Validate that the source, `volumeMode` and `nodeAffinity` are unchanged."""
-        spec, old_spec = volume["spec"], old["spec"]
+        spec = volume["spec"]
+        old_spec = _old_volume_spec_with_allowed_changes(spec, old["spec"])
         if any(spec.get(name) != old_spec.get(name) for name in _SOURCES):
             detail = "spec.persistentvolumesource is immutable after creation"
             errors.forbidden("spec.persistentvolumesource", detail)
@@ -166,6 +170,29 @@ class PersistentVolumeStrategy(CoreV1BaseStrategy[PersistentVolume]):
             path = f"spec.nodeAffinity.required.nodeSelectorTerms[{index}]"
             yield from node_selector_term_warnings(term, path)
         yield from deprecated_volume_type_warnings(spec, "spec")
+
+
+def _old_volume_spec_with_allowed_changes(
+    spec: PersistentVolumeSpec, old_spec: PersistentVolumeSpec
+) -> PersistentVolumeSpec:
+    """Return a volume's old spec with the changes that its immutable fields allow.
+
+    A CSI source can get a `controllerExpandSecretRef`, and beta labels can become stable ones.
+    """
+    allowed = deep_copy(old_spec)
+    if "csi" in allowed:
+        copy_missing_fields(allowed["csi"], spec.get("csi", {}), "controllerExpandSecretRef")
+    for new, old in zip(
+        _node_affinity_requirements(spec), _node_affinity_requirements(allowed), strict=False
+    ):
+        if old["key"] in BETA_NODE_LABELS and new["key"] == BETA_NODE_LABELS[old["key"]][1]:
+            old["key"] = new["key"]
+    return allowed
+
+
+def _node_affinity_requirements(spec: PersistentVolumeSpec) -> Iterator[NodeSelectorRequirement]:
+    for term in spec.get("nodeAffinity", {}).get("required", {}).get("nodeSelectorTerms") or ():
+        yield from term.get("matchExpressions", ())
 
 
 def _validate_volume_attributes_class(spec: PersistentVolumeSpec, errors: FieldErrorList) -> None:
@@ -259,6 +286,7 @@ class PersistentVolumeClaimStrategy(Strategy[PersistentVolumeClaim]):
         self, claim: PersistentVolumeClaim, old: PersistentVolumeClaim, errors: FieldErrorList
     ) -> None:
         """Validate that the spec is unchanged, except that a bound claim may be resized."""
+        _validate_claim_classes_update(claim, old, errors)
         spec, old_spec = claim["spec"].copy(), old["spec"].copy()
         if not old_spec.get("volumeName"):
             spec.pop("volumeName", None)
@@ -292,6 +320,31 @@ class PersistentVolumeClaimStrategy(Strategy[PersistentVolumeClaim]):
         """Warn about a claim's deprecated annotation, and about a fractional storage size."""
         yield from deprecated_annotation_warnings(claim, _DEPRECATED_CLAIM_ANNOTATIONS)
         yield from fractional_claim_size_warnings(claim["spec"], "spec")
+
+
+def _validate_claim_classes_update(
+    claim: PersistentVolumeClaim, old: PersistentVolumeClaim, errors: FieldErrorList
+) -> None:
+    """Validate that a claim keeps its annotated storage class, and an applied attributes class."""
+    spec, old_spec = claim["spec"], old["spec"]
+    annotation, old_annotation = (
+        annotations_of(side).get(BETA_STORAGE_CLASS, "") for side in (claim, old)
+    )
+    is_moved_to_spec = (
+        not annotation
+        and "storageClassName" not in old_spec
+        and spec.get("storageClassName") == old_annotation
+    )
+    if annotation != old_annotation and not is_moved_to_spec:
+        errors.invalid(f"metadata.annotations.{BETA_STORAGE_CLASS}", annotation, IMMUTABLE)
+    name = spec.get("volumeAttributesClassName")
+    is_removed = not name and name != old_spec.get("volumeAttributesClassName")
+    if is_removed and "currentVolumeAttributesClassName" in old["status"]:
+        errors.forbidden(
+            "spec.volumeAttributesClassName",
+            f"update to {'nil' if name is None else 'empty string'} is forbidden when "
+            "status.currentVolumeAttributesClassName is not nil",
+        )
 
 
 def _with_storage_request(

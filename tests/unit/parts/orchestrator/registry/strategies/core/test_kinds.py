@@ -130,3 +130,10 @@ def test_usual_mistakes_name_the_field(
     kind: str, fields: dict[str, Any], faults: list[str]
 ) -> None:
     assert made(kind, **fields)[1] == faults
+
+
+def test_a_node_stored_with_two_different_pod_cidrs_keeps_the_one_in_use() -> None:
+    old, _ = made("Node", spec={"podCIDRs": ["10.1.0.0/24"]})
+    old["spec"]["podCIDR"] = "10.2.0.0/24"
+    node, faults = changed("Node", old, unschedulable=True)
+    assert (node["spec"]["podCIDRs"], faults) == (["10.1.0.0/24"], [])

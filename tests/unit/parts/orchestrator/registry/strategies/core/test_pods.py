@@ -160,3 +160,34 @@ def test_a_volume_that_resembles_the_token_volume_is_validated() -> None:
         "spec.volumes[1].projected",
         "spec.volumes[2].name",
     ]
+
+
+@pytest.mark.parametrize(
+    ("volume", "details"),
+    [
+        ({"name": "env"}, []),
+        ({"name": "other"}, ['Not found: "env"']),
+        (
+            {"name": "env", "secret": {"secretName": "env"}},
+            ['Invalid value: "env": referenced volume must be of type emptyDir'],
+        ),
+    ],
+)
+def test_an_env_file_is_in_an_empty_dir(volume: dict[str, Any], details: list[str]) -> None:
+    """Any volume name was accepted, and the container never started."""
+    source = {"fileKeyRef": {"volumeName": "env", "path": "file", "key": "A"}}
+    container = {"name": "main", "image": "nginx", "env": [{"name": "A", "valueFrom": source}]}
+    errors, path = FieldErrorList(), "spec.containers[0].env[0].valueFrom.fileKeyRef.volumeName"
+    PODS.validate_create(pod(containers=[container], volumes=[volume]), errors)
+    assert [str(error) for error in errors] == [f"{path}: {detail}" for detail in details]
+
+
+def test_a_static_pod_gets_no_ephemeral_containers() -> None:
+    """They were accepted, and never ran."""
+    old, errors = pod(nodeName="node"), FieldErrorList()
+    old["metadata"]["annotations"] = {"kubernetes.io/config.mirror": "hash"}
+    new = deepcopy(old)
+    new["spec"]["ephemeralContainers"] = [{"name": "debug", "image": "shell"}]
+    PODS.set_defaults(new)
+    PODS.validate_subresource_update(new, old, "ephemeralcontainers", errors)
+    assert str(errors).endswith("static pods do not support ephemeral containers")
