@@ -14,7 +14,13 @@ from decube.parts.orchestrator.model.errors import (
 )
 from decube.parts.orchestrator.model.field_errors import FieldErrorList
 from decube.parts.orchestrator.model.kinds import PODS, built_in_kind
-from decube.parts.orchestrator.model.metadata import ObjectKey, annotations_of, is_terminating
+from decube.parts.orchestrator.model.metadata import (
+    ObjectKey,
+    is_terminating,
+    labels_of,
+    with_annotations,
+    with_metadata,
+)
 from decube.parts.orchestrator.model.pods import has_no_containers
 from decube.parts.orchestrator.registry.batches import BatchUpdateItem, update_many
 from decube.parts.orchestrator.registry.storage.rows import (
@@ -22,6 +28,8 @@ from decube.parts.orchestrator.registry.storage.rows import (
     read_stored_object,
 )
 from decube.parts.orchestrator.validation.formats import subdomain
+from decube.parts.orchestrator.validation.metadata import validate_annotations, validate_labels
+from decube.parts.orchestrator.validation.pod_annotations import validate_pod_annotations_update
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import Binding, Pod, PodStatus
@@ -48,8 +56,10 @@ def pod_binding_conflict_reason(pod: Pod, uid: str = "") -> str:
     return ""
 
 
-def with_node_assigned(pod: Pod, node: str, now: str) -> Pod:
-    """Return a copy of a pod with `spec.nodeName` and a true `PodScheduled` condition."""
+def with_node_assigned(pod: Pod, node: str, now: str, labels: dict[str, str] | None = None) -> Pod:
+    """Return a copy of a pod with `spec.nodeName`, a true `PodScheduled`, and added labels."""
+    if labels:
+        pod = with_metadata(pod, {"labels": labels_of(pod) | labels})
     status: PodStatus = {**pod.get("status", {})}
     status.pop("nominatedNodeName", None)
     scheduled = pod_condition_with_timestamps({"type": "PodScheduled", "status": "True"}, now)
@@ -70,10 +80,10 @@ async def bind_pod_to_node(
         if reason := pod_binding_conflict_reason(pod, metadata.get("uid", "")):
             message = f'Operation cannot be fulfilled on pods/binding "{name}": {reason}'
             raise StatusError("Conflict", message, name=name, kind="pods/binding")
-        changed = with_node_assigned(pod, node, now)
+        changed = with_node_assigned(pod, node, now, metadata.get("labels"))
         if metadata.get("annotations"):
-            annotations = {**annotations_of(pod), **metadata["annotations"]}
-            changed["metadata"] = {**pod["metadata"], "annotations": annotations}
+            changed = with_annotations(changed, metadata["annotations"])
+            _require_valid_annotations(changed, pod)
         return changed
 
     row = await read_stored_object(store, PODS, *key)
@@ -81,6 +91,15 @@ async def bind_pod_to_node(
         assign_node(decode_stored_object(PODS, row.value, row.mod_revision))
     elif not any(await update_many(store, PODS, [BatchUpdateItem(row, assign_node)])):
         raise not_found(PODS, name)
+
+
+def _require_valid_annotations(pod: Pod, old_pod: Pod) -> None:
+    """Reject a Binding whose annotations an update of the pod could not add."""
+    errors = FieldErrorList()
+    validate_pod_annotations_update(pod, old_pod, errors)
+    validate_annotations(pod["metadata"]["annotations"], errors)
+    if errors:
+        raise invalid(built_in_kind("v1", "Binding"), pod["metadata"]["name"], errors)
 
 
 def _validated_target_node_name(name: str, binding: Binding) -> str:
@@ -93,6 +112,7 @@ def _validated_target_node_name(name: str, binding: Binding) -> str:
         errors.required("target.name")
     elif problem := subdomain(node):
         errors.invalid("target.name", node, problem)
+    validate_labels(binding.get("metadata", {}).get("labels"), "metadata.labels", errors)
     if binding.get("metadata", {}).get("name", name) != name:
         raise bad_request("name in URL does not match name in Binding object")
     if errors:

@@ -319,6 +319,10 @@ class Registry:
         """Create already defaulted objects in batches, without admission; return how many."""
         return await self._creator.create_many(kind, cast("Sequence[Object]", items))
 
+    async def labels_for_pods_of_node(self, node: str) -> dict[str, str]:
+        """Return the labels that a pod must get if `update_many` binds it to a node."""
+        return await self._admission.labels_for_pods_of_node(node)
+
     async def bind_pod_to_node(
         self, key: ObjectKey, binding: Binding, options: WriteOptions
     ) -> None:

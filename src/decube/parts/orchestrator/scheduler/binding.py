@@ -62,13 +62,17 @@ class Binder:
     async def bind_pods(self, bindings: Sequence[PodBinding], *, atomic: bool = False) -> list[int]:
         """Bind pods to nodes. Return each pod's new `resourceVersion`, 0 if its binding failed."""
         now = rfc3339(self._clock.now())
-        updates = [_new_pod_binding_update(binding, now) for binding in bindings]
-        together = atomic and len(updates) <= BATCH_SIZE_MAX  # The limit of one transaction.
+        together = atomic and len(bindings) <= BATCH_SIZE_MAX  # The limit of one transaction.
+        labels_for = self._registry.labels_for_pods_of_node
         try:
+            updates = [
+                _new_pod_binding_update(binding, await labels_for(binding.node), now)
+                for binding in bindings
+            ]
             revisions = await self._registry.update_many(PODS, updates, atomic=together)
         except (StatusError, DecubeError) as error:
-            _log.warning("failed to bind pods", count=len(updates), error=str(error))
-            return [0] * len(updates)
+            _log.warning("failed to bind pods", count=len(bindings), error=str(error))
+            return [0] * len(bindings)
         for (pod, node), revision in zip(bindings, revisions, strict=True):
             if revision:
                 message = f"Successfully assigned {'/'.join(pod.key)} to {node}"
@@ -170,14 +174,16 @@ class Binder:
         return True
 
 
-def _new_pod_binding_update(binding: PodBinding, now: str) -> BatchUpdateItem:
+def _new_pod_binding_update(
+    binding: PodBinding, labels: dict[str, str], now: str
+) -> BatchUpdateItem:
     """Return the storage update that sets a pod's `nodeName`, unless the binding conflicts."""
 
     def bind(pod: Pod) -> Pod | None:
         return (
             None
             if pod_binding_conflict_reason(pod, binding.pod.uid)
-            else with_node_assigned(pod, binding.node, now)
+            else with_node_assigned(pod, binding.node, now, labels)
         )
 
     return BatchUpdateItem(binding.pod.row, bind)

@@ -65,7 +65,10 @@ class _AssumedPod:
     revision: int = _BINDING_IN_FLIGHT
 
     def differs_only_by_binding(self, row: KeyValue) -> bool:
-        """Return whether the binding is the only write to the stored pod since it was queued."""
+        """Return whether the binding is the only write to the stored pod since it was queued.
+
+        The cache then lacks the topology labels of the binding, until the node writes a status.
+        """
         return row.mod_revision == self.revision and row.version == self.pod.row.version + 1
 
 

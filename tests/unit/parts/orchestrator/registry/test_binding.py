@@ -69,6 +69,22 @@ async def test_a_binding_needs_a_node(registry: Registry) -> None:
         await registry.bind_pod_to_node(("default", "a"), {"target": {}}, WriteOptions())
 
 
+@pytest.mark.parametrize(
+    ("metadata", "message"),
+    [
+        ({"annotations": {"kubernetes.io/config.mirror": "a"}}, "may not add mirror pod"),
+        ({"labels": {"a": "b c"}}, r"metadata\.labels: Invalid value"),
+    ],
+)
+async def test_a_binding_adds_only_valid_metadata(
+    registry: Registry, metadata: Object, message: str
+) -> None:
+    """A Binding could turn a pod into a mirror pod."""
+    binding = {"metadata": metadata, "target": {"name": "node-1"}}
+    with pytest.raises(StatusError, match=message):
+        await registry.bind_pod_to_node(("default", "a"), binding, WriteOptions())
+
+
 async def test_a_binding_is_for_the_pod_of_its_url(registry: Registry) -> None:
     binding = {"metadata": {"name": "b"}, "target": {"name": "node-1"}}
     with pytest.raises(StatusError, match="name in URL does not match"):

@@ -25,6 +25,7 @@ from decube.parts.orchestrator.model.kinds import (
 )
 from decube.parts.orchestrator.model.volumes import SELECTED_NODE
 from decube.parts.orchestrator.registry.batches import BatchUpdateItem
+from decube.parts.orchestrator.registry.cache.listers import ObjectLister
 from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
 from decube.parts.orchestrator.registry.options import WriteOptions
 from decube.parts.orchestrator.registry.service import Registry
@@ -53,8 +54,9 @@ class Cluster:
         self.registry = registry
         self._watch_caches = caches
 
-    async def node(self, name: str, cpu: str = "2") -> None:
-        await self.registry.create(NODES, {"metadata": {"name": name}}, WriteOptions())
+    async def node(self, name: str, cpu: str = "2", labels: dict[str, str] | None = None) -> None:
+        metadata = {"name": name, "labels": labels or {}}
+        await self.registry.create(NODES, {"metadata": metadata}, WriteOptions())
         status = {"allocatable": {"cpu": cpu, "memory": "4Gi", "pods": "10"}}
         await self.registry.update(
             NODES,
@@ -105,7 +107,15 @@ async def cluster(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Cluster]:
     monkeypatch.setattr("decube.parts.orchestrator.scheduler.queue._INITIAL_BACKOFF_S", 0.05)
     async with embedded() as store:
         clock = SystemClock()
-        registry, caches = Registry(store, clock, SequentialIds()), WatchCacheManager(store)
+        caches = WatchCacheManager(store)
+        listers = ObjectLister(store, caches, clock)
+        registry = Registry(
+            store,
+            clock,
+            SequentialIds(),
+            listers=listers,
+            disabled_plugins=frozenset({"Priority", "ServiceAccount"}),
+        )
         await registry.create(NAMESPACES, {"metadata": {"name": "default"}}, WriteOptions())
         tasks = [
             asyncio.create_task(caches.run()),
@@ -295,3 +305,21 @@ async def test_a_pod_that_cannot_be_read_delays_no_other(cluster: Cluster) -> No
     assert await cluster.registry.update_many(PODS, [BatchUpdateItem(row, spoil)])
     await cluster.pod("right")
     assert await cluster.node_of("right") == "node-1"
+
+
+async def test_a_pod_gets_the_topology_labels_of_its_node(cluster: Cluster) -> None:
+    """Whether it is scheduled, created on the node, or bound by another scheduler."""
+    zone, registry = {"topology.kubernetes.io/zone": "a"}, cluster.registry
+    own = {"app": "web", "topology.kubernetes.io/zone": "replaced"}
+    await cluster.node("node-1", "4", zone | {"disk": "ssd"})
+    await cluster.pod("scheduled", own)
+    await cluster.pod("placed", own, nodeName="node-1")
+    await cluster.pod("nowhere", own, nodeName="missing")
+    await cluster.pod("bound", schedulerName="other")
+    options = WriteOptions(subresource="binding")
+    binding = {"metadata": {"labels": own}, "target": {"kind": "Node", "name": "node-1"}}
+    binding = await registry.admit_subresource_create(PODS, binding, options)
+    await registry.bind_pod_to_node(("default", "bound"), binding, options)
+    for name in ("scheduled", "placed", "bound", "nowhere"):
+        expected = own | zone if await cluster.node_of(name) == "node-1" else own
+        assert (await registry.get(PODS, "default", name))["metadata"]["labels"] == expected

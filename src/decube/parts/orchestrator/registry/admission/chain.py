@@ -48,6 +48,11 @@ from decube.parts.orchestrator.registry.admission.plugins.pod_security import (
     POD_SECURITY_SUBRESOURCES,
     validate_pod_security,
 )
+from decube.parts.orchestrator.registry.admission.plugins.pod_topology_labels import (
+    add_topology_labels_to_binding,
+    add_topology_labels_to_pod,
+    node_topology_labels,
+)
 from decube.parts.orchestrator.registry.admission.plugins.priority import (
     admit_priority,
     validate_single_global_default,
@@ -82,7 +87,7 @@ if TYPE_CHECKING:
 
     from decube.access.guard import Guard
     from decube.access.users import User
-    from decube.parts.orchestrator.model.api import Pod
+    from decube.parts.orchestrator.model.api import Binding, Pod
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
@@ -130,6 +135,7 @@ _CREATE_PLUGINS: Final[Mapping[str, tuple[tuple[AdmissionPluginName, Plugin], ..
         ("ServiceAccount", admit_service_account),
         ("Priority", admit_priority),
         ("RuntimeClass", admit_runtime_class),
+        ("PodTopologyLabels", add_topology_labels_to_pod),
     ),
     "persistentvolumeclaims": (
         ("DefaultStorageClass", set_default_storage_class),
@@ -262,10 +268,17 @@ class AdmissionChain:
             and (pod := _new_pod_if_spec_changed(attributes))
         ):
             await set_default_container_resources(pod, self._listers)
+        elif options.subresource == "binding" and "PodTopologyLabels" not in self._disabled:
+            await add_topology_labels_to_binding(cast("Binding", attributes.new), self._listers)
         await admit_node_restriction(attributes, self._listers)
         if self._dynamic is not None and self._dynamic.may_apply_to_write(kind, options.user):
             await self._dynamic.mutate(attributes)
         return attributes.new or {}
+
+    async def labels_for_pods_of_node(self, node: str) -> dict[str, str]:
+        """Return the labels that admission adds to a Binding, for a writer that bypasses it."""
+        is_disabled = "PodTopologyLabels" in self._disabled
+        return {} if is_disabled else await node_topology_labels(node, self._listers)
 
     def may_have_dynamic_admission(self, kind: ResourceKind, user: User | None) -> bool:
         """Return whether an admission webhook or policy might apply to a user's write of a kind."""

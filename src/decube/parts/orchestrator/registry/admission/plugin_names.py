@@ -13,6 +13,7 @@ AdmissionPluginName: TypeAlias = Literal[
     "PersistentVolumeClaimResize",
     "PodResizeValidator",
     "PodSecurity",
+    "PodTopologyLabels",
     "Priority",
     "ResourceQuota",
     "RuntimeClass",

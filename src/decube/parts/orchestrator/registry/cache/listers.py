@@ -105,6 +105,15 @@ class ObjectLister:
         entry = watch_cache.cache.get(kind.key(*key))
         return None if entry is None else entry.row
 
+    async def get_labels(self, kind: ResourceKind, namespace: str, name: str) -> dict[str, str]:
+        """Return an object's possibly stale labels without decoding it, none if it is missing."""
+        cache, key = self._watch_caches.for_kind(kind).cache, kind.key(namespace, name)
+        entry = cache.get(key)
+        if entry is None and not self._cache_has_own_writes(kind, cache):
+            await self._wait_for_own_writes(kind, cache)
+            entry = cache.get(key)
+        return {} if entry is None else entry.view.labels
+
     async def get_with_read_your_writes(
         self, kind: ResourceKind, namespace: str, name: str
     ) -> KeyValue | None:
