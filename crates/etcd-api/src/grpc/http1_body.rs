@@ -64,7 +64,15 @@ impl UnreadBody {
         if body.size_hint().lower() > DISCARDED_BYTES_MAX as u64 {
             return false;
         }
-        let rest = Limited::new(body, DISCARDED_BYTES_MAX).collect();
-        timeout(limit, rest).await.is_ok_and(|rest| rest.is_ok())
+        let mut rest = Limited::new(body, DISCARDED_BYTES_MAX);
+        let reaches_end = async {
+            while let Some(frame) = rest.frame().await {
+                if frame.is_err() {
+                    return false;
+                }
+            }
+            true
+        };
+        timeout(limit, reaches_end).await.unwrap_or(false)
     }
 }
