@@ -85,6 +85,7 @@ def test_a_full_node_rejects_only_new_pods(cluster: Cluster) -> None:
     path = "/api/v1/namespaces/default/pods/bound/binding"
     cluster.kubectl("create", f"--raw={path}", "-f-", given=json.dumps(binding))
     assert outcome(cluster, "bound") == "OutOfcpu"  # Another scheduler could overcommit the node.
+    assert cluster.pod("bound")["status"]["observedGeneration"] == 1
     agent.stop()
     write_static_pod(agent, "static", containers=using(str(CORES + 1)))
     write_static_pod(agent, "unsafe", containers=using("0"), securityContext=sysctls)

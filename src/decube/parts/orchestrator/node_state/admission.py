@@ -53,10 +53,14 @@ class PodRejection(NamedTuple):
     reason: str
     message: str
 
-    def status(self) -> PodStatus:
-        """Return the fields that the rejection sets in the pod's status."""
-        message = f"Pod was rejected: {self.message}"
-        return {"phase": "Failed", "reason": self.reason, "message": message}
+    def status(self, pod: Pod) -> PodStatus:
+        """Return the status of a pod after the rejection."""
+        return pod.get("status", {}) | {
+            "phase": "Failed",
+            "reason": self.reason,
+            "message": f"Pod was rejected: {self.message}",
+            "observedGeneration": pod["metadata"].get("generation", 0),
+        }
 
 
 class ResourceShortage(NamedTuple):

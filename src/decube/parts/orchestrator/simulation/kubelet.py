@@ -151,7 +151,7 @@ class SimulatedKubelet:
             return
         try:
             if rejection := await self._admit_pod_if_new(node, pod):
-                status = pod.get("status", {}) | rejection.status()
+                status = rejection.status(pod)
                 await self._patch_status_or_delete_pod(pod, {**pod, "status": status})
             else:
                 await self._advance_pod_lifecycle(node, pod)

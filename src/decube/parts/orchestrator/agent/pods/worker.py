@@ -343,9 +343,9 @@ class PodWorker:
                 self.is_admitted = True
                 await self._preempt_pods(victims)
                 return True
-        old, failed = self.pod.get("status", {}), self._rejection.status()
-        if old.get("message") != failed["message"]:
-            await self._node.patch_pod_status(self.pod, old | failed)
+        failed = self._rejection.status(self.pod)
+        if self.pod.get("status", {}).get("message") != failed["message"]:
+            await self._node.patch_pod_status(self.pod, failed)
             self._node.events.record_pod_event(self.pod, *self._rejection, is_warning=True)
         return False
 
