@@ -40,6 +40,8 @@ DEFAULT_STORAGE_CLASS_ANNOTATIONS: Final = (
     IS_DEFAULT_STORAGE_CLASS,
     "storageclass.beta.kubernetes.io/is-default-class",
 )
+BETA_MOUNT_OPTIONS: Final = "volume.beta.kubernetes.io/mount-options"
+"""The deprecated annotation that takes precedence over `spec.mountOptions`."""
 BETA_STORAGE_CLASS: Final = "volume.beta.kubernetes.io/storage-class"
 """The deprecated annotation that takes precedence over `spec.storageClassName`."""
 LOCAL_PROVISIONER: Final = "decube.io/local"

@@ -28,6 +28,7 @@ from decube.parts.orchestrator.model.resource_lists import (
     huge_page_bytes_by_page_size,
     pod_requests,
 )
+from decube.parts.orchestrator.model.volumes import BETA_MOUNT_OPTIONS
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -217,7 +218,7 @@ def mount_options_of(volume: PersistentVolume) -> tuple[str, ...]:
 
     The deprecated annotation takes precedence. As with the kubelet, CSI volumes ignore it.
     """
-    annotated = annotations_of(volume).get("volume.beta.kubernetes.io/mount-options")
+    annotated = annotations_of(volume).get(BETA_MOUNT_OPTIONS)
     if annotated is None:
         return tuple(volume["spec"].get("mountOptions", ()))
     return tuple(filter(None, annotated.split(",")))

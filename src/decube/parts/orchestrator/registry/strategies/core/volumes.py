@@ -14,7 +14,7 @@ from decube.parts.orchestrator.model.metadata import Object, annotations_of
 from decube.parts.orchestrator.model.nodes import BETA_NODE_LABELS
 from decube.parts.orchestrator.model.quantities import parse_quantity
 from decube.parts.orchestrator.model.schema.json_values import deep_copy
-from decube.parts.orchestrator.model.volumes import BETA_STORAGE_CLASS
+from decube.parts.orchestrator.model.volumes import BETA_MOUNT_OPTIONS, BETA_STORAGE_CLASS
 from decube.parts.orchestrator.registry.strategies.base import (
     CoreV1BaseStrategy,
     Strategy,
@@ -78,9 +78,7 @@ _DEPRECATED_CLAIM_ANNOTATIONS: Final = {
 }
 _DEPRECATED_VOLUME_ANNOTATIONS: Final = {
     **_DEPRECATED_CLAIM_ANNOTATIONS,
-    "volume.beta.kubernetes.io/mount-options": (
-        'deprecated since v1.31; use "mountOptions" attribute instead'
-    ),
+    BETA_MOUNT_OPTIONS: 'deprecated since v1.31; use "mountOptions" attribute instead',
 }
 
 
