@@ -8,6 +8,7 @@ from decube.containers.types import SecurityOptions
 from decube.parts.orchestrator.agent.references import PodConfigError
 from decube.parts.orchestrator.model.pods import (
     APP_ARMOR_ANNOTATION_PREFIX,
+    all_containers,
     init_and_regular_containers,
 )
 
@@ -29,7 +30,8 @@ def sandbox_security_options(pod: Pod) -> SecurityOptions:
     """Return the security options of a pod's sandbox, like `generatePodSandboxLinuxConfig`."""
     spec = pod["spec"]
     context = spec.get("securityContext", {})
-    containers = [*spec.get("initContainers", ()), *spec["containers"]]
+    # Ephemeral ones count too: containerd checks the config that comes with each container.
+    containers = all_containers(spec)
     return SecurityOptions(
         is_privileged=any(
             container.get("securityContext", {}).get("privileged") for container in containers

@@ -220,3 +220,9 @@ def test_the_downward_api_escapes_control_characters() -> None:
     target = pod()
     target["metadata"]["annotations"] = {"a": '"é"\t\\\r\n'}
     assert resolve_pod_field_ref(target, "metadata.annotations") == r'a="\"é\"\t\\\r\n"'
+
+
+def test_a_privileged_ephemeral_container_makes_the_sandbox_privileged() -> None:
+    """Containerd rejected the container of `kubectl debug --profile=sysadmin`."""
+    target = pod(ephemeralContainers=[{"name": "debug", "securityContext": {"privileged": True}}])
+    assert sandbox_config(target, 0, NodeConfig(Path("/logs"), 2**30, ())).security.is_privileged
