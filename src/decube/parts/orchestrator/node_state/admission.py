@@ -139,9 +139,9 @@ def pod_requests_with_pod_count(pod: Pod) -> dict[str, int]:
 
 
 def _check_sysctls_allowed(pod: Pod, allowed_unsafe_sysctls: Iterable[str]) -> PodRejection | None:
-    patterns = list(map(_normalize_sysctl, allowed_unsafe_sysctls))
+    patterns = list(map(normalize_sysctl, allowed_unsafe_sysctls))
     for sysctl in pod["spec"].get("securityContext", {}).get("sysctls", ()):
-        name = _normalize_sysctl(sysctl["name"])
+        name = normalize_sysctl(sysctl["name"])
         if name not in SAFE_SYSCTLS_SINCE and not any(
             name.startswith(pattern[:-1]) if pattern.endswith("*") else name == pattern
             for pattern in patterns
@@ -151,7 +151,7 @@ def _check_sysctls_allowed(pod: Pod, allowed_unsafe_sysctls: Iterable[str]) -> P
     return None
 
 
-def _normalize_sysctl(name: str) -> str:
+def normalize_sysctl(name: str) -> str:
     """Return a sysctl name with dots as separators: `net.ipv4.tcp_rmem` for `net/ipv4/tcp_rmem`."""
     return name.translate(_SWAP_SEPARATORS) if re.match(r"[^./]*/", name) else name
 

@@ -36,6 +36,7 @@ from decube.parts.orchestrator.agent.runtime.state import (
 from decube.parts.orchestrator.model.metadata import name_of, namespace_of, uid_of
 from decube.parts.orchestrator.model.pods import host_ports_of, termination_grace_period_s
 from decube.parts.orchestrator.model.restart_policies import RESTART_ACTIONS
+from decube.parts.orchestrator.node_state.admission import normalize_sysctl
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
@@ -98,7 +99,10 @@ def sandbox_config(
         uses_host_pid=bool(spec.get("hostPID")),
         uses_host_ipc=bool(spec.get("hostIPC")),
         shares_pid_namespace=bool(spec.get("shareProcessNamespace")),
-        sysctls={sysctl["name"]: sysctl["value"] for sysctl in security.get("sysctls", ())},
+        sysctls={
+            normalize_sysctl(sysctl["name"]): sysctl["value"]
+            for sysctl in security.get("sysctls", ())
+        },
         security=sandbox_security_options(pod),
     )
 

@@ -226,3 +226,11 @@ def test_a_privileged_ephemeral_container_makes_the_sandbox_privileged() -> None
     """Containerd rejected the container of `kubectl debug --profile=sysadmin`."""
     target = pod(ephemeralContainers=[{"name": "debug", "securityContext": {"privileged": True}}])
     assert sandbox_config(target, 0, NodeConfig(Path("/logs"), 2**30, ())).security.is_privileged
+
+
+def test_sysctls_reach_the_runtime_with_dots() -> None:
+    """Containerd's default for the name with dots replaced the pod's value."""
+    sysctls = [{"name": "net/ipv4/ip_unprivileged_port_start", "value": "77"}]
+    target = pod(securityContext={"sysctls": sysctls})
+    config = sandbox_config(target, 0, NodeConfig(Path("/logs"), 2**30, ()))
+    assert config.sysctls == {"net.ipv4.ip_unprivileged_port_start": "77"}
