@@ -35,6 +35,7 @@ if TYPE_CHECKING:
     )
 
 _NANO: Final = 10**9
+_UNLIMITED_BY_DEFAULT: Final = ("cpu", "memory", "ephemeral-storage")
 
 
 def service_env_vars(
@@ -181,7 +182,7 @@ def resolve_resource_field_ref(
 ) -> str:
     """Return the value of a `resourceFieldRef`: a request or limit divided by `divisor`.
 
-    A missing limit defaults to the node's `allocatable`.
+    A limit that is missing or zero defaults to the node's `allocatable`.
     """
     name = selector.get("containerName", container["name"])
     containers = [*pod["spec"]["containers"], *pod["spec"].get("initContainers", ())]
@@ -189,7 +190,12 @@ def resolve_resource_field_ref(
     section, _, resource = selector["resource"].partition(".")
     quantities = selected.get("resources", {}).get("requests", {})
     if section == "limits":
-        quantities = {**allocatable, **effective_container_limits(pod, selected)}
+        quantities = effective_container_limits(pod, selected)
+        if (
+            not parse_quantity(str(quantities.get(resource, "0"))).nano
+            and resource in _UNLIMITED_BY_DEFAULT
+        ):
+            quantities = dict(allocatable)
     divisor = parse_quantity(str(selector.get("divisor") or "1")).nano or _NANO
     return str(-(-parse_quantity(str(quantities.get(resource, "0"))).nano // divisor))
 

@@ -234,3 +234,11 @@ def test_sysctls_reach_the_runtime_with_dots() -> None:
     target = pod(securityContext={"sysctls": sysctls})
     config = sandbox_config(target, 0, NodeConfig(Path("/logs"), 2**30, ()))
     assert config.sysctls == {"net.ipv4.ip_unprivileged_port_start": "77"}
+
+
+def test_a_limit_of_zero_is_no_limit_in_the_downward_api() -> None:
+    """A variable such as `GOMEMLIMIT` was 0 instead of the node's memory."""
+    target = pod({"resources": {"limits": {"memory": "0"}}})
+    main, allocatable = target["spec"]["containers"][0], {"memory": "1Ki"}
+    value = resolve_resource_field_ref(target, main, {"resource": "limits.memory"}, allocatable)
+    assert value == "1024"
