@@ -62,6 +62,8 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import Container, Pod
 
 _RETRY_AFTER_S: Final = 2.0
+_CREATE_RETRY_AFTER_S: Final = 10.0
+"""As the kubelet's: each failure can be a new Event, because its message has a new ID."""
 _START_S_MAX: Final = 10.0
 """How long a stop waits for a start. An interrupted one ends the container with `StartError`."""
 _SANDBOX_BACKOFF: Final = "Back-off restarting failed pod sandbox"
@@ -189,8 +191,8 @@ class PodSyncer:
 
     async def _prepare_cgroup_and_sandbox_config(self, pod: Pod, attempt: int) -> SandboxConfig:
         handler = await self._get_runtime_handler(pod)
-        config = sandbox_config(pod, attempt, self._node.config, handler)
         try:
+            config = sandbox_config(pod, attempt, self._node.config, handler)
             return await self._node.isolation.ensure_cgroup_and_userns(
                 pod, config, self._resizer.current_pod_cgroup_limits(pod)
             )
@@ -265,7 +267,8 @@ class PodSyncer:
     ) -> ContainerStartError:
         """Record a `Failed` event for a container, and return the error to raise."""
         self._node.events.record_pod_event(pod, "Failed", f"Error: {error.message}", container=name)
-        return ContainerStartError(name, reason, error.message, _RETRY_AFTER_S)
+        after_s = _CREATE_RETRY_AFTER_S if reason == "CreateContainerError" else _RETRY_AFTER_S
+        return ContainerStartError(name, reason, error.message, after_s)
 
     async def _resolve_env_and_mounts(
         self, pod: Pod, action: StartContainerAction, state: PodRuntimeState

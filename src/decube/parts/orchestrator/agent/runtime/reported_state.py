@@ -27,6 +27,11 @@ STATUS_UNKNOWN: Final[ContainerStateTerminated] = {
 }
 """The state of a container whose exit nobody has seen."""
 _NS_PER_S: Final = 10**9
+_CONTAINER_STATUS_FIELDS: Final = (
+    "initContainerStatuses",
+    "containerStatuses",
+    "ephemeralContainerStatuses",
+)
 
 
 def restore_containers_from_api_status(
@@ -38,11 +43,7 @@ def restore_containers_from_api_status(
     """
     instances = {(instance.name, instance.attempt): instance for instance in state.containers}
     status = pod.get("status", {})
-    for container in (
-        *status.get("initContainerStatuses", ()),
-        *status.get("containerStatuses", ()),
-        *status.get("ephemeralContainerStatuses", ()),
-    ):
+    for container in (item for field in _CONTAINER_STATUS_FIELDS for item in status.get(field, ())):
         for reported in _exited_containers_from_status(container):
             key = (reported.name, reported.attempt)
             if (known := instances.setdefault(key, reported)).id == reported.id:
@@ -54,6 +55,25 @@ def restore_containers_from_api_status(
             lost = _container_from_terminated_state(container, container["containerID"], unknown)
             instances.setdefault((lost.name, lost.attempt), replace(lost, finished_ns=now_ns))
     return state._replace(containers=list(instances.values()))
+
+
+def differs_only_in_waiting_messages(old: Pod, new: Pod) -> bool:
+    """Return whether all that an update has changed is the message of waiting containers."""
+    if old.get("status") == new.get("status"):
+        return False
+    return _without_waiting_messages(old) == _without_waiting_messages(new)
+
+
+def _without_waiting_messages(pod: Pod) -> object:
+    status: dict[str, object] = {**pod.get("status", {})}
+    for field in _CONTAINER_STATUS_FIELDS:
+        status[field] = [
+            {**container, "state": waiting.get("reason")}
+            if (waiting := container.get("state", {}).get("waiting"))
+            else container
+            for container in pod.get("status", {}).get(field, ())
+        ]
+    return {**pod["metadata"], "resourceVersion": "", "managedFields": []}, pod["spec"], status
 
 
 def _exited_containers_from_status(container: ContainerStatus) -> Iterator[ContainerInstance]:

@@ -5,14 +5,15 @@ from __future__ import annotations
 import asyncio
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING
+from itertools import count
+from typing import TYPE_CHECKING, cast
 from unittest.mock import AsyncMock, MagicMock
 
 import pytest
 from tests.unit.parts.orchestrator.agent.runtime.test_plan import HEALTHY, NOW_NS, instance, sandbox
 
 from decube.kit.clock import SystemClock
-from decube.kit.errors import Unavailable
+from decube.kit.errors import Internal, Unavailable
 from decube.kit.tasks import cancel_and_wait
 from decube.parts.orchestrator.agent.pods.context import PodWorkerDependencies
 from decube.parts.orchestrator.agent.pods.termination import PodKillRequest
@@ -24,7 +25,13 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
     from pathlib import Path
 
-    from decube.parts.orchestrator.model.api import Container, ContainerState, Pod, PodCondition
+    from decube.parts.orchestrator.model.api import (
+        Container,
+        ContainerState,
+        Pod,
+        PodCondition,
+        PodStatus,
+    )
 
 PODS = "decube.parts.orchestrator.agent.pods"
 
@@ -285,3 +292,25 @@ async def test_omitted_dns_settings_are_events(lab: Lab) -> None:
     lab.worker.is_admitted = True
     await lab.run_until(lambda: lab.node.runtime.run_sandbox.called)
     assert lab.event_reasons() == ["DNSConfigForming", "DNSConfigForming"]
+
+
+async def test_the_message_of_a_failed_start_does_not_cause_the_next_attempt(lab: Lab) -> None:
+    """Each error of containerd has a new ID, so its status caused ten attempts a second."""
+    create, node = lab.node.runtime.create_container, lab.node
+    create.side_effect = (Internal(f"failed to generate container {n}") for n in count())
+    lab.instances.clear()
+
+    def write_and_watch(pod: Pod, status: PodStatus, **_: object) -> Pod:
+        metadata = {**pod["metadata"], "resourceVersion": str(node.patch_pod_status.call_count)}
+        written = cast("Pod", {**pod, "metadata": metadata, "status": status})
+        asyncio.get_running_loop().call_soon(lab.worker.update, written)
+        return written
+
+    node.patch_pod_status.side_effect = write_and_watch
+    await lab.run_until(lambda: create.called)
+    for _ in range(300):
+        await asyncio.sleep(0)
+    attempts = create.call_count
+    assert attempts <= 3
+    lab.worker.update({**lab.worker.pod, "spec": {"containers": [{"name": "a", "image": "b"}]}})
+    await lab.run_until(lambda: create.call_count > attempts)
