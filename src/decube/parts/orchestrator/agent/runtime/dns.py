@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from decube.containers.types import DnsConfig
+from decube.parts.orchestrator.agent.references import PodConfigError
 from decube.parts.orchestrator.model.metadata import namespace_of
 
 if TYPE_CHECKING:
@@ -16,6 +17,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import Pod, PodDNSConfigOption
 
 _HOSTNAME_LENGTH_MAX: Final = 63
+_KERNEL_HOSTNAME_LENGTH_MAX: Final = 64
 _RESOLV_CONF: Final = Path("/etc/resolv.conf")
 _SYSTEMD_STUB: Final = "127.0.0.53"
 _SYSTEMD_RESOLV_CONF: Final = Path("/run/systemd/resolve/resolv.conf")
@@ -49,8 +51,18 @@ def _pod_fqdn_and_hostname(pod: Pod, domain: str) -> list[str]:
 
 
 def pod_hostname(pod: Pod, domain: str) -> str:
-    """Return the hostname for a pod's UTS namespace, honoring `setHostnameAsFQDN`."""
-    return _pod_fqdn_and_hostname(pod, domain)[0 if pod["spec"].get("setHostnameAsFQDN") else -1]
+    """Return the hostname for a pod's UTS namespace, honoring `setHostnameAsFQDN`.
+
+    Raises `PodConfigError`, like `GetNodenameForKernel`.
+    """
+    name = _pod_fqdn_and_hostname(pod, domain)[0 if pod["spec"].get("setHostnameAsFQDN") else -1]
+    if len(name) > _KERNEL_HOSTNAME_LENGTH_MAX and not pod["spec"].get("hostNetwork"):
+        raise PodConfigError(
+            f"failed to construct FQDN from pod hostname and cluster domain, FQDN {name} is too "
+            f"long ({_KERNEL_HOSTNAME_LENGTH_MAX} characters is the max, "
+            f"{len(name)} characters requested)"
+        )
+    return name
 
 
 def pod_dns_config(

@@ -242,3 +242,10 @@ def test_a_limit_of_zero_is_no_limit_in_the_downward_api() -> None:
     main, allocatable = target["spec"]["containers"][0], {"memory": "1Ki"}
     value = resolve_resource_field_ref(target, main, {"resource": "limits.memory"}, allocatable)
     assert value == "1024"
+
+
+def test_a_host_name_that_the_kernel_rejects_is_named() -> None:
+    """The event had only runc's `sethostname: invalid argument`."""
+    target = pod(hostname="a" * 50, subdomain="db", setHostnameAsFQDN=True)
+    with pytest.raises(PodConfigError, match=r"FQDN a+\.db\.shop\.svc\.cluster\.local is too long"):
+        pod_hostname(target, DOMAIN)
