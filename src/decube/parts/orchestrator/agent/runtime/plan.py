@@ -95,10 +95,11 @@ def plan_pod_sync(
     if has_outdated_ip:
         return _plan_new_sandbox(state, "has an IP that no longer belongs to the node")
     planner = _ContainerActionPlanner(pod, state, sandbox.id, probe_result, now_ns)
+    shares_pids = pod["spec"].get("shareProcessNamespace") or pod["spec"].get("hostPID")
     for ephemeral in pod["spec"].get("ephemeralContainers", ()):
         instance = state.latest_container_instance(ephemeral["name"])
         if instance is None or instance.state == "created":
-            target = ephemeral.get("targetContainerName", "")
+            target = "" if shares_pids else ephemeral.get("targetContainerName", "")
             planner.actions.append(StartContainerAction(ephemeral, instance, target))
     if planner.plan_restart_all_containers() and planner.plan_init_containers():
         planner.plan_regular_containers()

@@ -314,3 +314,16 @@ async def test_the_message_of_a_failed_start_does_not_cause_the_next_attempt(lab
     assert attempts <= 3
     lab.worker.update({**lab.worker.pod, "spec": {"containers": [{"name": "a", "image": "b"}]}})
     await lab.run_until(lambda: create.call_count > attempts)
+
+
+async def test_a_crashed_target_does_not_block_debugging_with_shared_processes(lab: Lab) -> None:
+    """The ephemeral container waited for a target whose PID namespace it does not use."""
+    lab.pod["spec"]["shareProcessNamespace"] = True
+    lab.pod["spec"]["ephemeralContainers"] = [
+        {"name": "debugger", "image": "a", "targetContainerName": "a"}
+    ]
+    lab.instances.clear()
+    create = lab.node.runtime.create_container
+    create.side_effect = hang
+    await lab.run_until(lambda: create.called)
+    assert create.call_args.args[2].name == "debugger"
