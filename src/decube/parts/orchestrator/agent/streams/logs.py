@@ -13,7 +13,6 @@ from decube.kit.errors import Invalid, NotFound
 from decube.parts.orchestrator.agent.runtime.logs import offset_of_last_lines, pod_log_directory
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
     from pathlib import Path
 
     from decube.parts.orchestrator.agent.pods.context import PodWorkerDependencies
@@ -24,6 +23,7 @@ if TYPE_CHECKING:
 
 _READ_BYTES: Final = 1 << 16
 _POLL_INTERVAL_S: Final = 0.1
+_SECONDS_END: Final = len("2006-01-02T15:04:05")
 _RESPONSE_HEADERS: Final = [("content-type", "text/plain")]
 
 
@@ -93,7 +93,7 @@ async def stream_container_log(
     path = directory / request.container / f"{instance.attempt}.log"
 
     await connection.send_response_headers(200, _RESPONSE_HEADERS)
-    remaining_bytes = options.limit_bytes
+    formatter, remaining_bytes = LogFormatter(options), options.limit_bytes
     with ExitStack() as files:
         file = files.enter_context(path.open("rb"))
         file.seek(offset_of_last_lines(file, options.tail_lines))
@@ -101,7 +101,7 @@ async def stream_container_log(
         while True:
             data = file.read(_READ_BYTES)
             *lines, partial_line = (partial_line + data).split(b"\n")
-            output = b"".join(format_log_lines(lines, options))
+            output = formatter.format(lines)
             if remaining_bytes is not None:
                 output, remaining_bytes = (
                     output[:remaining_bytes],
@@ -135,12 +135,33 @@ def _is_log_rotated_and_fully_read(file: BinaryIO, path: Path) -> bool:
     return False
 
 
-def format_log_lines(lines: list[bytes], options: LogOptions) -> Iterator[bytes]:
-    """Convert lines of a CRI log file to the output of `kubectl logs`."""
-    for line in lines:
-        timestamp, _, tag, text = line.split(b" ", 3)
-        # The runtime writes timestamps in the host's time zone.
-        if options.since and datetime.fromisoformat(timestamp.decode()) < options.since:
-            continue
-        prefix = timestamp + b" " if options.has_timestamps else b""
-        yield prefix + text + (b"" if tag.startswith(b"P") else b"\n")
+class LogFormatter:
+    """Converts the lines of a CRI log file to the output of `kubectl logs`.
+
+    The runtime splits a long line into several, of which only the first gets a timestamp.
+    """
+
+    def __init__(self, options: LogOptions) -> None:
+        self._options = options
+        self._is_within_line = False
+
+    def format(self, lines: list[bytes]) -> bytes:
+        """Return the output for the next lines of the file."""
+        options, output = self._options, []
+        for line in lines:
+            timestamp, _, tag, text = line.split(b" ", 3)
+            # The runtime writes timestamps in the host's time zone.
+            if options.since and datetime.fromisoformat(timestamp.decode()) < options.since:
+                continue
+            if options.has_timestamps and not self._is_within_line:
+                output.append(_with_nine_decimals(timestamp) + b" ")
+            self._is_within_line = tag.startswith(b"P")
+            output.append(text if self._is_within_line else text + b"\n")
+        return b"".join(output)
+
+
+def _with_nine_decimals(timestamp: bytes) -> bytes:
+    """Restore the zeros that the runtime omits, so that timestamps sort as text."""
+    seconds, rest = timestamp[:_SECONDS_END], timestamp[_SECONDS_END:].removeprefix(b".")
+    zone = rest.lstrip(b"0123456789")
+    return seconds + b"." + rest.removesuffix(zone).ljust(9, b"0") + zone

@@ -9,7 +9,7 @@ import pytest
 
 from decube.kit.errors import Invalid
 from decube.parts.orchestrator.agent.runtime.logs import offset_of_last_lines
-from decube.parts.orchestrator.agent.streams.logs import format_log_lines, parse_log_options
+from decube.parts.orchestrator.agent.streams.logs import LogFormatter, parse_log_options
 
 NOW = datetime(2026, 1, 2, 3, 4, 5, tzinfo=UTC)
 LINES = [
@@ -29,7 +29,7 @@ LINES = [
     ],
 )
 def test_the_prefix_of_the_runtime_is_removed(query: str, text: bytes) -> None:
-    assert b"".join(format_log_lines(LINES, parse_log_options(query, NOW))) == text
+    assert LogFormatter(parse_log_options(query, NOW)).format(LINES) == text
 
 
 def test_times_of_a_log_can_have_any_zone() -> None:
@@ -38,7 +38,7 @@ def test_times_of_a_log_can_have_any_zone() -> None:
         b"2026-01-02T05:04:01.5+02:00 stdout F old",
         b"2026-01-01T22:04:04.123456789-05:00 stdout F new",
     ]
-    assert b"".join(format_log_lines(lines, parse_log_options("sinceSeconds=2", NOW))) == b"new\n"
+    assert LogFormatter(parse_log_options("sinceSeconds=2", NOW)).format(lines) == b"new\n"
 
 
 def test_invalid_parameters_are_rejected() -> None:
@@ -53,3 +53,15 @@ def test_the_last_lines_are_found(number: int) -> None:
     file = io.BytesIO(b"".join(lines))
     file.seek(offset_of_last_lines(file, number))
     assert file.read() == b"".join(lines[max(0, len(lines) - number) :] if number else [])
+
+
+def test_a_line_has_one_timestamp_of_a_fixed_width() -> None:
+    """Lines above 16 KiB had further timestamps in their text, and the widths varied."""
+    formatter = LogFormatter(parse_log_options("timestamps=true", NOW))
+    reads = (
+        [b"2026-01-02T03:04:01.5Z stdout P a"],
+        [b"2026-01-02T03:04:02.5Z stdout F b", b"2026-01-02T05:04:03+02:00 stdout F c"],
+    )
+    assert b"".join(map(formatter.format, reads)) == (
+        b"2026-01-02T03:04:01.500000000Z ab\n2026-01-02T05:04:03.000000000+02:00 c\n"
+    )
