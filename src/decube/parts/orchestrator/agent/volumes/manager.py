@@ -195,7 +195,11 @@ class VolumeManager:
     async def set_up(self, pod: Pod) -> None:
         """Create and mount the volumes of a pod. Idempotent. Raises `DecubeError`."""
         try:
-            for volume in pod["spec"].get("volumes", ()):
+            # Other volumes may be in the directories that these create.
+            for volume in sorted(
+                pod["spec"].get("volumes", ()),
+                key=lambda volume: volume.get("hostPath", {}).get("type") != "DirectoryOrCreate",
+            ):
                 await self._set_up_volume(pod, volume)
         except OSError as error:
             raise Internal(f"{error.filename}: {system_reason(error)}") from error

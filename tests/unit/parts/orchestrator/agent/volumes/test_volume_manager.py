@@ -385,3 +385,18 @@ def test_the_annotation_replaces_mount_options(
     device = block_device_of_local_volume(volume, Mock())
     assert device is not None
     assert device.options == options
+
+
+async def test_a_host_file_may_precede_the_volume_that_creates_its_directory(
+    node: Node, tmp_path: Path
+) -> None:
+    """The pod never started, because each attempt ended at the first volume."""
+    file = tmp_path / "new" / "file"
+    volumes = [
+        {"name": "file", "hostPath": {"path": str(file), "type": "FileOrCreate"}},
+        {"name": "directory", "hostPath": {"path": str(file.parent), "type": "DirectoryOrCreate"}},
+    ]
+    metadata = {"namespace": "default", "name": "a", "uid": "a"}
+    pod: Any = {"metadata": metadata, "spec": {"containers": [], "volumes": volumes}}
+    await node.volumes.set_up(pod)
+    assert file.is_file()
