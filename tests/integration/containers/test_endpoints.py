@@ -3,13 +3,22 @@
 from __future__ import annotations
 
 import base64
+import json
 import socket
 from typing import TYPE_CHECKING, Any
 
 import httpx2
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
-from tests.support.network.websocket import BINARY, CLOSE, TEXT, websocket_to
+from tests.support.network.websocket import (
+    BINARY,
+    CLOSE,
+    CONTINUATION,
+    PING,
+    PONG,
+    TEXT,
+    websocket_to,
+)
 from tests.support.nodes.agent import Agent, Cluster
 from tests.support.nodes.containerd import IMAGE, Containerd
 from tests.support.nodes.monitoring import client_of, grant_to_account, run_monitored_pod
@@ -182,3 +191,37 @@ async def test_ports_are_forwarded_over_websocket(admin: httpx2.Client) -> None:
         assert (await channels.read()).payload.startswith(b"\x04HTTP/1.1 101")
     rejected = admin.get(f"{url}?ports=65536")
     assert (rejected.status_code, "not a port" in rejected.text) == (400, True)
+
+
+async def test_a_command_over_websocket_sees_the_end_of_its_input(admin: httpx2.Client) -> None:
+    """The protocol that can close stdin was rejected, so clients of WebSockets waited forever."""
+    headers = {
+        "Authorization": admin.headers["authorization"],
+        "Sec-WebSocket-Protocol": "v5.channel.k8s.io, v4.channel.k8s.io",
+    }
+    query = "stdin=1&stdout=1&stderr=1&command=sh&command=-c&command=wc+-c+>%262%3Bexit+3"
+    async with websocket_to(str(admin.base_url.join(f"{POD}/exec?{query}")), **headers) as command:
+        assert (command.protocol, await command.read()) == ("v5.channel.k8s.io", (BINARY, b"\x01"))
+        await command.send(BINARY, b"\x00in ", is_final=False)
+        await command.send(PING)
+        await command.send(CONTINUATION, b"parts")
+        await command.send(BINARY, b"\xff\x00")
+        assert [await command.read(), await command.read()] == [(PONG, b""), (BINARY, b"\x028\n")]
+        status = (await command.read()).payload
+        assert (status[0], json.loads(status[1:])["details"]["causes"][0]["message"]) == (3, "3")
+        assert (await command.read()).opcode == CLOSE
+
+
+async def test_spdy_is_tunnelled_over_websocket(admin: httpx2.Client) -> None:
+    """`kubectl port-forward` failed behind a proxy that passes only WebSockets."""
+    headers = {
+        "Authorization": admin.headers["authorization"],
+        "Sec-WebSocket-Protocol": "SPDY/3.1+portforward.k8s.io",
+    }
+    ping = bytes.fromhex("80030006 00000004 00000001")
+    async with websocket_to(str(admin.base_url.join(f"{POD}/portforward")), **headers) as tunnel:
+        await tunnel.send(BINARY, ping)
+        echo = b""
+        while len(echo) < len(ping):
+            echo += (await tunnel.read()).payload
+    assert echo == ping

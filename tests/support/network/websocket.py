@@ -16,7 +16,7 @@ from decube.client.tls import insecure_tls_context
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
-TEXT, BINARY, CLOSE, PING, PONG = 1, 2, 8, 9, 10
+CONTINUATION, TEXT, BINARY, CLOSE, PING, PONG = 0, 1, 2, 8, 9, 10
 KEY, ACCEPT = "dGhlIHNhbXBsZSBub25jZQ==", "s3pPLMBiTxaQ9kYGzzhZRbK+xOo="
 """The example of RFC 6455, 1.3."""
 
@@ -42,11 +42,12 @@ class WebSocketClient:
             size = int.from_bytes(await reader.readexactly(2 if size == 126 else 8), "big")
         return Frame(first & 0x0F, await reader.readexactly(size))
 
-    async def send(self, opcode: int, payload: bytes = b"") -> None:
+    async def send(self, opcode: int, payload: bytes = b"", *, is_final: bool = True) -> None:
         """Send a short frame."""
         mask = os.urandom(4)
         masked = bytes(byte ^ mask[at % 4] for at, byte in enumerate(payload))
-        await self._connection.send(bytes([0x80 | opcode, 0x80 | len(payload)]) + mask + masked)
+        head = bytes([is_final << 7 | opcode, 0x80 | len(payload)])
+        await self._connection.send(head + mask + masked)
 
 
 def handshake(path: str, host: str, **headers: str) -> bytes:

@@ -10,7 +10,7 @@ import asyncio
 import itertools
 import struct
 import zlib
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, Protocol
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Mapping
@@ -50,6 +50,16 @@ _DICTIONARY_TAIL: Final = (
     b"application/xml,application/xhtml+xml,text/plain,text/javascript,publicprivatemax-age="
     b"gzip,deflate,sdchcharset=utf-8charset=iso-8859-1,utf-,*,enq=0."
 )
+
+
+class _Reader(Protocol):
+    async def readexactly(self, size: int, /) -> bytes: ...
+
+
+class _Writer(Protocol):
+    def write(self, data: bytes, /) -> None: ...
+    async def drain(self) -> None: ...
+    def is_closing(self) -> bool: ...
 
 
 class SpdyStream:
@@ -107,9 +117,7 @@ class SpdyStream:
 class SpdyConnection:
     """An upgraded connection. The client opens the streams, and both sides iterate `accept`."""
 
-    def __init__(
-        self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, *, is_client: bool = False
-    ) -> None:
+    def __init__(self, reader: _Reader, writer: _Writer, *, is_client: bool = False) -> None:
         self._reader = reader
         self._writer = writer
         self._is_client = is_client

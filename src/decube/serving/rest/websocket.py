@@ -1,8 +1,8 @@
-"""A minimal WebSocket server (RFC 6455), for streams from the server to the client.
+"""A minimal WebSocket server (RFC 6455), mostly for streams from the server to the client.
 
 The request passes all checks as a normal GET. `WebSocket.open` then sends 101, and the frames are
 the body of this response, so that access control checks each of them like the lines of a watch.
-Messages of the client are ignored, except the ones that the protocol needs.
+Messages of the client are ignored, unless the caller has a receiver for them.
 
 Browsers let every page open a WebSocket anywhere. So a page must come from this server, or from one
 of `api.rest.cors_origins`.
@@ -32,6 +32,7 @@ if TYPE_CHECKING:
     from decube.serving.rest.cors import Cors
 
     ChunkSender = Callable[["WebSocket", bytes], Awaitable[None]]
+    Receiver = Callable[[bytes], Awaitable[None]]
 
 NORMAL: Final = 1000
 GOING_AWAY: Final = 1001
@@ -51,7 +52,9 @@ _FINAL, _MASKED = 0x80, 0x80
 _SHORT_MAX, _TWO_BYTES, _EIGHT_BYTES = 125, 126, 127
 _TWO_BYTES_MAX: Final = 0xFFFF
 _CLOSE_S_MAX: Final = 5.0
-_MESSAGE_BYTES_MAX: Final = 64 << 10
+_IGNORED_BYTES_MAX: Final = 64 << 10
+_MESSAGE_BYTES_MAX: Final = 32 << 20
+"""As in Kubernetes, whose Python client sends all that it writes to stdin as one message."""
 _REASON_BYTES_MAX: Final = 123
 PROTOCOL: Final = b"decube.stream"
 _OK: Final = 200
@@ -65,9 +68,10 @@ def is_websocket(scope: Scope) -> bool:
 class WebSocket:
     """One WebSocket connection. When the client closes it, the request gets `http.disconnect`."""
 
-    def __init__(self, scope: Scope, send: Send) -> None:
+    def __init__(self, scope: Scope, send: Send, receiver: Receiver | None = None) -> None:
         self._scope = scope
         self._send = send
+        self._receiver = receiver
         self._received = take_over_connection(scope)
         self._is_closing = False
         self._reader = asyncio.create_task(self._read_frames(), name="websocket")
@@ -80,12 +84,17 @@ class WebSocket:
         return await cls.accept(scope, send, b"")
 
     @classmethod
-    async def accept(cls, scope: Scope, send: Send, protocol: bytes) -> WebSocket:
-        """Complete the handshake for any origin. Raises `HttpError`."""
+    async def accept(
+        cls, scope: Scope, send: Send, protocol: bytes, receiver: Receiver | None = None
+    ) -> WebSocket:
+        """Complete the handshake for any origin. Raises `HttpError`.
+
+        `receiver` gets each message of the client. Nothing more is read while it runs.
+        """
         headers = dict(scope["headers"])
         validate_handshake(headers)
         digest = hashlib.sha1(headers[_KEY] + _GUID, usedforsecurity=False).digest()
-        socket = cls(scope, send)
+        socket = cls(scope, send, receiver)
         fields = [
             (b"upgrade", b"websocket"),
             (b"connection", b"Upgrade"),
@@ -123,19 +132,24 @@ class WebSocket:
         self._reader.cancel()
         abort_connection(self._scope)
 
+    async def wait_until_closed(self) -> None:
+        """Wait until the client has closed the connection, or it is lost."""
+        await asyncio.wait({self._reader})
+
     async def _write_frame(self, content: bytes) -> None:
         await self._send({"type": "http.response.body", "body": content, "more_body": True})
 
     async def _read_frames(self) -> None:
-        """Reply to pings until the client closes the connection or violates the protocol."""
+        """Handle frames until the client closes the connection or violates the protocol."""
         with contextlib.suppress(DecubeError):
-            await self._reply_to_pings()
+            await self._handle_frames()
             if not self._is_closing:
                 await self._write_frame(_encode_frame(_CLOSE, NORMAL.to_bytes(2, "big")))
         abort_connection(self._scope)
 
-    async def _reply_to_pings(self) -> None:
-        content = bytearray()
+    async def _handle_frames(self) -> None:
+        content, message = bytearray(), bytearray()
+        bytes_max = _IGNORED_BYTES_MAX if self._receiver is None else _MESSAGE_BYTES_MAX
         while data := await self._received.get():
             content += data
             for frame in _pop_complete_frames(content):
@@ -143,7 +157,12 @@ class WebSocket:
                     await self._write_frame(_encode_frame(_PONG, frame.payload))
                 elif frame.opcode == _CLOSE:
                     return
-            if len(content) > _MESSAGE_BYTES_MAX:
+                elif frame.opcode != _PONG and self._receiver is not None:
+                    message += frame.payload
+                    if frame.is_final:
+                        await self._receiver(bytes(message))
+                        message.clear()
+            if len(content) + len(message) > bytes_max:
                 return
 
 
@@ -198,6 +217,7 @@ class StreamSocket:
 class _WebSocketFrame(NamedTuple):
     opcode: int
     payload: bytes
+    is_final: bool = True
 
 
 def validate_handshake(headers: Mapping[bytes, bytes]) -> None:
@@ -259,11 +279,9 @@ def _pop_complete_frames(content: bytearray) -> Iterator[_WebSocketFrame]:
             return
         if len(content) < end:
             return
-        mask = content[start : start + 4]
-        payload = bytes(
-            byte ^ mask[index % 4] for index, byte in enumerate(content[start + 4 : end])
-        )
-        yield _WebSocketFrame(content[0] & 0x0F, payload)
+        mask = (content[start : start + 4] * (size // 4 + 1))[:size]
+        payload = (int.from_bytes(content[start + 4 : end]) ^ int.from_bytes(mask)).to_bytes(size)
+        yield _WebSocketFrame(content[0] & 0x0F, payload, bool(content[0] & _FINAL))
         del content[:end]
 
 

@@ -34,6 +34,7 @@ if TYPE_CHECKING:
 
     Scope = dict[str, Any]
     Send = Callable[[dict[str, Any]], Awaitable[None]]
+    UpgradeHandler = Callable[["AgentConnection", Scope, Send], Awaitable[None]]
 
 _SWITCHING: Final = 101
 _OPEN_S_MAX: Final = 8.0
@@ -186,8 +187,13 @@ class AgentConnectionBroker:
         abort_connection(cast("RestScope", scope))
 
 
-async def relay_agent_response_to_client(link: AgentConnection, scope: Scope, send: Send) -> None:
-    """Relay an agent's response to the client; after a protocol upgrade, relay both ways."""
+async def relay_agent_response_to_client(
+    link: AgentConnection, scope: Scope, send: Send, *, on_upgrade: UpgradeHandler | None = None
+) -> None:
+    """Relay an agent's response to the client; after a protocol upgrade, relay both ways.
+
+    With `on_upgrade`, that serves the client instead after the agent has upgraded.
+    """
     try:
         head = await link.read_response_headers()
         fields = [(name.encode("latin-1"), value.encode("latin-1")) for name, value in head.headers]
@@ -200,6 +206,9 @@ async def relay_agent_response_to_client(link: AgentConnection, scope: Scope, se
                 abort_connection(rest_scope)
             else:
                 await send({"type": _BODY, "body": b""})
+            return
+        if on_upgrade is not None:
+            await on_upgrade(link, scope, send)
             return
         received = take_over_connection(rest_scope)
         await send({"type": _START, "status": _SWITCHING, "headers": fields})

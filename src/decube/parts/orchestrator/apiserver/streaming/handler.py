@@ -32,6 +32,9 @@ from decube.parts.orchestrator.apiserver.streaming.proxy import (
     ProxyHandler,
     proxy_backend_path,
 )
+from decube.parts.orchestrator.apiserver.streaming.websocket_translation import (
+    select_websocket_translation,
+)
 from decube.parts.orchestrator.model.errors import StatusError, bad_request
 from decube.parts.orchestrator.model.kinds import NODES
 from decube.parts.orchestrator.model.metadata import Object, name_of
@@ -119,6 +122,9 @@ class PodStreamHandler:
             "query": _query_for_agent(request),
             "headers": headers,
         }
+        if translation := select_websocket_translation(target.subresource, request):
+            task["method"] = "POST"
+            task["headers"] = {"x-stream-protocol-version": [translation.spdy_protocol]}
         link = await self._links.request_dial_back_connection(node, task)
         if target.subresource == "log":
             return HijackedResponse(
@@ -126,7 +132,8 @@ class PodStreamHandler:
                     link, scope, wrap_send_for_websocket_log(request, send)
                 )
             )
-        return HijackedResponse(partial(relay_agent_response_to_client, link))
+        serve = translation.serve if translation else None
+        return HijackedResponse(partial(relay_agent_response_to_client, link, on_upgrade=serve))
 
     async def _reject_pod_on_simulated_node(self, name: str, target: ResourceRequest) -> None:
         """Raise a 503 `StatusError` if the pod's node is simulated, like a KWOK node."""

@@ -1,0 +1,175 @@
+"""Serves the WebSocket protocols of `exec`, `attach` and port forwarding that runtimes lack.
+
+The agent is asked for a SPDY connection instead. `v5.channel.k8s.io`, which can close stdin, is
+translated like in kube-apiserver's `StreamTranslatorHandler`. A port forwarding of kubectl is
+already SPDY, in binary messages, like in `TunnelingHandler`. Older protocols pass unchanged.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from functools import partial
+from typing import TYPE_CHECKING, Final, NamedTuple, cast
+
+import msgspec
+
+from decube.kit.http.spdy import SpdyConnection, SpdyStream
+from decube.kit.tasks import cancel_and_wait, run_all, wait_at_most, wait_for_any
+from decube.parts.orchestrator.apiserver.http.websockets import kubernetes_subprotocols
+from decube.serving.rest.websocket import NORMAL, WebSocket
+
+if TYPE_CHECKING:
+    from decube.parts.orchestrator.apiserver.http.request import ApiRequest
+    from decube.parts.orchestrator.apiserver.streaming.agent_connections import (
+        AgentConnection,
+        Scope,
+        Send,
+        UpgradeHandler,
+    )
+    from decube.serving.rest.asgi import Scope as RestScope
+
+_COMMAND_PROTOCOL: Final = b"v5.channel.k8s.io"
+_TUNNEL_PROTOCOL: Final = b"SPDY/3.1+portforward.k8s.io"
+_STREAM_TYPES: Final = ("stdin", "stdout", "stderr", "error", "resize")
+"""By channel, which is the first byte of a message."""
+_STDIN, _STDOUT, _STDERR, _ERROR, _RESIZE = range(len(_STREAM_TYPES))
+_CLOSE_SIGNAL: Final = 255
+_PING_INTERVAL_S: Final = 15.0
+_LINGER_S_MAX: Final = 5.0
+_CONNECTION_LOST: Final = {
+    "metadata": {},
+    "status": "Failure",
+    "reason": "InternalError",
+    "message": "the connection to the node was lost before the command ended",
+}
+
+
+class WebSocketTranslation(NamedTuple):
+    """The SPDY protocol to request from the runtime, and what serves the client with it."""
+
+    spdy_protocol: str
+    serve: UpgradeHandler
+
+
+def select_websocket_translation(
+    subresource: str, request: ApiRequest
+) -> WebSocketTranslation | None:
+    """Return how to serve a request, or None if the runtime speaks the client's protocol."""
+    offered = kubernetes_subprotocols(request)
+    if subresource == "portforward" and _TUNNEL_PROTOCOL in offered:
+        return WebSocketTranslation("portforward.k8s.io", _tunnel_spdy)
+    if subresource in ("exec", "attach") and _COMMAND_PROTOCOL in offered:
+        flag = request.query.get_bool
+        channels = {
+            _ERROR: True,
+            _STDIN: flag("stdin"),
+            _STDOUT: flag("stdout"),
+            _STDERR: flag("stderr") and not flag("tty"),
+            _RESIZE: flag("tty"),
+        }
+        requested = [channel for channel, is_requested in channels.items() if is_requested]
+        return WebSocketTranslation("v4.channel.k8s.io", partial(_translate_command, requested))
+    return None
+
+
+async def _tunnel_spdy(link: AgentConnection, scope: Scope, send: Send) -> None:
+    socket = await WebSocket.accept(cast("RestScope", scope), send, _TUNNEL_PROTOCOL, link.write)
+
+    async def relay_to_client() -> None:
+        while data := await link.read():
+            await socket.send_bytes(data)
+
+    await wait_for_any(relay_to_client(), socket.wait_until_closed())
+    await socket.close(NORMAL)
+
+
+async def _translate_command(
+    channels: list[int], link: AgentConnection, scope: Scope, send: Send
+) -> None:
+    transport = _SpdyTransport(link)
+    connection = SpdyConnection(transport, transport, is_client=True)
+    streams = {
+        channel: connection.open_stream({"streamtype": _STREAM_TYPES[channel]})
+        for channel in channels
+    }
+    await transport.drain()
+    inputs = {channel: streams.pop(channel) for channel in (_STDIN, _RESIZE) if channel in streams}
+    socket = await WebSocket.accept(
+        cast("RestScope", scope), send, _COMMAND_PROTOCOL, partial(_relay_input, inputs)
+    )
+
+    async def keep_alive() -> None:
+        while True:
+            await asyncio.sleep(_PING_INTERVAL_S)
+            connection.ping()
+            await transport.drain()
+
+    async def wait_for_client_to_leave() -> None:
+        await socket.wait_until_closed()
+        if _STDIN in inputs:  # Clients upload a file and close at once. The command must get all.
+            await wait_at_most(finish_stdin_and_wait(), _LINGER_S_MAX)
+
+    async def finish_stdin_and_wait() -> None:
+        await inputs[_STDIN].finish()
+        await link.closed.wait()
+
+    receiver = asyncio.create_task(connection.wait_until_closed(), name="spdy-receive")
+    try:
+        await wait_for_any(
+            _relay_outputs(streams, socket), wait_for_client_to_leave(), keep_alive()
+        )
+    finally:
+        await cancel_and_wait(receiver)
+    link.close()
+    await socket.close(NORMAL)
+
+
+async def _relay_input(inputs: dict[int, SpdyStream], message: bytes) -> None:
+    """Pass a message of the client to the stream of its channel. Ignores other channels."""
+    match list(message[:2]):
+        case [signal, channel] if signal == _CLOSE_SIGNAL and channel in inputs:
+            await inputs[channel].finish()
+        case [channel, _] if channel in inputs:
+            await inputs[channel].send(message[1:])
+
+
+async def _relay_outputs(outputs: dict[int, SpdyStream], socket: WebSocket) -> None:
+    """Send a command's output to the client, and then its `Status`."""
+
+    async def relay(channel: int) -> None:
+        while data := await outputs[channel].receive():
+            await socket.send_bytes(bytes([channel]) + data)
+
+    await socket.send_bytes(bytes([min(outputs)]))  # Clients can wait for this empty message.
+    await run_all(*(relay(channel) for channel in outputs if channel != _ERROR))
+    # Without a status, client-go would report success.
+    status = await outputs[_ERROR].receive_all() or msgspec.json.encode(_CONNECTION_LOST)
+    await socket.send_bytes(bytes([_ERROR]) + status)
+
+
+class _SpdyTransport:
+    """The connection of an agent as the reader and writer of a `SpdyConnection`."""
+
+    def __init__(self, link: AgentConnection) -> None:
+        self._link = link
+        self._received = bytearray()
+        self._unsent = bytearray()
+
+    async def readexactly(self, size: int) -> bytes:
+        while len(self._received) < size:
+            if not (data := await self._link.read()):
+                raise asyncio.IncompleteReadError(bytes(self._received), size)
+            self._received += data
+        data = bytes(self._received[:size])
+        del self._received[:size]
+        return data
+
+    def write(self, data: bytes) -> None:
+        self._unsent += data
+
+    async def drain(self) -> None:
+        data, self._unsent = bytes(self._unsent), bytearray()
+        await self._link.write(data)
+
+    def is_closing(self) -> bool:
+        return self._link.closed.is_set()
