@@ -225,3 +225,10 @@ async def test_spdy_is_tunnelled_over_websocket(admin: httpx2.Client) -> None:
         while len(echo) < len(ping):
             echo += (await tunnel.read()).payload
     assert echo == ping
+
+
+def test_a_proxy_decodes_slashes(admin: httpx2.Client) -> None:
+    """The Python client encodes those of its parameter `path`, and got 404."""
+    assert admin.get(f"{NODE}/stats%2Fsummary").json()["node"]["nodeName"] == "one"
+    base = f"{POD}:8080/proxy"
+    assert admin.get(f"{base}/%2Findex.html").text == f'<a href="{base}/next">next</a>\n'

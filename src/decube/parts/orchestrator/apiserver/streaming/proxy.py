@@ -110,9 +110,8 @@ class ProxyHandler:
         request.cleanup_callbacks.callback(link.close)
         if body:
             await link.write(body)
-        return _link_rewriting_proxy_response(
-            link, backend, request.path_with_mount_prefix.removesuffix(path)
-        )
+        prefix = request.path_with_mount_prefix.removesuffix(_path_after_proxy(target, request))
+        return _link_rewriting_proxy_response(link, backend, prefix)
 
     async def _resolve_proxy_target(
         self, target: ResourceRequest, address: _ProxySchemeNamePort
@@ -182,7 +181,14 @@ class ProxyHandler:
 
 
 def proxy_backend_path(target: ResourceRequest, request: ApiRequest) -> str:
-    """Return the URL path to request from the backend: whatever follows `/proxy`, or ""."""
+    """Return the URL path to request from the backend: whatever follows `/proxy`, or "".
+
+    Slashes are decoded as in Kubernetes, because generated clients encode those of a parameter.
+    """
+    return _path_after_proxy(target, request).replace("%2F", "/").replace("%2f", "/")
+
+
+def _path_after_proxy(target: ResourceRequest, request: ApiRequest) -> str:
     slashes = 8 if target.namespace else 6
     return "".join(f"/{path}" for path in request.path.split("/", slashes)[slashes:])
 
