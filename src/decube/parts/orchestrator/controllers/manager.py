@@ -11,6 +11,7 @@ from decube.parts.orchestrator.controllers.autoscaler.controller import (
     HorizontalPodAutoscalerController,
 )
 from decube.parts.orchestrator.controllers.autoscaler.metrics_client import MetricsClient
+from decube.parts.orchestrator.controllers.certificate_cleaner import CertificateCleanerController
 from decube.parts.orchestrator.controllers.certificate_signing import CertificateSigningController
 from decube.parts.orchestrator.controllers.cluster_role_aggregation import (
     ClusterRoleAggregationController,
@@ -82,6 +83,7 @@ def new_controllers(caches: WatchCacheManager, config: ControllerConfig) -> list
     return [
         AdmissionPolicyStatusController(),
         AttachDetachController(),
+        CertificateCleanerController(),
         CertificateSigningController(config.user_certificates),
         ClaimBindingController(),
         ClaimProtectionController(caches),
