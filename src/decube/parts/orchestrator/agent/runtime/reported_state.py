@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 from datetime import datetime
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, Literal, get_args
 
 from decube.containers.types import ContainerInstance, ContainerUser
 from decube.parts.orchestrator.agent.runtime.state import RECURSIVE_READ_ONLY_ANNOTATION
@@ -27,11 +27,8 @@ STATUS_UNKNOWN: Final[ContainerStateTerminated] = {
 }
 """The state of a container whose exit nobody has seen."""
 _NS_PER_S: Final = 10**9
-_CONTAINER_STATUS_FIELDS: Final = (
-    "initContainerStatuses",
-    "containerStatuses",
-    "ephemeralContainerStatuses",
-)
+_StatusField = Literal["initContainerStatuses", "containerStatuses", "ephemeralContainerStatuses"]
+_CONTAINER_STATUS_FIELDS: Final[tuple[_StatusField, ...]] = get_args(_StatusField)
 
 
 def restore_containers_from_api_status(
