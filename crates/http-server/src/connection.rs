@@ -19,7 +19,7 @@ use tokio_rustls::TlsAcceptor;
 use crate::head::{Endpoints, Peer};
 use crate::rejection::Rejection;
 use crate::server::Server;
-use crate::socket::{LINGER_TIME, Socket, Stream, WriteDeadline};
+use crate::socket::{LINGER_TIME, Socket, StallTimeout, Stream, WriteDeadline};
 use crate::{http1, http2};
 
 /// After this silence, the kernel checks whether the client still exists.
@@ -34,11 +34,13 @@ const PROTOCOL_VERSION_ALERT: &[u8] = &[21, 3, 1, 0, 2, 2, 70];
 pub(crate) struct Client {
     pub(crate) server: Rc<Server>,
     pub(crate) peer: Arc<Peer>,
+    pub(crate) stall_timeout: StallTimeout,
 }
 
 /// A connection that is ready for HTTP.
 struct Established {
     stream: Box<dyn Stream>,
+    stall_timeout: StallTimeout,
     certificate: Option<Vec<u8>>,
     is_http2: bool,
 }
@@ -46,7 +48,7 @@ struct Established {
 pub(crate) async fn serve_tcp(stream: TcpStream, client: SocketAddr, server: Rc<Server>) {
     let Ok(address) = configure(&stream) else { return };
     let established = match &server.tls {
-        None => Established::plain(WriteDeadline::new(stream, server.limits.timeout)),
+        None => Established::plain(stream, &server),
         Some(tls) => {
             let Ok(_permit) = server.shared.handshakes.try_acquire() else { return };
             // Boxed, because its state is large and the connection outlives it.
@@ -68,8 +70,7 @@ pub(crate) async fn serve_tcp(stream: TcpStream, client: SocketAddr, server: Rc<
 pub(crate) async fn serve_unix(stream: UnixStream, server: Rc<Server>) {
     let Ok(address) = stream.local_addr() else { return };
     let path = address.as_pathname().map(Path::to_owned).unwrap_or_default();
-    let stream = WriteDeadline::new(stream, server.limits.timeout);
-    Established::plain(stream).serve(Endpoints::Unix { path }, false, server).await;
+    Established::plain(stream, &server).serve(Endpoints::Unix { path }, false, server).await;
 }
 
 /// Returns the address that the client has reached.
@@ -86,7 +87,8 @@ async fn handshake(
 ) -> io::Result<Established> {
     let mut start = [0; 11];
     let length = stream.peek(&mut start).await?;
-    let stream = WriteDeadline::new(stream, server.limits.timeout);
+    let stall_timeout = Rc::new(server.limits.timeout.into());
+    let stream = WriteDeadline::new(stream, &stall_timeout);
     let (stream, reply, error) = match start.get(..length).unwrap_or_default() {
         // HTTP requests start with a letter, and TLS records do not.
         [first, ..] if first.is_ascii_alphabetic() => {
@@ -102,7 +104,8 @@ async fn handshake(
                 let is_http2 = session.alpn_protocol() == Some(HTTP2);
                 let leaf = session.peer_certificates().and_then(<[_]>::first);
                 let certificate = leaf.map(|leaf| leaf.to_vec());
-                return Ok(Established { stream: Box::new(stream), certificate, is_http2 });
+                let stream = Box::new(stream);
+                return Ok(Established { stream, stall_timeout, certificate, is_http2 });
             }
             Err((error, stream)) => (stream, Vec::new(), error),
         },
@@ -123,12 +126,14 @@ fn acceptor(tls: &ListenerTls, server: &Server) -> TlsAcceptor {
 }
 
 impl Established {
-    fn plain(stream: impl Stream) -> Self {
-        Self { stream: Box::new(stream), certificate: None, is_http2: false }
+    fn plain(stream: impl Stream, server: &Server) -> Self {
+        let stall_timeout = Rc::new(server.limits.timeout.into());
+        let stream = Box::new(WriteDeadline::new(stream, &stall_timeout));
+        Self { stream, stall_timeout, certificate: None, is_http2: false }
     }
 
     async fn serve(self, endpoints: Endpoints, has_tls: bool, server: Rc<Server>) {
-        let Self { mut stream, certificate, is_http2 } = self;
+        let Self { mut stream, stall_timeout, certificate, is_http2 } = self;
         let is_http2 = is_http2 || server.limits.grpc.is_some();
         let shared = Arc::clone(&server.shared);
         let Ok(_permit) = shared.connections.try_acquire() else {
@@ -139,7 +144,8 @@ impl Established {
             let permit = shared.handshakes.try_acquire();
             return socket.close(if permit.is_ok() { LINGER_TIME } else { Duration::ZERO }).await;
         };
-        let client = Client { server, peer: Arc::new(Peer { endpoints, has_tls, certificate }) };
+        let peer = Arc::new(Peer { endpoints, has_tls, certificate });
+        let client = Client { server, peer, stall_timeout };
         // Boxed, so that a connection has memory only for its own protocol.
         let (linger, socket) = if is_http2 {
             (Box::pin(http2::serve(&mut stream, client)).await, Socket::new(stream))

@@ -190,6 +190,13 @@ impl Exchange {
         state.inbound.bytes.len() < BUFFER_BYTES
     }
 
+    /// Whether the application may write more. The task is woken when it ends the response.
+    pub(crate) fn is_response_open(&self, context: &Context<'_>) -> bool {
+        let mut state = self.state.lock();
+        state.register(context);
+        state.outbound.is_open()
+    }
+
     pub(crate) fn receive(&self, bytes: &[u8]) {
         let mut state = self.state.lock();
         state.inbound.bytes.extend_from_slice(bytes);

@@ -39,6 +39,9 @@ const BUFFER_BYTES: usize = 64 << 10;
 
 const TUNNEL_READ_BYTES: usize = 16 << 10;
 
+/// The far end of a tunnel, such as a command in a pod, may leave its input unread for long.
+const TUNNEL_STALL_TIME: Duration = Duration::from_secs(4 * 3600);
+
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Phase {
     /// No byte of the next request has arrived.
@@ -83,8 +86,15 @@ pub(crate) async fn serve(socket: &Socket, client: Client) -> Duration {
     if let (Phase::Switched, Some(transfer)) = (connection.phase.get(), &transfer) {
         transfer.exchange().receive(&unparsed);
         drop(unparsed);
+        let (exchange, stall_timeout) = (transfer.exchange(), &connection.client.stall_timeout);
+        let tunnel = poll_fn(|context| {
+            let is_open = exchange.is_response_open(context);
+            stall_timeout.set(if is_open { TUNNEL_STALL_TIME } else { limits.timeout });
+            poll_tunnel(socket, exchange, context)
+        });
         // An error only means that the client is gone.
-        let _ = poll_fn(|context| poll_tunnel(socket, transfer.exchange(), context)).await;
+        let _ = tunnel.await;
+        stall_timeout.set(limits.timeout);
         return LINGER_TIME;
     }
     if transfer.is_some_and(|transfer| !transfer.is_request_complete()) {

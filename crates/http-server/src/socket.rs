@@ -1,6 +1,6 @@
 //! The layers of a connection's socket: a deadline for writes below TLS, and a buffer above it.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
 use std::io::{self, IoSlice};
 use std::mem::MaybeUninit;
@@ -128,16 +128,19 @@ impl AsyncWrite for Socket {
     }
 }
 
+/// How long a client may accept nothing. The protocol above the stream can change it.
+pub(crate) type StallTimeout = Rc<Cell<Duration>>;
+
 /// A stream whose writes fail once the client has accepted nothing for a time.
 pub(crate) struct WriteDeadline<S> {
     stream: S,
-    timeout: Duration,
+    timeout: StallTimeout,
     stalled: Option<(Instant, Timer)>,
 }
 
 impl<S> WriteDeadline<S> {
-    pub(crate) fn new(stream: S, timeout: Duration) -> Self {
-        Self { stream, timeout, stalled: None }
+    pub(crate) fn new(stream: S, timeout: &StallTimeout) -> Self {
+        Self { stream, timeout: Rc::clone(timeout), stalled: None }
     }
 }
 
@@ -172,7 +175,7 @@ impl<S: Stream> AsyncWrite for WriteDeadline<S> {
             return written;
         }
         let (since, timer) = stalled.get_or_insert_with(|| (Instant::now(), Timer::default()));
-        if timer.has_passed(*since + *timeout, context) {
+        if timer.has_passed(*since + timeout.get(), context) {
             return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
         }
         Poll::Pending
