@@ -156,10 +156,11 @@ def test_a_node_is_drained(server: Orchestrator) -> None:
     assert "SchedulingDisabled" in server.kubectl("get", "nodes")
 
 
-def test_logs_without_a_node_say_so(server: Orchestrator) -> None:
+def test_a_pod_without_a_node_has_no_log_and_runs_no_command(server: Orchestrator) -> None:
     """`kubectl logs` printed the pod itself, and `kubectl exec` an internal error."""
     server.kubectl("run", "silent", "--image=nginx")
-    for command in (("logs", "silent"), ("exec", "silent", "--", "ls")):
-        assert "does not have a host assigned" in server.kubectl(*command, is_ok=False)
+    assert not server.kubectl("logs", "silent")
+    failed = server.kubectl("exec", "silent", "--", "ls", is_ok=False)
+    assert "does not have a host assigned" in failed
     assert 'pods "other" not found' in server.kubectl("logs", "other", is_ok=False)
     server.kubectl("delete", "pod", "silent", "--now")

@@ -21,7 +21,7 @@ from decube.client.http_client import Request
 from decube.client.kubernetes.errors import error_from_response, error_from_status
 from decube.client.kubernetes.resource import ObjectKey, Resource
 from decube.client.responses import unexpected_response
-from decube.kit.errors import Unavailable
+from decube.kit.errors import Invalid, Unavailable
 from decube.kit.http.spdy import UPGRADE_HEADERS, SpdyConnection, SpdyStream
 from decube.kit.tasks import cancel_and_wait, run_all
 
@@ -45,6 +45,8 @@ async def read_log(
     async with api.stream(request, idle_timeout_s) as (response, chunks):
         if response.status >= HTTPStatus.MULTIPLE_CHOICES:
             raise error_from_response(response.status, response.body)
+        if response.status == HTTPStatus.NO_CONTENT:
+            raise Invalid(f"pod {pod[1]} does not have a host assigned")
         async for chunk in chunks:
             yield chunk
 

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import re
 from functools import partial
+from http import HTTPStatus
 from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import urlencode
 
@@ -103,6 +104,8 @@ class PodStreamHandler:
             return await self._proxy.handle(target, request)
         pod = await self._registry.get(target.kind, *target.key)
         node = pod.get("spec", {}).get("nodeName", "")
+        if not node and target.subresource == "log":
+            return Response(HTTPStatus.NO_CONTENT, b"")
         if not node:
             raise bad_request(f"pod {target.name} does not have a host assigned")
         await self._reject_pod_on_simulated_node(node, target)

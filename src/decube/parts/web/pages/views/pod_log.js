@@ -15,6 +15,8 @@ export function PodLog({ pod }) {
     ...(isPrevious ? { previous: "true" } : { follow: "true" }),
   });
   const path = `${pathOf(PODS, pod.metadata.namespace, pod.metadata.name)}/log?${query}`;
+  if (!pod.spec.nodeName)
+    return html`<p class="soft">The pod has no log yet: it waits for a node.</p>`;
   return html`
     <div class="filters">
       <label>Container
