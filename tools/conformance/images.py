@@ -31,7 +31,7 @@ _PACKAGES: Final = (
 )
 _TOOLS: Final = (
     *("bash", "curl", "dig", "findmnt", "getent", "host", "ip", "ipcmk", "ipcs", "iperf"),
-    *("nc.openbsd", "nsenter", "nslookup", "socat", "ss"),
+    *("nc.openbsd", "nsenter", "nslookup", "printenv", "socat", "ss"),
 )
 _COREDNS: Final = ROOT / "tools" / "peers" / "programs" / "bin" / "coredns"
 """Of `make programs`. Only specs outside of Conformance run it."""

@@ -46,6 +46,11 @@ NODE_NAMES: Final = ("node-1", "node-2")
 _NETWORK: Final = "172.30.0"
 _CONTROL_ADDRESS: Final = f"{_NETWORK}.10"
 _API_ADDRESS: Final = f"{_CONTROL_ADDRESS}:6443"
+_SECOND_RUNTIME_HANDLER: Final = """\
+[plugins."io.containerd.cri.v1.runtime".containerd.runtimes.test-handler]
+  runtime_type = "io.containerd.runc.v2"
+"""
+"""The specs of RuntimeClasses expect it."""
 _CONTAINERD_SOCKET: Final = "/run/containerd/containerd.sock"
 _CONTAINERD_VERSION_MIN: Final = ContainerdVersion(2, 1)
 _COMPACTION: Final = "DECUBE_ETCD_AUTO_COMPACTION_RETENTION=4m"
@@ -150,6 +155,7 @@ class Lab:
             render_config(
                 _CONTAINERD_VERSION_MIN, plugins, is_restricted=is_restricted, has_overlay=True
             )
+            + _SECOND_RUNTIME_HANDLER
         )
         node.start(self.logs / f"{node.name}-containerd.log", "containerd")
         socket = node.path(_CONTAINERD_SOCKET)
