@@ -48,13 +48,15 @@ _GUID: Final = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11"
 _VALID_KEY: Final = re.compile(rb"[A-Za-z0-9+/]{22}==")
 _SWITCHING_PROTOCOLS, _BAD_REQUEST, _UPGRADE_REQUIRED = 101, 400, 426
 _TEXT, _BINARY, _CLOSE, _PING, _PONG = 1, 2, 8, 9, 10
-_FINAL, _MASKED = 0x80, 0x80
+_FINAL, _CONTROL, _MASKED = 0x80, 0x08, 0x80
 _SHORT_MAX, _TWO_BYTES, _EIGHT_BYTES = 125, 126, 127
 _TWO_BYTES_MAX: Final = 0xFFFF
 _CLOSE_S_MAX: Final = 5.0
 _IGNORED_BYTES_MAX: Final = 64 << 10
 _MESSAGE_BYTES_MAX: Final = 32 << 20
 """As in Kubernetes, whose Python client sends all that it writes to stdin as one message."""
+_FRAGMENT_BYTES_MIN: Final = 256 << 10
+"""A larger frame is unmasked while it arrives. At once, that would block the event loop."""
 _REASON_BYTES_MAX: Final = 123
 PROTOCOL: Final = b"decube.stream"
 _OK: Final = 200
@@ -123,12 +125,12 @@ class WebSocket:
         """Send a ping, so that proxies and the client keep the connection open."""
         await self._write_frame(_encode_frame(_PING, b""))
 
-    async def close(self, code: int, reason: str = "") -> None:
-        """Close the connection, and wait a moment for the client to do the same."""
+    async def close(self, code: int, reason: str = "", *, wait_s_max: float | None = None) -> None:
+        """Close the connection, and wait for the client to do the same, by default a moment."""
         encoded = reason.encode()[:_REASON_BYTES_MAX].decode(errors="ignore").encode()
         self._is_closing = True
         await self._write_frame(_encode_frame(_CLOSE, code.to_bytes(2, "big") + encoded))
-        await asyncio.wait({self._reader}, timeout=_CLOSE_S_MAX)
+        await asyncio.wait({self._reader}, timeout=wait_s_max or _CLOSE_S_MAX)
         self._reader.cancel()
         abort_connection(self._scope)
 
@@ -152,7 +154,7 @@ class WebSocket:
         bytes_max = _IGNORED_BYTES_MAX if self._receiver is None else _MESSAGE_BYTES_MAX
         while data := await self._received.get():
             content += data
-            for frame in _pop_complete_frames(content):
+            for frame in _pop_frames(content):
                 if frame.opcode == _PING:
                     await self._write_frame(_encode_frame(_PONG, frame.payload))
                 elif frame.opcode == _CLOSE:
@@ -266,23 +268,27 @@ def _encode_frame(opcode: int, payload: bytes) -> bytes:
     return bytes([_FINAL | opcode]) + length + payload
 
 
-def _pop_complete_frames(content: bytearray) -> Iterator[_WebSocketFrame]:
-    """Remove and yield the complete frames at the start of a buffer."""
+def _pop_frames(content: bytearray) -> Iterator[_WebSocketFrame]:
+    """Remove and yield the frames at the start of a buffer, a large one as several fragments."""
     while len(content) > 1:
         size, start = content[1] & ~_MASKED, 2
         if size >= _TWO_BYTES:
             start = 4 if size == _TWO_BYTES else 10
             size = int.from_bytes(content[2:start], "big")
-        end = start + 4 + size
         if not content[1] & _MASKED:
             yield _WebSocketFrame(_CLOSE, b"")  # a client must mask what it sends
             return
-        if len(content) < end:
+        first, mask, start = content[0], content[start : start + 4], start + 4
+        received = len(content) - start
+        if received < size and (received < _FRAGMENT_BYTES_MIN or first & _CONTROL):
             return
-        mask = (content[start : start + 4] * (size // 4 + 1))[:size]
-        payload = (int.from_bytes(content[start + 4 : end]) ^ int.from_bytes(mask)).to_bytes(size)
-        yield _WebSocketFrame(content[0] & 0x0F, payload, bool(content[0] & _FINAL))
-        del content[:end]
+        taken = size if received >= size else received // 4 * 4  # The rest has the same mask.
+        masks = int.from_bytes((mask * (taken // 4 + 1))[:taken])
+        payload = (int.from_bytes(content[start : start + taken]) ^ masks).to_bytes(taken)
+        del content[: start + taken]
+        if rest := size - taken:
+            content[:0] = bytes([first, _MASKED | _EIGHT_BYTES]) + rest.to_bytes(8) + mask
+        yield _WebSocketFrame(first & 0x0F, payload, bool(first & _FINAL) and not rest)
 
 
 def check_origin(origin: bytes | None, host: bytes, cors: Cors) -> None:

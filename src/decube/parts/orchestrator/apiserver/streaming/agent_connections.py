@@ -36,6 +36,8 @@ if TYPE_CHECKING:
     Send = Callable[[dict[str, Any]], Awaitable[None]]
     UpgradeHandler = Callable[["AgentConnection", Scope, Send], Awaitable[None]]
 
+SLOW_READER_S_MAX: Final = 300.0
+"""How long one end of an upgraded connection may go on reading after the other has ended."""
 _SWITCHING: Final = 101
 _OPEN_S_MAX: Final = 8.0
 """Below the default `--timeout` of `decube exec`, which would otherwise blame the server."""
@@ -194,6 +196,15 @@ async def relay_agent_response_to_client(
 
     With `on_upgrade`, that serves the client instead after the agent has upgraded.
     """
+    is_client_gone = asyncio.Event()
+
+    async def close_link_after_client() -> None:
+        """End a relay that cannot see the disconnect, because the pod leaves its input unread."""
+        await is_client_gone.wait()
+        await asyncio.sleep(SLOW_READER_S_MAX)
+        link.close()
+
+    closer = asyncio.create_task(close_link_after_client(), name="link-closer")
     try:
         head = await link.read_response_headers()
         fields = [(name.encode("latin-1"), value.encode("latin-1")) for name, value in head.headers]
@@ -207,6 +218,7 @@ async def relay_agent_response_to_client(
             else:
                 await send({"type": _BODY, "body": b""})
             return
+        on_disconnect(rest_scope, is_client_gone.set)
         if on_upgrade is not None:
             await on_upgrade(link, scope, send)
             return
@@ -227,6 +239,7 @@ async def relay_agent_response_to_client(
             await cancel_and_wait(*tasks)
         abort_connection(rest_scope)
     finally:
+        closer.cancel()
         link.close()
 
 

@@ -16,6 +16,7 @@ import msgspec
 from decube.kit.http.spdy import SpdyConnection, SpdyStream
 from decube.kit.tasks import cancel_and_wait, run_all, wait_at_most, wait_for_any
 from decube.parts.orchestrator.apiserver.http.websockets import kubernetes_subprotocols
+from decube.parts.orchestrator.apiserver.streaming.agent_connections import SLOW_READER_S_MAX
 from decube.serving.rest.websocket import NORMAL, WebSocket
 
 if TYPE_CHECKING:
@@ -80,7 +81,7 @@ async def _tunnel_spdy(link: AgentConnection, scope: Scope, send: Send) -> None:
             await socket.send_bytes(data)
 
     await wait_for_any(relay_to_client(), socket.wait_until_closed())
-    await socket.close(NORMAL)
+    await _close_both(link, socket)
 
 
 async def _translate_command(
@@ -101,8 +102,10 @@ async def _translate_command(
     async def keep_alive() -> None:
         while True:
             await asyncio.sleep(_PING_INTERVAL_S)
-            connection.ping()
-            await transport.drain()
+            # Otherwise the agent may have closed its socket, whose output a ping would discard.
+            if transport.is_waiting_for_agent:
+                connection.ping()
+                await transport.drain()
 
     async def wait_for_client_to_leave() -> None:
         await socket.wait_until_closed()
@@ -120,8 +123,13 @@ async def _translate_command(
         )
     finally:
         await cancel_and_wait(receiver)
+    await _close_both(link, socket)
+
+
+async def _close_both(link: AgentConnection, socket: WebSocket) -> None:
+    """Close once the client has read all. Its pings would reset a socket with unsent output."""
     link.close()
-    await socket.close(NORMAL)
+    await socket.close(NORMAL, wait_s_max=SLOW_READER_S_MAX)
 
 
 async def _relay_input(inputs: dict[int, SpdyStream], message: bytes) -> None:
@@ -154,10 +162,14 @@ class _SpdyTransport:
         self._link = link
         self._received = bytearray()
         self._unsent = bytearray()
+        self.is_waiting_for_agent = False
 
     async def readexactly(self, size: int) -> bytes:
         while len(self._received) < size:
-            if not (data := await self._link.read()):
+            self.is_waiting_for_agent = True
+            data = await self._link.read()
+            self.is_waiting_for_agent = False
+            if not data:
                 raise asyncio.IncompleteReadError(bytes(self._received), size)
             self._received += data
         data = bytes(self._received[:size])
