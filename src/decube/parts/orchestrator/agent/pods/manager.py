@@ -26,6 +26,7 @@ from decube.parts.orchestrator.model.pods import (
     is_terminal,
     pvc_name_of_pod_volume,
 )
+from decube.parts.orchestrator.model.resource_lists import is_native_resource
 from decube.parts.orchestrator.node_state.admission import (
     PodRejection,
     check_kubelet_admission,
@@ -45,7 +46,7 @@ if TYPE_CHECKING:
     from decube.containers.types import ContainerInstance, Sandbox
     from decube.parts.orchestrator.agent.pods.context import PodWorkerDependencies
     from decube.parts.orchestrator.agent.pods.termination import PodKillRequest
-    from decube.parts.orchestrator.model.api import Pod
+    from decube.parts.orchestrator.model.api import Node, Pod
 
 _POLL_INTERVAL_S: Final = 1.0
 _POLLS_PER_RELIST: Final = 5
@@ -124,11 +125,14 @@ class PodManager:
 
     async def _admit_pod(self, worker: PodWorker) -> PodAdmitResult:
         """Admit or reject a new pod. Raises `DecubeError`."""
-        node = None
-        if not worker.is_static and not is_scheduled(worker.pod):
-            # A cached Node could lack a new label. The lock keeps the pods in their order.
+        node, extended = None, {}
+        is_unscheduled = not is_scheduled(worker.pod)
+        is_all_native = all(map(is_native_resource, pod_requests_with_pod_count(worker.pod)))
+        if not worker.is_static and (is_unscheduled or not is_all_native):
+            # A cached Node could lack a new label or resource. The lock keeps the pods in order.
             async with self._admission_lock:
-                node = await self._api.get(NODES, "", self._node.name)
+                stored = await self._api.get(NODES, "", self._node.name)
+            node, extended = stored if is_unscheduled else None, _extended_resources_of(stored)
         if self.is_shutting_down:
             return PodAdmitResult(_NODE_SHUTDOWN)
         pod = worker.allocated_pod
@@ -144,7 +148,8 @@ class PodManager:
         admitted = (
             other.allocated_pod for other in others if other.is_admitted and not other.is_static
         )
-        return PodAdmitResult(check_pod_fits_resources(pod, admitted, self._allocatable()))
+        allocatable = {**self._allocatable(), **extended}
+        return PodAdmitResult(check_pod_fits_resources(pod, admitted, allocatable))
 
     def _select_workers_to_preempt(self, pod: Pod, others: list[PodWorker]) -> list[PodWorker]:
         """Return the workers whose pods make room for a critical pod, if that is possible."""
@@ -341,6 +346,11 @@ class PodManager:
             "spec": {"containers": [], "terminationGracePeriodSeconds": _ORPHAN_GRACE_PERIOD_S},
         }
         self._start_pod_worker(pod, is_gone=True)
+
+
+def _extended_resources_of(node: Node) -> dict[str, str]:
+    allocatable = node.get("status", {}).get("allocatable", {})
+    return {name: amount for name, amount in allocatable.items() if not is_native_resource(name)}
 
 
 def _claim_names(pod: Pod) -> set[str]:
