@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from datetime import datetime
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, cast
 
 from typing_extensions import override
 
@@ -11,7 +11,7 @@ from decube.parts.orchestrator.controllers.runtime.controller import Controller
 from decube.parts.orchestrator.controllers.runtime.plan import ReconcilePlan, plan_delete
 from decube.parts.orchestrator.model.api import CertificateSigningRequest
 from decube.parts.orchestrator.model.kinds import CERTIFICATE_SIGNING_REQUESTS
-from decube.parts.orchestrator.model.metadata import is_terminating
+from decube.parts.orchestrator.model.metadata import Object, is_terminating
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -48,6 +48,19 @@ def _retention_periods(request: CertificateSigningRequest) -> Iterator[tuple[str
         yield request["metadata"]["creationTimestamp"], _WAITING_S_MAX
     for condition in status.get("conditions") or ():
         start = condition.get("lastUpdateTime")
-        if start and condition["type"] in ("Approved", "Denied", "Failed"):
-            is_waiting = condition["type"] == "Approved" and not status.get("certificate")
-            yield start, _WAITING_S_MAX if is_waiting else _FINISHED_S_MAX
+        if not start:
+            continue
+        if condition["type"] in ("Denied", "Failed"):
+            yield start, _FINISHED_S_MAX
+        elif condition["type"] == "Approved" and status.get("certificate"):
+            yield _issue_time(request) or start, _FINISHED_S_MAX
+        elif condition["type"] == "Approved":
+            yield start, _WAITING_S_MAX
+
+
+def _issue_time(request: CertificateSigningRequest) -> str | None:
+    """Return when the certificate was written, which can be long after the approval."""
+    for entry in request["metadata"].get("managedFields", ()):
+        if "f:certificate" in cast(Object, entry.get("fieldsV1", {})).get("f:status", {}):
+            return entry.get("time")
+    return None

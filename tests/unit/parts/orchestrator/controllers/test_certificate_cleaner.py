@@ -40,3 +40,18 @@ def test_a_request_is_deleted_some_hours_after_its_last_step(
     early = cleaner.plan(request, snapshot_of(deadline - timedelta(seconds=5)))
     assert (list(early.steps), early.requeue_after_s) == ([], 5)
     assert cleaner.plan(request, snapshot_of(deadline)).steps == [plan_delete(request)]
+
+
+def test_a_late_certificate_stays_for_an_hour() -> None:
+    """If the signer took more than an hour, the request was deleted before anyone could read it."""
+    issued = "2030-01-01T09:00:00Z"
+    writer = {"manager": "signer", "time": issued, "fieldsV1": {"f:status": {"f:certificate": {}}}}
+    request: Json = {
+        "metadata": {"name": "ann", "creationTimestamp": CREATED, "managedFields": [writer]},
+        "status": {
+            "conditions": [{"type": "Approved", "lastUpdateTime": DECIDED}],
+            "certificate": "cGVt",
+        },
+    }
+    plan = CertificateCleanerController().plan(request, snapshot_of(datetime.fromisoformat(issued)))
+    assert (list(plan.steps), plan.requeue_after_s) == ([], 3600)
