@@ -212,6 +212,7 @@ def _parse_pull_secret(data: Mapping[str, str]) -> list[tuple[_Repository, Regis
             ),
         )
         for key, entry in servers.items()
+        if isinstance(entry, dict)
     ]
 
 

@@ -100,3 +100,16 @@ async def test_a_malformed_image_name_is_not_pulled(image: str, reason: str) -> 
             {"metadata": METADATA, "spec": {}}, {"name": "a", "image": image}
         )
     assert raised.value.waiting.reason == reason
+
+
+async def test_a_malformed_entry_of_a_pull_secret_is_ignored() -> None:
+    """An entry for another registry that was not an object kept every image from being pulled."""
+    config = json.dumps({"auths": {"other.test": None, "registry.test": {"username": "ann"}}})
+    sources, references = AsyncMock(), AsyncMock()
+    references.get_secret.return_value = {
+        "data": {".dockerconfigjson": b64encode(config.encode()).decode()}
+    }
+    images = ImageManager(AsyncMock(), sources, references, Mock(), ManualClock())
+    pod: Pod = {"metadata": METADATA, "spec": {"imagePullSecrets": [{"name": "a"}]}}
+    await images.ensure_image_exists(pod, CONTAINER)
+    assert [auth.username for auth in sources.puller.pull.call_args.args[1]] == ["ann"]
