@@ -123,8 +123,8 @@ def test_a_deleted_namespace_takes_its_records_with_it(server: Orchestrator) -> 
 
 def test_the_flat_api_reads_pods_with_containers(server: Orchestrator) -> None:
     server.kubectl("run", "single", "--image=x", "--labels=app=x")
-    found = flat(server, "single")
-    assert (found["status"], found["labels"]) == ("Pending", {"app": "x"})
+    found = flat(server, "single")  # Once bound, it also has the topology labels of its node.
+    assert (found["status"], found["labels"]["app"]) == ("Pending", "x")
     assert found["updated_at"] == found["created_at"]
 
 
