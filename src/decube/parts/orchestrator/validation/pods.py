@@ -13,6 +13,7 @@ from decube.parts.orchestrator.model.resource_lists import (
     qos_class,
 )
 from decube.parts.orchestrator.model.taints import TAINT_NOT_READY, TAINT_UNREACHABLE
+from decube.parts.orchestrator.model.volumes import ephemeral_claim_name
 from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.decoding import (
     decode_and_list_unknown_fields,
@@ -144,7 +145,7 @@ def _validate_ephemeral_claim_is_not_referenced(
     pod: Pod, volume_name: str, errors: FieldErrorList
 ) -> None:
     """Validate that no other volume names the claim that is created for an ephemeral volume."""
-    claim = f"{pod['metadata'].get('name', '')}-{volume_name}"
+    claim = ephemeral_claim_name(pod["metadata"].get("name", ""), volume_name)
     for index, volume in enumerate(pod["spec"]["volumes"]):
         if volume.get("persistentVolumeClaim", {}).get("claimName") == claim:
             detail = "must not reference a PVC that gets created for an ephemeral volume"
