@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 pytest_plugins = (
+    "tests.support.directories",
     "tests.support.isolation",
     "tests.support.parts",
     "tests.support.skips",
