@@ -21,13 +21,14 @@ from decube.parts.orchestrator.agent.runtime.cri_config import (
 from decube.parts.orchestrator.agent.runtime.handlers import LifecycleHookRunner
 from decube.parts.orchestrator.agent.runtime.images import ImageManager
 from decube.parts.orchestrator.agent.runtime.isolation import PodCgroupAndUsernsManager
-from decube.parts.orchestrator.agent.runtime.logs import (
-    pod_log_directory,
-    termination_message_from_log,
-)
+from decube.parts.orchestrator.agent.runtime.logs import pod_log_directory
 from decube.parts.orchestrator.agent.runtime.prober import Prober
 from decube.parts.orchestrator.agent.runtime.state import PodRuntimeState, WaitingReason
 from decube.parts.orchestrator.agent.volumes.manager import VolumeManager
+from decube.parts.orchestrator.agent.volumes.termination_messages import (
+    termination_message_from_file,
+    termination_message_from_log,
+)
 from decube.parts.orchestrator.model.kinds import PODS
 from decube.parts.orchestrator.model.metadata import key_of, uid_of
 from decube.parts.orchestrator.node_state.pod_status import (
@@ -166,7 +167,8 @@ class PodWorkerDependencies:
 
     def _read_termination_message(self, uid: str, instance: ContainerInstance) -> str:
         """Return the termination message of an exited container, by `terminationMessagePolicy`."""
-        written = self.volumes.read_termination_message(uid, instance.name, instance.attempt)
+        pod_directory = self.volumes.pod_directory({"metadata": {"uid": uid}})
+        written = termination_message_from_file(pod_directory, instance.name, instance.attempt)
         message = written or instance.message
         falls_back = instance.annotations.get(MESSAGE_POLICY_ANNOTATION) == "FallbackToLogsOnError"
         if message or not instance.exit_code or not falls_back:

@@ -10,7 +10,6 @@ import os
 from contextlib import suppress
 from typing import TYPE_CHECKING, BinaryIO, Final
 
-from decube.containers.logs import parse_log_line
 from decube.parts.orchestrator.model.metadata import AnyObject, name_of, namespace_of, uid_of
 
 if TYPE_CHECKING:
@@ -20,8 +19,6 @@ if TYPE_CHECKING:
     from decube.containers.types import ContainerInstance
 
 _BLOCK_BYTES: Final = 1 << 16
-_MESSAGE_LINES_MAX: Final = 80
-_MESSAGE_BYTES_MAX: Final = 2048
 _LINKS_DIRECTORY: Final = "containers"
 _LINK_STEM_LENGTH_MAX: Final = 255 - len(".log")
 
@@ -53,15 +50,6 @@ def remove_dangling_log_links(log_root: Path) -> None:
         with suppress(OSError):
             if not link.exists() and link.readlink().is_relative_to(log_root.absolute()):
                 link.unlink()
-
-
-def termination_message_from_log(log: Path) -> str:
-    """Return the tail of a log, for `terminationMessagePolicy: FallbackToLogsOnError`."""
-    with suppress(FileNotFoundError), log.open("rb") as file:
-        file.seek(offset_of_last_lines(file, _MESSAGE_LINES_MAX))
-        output = [parse_log_line(line[:-1]) for line in file if line.endswith(b"\n")]
-        return b"".join(output)[-_MESSAGE_BYTES_MAX:].decode(errors="replace")
-    return ""
 
 
 def offset_of_last_lines(file: BinaryIO, lines: int | None) -> int:

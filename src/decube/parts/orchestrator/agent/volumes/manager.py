@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import os
 from contextlib import AsyncExitStack
 from dataclasses import replace
 from functools import partial
@@ -40,6 +39,9 @@ from decube.parts.orchestrator.agent.volumes.sources import (
     volumes_of_claim,
 )
 from decube.parts.orchestrator.agent.volumes.sub_paths import bind_sub_path, volume_mount_sub_path
+from decube.parts.orchestrator.agent.volumes.termination_messages import (
+    create_termination_message_file,
+)
 from decube.parts.orchestrator.model.kinds import NODES
 from decube.parts.orchestrator.model.local_volumes import is_local_path_volume
 from decube.parts.orchestrator.model.metadata import name_of, namespace_of, uid_of
@@ -60,8 +62,6 @@ if TYPE_CHECKING:
 
 
 _CSI_REFRESH_INTERVAL_S: Final = 60.0
-_MESSAGE_BYTES_MAX: Final = 4096
-_HOSTS_FILE, _MESSAGES_DIRECTORY = "hosts", "messages"
 _NO_IMAGE_MOUNTS: Final = (
     "the runtime of this node does not support image volumes: it needs containerd 2.1 or later"
 )
@@ -368,17 +368,9 @@ class VolumeManager:
     ) -> list[Mount]:
         """Return the mounts of the termination message file and of `/etc/hosts`."""
         pod_directory = self._directories.pod_path(uid_of(pod))
-        message_path = partial(self._termination_message_path, uid_of(pod), container["name"])
-        message_path(attempt - 2).unlink(missing_ok=True)  # `lastState` needs only the previous.
-        message = message_path(attempt)
-        message.parent.mkdir(parents=True, exist_ok=True)
-        message.write_bytes(b"")
-        message.chmod(0o666)
+        message = create_termination_message_file(pod_directory, container["name"], attempt)
         path = container.get("terminationMessagePath", "/dev/termination-log")
-        hosts, content = (
-            pod_directory / _HOSTS_FILE,
-            pod_etc_hosts_content(pod, self._cluster_domain),
-        )
+        hosts, content = pod_directory / "hosts", pod_etc_hosts_content(pod, self._cluster_domain)
         # Write only on a change: running containers of the pod may be reading the file.
         if not hosts.exists() or hosts.read_text("utf-8", "replace") != content:
             hosts.write_text(content)
@@ -387,21 +379,6 @@ class VolumeManager:
             Mount(path=target, source=str(source), needs_relabel=is_selinux_enabled())
             for target, source in ((path, message), ("/etc/hosts", hosts))
         ]
-
-    def _termination_message_path(self, uid: str, container: str, attempt: int) -> Path:
-        return self._directories.pod_path(uid) / _MESSAGES_DIRECTORY / f"{container}.{attempt}"
-
-    def read_termination_message(self, uid: str, container: str, attempt: int) -> str:
-        """Return the last 4 KiB of a container instance's `terminationMessagePath`."""
-        path = self._termination_message_path(uid, container, attempt)
-        if not path.exists():  # The instances of earlier releases share one file.
-            path = path.with_name(container)
-        try:
-            with path.open("rb") as file:
-                file.seek(max(0, file.seek(0, os.SEEK_END) - _MESSAGE_BYTES_MAX))
-                return file.read(_MESSAGE_BYTES_MAX).decode(errors="replace")
-        except FileNotFoundError:
-            return ""
 
     async def unmount_volumes(self, pod: Pod) -> None:
         """Unmount all volumes of a pod whose containers have ended. Raises `DecubeError`."""

@@ -1,7 +1,8 @@
 """The directories of pods on the node, and their removal without leaving a mount behind.
 
     pods/UID/volumes/NAME                        an emptyDir, projected, NFS or device volume
-    pods/UID/hosts, pods/UID/messages/CONTAINER  /etc/hosts and the termination messages
+    pods/UID/hosts                               /etc/hosts
+    pods/UID/messages/CONTAINER.ATTEMPT          a termination message
     pods/UID/allocation.json                     the resources that the pod has been allocated
     volume-subpaths/UID/CONTAINER/INDEX          the bind mount of a `subPath`
 

@@ -30,6 +30,9 @@ from decube.parts.orchestrator.agent.volumes.manager import (
     VolumeManager,
     _nfs_export_of_claim,
 )
+from decube.parts.orchestrator.agent.volumes.termination_messages import (
+    termination_message_from_file,
+)
 from decube.pb.csi.csi_pb2 import NodeGetInfoResponse
 
 if TYPE_CHECKING:
@@ -350,11 +353,10 @@ async def test_the_node_has_the_ids_of_its_drivers_in_an_annotation(tmp_path: Pa
 
 def test_a_long_termination_message_keeps_its_end(tmp_path: Path) -> None:
     """It kept its beginning, and lost the error."""
-    volumes = Node(tmp_path).volumes
-    file = tmp_path / "agent/pods/u/messages/a.0"
-    file.parent.mkdir(parents=True)
+    file = tmp_path / "messages/a.0"
+    file.parent.mkdir()
     file.write_text("x" * 5000 + "error")
-    assert volumes.read_termination_message("u", "a", 0) == "x" * 4091 + "error"
+    assert termination_message_from_file(tmp_path, "a", 0) == "x" * 4091 + "error"
 
 
 async def test_termination_messages_continue_after_an_earlier_release(tmp_path: Path) -> None:
@@ -365,7 +367,8 @@ async def test_termination_messages_continue_after_an_earlier_release(tmp_path: 
     for attempt in (1, 2, 3):
         context = ContainerMountContext({}, RuntimeFeatures(), (), attempt)
         await volumes.prepare_container_mounts(pod, {"name": "a"}, context)
-    assert [volumes.read_termination_message("u", "a", n) for n in (0, 3)] == ["adopted", ""]
+    messages = [termination_message_from_file(directory.parent, "a", n) for n in (0, 3)]
+    assert messages == ["adopted", ""]
     assert {file.name for file in directory.iterdir()} == {"a", "a.2", "a.3"}
 
 
