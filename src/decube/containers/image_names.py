@@ -1,4 +1,4 @@
-"""Normalizes image references as container runtimes do."""
+"""Validates and normalizes image references, like Go's `distribution/reference`."""
 
 from __future__ import annotations
 
@@ -8,16 +8,25 @@ from typing import Final
 from decube.kit.errors import Invalid
 
 DOCKER_HUB: Final = "docker.io"
-_FULL_REFERENCE: Final = re.compile(r"[\w.:-]+(?:/[a-z0-9._-]+)+:\w[\w.-]{0,127}", re.ASCII)
+_LABEL: Final = r"[a-zA-Z0-9](?:[a-zA-Z0-9-]*[a-zA-Z0-9])?"
+_PATH_COMPONENT: Final = r"[a-z0-9]+(?:(?:[._]|__|-+)[a-z0-9]+)*"
+REFERENCE: Final = re.compile(
+    rf"(?:(?:{_LABEL}(?:\.{_LABEL})*|\[[a-fA-F0-9:]+\])(?::[0-9]+)?/)?"
+    rf"{_PATH_COMPONENT}(?:/{_PATH_COMPONENT})*"
+    r"(?::(?P<tag>\w[\w.-]{0,127}))?"
+    r"(?P<digest>@[A-Za-z][A-Za-z0-9]*(?:[-_+.][A-Za-z][A-Za-z0-9]*)*:[0-9a-fA-F]{32,})?",
+    re.ASCII,
+)
+"""Registry, repository, tag and digest, like `ReferenceRegexp`."""
 
 
 def full_name(name: str) -> str:
     """Return a name with its registry and tag: `busybox` is `docker.io/library/busybox:latest`."""
-    first, slash, _ = name.partition("/")
-    if not slash:
-        name = f"{DOCKER_HUB}/library/{name}"
-    elif not ("." in first or ":" in first or first == "localhost"):
-        name = f"{DOCKER_HUB}/{name}"
+    registry, slash, path = name.partition("/")
+    if not slash or not ("." in registry or ":" in registry or registry == "localhost"):
+        registry, path = DOCKER_HUB, name
+    if registry in (DOCKER_HUB, f"index.{DOCKER_HUB}"):
+        name = f"{DOCKER_HUB}/{path}" if "/" in path else f"{DOCKER_HUB}/library/{path}"
     return name if ":" in name.rpartition("/")[2] else f"{name}:latest"
 
 
@@ -34,7 +43,7 @@ def repository_of(name: str) -> str:
 def validated_full_name(name: str) -> str:
     """Return the full reference for a locally built image. Raises `Invalid`."""
     reference = full_name(name)
-    if not _FULL_REFERENCE.fullmatch(reference):
+    if not (match := REFERENCE.fullmatch(reference)) or match["digest"]:
         message = f'"{name}" is not the name of an image: use lower case, such as localhost/web:1'
         raise Invalid(message, field="name")
     return reference

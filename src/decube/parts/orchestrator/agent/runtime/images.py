@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 
-from decube.containers.image_names import DOCKER_HUB, pull_failure_reason, repository_of
+from decube.containers.image_names import DOCKER_HUB, REFERENCE, pull_failure_reason, repository_of
 from decube.containers.types import RegistryAuth
 from decube.kit.errors import DecubeError, Unavailable
 from decube.parts.orchestrator.agent.references import CACHE_REFRESH_S_MAX
@@ -30,14 +30,6 @@ if TYPE_CHECKING:
 
 _BACKOFF_INITIAL_S, _BACKOFF_MAX_S = 10.0, 300.0
 _DOUBLINGS_MAX: Final = 5
-_PATH_COMPONENT: Final = r"[a-z0-9]+(?:(?:[._]|__|-+)[a-z0-9]+)*"
-_IMAGE_REFERENCE: Final = re.compile(
-    r"(?:(?:[a-zA-Z0-9.-]+|\[[a-fA-F0-9:]+\])(?::\d+)?/)?"
-    rf"{_PATH_COMPONENT}(?:/{_PATH_COMPONENT})*"
-    r"(?::\w[\w.-]{0,127})?(?:@[\w+.-]+:[a-fA-F0-9]{32,})?",
-    re.ASCII,
-)
-"""Registry, repository, tag and digest."""
 
 
 class _Repository(NamedTuple):
@@ -106,7 +98,7 @@ class ImageManager:
         if not is_present:  # The agent may have just started, and an archive may have the image.
             await self._sources.wait_for_initial_archive_import()
             is_present = await self._runtime.images.find(image) is not None
-        if not is_present and not _IMAGE_REFERENCE.fullmatch(image):
+        if not is_present and not REFERENCE.fullmatch(image):
             message = f'Failed to apply default image tag "{image}": invalid reference format'
             self._events.record_pod_event(
                 pod, "InspectFailed", message, container=name, is_warning=True
