@@ -105,6 +105,7 @@ class PodWorker:
         self.has_reported_stop = self._terminating.has_reported_stop
         """Set after that, when the write of its final status has succeeded or failed."""
         self._backoff = Backoff(_ERROR_BACKOFF)
+        self._linked_ids: set[str] = set()
         self._admit = admit
         self._rejection: PodRejection | None = None
         self.is_admitted = "startTime" in pod.get("status", {})
@@ -265,7 +266,7 @@ class PodWorker:
         Returns None if no requeue is needed, and `POD_REMOVED` once nothing is left of the pod.
         """
         state = await self.read_runtime_state()
-        ensure_log_links(self.pod, state.containers, self._node.config.log_root)
+        self._link_logs_of_new_containers(state)
         if self.is_stopping:
             return await self._terminating.sync(state)
         self._terminating.reset()
@@ -280,6 +281,12 @@ class PodWorker:
         await self._adopt_running_pod(state)
         after_s = await self._sync_admitted_pod(self._resizer.mark_containers_to_restart(state))
         return min((s for s in (after_s, resize_after_s) if s is not None), default=None)
+
+    def _link_logs_of_new_containers(self, state: PodRuntimeState) -> None:
+        started = [instance for instance in state.containers if instance.state != "created"]
+        if new := [instance for instance in started if instance.id not in self._linked_ids]:
+            ensure_log_links(self.pod, new, self._node.config.log_root)
+            self._linked_ids = {instance.id for instance in started}
 
     async def _sync_admitted_pod(self, state: PodRuntimeState) -> float | None:
         """Start and stop the pod's containers, like the kubelet's `SyncPod`."""

@@ -33,14 +33,15 @@ def ensure_log_links(
 ) -> None:
     """Link the existing logs of a pod's containers, like the kubelet's `legacyLogSymlink`."""
     links, logs = log_root.parent / _LINKS_DIRECTORY, pod_log_directory(pod, log_root).absolute()
-    for instance in instances:
+    # Instances share a name that is cut before the id. The newest one gets it.
+    for instance in sorted(instances, key=lambda instance: instance.attempt):
         log = logs / instance.name / f"{instance.attempt}.log"
         stem = f"{name_of(pod)}_{namespace_of(pod)}_{instance.name}-{instance.id}"
         link = links / f"{stem[:_LINK_STEM_LENGTH_MAX]}.log"
-        with suppress(OSError):  # The pod runs without it, and its next sync tries again.
-            if not link.exists() and log.exists():
+        with suppress(OSError):  # The pod runs without it.
+            if log.exists() and not (link.exists() and link.samefile(log)):
                 links.mkdir(exist_ok=True)
-                link.unlink(missing_ok=True)  # Instances share a name that is cut before the id.
+                link.unlink(missing_ok=True)
                 link.symlink_to(log)
 
 

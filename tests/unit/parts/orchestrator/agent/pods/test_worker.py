@@ -259,6 +259,19 @@ async def test_the_log_of_an_adopted_container_gets_a_link(lab: Lab, tmp_path: P
     lab.node.runtime.stop_container.assert_not_called()
 
 
+async def test_a_link_without_room_for_the_id_follows_restarts(lab: Lab, tmp_path: Path) -> None:
+    """It stayed with the log of the previous instance."""
+    name = lab.pod["metadata"]["name"] = "a" * 242
+    logs = lab.logs / f"default_{name}_u/a"
+    logs.mkdir(parents=True)
+    for attempt in (0, 1):
+        (logs / f"{attempt}.log").touch()
+    await lab.run_until(lambda: lab.node.patch_pod_status.called)
+    (link,) = (tmp_path / "containers").iterdir()
+    lab.exit()
+    await lab.run_until(lambda: link.readlink() == logs / "1.log")
+
+
 @pytest.mark.parametrize(("policy", "reason"), [("Always", "PostStartHookError"), ("Never", None)])
 async def test_a_failed_post_start_is_a_waiting_reason_if_a_restart_follows(
     lab: Lab, policy: str, reason: str | None
