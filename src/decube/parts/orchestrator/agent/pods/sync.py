@@ -59,7 +59,7 @@ if TYPE_CHECKING:
     from decube.containers.types import Sandbox, SandboxConfig
     from decube.parts.orchestrator.agent.pods.context import PodWorkerDependencies
     from decube.parts.orchestrator.agent.pods.resize import PodResizer
-    from decube.parts.orchestrator.model.api import Container, Pod
+    from decube.parts.orchestrator.model.api import Container, Pod, PodSpec
 
 _RETRY_AFTER_S: Final = 2.0
 _CREATE_RETRY_AFTER_S: Final = 10.0
@@ -86,6 +86,8 @@ class PodSyncer:
         self._node = node
         self._waiting_reasons = waiting_reasons
         self._sandbox_backoff = SandboxBackoff(node.clock)
+        self._failed_starts: dict[str, tuple[PodSpec, WaitingReason, float]] = {}
+        """For each container, the spec and reason of its last failed start, and the retry time."""
         self._replaced_sandbox_ids: set[str] = set()
         self._runtime_handler: str | None = None
         self._variables: dict[str, dict[str, str]] = {}
@@ -205,15 +207,14 @@ class PodSyncer:
     async def _set_up_volumes(self, pod: Pod) -> None:
         """Mount a pod's volumes, or record `FailedMount` and raise `ContainerStartError`."""
         name = pod["spec"]["containers"][0]["name"]
+        self._raise_until_retry_is_due(pod, name)
         try:
             await self._require_released_claims(pod)
             await self._node.volumes.set_up(pod)
         except DecubeError as error:
             message = f"MountVolume.SetUp failed: {error.message}"
             self._node.events.record_pod_event(pod, "FailedMount", message, is_warning=True)
-            raise ContainerStartError(
-                name, "ContainerCreating", error.message, _RETRY_AFTER_S
-            ) from error
+            raise self._delay_retry(pod, name, "ContainerCreating", error) from error
         self._waiting_reasons.pop(name, None)
 
     async def _start_container(
@@ -221,6 +222,7 @@ class PodSyncer:
     ) -> None:
         """Pull the image, then create and start a container, and run its `postStart` hook."""
         node, container, name = self._node, action.container, action.container["name"]
+        self._raise_until_retry_is_due(pod, name)
         await asyncio.gather(
             node.images.ensure_image_exists(pod, container), node.apply_network_policies(pod)
         )
@@ -267,8 +269,28 @@ class PodSyncer:
     ) -> ContainerStartError:
         """Record a `Failed` event for a container, and return the error to raise."""
         self._node.events.record_pod_event(pod, "Failed", f"Error: {error.message}", container=name)
+        return self._delay_retry(pod, name, reason, error)
+
+    def _delay_retry(
+        self, pod: Pod, name: str, reason: str, error: DecubeError
+    ) -> ContainerStartError:
+        """Set the time of the next attempt to start a container, and return the error to raise."""
         after_s = _CREATE_RETRY_AFTER_S if reason == "CreateContainerError" else _RETRY_AFTER_S
-        return ContainerStartError(name, reason, error.message, after_s)
+        failure = ContainerStartError(name, reason, error.message, after_s)
+        retry_at_s = self._node.clock.monotonic_s() + after_s
+        self._failed_starts[name] = (pod["spec"], failure.waiting, retry_at_s)
+        return failure
+
+    def _raise_until_retry_is_due(self, pod: Pod, name: str) -> None:
+        """Raise the last `ContainerStartError` again, unless the pod's spec has changed.
+
+        Anything wakes the worker, even the status that reports this error.
+        """
+        if failed := self._failed_starts.get(name):
+            spec, waiting, retry_at_s = failed
+            remaining_s = retry_at_s - self._node.clock.monotonic_s()
+            if remaining_s > 0 and spec == pod["spec"]:
+                raise ContainerStartError(name, *waiting, remaining_s)
 
     async def _resolve_env_and_mounts(
         self, pod: Pod, action: StartContainerAction, state: PodRuntimeState

@@ -29,7 +29,6 @@ from decube.parts.orchestrator.agent.runtime.plan import (
     plan_pod_sync,
 )
 from decube.parts.orchestrator.agent.runtime.reported_state import (
-    differs_only_in_waiting_messages,
     restore_containers_from_api_status,
 )
 from decube.parts.orchestrator.agent.runtime.state import (
@@ -86,8 +85,6 @@ class PodWorker:
         is_gone: bool = False,
     ) -> None:
         self.pod = pod
-        self._watched_pod = pod
-        """The last version from `update`. Writes of the status replace only `pod`."""
         self.is_gone = is_gone
         self.is_static = uid_of(pod) in node.static_pods.pods
         self._node = node
@@ -149,10 +146,7 @@ class PodWorker:
         old_grace_s = self.grace_period_s()
         self.is_gone = pod is None
         self.pod = pod or self.pod
-        previous, self._watched_pod = self._watched_pod, self.pod
-        # An error may have a new ID each time. Its status must not cut the wait for the retry.
-        if pod is None or not differs_only_in_waiting_messages(previous, pod):
-            self._request_sync(is_urgent=self.grace_period_s() < old_grace_s)
+        self._request_sync(is_urgent=self.grace_period_s() < old_grace_s)
 
     def kill(self, request: PodKillRequest) -> None:
         """Stop the pod and fail it. A second request can only shorten the grace period."""

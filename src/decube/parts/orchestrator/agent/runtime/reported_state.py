@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 from datetime import datetime
-from typing import TYPE_CHECKING, Final, Literal, get_args
+from typing import TYPE_CHECKING, Final
 
 from decube.containers.types import ContainerInstance, ContainerUser
 from decube.parts.orchestrator.agent.runtime.state import RECURSIVE_READ_ONLY_ANNOTATION
@@ -27,8 +27,6 @@ STATUS_UNKNOWN: Final[ContainerStateTerminated] = {
 }
 """The state of a container whose exit nobody has seen."""
 _NS_PER_S: Final = 10**9
-_StatusField = Literal["initContainerStatuses", "containerStatuses", "ephemeralContainerStatuses"]
-_CONTAINER_STATUS_FIELDS: Final[tuple[_StatusField, ...]] = get_args(_StatusField)
 
 
 def restore_containers_from_api_status(
@@ -40,7 +38,11 @@ def restore_containers_from_api_status(
     """
     instances = {(instance.name, instance.attempt): instance for instance in state.containers}
     status = pod.get("status", {})
-    for container in (item for field in _CONTAINER_STATUS_FIELDS for item in status.get(field, ())):
+    for container in (
+        *status.get("initContainerStatuses", ()),
+        *status.get("containerStatuses", ()),
+        *status.get("ephemeralContainerStatuses", ()),
+    ):
         for reported in _exited_containers_from_status(container):
             key = (reported.name, reported.attempt)
             if (known := instances.setdefault(key, reported)).id == reported.id:
@@ -52,25 +54,6 @@ def restore_containers_from_api_status(
             lost = _container_from_terminated_state(container, container["containerID"], unknown)
             instances.setdefault((lost.name, lost.attempt), replace(lost, finished_ns=now_ns))
     return state._replace(containers=list(instances.values()))
-
-
-def differs_only_in_waiting_messages(old: Pod, new: Pod) -> bool:
-    """Return whether all that an update has changed is the message of waiting containers."""
-    if old.get("status") == new.get("status"):
-        return False
-    return _without_waiting_messages(old) == _without_waiting_messages(new)
-
-
-def _without_waiting_messages(pod: Pod) -> object:
-    status: dict[str, object] = {**pod.get("status", {})}
-    for field in _CONTAINER_STATUS_FIELDS:
-        status[field] = [
-            {**container, "state": waiting.get("reason")}
-            if (waiting := container.get("state", {}).get("waiting"))
-            else container
-            for container in pod.get("status", {}).get(field, ())
-        ]
-    return {**pod["metadata"], "resourceVersion": "", "managedFields": []}, pod["spec"], status
 
 
 def _exited_containers_from_status(container: ContainerStatus) -> Iterator[ContainerInstance]:

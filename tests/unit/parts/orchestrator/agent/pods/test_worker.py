@@ -5,14 +5,13 @@ from __future__ import annotations
 import asyncio
 from dataclasses import replace
 from functools import partial
-from itertools import count
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING
 from unittest.mock import AsyncMock, MagicMock
 
 import pytest
 from tests.unit.parts.orchestrator.agent.runtime.test_plan import HEALTHY, NOW_NS, instance, sandbox
 
-from decube.kit.clock import SystemClock
+from decube.kit.clock import ManualClock, SystemClock
 from decube.kit.errors import Internal, Unavailable
 from decube.kit.tasks import cancel_and_wait
 from decube.parts.orchestrator.agent.pods.context import PodWorkerDependencies
@@ -25,13 +24,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
     from pathlib import Path
 
-    from decube.parts.orchestrator.model.api import (
-        Container,
-        ContainerState,
-        Pod,
-        PodCondition,
-        PodStatus,
-    )
+    from decube.parts.orchestrator.model.api import Container, ContainerState, Pod, PodCondition
 
 PODS = "decube.parts.orchestrator.agent.pods"
 
@@ -307,26 +300,25 @@ async def test_omitted_dns_settings_are_events(lab: Lab) -> None:
     assert lab.event_reasons() == ["DNSConfigForming", "DNSConfigForming"]
 
 
-async def test_the_message_of_a_failed_start_does_not_cause_the_next_attempt(lab: Lab) -> None:
+@pytest.mark.parametrize("step", ["mount", "create"])
+async def test_only_a_new_spec_retries_a_failed_start_early(lab: Lab, step: str) -> None:
     """Each error of containerd has a new ID, so its status caused ten attempts a second."""
-    create, node = lab.node.runtime.create_container, lab.node
-    create.side_effect = (Internal(f"failed to generate container {n}") for n in count())
-    lab.instances.clear()
-
-    def write_and_watch(pod: Pod, status: PodStatus, **_: object) -> Pod:
-        metadata = {**pod["metadata"], "resourceVersion": str(node.patch_pod_status.call_count)}
-        written = cast("Pod", {**pod, "metadata": metadata, "status": status})
-        asyncio.get_running_loop().call_soon(lab.worker.update, written)
-        return written
-
-    node.patch_pod_status.side_effect = write_and_watch
-    await lab.run_until(lambda: create.called)
-    for _ in range(300):
-        await asyncio.sleep(0)
-    attempts = create.call_count
-    assert attempts <= 3
+    node, read = lab.node, lab.node.read_pod_runtime_state
+    attempt = node.volumes.set_up if step == "mount" else node.runtime.create_container
+    attempt.side_effect = Internal("failed")
+    read.side_effect = lambda _: PodRuntimeState([] if step == "mount" else [sandbox()], [])
+    node.clock, lab.worker.is_admitted = ManualClock(), True
+    await lab.run_until(lambda: attempt.called)
+    for _ in range(3):
+        read.reset_mock()
+        lab.worker.wake()
+        await lab.run_until(lambda: read.called)
+    assert attempt.call_count == 1
+    await node.clock.advance(10)
+    lab.worker.wake()
+    await lab.run_until(lambda: attempt.call_count == 2)
     lab.worker.update({**lab.worker.pod, "spec": {"containers": [{"name": "a", "image": "b"}]}})
-    await lab.run_until(lambda: create.call_count > attempts)
+    await lab.run_until(lambda: attempt.call_count == 3)
 
 
 async def test_a_crashed_target_does_not_block_debugging_with_shared_processes(lab: Lab) -> None:
