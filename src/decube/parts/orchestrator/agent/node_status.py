@@ -3,36 +3,21 @@
 from __future__ import annotations
 
 import asyncio
-import os
-import platform
-from pathlib import Path
-from typing import TYPE_CHECKING, Final, NamedTuple, cast
+from typing import TYPE_CHECKING, Final, cast
 
 import structlog
 
-from decube.containers.image_import import ARCHITECTURES
 from decube.kit.errors import AlreadyExists, DecubeError, NotFound
 from decube.kit.tasks import run_all, wait_at_most
-from decube.kit.version import product_version
-from decube.model.timestamps import rfc3339
-from decube.parts.orchestrator.agent.host_stats import (
-    read_host_memory_usage,
-    read_huge_page_capacity,
+from decube.parts.orchestrator.agent.node_status_builder import (
+    NodeStatusBuilder,
+    new_condition_timestamps,
 )
 from decube.parts.orchestrator.agent.runtime.node_features import read_runtime_feature_status
 from decube.parts.orchestrator.model.conditions import find_condition, is_condition_true
 from decube.parts.orchestrator.model.kinds import NODES
 from decube.parts.orchestrator.model.metadata import labels_of, uid_of
-from decube.parts.orchestrator.model.nodes import (
-    KUBELET_PORT,
-    LABEL_ARCH,
-    LABEL_HOSTNAME,
-    LABEL_OS,
-    pressure_conditions,
-)
-from decube.parts.orchestrator.model.quantities import Quantity
-from decube.parts.orchestrator.model.resource_lists import HUGE_PAGES_PREFIX, is_native_resource
-from decube.parts.orchestrator.model.version import GIT_VERSION, kubelet_version
+from decube.parts.orchestrator.model.resource_lists import is_native_resource
 from decube.parts.orchestrator.model.volumes import SUPPORTS_LOCAL_VOLUMES
 from decube.parts.orchestrator.node_state.lease import (
     RENEW_INTERVAL_S,
@@ -44,15 +29,12 @@ from decube.parts.orchestrator.node_state.problems import NETWORK_UNAVAILABLE
 
 if TYPE_CHECKING:
     from collections.abc import Callable
-    from datetime import datetime
 
     from decube.client.kubernetes.client import KubernetesClient
     from decube.client.kubernetes.informer import SharedInformer
     from decube.containers.client import ContainerRuntime
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.agent.events import NodeEventRecorder
-    from decube.parts.orchestrator.agent.eviction import NodePressureTracker
-    from decube.parts.orchestrator.agent.node_addresses import NodeAddressTracker
     from decube.parts.orchestrator.model.api import (
         ContainerImage,
         Lease,
@@ -60,7 +42,6 @@ if TYPE_CHECKING:
         NodeAddress,
         NodeCondition,
         NodeStatus,
-        NodeSystemInfo,
         OwnerReference,
     )
     from decube.parts.orchestrator.node_state.problems import NodeProblemTracker, NodeProblemType
@@ -74,10 +55,6 @@ _REQUEST_S_MAX: Final = 8.0
 """Short enough to leave a server that hangs before the node counts as not ready."""
 _RUNTIME_STATUS_S_MAX: Final = 20.0
 """Short enough to report a runtime that hangs before the Lease expires."""
-_RESERVED_MEMORY_BYTES: Final = 100 * 2**20
-"""The memory that is not allocatable to pods."""
-_KIB: Final = 1024
-PODS_MAX: Final = 110
 _OWN_ADDRESS_TYPES: Final = ("InternalIP", "Hostname")
 _log = structlog.get_logger("decube.agent")
 
@@ -287,7 +264,7 @@ class NodeStatusUpdater:
         status = self._host.status(runtime_problems, now)
         if (images := self._images()) is not None:
             status["images"] = images
-        times = _new_condition_timestamps(now)
+        times = new_condition_timestamps(now)
         # `Ready` stays the last condition, as with the kubelet: scripts rely on that.
         status["conditions"][:0] = [
             {**problem, **times} for problem in self._problems.build_node_conditions()
@@ -374,119 +351,6 @@ def _merge_external_node_addresses(own: list[NodeAddress], node: Node) -> list[N
     return [*own, *(entry for entry in reported if entry["type"] not in _OWN_ADDRESS_TYPES)]
 
 
-def _new_condition_timestamps(now: datetime) -> NodeCondition:
-    return {"lastHeartbeatTime": rfc3339(now), "lastTransitionTime": rfc3339(now)}
-
-
 def _condition_without_timestamps(condition: NodeCondition) -> NodeCondition:
     fields = {name: value for name, value in condition.items() if not name.endswith("Time")}
     return cast("NodeCondition", fields)
-
-
-class NodeStatusBuilder(NamedTuple):
-    """Derives the Node's labels, capacity and status from the host."""
-
-    name: str
-    addresses: NodeAddressTracker
-    runtime: str
-    directory: Path
-    kubelet_port: int
-    pressure: NodePressureTracker
-
-    @property
-    def memory_bytes(self) -> int:
-        """The total memory of the host."""
-        return read_host_memory_usage().total_bytes
-
-    def labels(self) -> dict[str, str]:
-        """Return the well-known labels that the kubelet sets."""
-        architecture = _cpu_architecture()
-        return {
-            LABEL_ARCH: architecture,
-            LABEL_HOSTNAME: self.name,
-            LABEL_OS: "linux",
-            "beta.kubernetes.io/arch": architecture,
-            "beta.kubernetes.io/os": "linux",
-        }
-
-    def capacity(self) -> dict[str, str]:
-        """Return `status.capacity`."""
-        disk = os.statvfs(self.directory)
-        return {
-            "cpu": str(os.cpu_count() or 1),
-            "ephemeral-storage": f"{disk.f_blocks * disk.f_frsize // _KIB}Ki",
-            "memory": f"{self.memory_bytes // _KIB}Ki",
-            "pods": str(PODS_MAX),
-            **{
-                HUGE_PAGES_PREFIX + _format_bytes_as_quantity(size): _format_bytes_as_quantity(
-                    total
-                )
-                for size, total in read_huge_page_capacity().items()
-            },
-        }
-
-    def allocatable(self) -> dict[str, str]:
-        """Return `status.allocatable`: the capacity minus the reserved memory and huge pages."""
-        huge_page_bytes = sum(read_huge_page_capacity().values())
-        memory_bytes = max(0, self.memory_bytes - _RESERVED_MEMORY_BYTES - huge_page_bytes)
-        return {**self.capacity(), "memory": f"{memory_bytes // _KIB}Ki"}
-
-    def status(self, problems: list[str], now: datetime) -> NodeStatus:
-        """Return the node's status. It is `NotReady` if there are `problems`."""
-        return {
-            "capacity": self.capacity(),
-            "allocatable": self.allocatable(),
-            "conditions": self._node_conditions(problems, now),
-            "addresses": self._node_addresses(),
-            "daemonEndpoints": {"kubeletEndpoint": {"Port": self.kubelet_port or KUBELET_PORT}},
-            "nodeInfo": self._read_system_info(),
-        }
-
-    def _node_addresses(self) -> list[NodeAddress]:
-        ips: list[NodeAddress] = [
-            {"type": "InternalIP", "address": ip} for ip in self.addresses.addresses
-        ]
-        return [*ips, {"type": "Hostname", "address": self.name}]
-
-    def _node_conditions(self, problems: list[str], now: datetime) -> list[NodeCondition]:
-        reason, message = "KubeletReady", "the agent and the container runtime are ready"
-        if problems:
-            reason, message = "KubeletNotReady", "; ".join(problems)
-        times = _new_condition_timestamps(now)
-        pressures = self.pressure.node_conditions()
-        status = "False" if problems else "True"
-        return [
-            *(condition | times for condition in pressure_conditions(pressures)),
-            {"type": "Ready", "status": status, **times, "reason": reason, "message": message},
-        ]
-
-    def _read_system_info(self) -> NodeSystemInfo:
-        system = platform.freedesktop_os_release() if Path("/etc/os-release").exists() else {}
-        machine_id = _read_file_or_empty("/etc/machine-id")
-        return {
-            "machineID": machine_id,
-            "systemUUID": _read_file_or_empty("/sys/class/dmi/id/product_uuid") or machine_id,
-            "bootID": _read_file_or_empty("/proc/sys/kernel/random/boot_id"),
-            "kernelVersion": platform.release(),
-            "osImage": system.get("PRETTY_NAME", "Linux"),
-            "containerRuntimeVersion": self.runtime,
-            "kubeletVersion": kubelet_version(product_version()),
-            "kubeProxyVersion": GIT_VERSION,
-            "operatingSystem": "linux",
-            "architecture": _cpu_architecture(),
-        }
-
-
-def _format_bytes_as_quantity(count: int) -> str:
-    return str(Quantity(count * 10**9, "binary"))
-
-
-def _cpu_architecture() -> str:
-    return ARCHITECTURES.get(platform.machine(), platform.machine())
-
-
-def _read_file_or_empty(file: str) -> str:
-    try:
-        return Path(file).read_text().strip()
-    except OSError:
-        return ""

@@ -58,11 +58,8 @@ from decube.parts.orchestrator.agent.node_services.handover import (
 )
 from decube.parts.orchestrator.agent.node_services.manager import DnsAndApiProxyManager
 from decube.parts.orchestrator.agent.node_shutdown import NodeShutdownManager
-from decube.parts.orchestrator.agent.node_status import (
-    PODS_MAX,
-    NodeStatusBuilder,
-    NodeStatusUpdater,
-)
+from decube.parts.orchestrator.agent.node_status import NodeStatusUpdater
+from decube.parts.orchestrator.agent.node_status_builder import PODS_MAX, NodeStatusBuilder
 from decube.parts.orchestrator.agent.pods.context import PodWorkerDependencies
 from decube.parts.orchestrator.agent.pods.manager import PodManager
 from decube.parts.orchestrator.agent.pods.static_pods import (

@@ -9,7 +9,8 @@ import pytest
 
 from decube.kit.clock import ManualClock
 from decube.kit.errors import AlreadyExists, Unavailable
-from decube.parts.orchestrator.agent.node_status import NodeStatusBuilder, NodeStatusUpdater
+from decube.parts.orchestrator.agent.node_status import NodeStatusUpdater
+from decube.parts.orchestrator.agent.node_status_builder import NodeStatusBuilder
 from decube.parts.orchestrator.node_state.problems import NodeProblemTracker
 
 if TYPE_CHECKING:

@@ -20,7 +20,7 @@ from decube.parts.orchestrator.agent.kubelet_api.usage_metrics import (
     resource_metrics_page,
 )
 from decube.parts.orchestrator.agent.kubelet_api.volume_stats import VolumeStatsCache
-from decube.parts.orchestrator.agent.node_status import PODS_MAX
+from decube.parts.orchestrator.agent.node_status_builder import PODS_MAX
 from decube.parts.orchestrator.agent.runtime.cri_config import POD_UID_LABEL
 from decube.parts.orchestrator.agent.runtime.state import IMAGE_ANNOTATION
 from decube.parts.orchestrator.model.metadata import key_of, uid_of
