@@ -17,7 +17,7 @@ from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import as_json, print_line, print_object
 from decube.cli.terminal.table import escape_controls
 from decube.kit.errors import DecubeError, Invalid, NotFound, Unavailable
-from decube.kit.net.addresses import Address
+from decube.kit.net.addresses import PORT_MAX, Address
 from decube.kit.tasks import cancel_and_wait, wait_for_any
 
 if TYPE_CHECKING:
@@ -27,7 +27,6 @@ if TYPE_CHECKING:
 
 app = App(name="port-forward")
 _MAPPING: Final = re.compile(r"(?:(?P<local>[0-9]{0,5}):)?(?P<remote>[a-z0-9][a-z0-9-]{0,62})")
-_PORT_MAX: Final = 65535
 _BACKLOG: Final = 1024
 _POD_CHECK_INTERVAL_S: Final = 2.0
 _Accept = Callable[[asyncio.StreamReader, asyncio.StreamWriter], None]
@@ -98,10 +97,10 @@ def parse_port_mapping(text: str) -> PortMapping:
     if match := _MAPPING.fullmatch(text):
         local = None if match["local"] is None else int(match["local"] or 0)
         remote = int(match["remote"]) if match["remote"].isdigit() else match["remote"]
-        if (local or 0) <= _PORT_MAX and (isinstance(remote, str) or 0 < remote <= _PORT_MAX):
+        if (local or 0) <= PORT_MAX and (isinstance(remote, str) or 0 < remote <= PORT_MAX):
             return PortMapping(local, remote)
     raise Invalid(
-        f'"{text}" is not PORT, LOCAL:PORT or :PORT, with ports from 1 to {_PORT_MAX}',
+        f'"{text}" is not PORT, LOCAL:PORT or :PORT, with ports from 1 to {PORT_MAX}',
         field="ports",
     )
 

@@ -43,6 +43,11 @@ def name_of(item: AnyObject) -> str:
     return item["metadata"]["name"]
 
 
+def name_or_generate_name(item: AnyObject) -> str:
+    """Name an object in an error of mutating admission, which runs before names are generated."""
+    return item["metadata"].get("name") or item["metadata"].get("generateName", "")
+
+
 def namespace_of(item: AnyObject) -> str:
     """Return the namespace of an object, "" if it is cluster-scoped."""
     return item["metadata"].get("namespace", "")

@@ -9,6 +9,7 @@ import msgspec
 
 from decube.kit.durations import parse_duration
 from decube.kit.errors import Invalid
+from decube.kit.net.addresses import PORT_MAX
 from decube.kit.text import read_text
 from decube.parts.orchestrator.validation import formats
 
@@ -18,7 +19,6 @@ if TYPE_CHECKING:
 FILE: Final = "MUBE_APISERVER_CONFIG"
 TIMEOUT: Final = "MUBE_NODE_NOTREADY_TIMEOUT"
 _DEFAULT_TIMEOUT_S: Final = 30.0
-_PORT_MAX: Final = 65_535
 
 
 class ConfiguredNode(msgspec.Struct, frozen=True):
@@ -66,7 +66,7 @@ def _invalid_node_entry_reason(node: ConfiguredNode) -> str:
         return f"name: {problem}"
     if not node.ip:
         return "ip is empty"
-    return "" if 1 <= node.port <= _PORT_MAX else f"port: {node.port} is not in 1..{_PORT_MAX}"
+    return "" if 1 <= node.port <= PORT_MAX else f"port: {node.port} is not in 1..{PORT_MAX}"
 
 
 def _heartbeat_timeout_s(environment: Mapping[str, str]) -> float:

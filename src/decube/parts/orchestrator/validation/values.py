@@ -8,11 +8,10 @@ import socket
 from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final, TypeVar
 
+from decube.kit.net.addresses import PORT_MAX
 from decube.kit.net.ip_families import ip_family_of
 from decube.parts.orchestrator.model.field_errors import NOT_NEGATIVE, FieldErrorList
 
-_PORT_RANGE: Final = "must be between 1 and 65535, inclusive"
-_PORT_MAX: Final = 65535
 _PORT_NAME_MAX: Final = 15
 _ID_MAX: Final = 2**31 - 1
 _MODE_MAX: Final = 0o777
@@ -66,8 +65,8 @@ def validate_enum(
 
 def validate_port(port: int, path: str, errors: FieldErrorList) -> None:
     """Validate that a port number is between 1 and 65535, like `IsValidPortNum`."""
-    if not 1 <= port <= _PORT_MAX:
-        errors.invalid(path, port, _PORT_RANGE)
+    if not 1 <= port <= PORT_MAX:
+        errors.invalid(path, port, f"must be between 1 and {PORT_MAX}, inclusive")
 
 
 def validate_port_name(name: str, path: str, errors: FieldErrorList) -> None:

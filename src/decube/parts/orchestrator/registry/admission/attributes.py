@@ -13,7 +13,7 @@ from decube.parts.orchestrator.model.kinds import (
     ResourceKind,
     built_in_kind,
 )
-from decube.parts.orchestrator.model.metadata import AnyObject, Object
+from decube.parts.orchestrator.model.metadata import Object
 from decube.parts.orchestrator.registry.decoding import decode_request_object
 from decube.parts.orchestrator.registry.options import WriteOptions
 from decube.parts.orchestrator.registry.storage.versions import (
@@ -125,11 +125,6 @@ class AdmissionAttributes(msgspec.Struct, kw_only=True):
 
 Defaulter = Callable[[AdmissionAttributes, Object], Object]
 """Decodes and defaults an object that a webhook or policy has patched."""
-
-
-def name_or_generate_name(item: AnyObject) -> str:
-    """Name an object in an error of mutating admission, which runs before names are generated."""
-    return item["metadata"].get("name") or item["metadata"].get("generateName", "")
 
 
 def _group_version_resource(kind: ResourceKind) -> dict[str, str]:

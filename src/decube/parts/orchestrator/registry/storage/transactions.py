@@ -12,7 +12,7 @@ import msgspec
 
 from decube.parts.orchestrator.model.errors import forbidden, not_found
 from decube.parts.orchestrator.model.kinds import EVENTS, NAMESPACES, ResourceKind
-from decube.parts.orchestrator.model.metadata import is_terminating
+from decube.parts.orchestrator.model.metadata import is_terminating, name_or_generate_name
 from decube.parts.orchestrator.registry.storage.rows import decode_stored_object
 from decube.parts.orchestrator.registry.storage.unreadable import require_readable_object
 from decube.store.types import (
@@ -107,7 +107,7 @@ class NamespaceLifecycle:
             if is_terminating(decode_stored_object(NAMESPACES, row.value, 0)):
                 error = forbidden(
                     kind,
-                    metadata.get("name") or metadata.get("generateName", ""),
+                    name_or_generate_name({"metadata": metadata}),
                     f"unable to create new content in namespace {name} because it is being "
                     "terminated",
                 )

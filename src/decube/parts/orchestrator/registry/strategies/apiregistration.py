@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from decube.kit.net.addresses import PORT_MAX
 from decube.parts.orchestrator.model.api import APIService, APIServiceCondition, APIServiceSpec
 from decube.parts.orchestrator.registry.strategies.base import Strategy
 from decube.parts.orchestrator.validation import formats
@@ -26,7 +27,6 @@ CUSTOM_PRIORITY: Final = ApiPriority(1000, 100)
 AUTOMANAGED_LABEL: Final = "kube-aggregator.kubernetes.io/automanaged"
 """The label of the local APIServices that the server creates: "true" for those of CRDs."""
 _PRIORITIES_MAX: Final = {"groupPriorityMinimum": 20000, "versionPriority": 1000}
-_PORT_MAX: Final = 65535
 _CONDITION_STATUSES: Final = ("True", "False", "Unknown")
 _SKIP_VERIFY: Final = "spec.insecureSkipTLSVerify"
 
@@ -139,8 +139,8 @@ def _validate_remote_api_service(spec: APIServiceSpec, errors: FieldErrorList) -
     for field in ("namespace", "name"):
         if not service.get(field):
             errors.required(f"spec.service.{field}")
-    if not 0 < service["port"] <= _PORT_MAX:
-        detail = f"port is not valid: must be between 1 and {_PORT_MAX}, inclusive"
+    if not 0 < service["port"] <= PORT_MAX:
+        detail = f"port is not valid: must be between 1 and {PORT_MAX}, inclusive"
         errors.invalid("spec.service.port", service["port"], detail)
     if (skips := spec.get("insecureSkipTLSVerify")) and spec.get("caBundle"):
         errors.invalid(_SKIP_VERIFY, skips, "may not be true if caBundle is present")

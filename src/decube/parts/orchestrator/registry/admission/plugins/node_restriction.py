@@ -25,12 +25,14 @@ from decube.parts.orchestrator.model.metadata import (
     ObjectKey,
     annotations_of,
     labels_of,
+    name_or_generate_name,
     namespace_of,
     uid_of,
 )
 from decube.parts.orchestrator.model.namespaces import NODE_LEASE_NAMESPACE
 from decube.parts.orchestrator.model.node_users import NODE_USER_PREFIX, node_name_of_user
 from decube.parts.orchestrator.model.nodes import (
+    BETA_NODE_LABELS,
     LABEL_ARCH,
     LABEL_HOSTNAME,
     LABEL_OS,
@@ -43,7 +45,6 @@ from decube.parts.orchestrator.model.pods import (
     projected_volume_sources,
     pvc_name_of_pod_volume,
 )
-from decube.parts.orchestrator.registry.admission.attributes import name_or_generate_name
 from decube.parts.orchestrator.validation.certificate_requests import common_names_in_csr
 
 if TYPE_CHECKING:
@@ -82,11 +83,7 @@ _KUBELET_LABELS: Final = (
     LABEL_OS,
     LABEL_ZONE,
     LABEL_REGION,
-    "beta.kubernetes.io/arch",
-    "beta.kubernetes.io/instance-type",
-    "beta.kubernetes.io/os",
-    "failure-domain.beta.kubernetes.io/region",
-    "failure-domain.beta.kubernetes.io/zone",
+    *BETA_NODE_LABELS,
 )
 
 

@@ -6,8 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.model.errors import forbidden
 from decube.parts.orchestrator.model.kinds import PODS, PRIORITY_CLASSES
-from decube.parts.orchestrator.model.metadata import name_of
-from decube.parts.orchestrator.registry.admission.attributes import name_or_generate_name
+from decube.parts.orchestrator.model.metadata import name_of, name_or_generate_name
 from decube.parts.orchestrator.registry.strategies.scheduling import SYSTEM_PRIORITIES
 
 if TYPE_CHECKING:

@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING
 
 from decube.parts.orchestrator.model.errors import forbidden
 from decube.parts.orchestrator.model.kinds import PODS, RUNTIME_CLASSES
+from decube.parts.orchestrator.model.metadata import name_or_generate_name
 from decube.parts.orchestrator.model.resource_lists import parse_resources
-from decube.parts.orchestrator.registry.admission.attributes import name_or_generate_name
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import Pod

@@ -9,14 +9,13 @@ import msgspec
 
 from decube.parts.orchestrator.model.errors import forbidden
 from decube.parts.orchestrator.model.kinds import NAMESPACES, PODS, SERVICE_ACCOUNTS
-from decube.parts.orchestrator.model.metadata import is_terminating
+from decube.parts.orchestrator.model.metadata import is_terminating, name_or_generate_name
 from decube.parts.orchestrator.model.pods import (
     MIRROR_ANNOTATION,
     objects_referenced_by_pod,
     projected_volume_sources,
 )
 from decube.parts.orchestrator.model.service_accounts import build_token_volume
-from decube.parts.orchestrator.registry.admission.attributes import name_or_generate_name
 from decube.parts.orchestrator.validation.metadata import generate_name
 
 if TYPE_CHECKING:
