@@ -16,7 +16,7 @@ from decube.serving.node_info import ALARMS, NodeInfo, NodeInfoSource
 from decube.serving.rest.asgi import ASGIApp, Scope
 from decube.serving.rest.headers import headers_of, prefers_html
 from decube.serving.rest.openapi.schemas import STRING
-from decube.serving.rest.parameters import Query, parse_query, parse_word
+from decube.serving.rest.parameters import Query, parse_query
 from decube.serving.rest.permissions import PUBLIC_ROUTE, needs
 from decube.serving.rest.responses import Response, json_response
 from decube.serving.rest.routing import get
@@ -32,7 +32,7 @@ ExcludedAlarm = Annotated[
         "ignored too.",
         name="exclude",
         schema={"enum": ["", *ALARMS]},
-        parse=parse_word,
+        strip=True,
     ),
 ]
 _SYSTEM_CLOCK = SystemClock()

@@ -6,7 +6,7 @@ A handler declares a parameter in its signature, with `Annotated`:
 
 The type is `str`, `int` (not negative) or `bool`; add `| None` to detect an absent parameter. An
 unknown or repeated query parameter is rejected. Text arrives as it was sent. Spaces are ignored
-only around a value that has a parser: a number, a boolean, or one that declares `parse`.
+only around a number, a boolean, or a value that declares `strip` or `parse`.
 """
 
 from __future__ import annotations
@@ -41,7 +41,8 @@ class Parameter:
 
     `name` is the name in the URL, if the Python name differs. `schema` replaces the schema that the
     type implies, and `parse(name, value)` replaces its parser. `maximum`, `required` and `schema`
-    only appear in the OpenAPI document: the service behind the handler validates values.
+    only appear in the OpenAPI document: the service behind the handler validates values. `strip` is
+    for text that never has spaces of its own, such as a state, a version or a token.
     """
 
     description: str = ""
@@ -51,6 +52,7 @@ class Parameter:
     maximum: int | None = None
     required: bool = False
     example: str = ""
+    strip: bool = False
     parse: Callable[[str, str], object] | None = None
 
 
@@ -60,11 +62,6 @@ class Path(Parameter):
 
 class Query(Parameter):
     """A parameter in the query string."""
-
-
-def parse_word(_name: str, value: str) -> str:
-    """Parse text that never has spaces of its own, such as a state, a version or a token."""
-    return value
 
 
 Limit = Annotated[
@@ -79,7 +76,7 @@ ContinueToken = Annotated[
     Query(
         "Token from the previous page. Repeat its other parameters.",
         name="continue",
-        parse=parse_word,
+        strip=True,
     ),
 ]
 LabelSelector = Annotated[
@@ -92,7 +89,7 @@ ExpectedVersion = Annotated[
         "Write only if the object is at this version.",
         name="resource_version",
         schema=RESOURCE_VERSION_SCHEMA,
-        parse=parse_word,
+        strip=True,
     ),
 ]
 

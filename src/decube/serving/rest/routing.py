@@ -144,7 +144,7 @@ class Argument(NamedTuple):
     def parse(self, value: str) -> object:
         """Parse the value of a query parameter. Raises `Invalid`."""
         if self.type is str and self.parameter.parse is None:
-            return value
+            return value.strip() if self.parameter.strip else value
         parse = self.parameter.parse or _PARSERS[self.type]
         return parse(self.name, value.strip())
 

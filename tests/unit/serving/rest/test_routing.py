@@ -11,7 +11,7 @@ from tools.permission_tables import endpoints
 
 from decube.kit.errors import Internal, Invalid
 from decube.serving.rest.openapi.document import openapi_json
-from decube.serving.rest.parameters import Limit, Path, Query, parse_word
+from decube.serving.rest.parameters import Limit, Path, Query
 from decube.serving.rest.permissions import attributes_of, needs
 from decube.serving.rest.request import Request
 from decube.serving.rest.responses import Response
@@ -71,7 +71,7 @@ class BookRoutes:
         self,
         *,
         namespace: str = "",
-        state: Annotated[str, Query(parse=parse_word)] = "",
+        state: Annotated[str, Query(strip=True)] = "",
         watch: bool = False,
     ) -> Shelf:
         return Shelf(f"{namespace}|{state}", 0, watch)

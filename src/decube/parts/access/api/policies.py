@@ -19,7 +19,7 @@ from decube.parts.access.policies import KINDS, Policies
 from decube.parts.access.reviews import acting_user
 from decube.serving.rest.access import set_object, user_of
 from decube.serving.rest.asgi import ASGIApp, Scope
-from decube.serving.rest.parameters import ContinueToken, Query, parse_word
+from decube.serving.rest.parameters import ContinueToken, Query
 from decube.serving.rest.permissions import RoutePermission, needs
 from decube.serving.rest.responses import Deleted, json_response
 from decube.serving.rest.routing import STORE_ERRORS, Endpoint, delete, get, put
@@ -38,7 +38,7 @@ _BINDING_EXAMPLE: Final = {
 }
 
 PolicyNamespace = Annotated[str, Query("The namespace.")]
-NamespaceFilter = Annotated[str, Query("The namespace; `*` lists all.", parse=parse_word)]
+NamespaceFilter = Annotated[str, Query("The namespace; `*` lists all.", strip=True)]
 RoleName = Annotated[
     str,
     Query("A ClusterRole, such as `view`, `edit`, `admin` or `cluster-admin`.", required=True),

@@ -33,7 +33,7 @@ from decube.parts.access.types import (
 from decube.serving.rest.access import set_object, set_user, user_of
 from decube.serving.rest.asgi import Scope
 from decube.serving.rest.headers import headers_of
-from decube.serving.rest.parameters import ContinueToken, Limit, Path, Query, parse_word
+from decube.serving.rest.parameters import ContinueToken, Limit, Path, Query
 from decube.serving.rest.permissions import PUBLIC_ROUTE, needs
 from decube.serving.rest.responses import Deleted
 from decube.serving.rest.routing import STORE_ERRORS, delete, get, post, put
@@ -47,11 +47,9 @@ if TYPE_CHECKING:
 ROOT: Final = "/api/v1/access"
 _AUTHORIZATION_GROUP: Final = "authorization.k8s.io"
 
-Verb = Annotated[str, Query("Such as `get`, `list` or `create`.", required=True, parse=parse_word)]
-Resource = Annotated[str, Query("Such as `pods` or `snapshots/restore`.", parse=parse_word)]
-ApiGroup = Annotated[
-    str, Query("`decube` for its own resources, empty for pods.", parse=parse_word)
-]
+Verb = Annotated[str, Query("Such as `get`, `list` or `create`.", required=True, strip=True)]
+Resource = Annotated[str, Query("Such as `pods` or `snapshots/restore`.", strip=True)]
+ApiGroup = Annotated[str, Query("`decube` for its own resources, empty for pods.", strip=True)]
 Namespace = Annotated[str, Query("Empty: everywhere.")]
 ObjectName = Annotated[str, Query("The name of one object.")]
 NonResourcePath = Annotated[str, Query("A URL, instead of a resource.")]

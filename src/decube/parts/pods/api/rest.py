@@ -35,7 +35,6 @@ from decube.serving.rest.parameters import (
     Path,
     Query,
     Schema,
-    parse_word,
 )
 from decube.serving.rest.permissions import RoutePermission, needs
 from decube.serving.rest.preconditions import etag_header, read_condition
@@ -72,7 +71,7 @@ NamespaceFilter = Annotated[
     Query(
         f"A namespace; empty means `{NAMESPACE_DEFAULT}`, and `*` all.",
         schema={"anyOf": [_NAMESPACE_SCHEMA, {"const": "*"}]},
-        parse=parse_word,
+        strip=True,
     ),
 ]
 LocalRead = Annotated[
@@ -91,7 +90,7 @@ WatchVersion = Annotated[
     Query(
         "With `watch`: the last version seen. Without it, existing pods come first.",
         schema=RESOURCE_VERSION_SCHEMA,
-        parse=parse_word,
+        strip=True,
     ),
 ]
 

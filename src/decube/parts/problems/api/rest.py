@@ -14,7 +14,7 @@ from decube.model.problems import ProblemList
 from decube.parts.problems.service import LIMIT_DEFAULT, LIMIT_MAX, ProblemQuery, Problems
 from decube.serving.rest.access import user_of
 from decube.serving.rest.asgi import ASGIApp, Scope
-from decube.serving.rest.parameters import Query, parse_word
+from decube.serving.rest.parameters import Query
 from decube.serving.rest.permissions import needs
 from decube.serving.rest.responses import NDJSON, STREAMED
 from decube.serving.rest.routing import RestStreams, get
@@ -31,10 +31,10 @@ Resource = Annotated[
     Query(
         "Only Kubernetes objects of this resource, including those that a workload owns.",
         example="deployments.apps",
-        parse=parse_word,
+        strip=True,
     ),
 ]
-Namespace = Annotated[str, Query("Only objects in this namespace.", parse=parse_word)]
+Namespace = Annotated[str, Query("Only objects in this namespace.", strip=True)]
 _HEADERS: Final = (NDJSON, (b"cache-control", b"no-store"), STREAMED)
 
 

@@ -13,7 +13,7 @@ from decube.parts.jobs.runs.types import Attempt, Run, RunRequest, State
 from decube.parts.jobs.types import StoredFile
 from decube.serving.rest.access import set_object, user_of
 from decube.serving.rest.asgi import Scope
-from decube.serving.rest.parameters import ContinueToken, Limit, Path, Query, parse_word
+from decube.serving.rest.parameters import ContinueToken, Limit, Path, Query
 from decube.serving.rest.permissions import needs
 from decube.serving.rest.routing import STORE_ERRORS, get, post
 from decube.serving.rest.streams import interruptible
@@ -30,7 +30,7 @@ StateFilter = Annotated[
     str,
     Query(
         "Only runs in this state, such as `RUNNING`. `IN_DOUBT`: runs that wait for a decision.",
-        parse=parse_word,
+        strip=True,
     ),
 ]
 FromFailed = Annotated[bool, Query("Reuse the results of the steps that have succeeded.")]
@@ -180,9 +180,7 @@ class RunRoutes:
         user: Annotated[str, Query("Only runs of this user.")] = "",
         state: StateFilter = "",
         schedule: Annotated[str, Query("Only runs of this schedule.")] = "",
-        parent: Annotated[
-            str, Query("Only the runs of the steps of this run.", parse=parse_word)
-        ] = "",
+        parent: Annotated[str, Query("Only the runs of the steps of this run.", strip=True)] = "",
         limit: Limit = 0,
         continue_token: ContinueToken = "",
     ) -> RunList:
