@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
 _ROOT: Final = Path("/sys/fs/cgroup")
-_TICK_NS: Final = 10**9 // os.sysconf("SC_CLK_TCK")
+TICK_NS: Final = 10**9 // os.sysconf("SC_CLK_TCK")
 _UNLIMITED_BYTES_MIN: Final = 1 << 62
 _SHARES_PER_WEIGHT: Final = 10.24
 _SCOPE_PREFIXES: Final = ("cri-containerd", "crio")
@@ -157,8 +157,8 @@ class CgroupReader:
         return CgroupStats(
             cpu_ns=cpu_ns,
             working_set_bytes=max(0, used - memory.get("total_inactive_file", 0)),
-            cpu_user_ns=ticks.get("user", 0) * _TICK_NS,
-            cpu_system_ns=ticks.get("system", 0) * _TICK_NS,
+            cpu_user_ns=ticks.get("user", 0) * TICK_NS,
+            cpu_system_ns=ticks.get("system", 0) * TICK_NS,
             cpu_periods=throttling.get("nr_periods"),
             cpu_throttled_periods=throttling.get("nr_throttled"),
             cpu_throttled_ns=throttling.get("throttled_time"),

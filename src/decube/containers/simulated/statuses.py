@@ -8,6 +8,7 @@ import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from decube.containers.cgroup_stats import TICK_NS
 from decube.pb.cri import runtime_pb2 as pb
 
 if TYPE_CHECKING:
@@ -15,7 +16,6 @@ if TYPE_CHECKING:
 
     from decube.containers.simulated.containers import SimulatedContainer, SimulatedSandbox
 
-_TICK_NS: Final = 10**9 // os.sysconf("SC_CLK_TCK")
 _PAGE_BYTES: Final = os.sysconf("SC_PAGE_SIZE")
 _CPU_TIME_FIELDS: Final = slice(11, 15)
 """`utime`, `stime`, `cutime` and `cstime` in `/proc/PID/stat`."""
@@ -120,7 +120,7 @@ def container_stats(container: SimulatedContainer) -> pb.ContainerStats:
             annotations=container.config.annotations,
         ),
         cpu=pb.CpuUsage(
-            timestamp=now_ns, usage_core_nano_seconds=pb.UInt64Value(value=ticks * _TICK_NS)
+            timestamp=now_ns, usage_core_nano_seconds=pb.UInt64Value(value=ticks * TICK_NS)
         ),
         memory=pb.MemoryUsage(
             timestamp=now_ns, working_set_bytes=pb.UInt64Value(value=pages * _PAGE_BYTES)

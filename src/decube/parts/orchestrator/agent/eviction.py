@@ -13,7 +13,6 @@ import asyncio
 import shutil
 from collections import Counter
 from functools import partial
-from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 import structlog
@@ -27,6 +26,7 @@ from decube.parts.orchestrator.agent.host_stats import (
     has_disk_pressure,
     lacks_inodes,
     read_host_memory_usage,
+    read_host_pid_usage,
 )
 from decube.parts.orchestrator.agent.pods.termination import PodKillRequest
 from decube.parts.orchestrator.agent.pods.worker import wait_until_pods_stop
@@ -40,6 +40,7 @@ from decube.parts.orchestrator.model.nodes import DISK_PRESSURE, MEMORY_PRESSURE
 from decube.parts.orchestrator.model.pods import (
     disk_backed_empty_dir_names,
     has_critical_priority,
+    init_and_regular_containers,
     is_sidecar,
     is_terminal,
 )
@@ -51,6 +52,7 @@ from decube.parts.orchestrator.model.resource_lists import (
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable, Mapping
+    from pathlib import Path
 
     from decube.containers.types import ContainerStats
     from decube.kit.clock import Clock
@@ -95,9 +97,8 @@ class NodePressureTracker:
             conditions.add(MEMORY_PRESSURE)
         if has_disk_pressure(self.directory):
             conditions.add(DISK_PRESSURE)
-        running = int(Path("/proc/loadavg").read_text().split()[3].partition("/")[2])
-        pids_max = int(Path("/proc/sys/kernel/pid_max").read_text())
-        if running > (1 - _FREE_PIDS_FRACTION_MIN) * pids_max:
+        pids, pids_max = read_host_pid_usage()
+        if pids > (1 - _FREE_PIDS_FRACTION_MIN) * pids_max:
             conditions.add(PID_PRESSURE)
         self._last_observed_s |= dict.fromkeys(conditions, self._clock.monotonic_s())
         return conditions
@@ -285,10 +286,9 @@ def _empty_dir_size_limits(pod: Pod) -> dict[str, str]:
 
 def _container_storage_limits(pod: Pod) -> dict[str, str]:
     """Return the `ephemeral-storage` limit of each container, "" if it has none."""
-    containers = (*pod["spec"]["containers"], *pod["spec"].get("initContainers", ()))
     limits = {
         container["name"]: container.get("resources", {}).get("limits", {})
-        for container in containers
+        for container in init_and_regular_containers(pod["spec"])
     }
     return {name: quantities.get("ephemeral-storage", "") for name, quantities in limits.items()}
 

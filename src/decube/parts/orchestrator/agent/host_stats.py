@@ -11,6 +11,8 @@ from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from decube.containers.cgroup_stats import TICK_NS
+
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
@@ -23,7 +25,6 @@ _EVICTION_THRESHOLD, _GC_START_THRESHOLD, _GC_STOP_THRESHOLD = (
 """The free space below which pods are evicted, image GC starts, and image GC stops."""
 _FREE_INODES_FRACTION_MIN: Final = 0.05
 _BLOCK_BYTES: Final = 512
-_TICK_NS: Final = 10**9 // os.sysconf("SC_CLK_TCK")
 _HUGE_PAGES: Final = Path("/sys/kernel/mm/hugepages")
 
 
@@ -105,6 +106,12 @@ def read_meminfo() -> dict[str, int]:
     return {words[0].removesuffix(":"): int(words[1]) * 1024 for words in lines}
 
 
+def read_host_pid_usage() -> tuple[int, int]:
+    """Return the number of the host's processes and threads, and its `pid_max`."""
+    used = int(Path("/proc/loadavg").read_text().split()[3].partition("/")[2])
+    return used, int(Path("/proc/sys/kernel/pid_max").read_text())
+
+
 class HostCpuTimes(NamedTuple):
     """The host's CPU time since boot. `busy_ns` is all but idle and I/O wait."""
 
@@ -116,7 +123,7 @@ class HostCpuTimes(NamedTuple):
 def read_host_cpu_times() -> HostCpuTimes:
     """Read `/proc/stat`."""
     columns = Path("/proc/stat").read_text().partition("\n")[0].split()[1:9]
-    user, nice, system, _, _, *rest = (int(ticks) * _TICK_NS for ticks in columns)
+    user, nice, system, _, _, *rest = (int(ticks) * TICK_NS for ticks in columns)
     return HostCpuTimes(user + nice + system + sum(rest), user + nice, system)
 
 

@@ -16,7 +16,8 @@ from decube.parts.orchestrator.agent.node_status_builder import (
 from decube.parts.orchestrator.agent.runtime.node_features import read_runtime_feature_status
 from decube.parts.orchestrator.model.conditions import find_condition, is_condition_true
 from decube.parts.orchestrator.model.kinds import NODES
-from decube.parts.orchestrator.model.metadata import labels_of, uid_of
+from decube.parts.orchestrator.model.metadata import labels_of
+from decube.parts.orchestrator.model.nodes import node_owner_reference
 from decube.parts.orchestrator.model.resource_lists import is_native_resource
 from decube.parts.orchestrator.model.volumes import SUPPORTS_LOCAL_VOLUMES
 from decube.parts.orchestrator.node_state.lease import (
@@ -42,7 +43,6 @@ if TYPE_CHECKING:
         NodeAddress,
         NodeCondition,
         NodeStatus,
-        OwnerReference,
     )
     from decube.parts.orchestrator.node_state.problems import NodeProblemTracker, NodeProblemType
 
@@ -211,13 +211,7 @@ class NodeStatusUpdater:
         name, now = self._host.name, self._clock.now()
         lease = self._lease or await ensure_lease(self._api, new_lease(name, now))
         if node := self._cached_node():  # The garbage collector deletes the Lease with its Node.
-            owner: OwnerReference = {
-                "apiVersion": "v1",
-                "kind": "Node",
-                "name": name,
-                "uid": uid_of(node),
-            }
-            lease["metadata"]["ownerReferences"] = [owner]
+            lease["metadata"]["ownerReferences"] = [node_owner_reference(node)]
         self._lease = await renew_lease(self._api, lease, now)
 
     async def _report_status(self) -> None:

@@ -15,6 +15,7 @@ from decube.parts.orchestrator.agent.host_stats import (
     read_huge_page_capacity,
 )
 from decube.parts.orchestrator.model.nodes import (
+    BETA_NODE_LABELS,
     KUBELET_PORT,
     LABEL_ARCH,
     LABEL_HOSTNAME,
@@ -60,14 +61,9 @@ class NodeStatusBuilder(NamedTuple):
 
     def labels(self) -> dict[str, str]:
         """Return the well-known labels that the kubelet sets."""
-        architecture = _cpu_architecture()
-        return {
-            LABEL_ARCH: architecture,
-            LABEL_HOSTNAME: self.name,
-            LABEL_OS: "linux",
-            "beta.kubernetes.io/arch": architecture,
-            "beta.kubernetes.io/os": "linux",
-        }
+        labels = {LABEL_ARCH: _cpu_architecture(), LABEL_HOSTNAME: self.name, LABEL_OS: "linux"}
+        beta = {old: labels[new] for old, (_, new) in BETA_NODE_LABELS.items() if new in labels}
+        return labels | beta
 
     def capacity(self) -> dict[str, str]:
         """Return `status.capacity`."""

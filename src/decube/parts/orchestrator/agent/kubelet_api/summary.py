@@ -7,10 +7,13 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from decube.model.timestamps import rfc3339_of_unix_ns
-from decube.parts.orchestrator.agent.host_stats import read_boot_time_s
+from decube.parts.orchestrator.agent.host_stats import read_boot_time_s, read_host_pid_usage
 from decube.parts.orchestrator.agent.kubelet_api.volume_stats import read_filesystem_stats
 from decube.parts.orchestrator.agent.runtime.logs import pod_log_directory
-from decube.parts.orchestrator.model.pods import disk_backed_empty_dir_names
+from decube.parts.orchestrator.model.pods import (
+    disk_backed_empty_dir_names,
+    init_and_regular_containers,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -94,7 +97,7 @@ class SummaryProvider:
     async def _measure_disk_usage(self, usage: MeasuredNodeStats) -> _DiskUsage:
         node, logs, volumes = self._node, {}, {}
         for pod, sandbox, *_ in usage.pods:
-            for container in (*pod["spec"].get("initContainers", ()), *pod["spec"]["containers"]):
+            for container in init_and_regular_containers(pod["spec"]):
                 directory = pod_log_directory(pod, node.config.log_root) / container["name"]
                 logs[sandbox.uid, container["name"]] = directory
             for volume in pod["spec"].get("volumes", ()):
@@ -132,15 +135,12 @@ class _SummaryBuilder:
         if self._disks is None:
             return stats
         images = self._build_filesystem_stats(self._disks.images)
+        pids, pids_max = read_host_pid_usage()
         return stats | {
             **self._build_network_stats(usage.interfaces),
             "fs": self._build_filesystem_stats(self._disks.node),
             "runtime": {"imageFs": images, "containerFs": images},
-            "rlimit": {
-                "time": self._time,
-                "maxpid": int(Path("/proc/sys/kernel/pid_max").read_text()),
-                "curproc": int(Path("/proc/loadavg").read_text().split()[3].partition("/")[2]),
-            },
+            "rlimit": {"time": self._time, "maxpid": pids_max, "curproc": pids},
         }
 
     def build_pod_stats(self, pod: MeasuredPodStats) -> _Json:

@@ -10,7 +10,10 @@ from decube.containers.cgroups import PodCgroup
 from decube.parts.orchestrator.agent.runtime.state import containers_in_termination_order
 from decube.parts.orchestrator.model.conditions import with_condition
 from decube.parts.orchestrator.model.metadata import uid_of
-from decube.parts.orchestrator.model.pods import termination_grace_period_s
+from decube.parts.orchestrator.model.pods import (
+    init_and_regular_containers,
+    termination_grace_period_s,
+)
 
 if TYPE_CHECKING:
     from decube.containers.types import ContainerInstance
@@ -87,9 +90,9 @@ async def stop_container(
     node: PodWorkerDependencies, pod: Pod, name: str, container_id: str, grace_s: float
 ) -> None:
     """Run a container's `preStop` hook, and stop it within the rest of the grace period."""
-    loop, spec = asyncio.get_running_loop(), pod["spec"]
+    loop = asyncio.get_running_loop()
     deadline_s, grace_s_min = loop.time() + grace_s, 0.0
-    for container in (*spec["containers"], *spec.get("initContainers", ())):
+    for container in init_and_regular_containers(pod["spec"]):
         has_hook = bool(container.get("lifecycle", {}).get("preStop"))
         if container["name"] == name and has_hook and grace_s > 0:
             await node.hooks.run_pre_stop_hook(pod, container, container_id, grace_s)

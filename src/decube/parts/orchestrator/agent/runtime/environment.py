@@ -17,6 +17,7 @@ from decube.parts.orchestrator.model.metadata import (
     namespace_of,
     uid_of,
 )
+from decube.parts.orchestrator.model.pods import init_and_regular_containers
 from decube.parts.orchestrator.model.quantities import parse_quantity
 
 if TYPE_CHECKING:
@@ -185,7 +186,7 @@ def resolve_resource_field_ref(
     A limit that is missing or zero defaults to the node's `allocatable`.
     """
     name = selector.get("containerName", container["name"])
-    containers = [*pod["spec"]["containers"], *pod["spec"].get("initContainers", ())]
+    containers = init_and_regular_containers(pod["spec"])
     selected = next((candidate for candidate in containers if candidate["name"] == name), container)
     section, _, resource = selector["resource"].partition(".")
     quantities = selected.get("resources", {}).get("requests", {})

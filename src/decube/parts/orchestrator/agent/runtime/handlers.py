@@ -18,6 +18,7 @@ from decube.kit.http.messages import (
     read_response_head,
 )
 from decube.kit.net.addresses import Address
+from decube.parts.orchestrator.model.version import KUBERNETES_VERSION
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -43,6 +44,7 @@ _GRPC_RESPONSE_BYTES_MAX: Final = 4 * 1024 * 1024
 """gRPC's default. The response takes the memory of the agent, not of its pod."""
 _OUTPUT_MAX: Final = 1024
 _HOOK_S_MAX: Final = 3600.0
+_MINOR_VERSION: Final = KUBERNETES_VERSION.removeprefix("v").rpartition(".")[0]
 
 
 class ProbeOrHookTarget(NamedTuple):
@@ -140,7 +142,7 @@ async def _run_http_get_action(
     path = action.get("path", "").removeprefix("/")
     url = urlsplit(f"{action.get('scheme', 'HTTP').lower()}://{address}/{path}")
     headers = [(field["name"].lower(), field["value"]) for field in action.get("httpHeaders", ())]
-    user_agent = f"kube-{'lifecycle' if is_hook else 'probe'}/1.37"
+    user_agent = f"kube-{'lifecycle' if is_hook else 'probe'}/{_MINOR_VERSION}"
     for _ in range(_REDIRECTS_MAX):
         try:
             status, location, body = await _send_http_get(url, headers, user_agent)

@@ -16,6 +16,7 @@ from decube.parts.orchestrator.agent.runtime.environment import expand_variables
 from decube.parts.orchestrator.agent.runtime.handlers import ProbeOrHookTarget, run_probe_or_hook
 from decube.parts.orchestrator.agent.runtime.plan import StartupAndLivenessResult
 from decube.parts.orchestrator.model.metadata import uid_of
+from decube.parts.orchestrator.model.pods import init_and_regular_containers
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
@@ -88,9 +89,9 @@ class Prober:
         Returns the ids of the started and of the ready containers. While the pod `is_stopping`,
         only its readiness probes continue.
         """
-        uid, spec = uid_of(pod), pod["spec"]
+        uid = uid_of(pod)
         running: dict[str, tuple[Container, int]] = {}
-        for container in (*spec.get("initContainers", ()), *spec["containers"]):
+        for container in init_and_regular_containers(pod["spec"]):
             instance = state.latest_container_instance(container["name"])
             if instance is not None and instance.state == "running":
                 running[instance.id] = (container, instance.started_ns)

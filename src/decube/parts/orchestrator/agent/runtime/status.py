@@ -18,7 +18,12 @@ from decube.parts.orchestrator.model.conditions import (
     is_condition_true,
 )
 from decube.parts.orchestrator.model.metadata import name_of, namespace_of, uid_of
-from decube.parts.orchestrator.model.pods import is_sidecar, is_terminal, phase_of
+from decube.parts.orchestrator.model.pods import (
+    init_and_regular_containers,
+    is_sidecar,
+    is_terminal,
+    phase_of,
+)
 from decube.parts.orchestrator.model.restart_policies import has_restart_all_containers_rule
 from decube.parts.orchestrator.node_state.pod_status import (
     ConditionUpdate,
@@ -133,10 +138,10 @@ def _containers_awaiting_restart_all(pod: Pod, state: PodRuntimeState) -> list[s
     """Return the containers that have yet to start again after `RestartAllContainers`."""
     if not has_restart_all_containers_rule(pod):
         return []
-    restart_round, spec = current_restart_all_round(pod, state), pod["spec"]
+    restart_round = current_restart_all_round(pod, state)
     return [
         instance.name
-        for container in (*spec.get("initContainers", ()), *spec["containers"])
+        for container in init_and_regular_containers(pod["spec"])
         if (instance := state.latest_container_instance(container["name"]))
         and not restart_round.includes_container(instance)
     ]
