@@ -53,6 +53,8 @@ class Application:
         match scope["path"]:
             case "/watch" | "/flood" | "/abort":
                 await self._stream(scope, receive, send)
+            case "/unreachable":
+                await self._send_until_released(scope, send)
             case "/upgrade":
                 await send({"type": "http.response.start", "status": 101, "headers": []})
                 await wait_for_disconnect(receive)
@@ -77,6 +79,14 @@ class Application:
             await send({"type": "http.response.body", "body": CHUNK, "more_body": True})
             self.sent_bytes += len(CHUNK)
         await wait_for_disconnect(receive)
+        self.disconnected.set()
+
+    async def _send_until_released(self, scope: Scope, send: Send) -> None:
+        abort_connection(scope)
+        asyncio.get_running_loop().call_soon(self.released.set)
+        while not self.released.is_set() and self.sent_bytes < 1_000_000:
+            await send({"type": "http.response.body", "body": CHUNK, "more_body": True})
+            self.sent_bytes += len(CHUNK)
         self.disconnected.set()
 
     async def wait_until_disconnected(self) -> None:
@@ -181,6 +191,13 @@ async def test_an_unread_stream_holds_up_only_its_handler(served: Served) -> Non
     assert app.sent_bytes < 400_000
     client.h2.increment_flow_control_window(1_000_000, flood.id)
     await client.until(lambda: len(flood.body) > 1_000_000)
+
+
+async def test_a_response_without_a_client_lets_other_tasks_run(served: Served) -> None:
+    app, client, _ = served
+    await client.get("/unreachable")
+    await app.wait_until_disconnected()
+    assert app.sent_bytes < 100_000
 
 
 async def test_stalled_streams_time_out_alone(tmp_path: Path) -> None:

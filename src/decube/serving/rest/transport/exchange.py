@@ -18,6 +18,7 @@ if TYPE_CHECKING:
 
 _START: Final = "http.response.start"
 _BODY: Final = "http.response.body"
+_BYTES_BETWEEN_YIELDS: Final = 64 << 10
 
 
 class Exchange:
@@ -25,6 +26,7 @@ class Exchange:
 
     __slots__ = (
         "_body",
+        "_bytes_since_yield",
         "_changed",
         "_flusher",
         "_has_request",
@@ -43,6 +45,7 @@ class Exchange:
         self._body = body
         self._has_request = False
         self._is_full = False
+        self._bytes_since_yield = 0
         self._changed: asyncio.Event | None = None
         self._on_disconnect: Callable[[], object] | None = None
         self.is_started = False
@@ -70,8 +73,16 @@ class Exchange:
         """Send a part of the response, once the client has accepted most of the earlier ones."""
         while self._is_full and not self.is_disconnected and self._native.is_full():
             await self._wait_for_change()
-        if self.is_disconnected:
-            return
+        if not self.is_disconnected:
+            self._write(message)
+        if message.get("more_body"):
+            self._bytes_since_yield += len(message.get("body", b""))
+            # Without a client the buffer never fills, and the disconnect arrives through the loop.
+            if self._bytes_since_yield >= _BYTES_BETWEEN_YIELDS:
+                self._bytes_since_yield = 0
+                await asyncio.sleep(0)
+
+    def _write(self, message: Message) -> None:
         if self.is_complete or message["type"] != (_BODY if self.is_started else _START):
             raise RuntimeError(f"the ASGI message {message['type']} is out of order")
         if not self.is_started:
