@@ -22,6 +22,7 @@ def test_each_machine_shows_the_whole_cluster(tmp_path: Path) -> None:
         cluster.wait_until_complete()
         leader = cluster.leader
         for machine in cluster.machines:
+            machine.wait_until_healthy()
             found = machine.ask("status")
             assert (found["healthy"], found["leader"], found["tolerates"]) == (True, leader.name, 1)
             assert [member["name"] for member in found["machines"]] == ["m1", "m2", "m3"]
@@ -119,7 +120,7 @@ def test_an_idle_manager_is_small(tmp_path: Path) -> None:
         (machine,) = cluster.machines
         machine.settings["apiAddr"] = f"127.0.0.1:{free_port()}"
         cluster.start()
-        cluster.wait_until_complete()
+        machine.wait_until_healthy()
         wait_until(lambda: machine.ask("status")["last_backup"], "there is a backup")
         assert resident_kb(machine) <= MEMORY_KB_MAX
 

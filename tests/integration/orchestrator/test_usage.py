@@ -52,8 +52,10 @@ def test_decube_top_prints_the_table_of_kubectl(
 
 
 def test_a_busy_deployment_grows(server: Orchestrator) -> None:
-    server.kubectl("create", "deployment", "web", "--image=any")
+    # Without a first revision's pod, which could vanish while it is annotated.
+    server.kubectl("create", "deployment", "web", "--image=any", "--replicas=0")
     server.kubectl("set", "resources", "deployment", "web", "--requests=cpu=500m")
+    server.kubectl("scale", "deployment", "web", "--replicas=1")
     server.kubectl("rollout", "status", "deployment/web", "--timeout=50s")
     server.kubectl("annotate", "pods", "-l", "app=web", "simulation.decube.io/cpu=900m")
 

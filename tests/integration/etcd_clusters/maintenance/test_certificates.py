@@ -94,7 +94,7 @@ def test_a_machine_without_the_key_reports_the_expiry(tmp_path: Path) -> None:
         (tmp_path / "m1.certs" / "ca.key").unlink()
         machine.settings["gossip"] = {"keys": [SECRETS[0]]}
         cluster.start()
-        cluster.wait_until_complete()
+        machine.wait_until_healthy()
         wait_until(
             lambda: "expires on" in machine.ask("status")["waits_for"], "the status reports it"
         )
