@@ -193,17 +193,18 @@ def _parse_pull_secret(data: Mapping[str, str]) -> list[tuple[_Repository, Regis
             servers = msgspec.json.decode(base64.b64decode(encoded))
         else:
             return []
+        entries = servers.items()
     except (msgspec.DecodeError, binascii.Error, AttributeError):
         return []
     return [
         (
             _parse_docker_config_key(key),
             RegistryAuth(
-                **{name: str(entry.get(name, "")) for name in ("username", "password", "auth")},
-                identity_token=str(entry.get("identitytoken", "")),
+                **{name: str(entry.get(name) or "") for name in ("username", "password", "auth")},
+                identity_token=str(entry.get("identitytoken") or ""),
             ),
         )
-        for key, entry in servers.items()
+        for key, entry in entries
         if isinstance(entry, dict)
     ]
 

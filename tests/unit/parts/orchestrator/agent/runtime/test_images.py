@@ -113,3 +113,15 @@ async def test_a_malformed_entry_of_a_pull_secret_is_ignored() -> None:
     pod: Pod = {"metadata": METADATA, "spec": {"imagePullSecrets": [{"name": "a"}]}}
     await images.ensure_image_exists(pod, CONTAINER)
     assert [auth.username for auth in sources.puller.pull.call_args.args[1]] == ["ann"]
+
+
+@pytest.mark.parametrize("auths", [None, [], {"registry.test": {"identitytoken": None}}])
+async def test_null_in_a_pull_secret_is_no_credential(auths: object) -> None:
+    """`{"auths": null}` kept every image from being pulled, and null was the token `None`."""
+    config = b64encode(json.dumps({"auths": auths}).encode()).decode()
+    sources, references = AsyncMock(), AsyncMock()
+    references.get_secret.return_value = {"data": {".dockerconfigjson": config}}
+    images = ImageManager(AsyncMock(), sources, references, Mock(), ManualClock())
+    pod: Pod = {"metadata": METADATA, "spec": {"imagePullSecrets": [{"name": "a"}]}}
+    await images.ensure_image_exists(pod, CONTAINER)
+    assert not any(auth.identity_token for auth in sources.puller.pull.call_args.args[1])
