@@ -186,7 +186,8 @@ def _find_oversized_logs(logs: Path) -> list[Path]:
 
 def _rotate_log_file(file: Path) -> Path:
     """Rename a log to the next numbered suffix, and delete the oldest rotated files."""
-    old = sorted(file.parent.glob(f"{file.name}.*"), key=lambda rotated: int(rotated.suffix[1:]))
+    numbered = (path for path in file.parent.glob(f"{file.name}.*") if path.suffix[1:].isdecimal())
+    old = sorted(numbered, key=lambda rotated: int(rotated.suffix[1:]))
     last = int(old[-1].suffix[1:]) if old else 0
     for rotated in old[: max(0, len(old) + 2 - _LOG_FILES_MAX)]:
         rotated.unlink(missing_ok=True)

@@ -30,6 +30,14 @@ def test_old_logs_are_removed(tmp_path: Path) -> None:
     assert {file.read_text() for file in tmp_path.iterdir()} == {"8", "9", "10", "11"}
 
 
+def test_files_of_other_programs_do_not_stop_the_rotation(tmp_path: Path) -> None:
+    """A log that logrotate had compressed ended each pass before the GC of images."""
+    for name in ("0.log", "0.log.1.gz"):
+        (tmp_path / name).touch()
+    _rotate_log_file(tmp_path / "0.log")
+    assert {file.name for file in tmp_path.iterdir()} == {"0.log.1", "0.log.1.gz"}
+
+
 async def test_a_log_keeps_its_name_if_the_runtime_cannot_reopen_it(tmp_path: Path) -> None:
     """It was never rotated again."""
     log = tmp_path / "default_web_u/a/0.log"
