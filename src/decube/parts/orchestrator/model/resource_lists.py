@@ -57,9 +57,14 @@ def huge_page_bytes_by_page_size(resources: ResourceList) -> dict[int, int]:
 
 def add_resources(left: ResourceList, right: ResourceList) -> ResourceList:
     """Add two resource lists. Each sum has the suffix format of its first non-zero operand."""
-    sums = dict(left)
+    return left | _sums_of_right_names(left, right)
+
+
+def _sums_of_right_names(left: ResourceList, right: ResourceList) -> ResourceList:
+    """Add two resource lists, omitting the resources that only `left` has."""
+    sums = {}
     for name, quantity in right.items():
-        current = sums.get(name, _ZERO)
+        current = left.get(name, _ZERO)
         family = current.family if current.nano else quantity.family
         sums[name] = Quantity(current.nano + quantity.nano, family)
     return sums
@@ -78,10 +83,14 @@ def positive_resource_difference(left: ResourceList, right: ResourceList) -> Res
 def max_resource_list(left: ResourceList, right: ResourceList) -> ResourceList:
     """Return the larger quantity of each resource in two lists."""
     maxima = dict(left)
-    for name, quantity in right.items():
-        if name not in maxima or maxima[name].nano < quantity.nano:
-            maxima[name] = quantity
+    _raise_to_at_least(maxima, right)
     return maxima
+
+
+def _raise_to_at_least(resources: ResourceList, minima: ResourceList) -> None:
+    for name, quantity in minima.items():
+        if name not in resources or resources[name].nano < quantity.nano:
+            resources[name] = quantity
 
 
 def pod_requests(
@@ -163,12 +172,12 @@ def _peak_total_container_resources(
     running: ResourceList = {}
     init_peak: ResourceList = {}
     for container in spec.get("initContainers", ()):
-        with_container = add_resources(running, resources_of(container))
+        with_container = _sums_of_right_names(running, resources_of(container))
         if is_sidecar(container):
-            running = with_container
-        init_peak = max_resource_list(init_peak, with_container)
+            running |= with_container
+        _raise_to_at_least(init_peak, with_container)
     for container in spec.get("containers") or ():
-        running = add_resources(running, resources_of(container))
+        running |= _sums_of_right_names(running, resources_of(container))
     return max_resource_list(running, init_peak)
 
 

@@ -51,10 +51,11 @@ _FORBIDDEN_FOR_EPHEMERAL: Final = ("ports", *PROBES, "lifecycle", "resizePolicy"
 
 
 class ContainerValidationContext(NamedTuple):
-    """The pod's spec, valid volumes and resource claim names, for validating its containers."""
+    """The pod's spec, volumes and resource claim names, for validating its containers."""
 
-    volumes: Mapping[str, Volume]
     spec: PodSpec
+    volumes: Mapping[str, Volume]
+    valid_volumes: Mapping[str, Volume]
     claims: AbstractSet[str]
 
 
@@ -130,8 +131,8 @@ def _validate_container(
     if "ports" in container:
         _validate_ports(container["ports"], f"{path}.ports", errors)
     if "env" in container or "envFrom" in container:
-        validate_env(container, pod.spec, path, errors)
-    validate_volume_mounts(container, pod.volumes, path, errors)
+        validate_env(container, pod.volumes, path, errors)
+    validate_volume_mounts(container, pod.valid_volumes, path, errors)
     if "volumeDevices" in container and not pod.spec.get("hostUsers", True):
         errors.forbidden(f"{path}.volumeDevices", "when `hostUsers` is false")
     validate_enum(container["imagePullPolicy"], PULL_POLICIES, f"{path}.imagePullPolicy", errors)

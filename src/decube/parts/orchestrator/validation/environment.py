@@ -22,9 +22,9 @@ if TYPE_CHECKING:
         EphemeralContainer,
         FileKeySelector,
         ObjectFieldSelector,
-        PodSpec,
         ResourceFieldSelector,
         SecretKeySelector,
+        Volume,
     )
     from decube.parts.orchestrator.model.field_errors import FieldErrorList
 
@@ -91,7 +91,10 @@ def _env_source_name_error(name: str) -> str:
 
 
 def validate_env(
-    container: Container | EphemeralContainer, spec: PodSpec, path: str, errors: FieldErrorList
+    container: Container | EphemeralContainer,
+    volumes: Mapping[str, Volume],
+    path: str,
+    errors: FieldErrorList,
 ) -> None:
     """Validate a container's `env` and `envFrom`, like `ValidateEnv` and `ValidateEnvFrom`."""
     for index, variable in enumerate(container.get("env", ())):
@@ -100,7 +103,7 @@ def validate_env(
             variable["name"], _env_var_name_error, f"{variable_path}.name", errors
         )
         if "valueFrom" in variable:
-            _validate_env_value_from(variable, spec, f"{variable_path}.valueFrom", errors)
+            _validate_env_value_from(variable, volumes, f"{variable_path}.valueFrom", errors)
     for index, source in enumerate(container.get("envFrom", ())):
         source_path = f"{path}.envFrom[{index}]"
         if source.get("prefix"):
@@ -124,7 +127,7 @@ def validate_env(
 
 
 def _validate_env_value_from(
-    variable: EnvVar, spec: PodSpec, path: str, errors: FieldErrorList
+    variable: EnvVar, volumes: Mapping[str, Volume], path: str, errors: FieldErrorList
 ) -> None:
     source: Mapping[str, object] = variable["valueFrom"]
     present = [name for name in _SOURCE_VALIDATORS if name in source]
@@ -141,16 +144,12 @@ def _validate_env_value_from(
     elif len(present) > 1:
         errors.invalid(path, "", "may not have more than one field specified at a time")
     if file := variable["valueFrom"].get("fileKeyRef"):
-        _validate_env_file_volume(file["volumeName"], spec, f"{path}.fileKeyRef.volumeName", errors)
-
-
-def _validate_env_file_volume(name: str, spec: PodSpec, path: str, errors: FieldErrorList) -> None:
-    """Validate that a `fileKeyRef` names an `emptyDir`, like `validateFileKeyRefVolumes`."""
-    volume = next((volume for volume in spec.get("volumes", ()) if volume["name"] == name), None)
-    if volume is None:
-        errors.not_found(path, name)
-    elif "emptyDir" not in volume:
-        errors.invalid(path, name, "referenced volume must be of type emptyDir")
+        # Like `validateFileKeyRefVolumes`.
+        name, name_path = file["volumeName"], f"{path}.fileKeyRef.volumeName"
+        if name not in volumes:
+            errors.not_found(name_path, name)
+        elif "emptyDir" not in volumes[name]:
+            errors.invalid(name_path, name, "referenced volume must be of type emptyDir")
 
 
 def validate_field_ref(

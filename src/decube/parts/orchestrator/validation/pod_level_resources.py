@@ -41,13 +41,13 @@ def set_default_pod_level_resources(spec: PodSpec) -> None:
     requests = pod_level_requests(
         {**spec, "resources": given | {"limits": format_resources(limits)}}
     )
-    containers = init_and_regular_containers(spec)
+    containers, maxima = init_and_regular_containers(spec), max_resource_list(totals, requests)
     for name in (requests.keys() & totals.keys()) - limits.keys():
         is_supported = name in (CPU, MEMORY) or name.startswith(HUGE_PAGES_PREFIX)
         if is_supported and all(
             name in item.get("resources", {}).get("limits", {}) for item in containers
         ):
-            limits[name] = max_resource_list(totals, requests)[name]
+            limits[name] = maxima[name]
     spec["resources"] = given | {"requests": format_resources(requests)}
     if limits:
         spec["resources"]["limits"] = format_resources(limits)

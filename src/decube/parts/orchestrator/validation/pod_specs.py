@@ -99,9 +99,10 @@ def validate_pod_template(template: PodTemplateSpec, path: str, errors: FieldErr
 
 def validate_pod_spec(spec: PodSpec, path: str, errors: FieldErrorList) -> None:
     """Validate a defaulted pod spec, like `ValidatePodSpec`."""
-    volumes = validate_volumes(spec.get("volumes", []), f"{path}.volumes", errors)
+    volumes = {volume["name"]: volume for volume in spec.get("volumes", ())}
+    valid = validate_volumes(spec.get("volumes", []), f"{path}.volumes", errors)
     claims = {claim["name"] for claim in spec.get("resourceClaims", ())}
-    validate_containers(ContainerValidationContext(volumes, spec, claims), path, errors)
+    validate_containers(ContainerValidationContext(spec, volumes, valid, claims), path, errors)
     if resources := spec.get("resources"):
         validate_resource_requirements(
             resources, f"{path}.resources", errors, validate_pod_level_resource_name

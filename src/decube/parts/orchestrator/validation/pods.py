@@ -136,18 +136,12 @@ def validate_pod_create(pod: Pod, errors: FieldErrorList) -> None:
     if spec.get("nodeName") and spec.get("schedulingGates"):
         detail = "cannot be set until all schedulingGates have been cleared"
         errors.forbidden("spec.nodeName", detail)
-    for volume in spec.get("volumes", ()):
-        if "ephemeral" in volume:
-            _validate_ephemeral_claim_is_not_referenced(pod, volume["name"], errors)
-
-
-def _validate_ephemeral_claim_is_not_referenced(
-    pod: Pod, volume_name: str, errors: FieldErrorList
-) -> None:
-    """Validate that no other volume names the claim that is created for an ephemeral volume."""
-    claim = ephemeral_claim_name(pod["metadata"].get("name", ""), volume_name)
-    for index, volume in enumerate(pod["spec"]["volumes"]):
-        if volume.get("persistentVolumeClaim", {}).get("claimName") == claim:
+    name, volumes = pod["metadata"].get("name", ""), spec.get("volumes", ())
+    ephemeral_claims = {
+        ephemeral_claim_name(name, volume["name"]) for volume in volumes if "ephemeral" in volume
+    }
+    for index, volume in enumerate(volumes):
+        if (claim := volume.get("persistentVolumeClaim", {}).get("claimName")) in ephemeral_claims:
             detail = "must not reference a PVC that gets created for an ephemeral volume"
             errors.invalid(f"spec.volumes[{index}].persistentVolumeClaim.claimName", claim, detail)
 

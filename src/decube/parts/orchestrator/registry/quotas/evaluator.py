@@ -134,8 +134,9 @@ def _resource_claim_quota_usage(claim: Object) -> ResourceList:
         for alternative in filter(None, request.get("firstAvailable") or [request.get("exactly")]):
             wants_all = alternative.get("allocationMode") == "All"
             count = _DEVICES_PER_CLAIM_MAX if wants_all else alternative.get("count", 1)
-            largest |= Counter({alternative.get("deviceClassName", ""): count})
-        totals += largest
+            if count > largest[class_name := alternative.get("deviceClassName", "")]:
+                largest[class_name] = count
+        totals.update(largest)
     return {
         f"{class_name}.deviceclass.resource.k8s.io/devices": parse_quantity(str(total))
         for class_name, total in totals.items()

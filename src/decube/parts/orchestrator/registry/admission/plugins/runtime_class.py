@@ -48,10 +48,11 @@ async def admit_runtime_class(pod: Pod, listers: ObjectLister | None) -> None:
     if selector:
         spec["nodeSelector"] = selector
     tolerations = spec.get("tolerations", [])
+    present = {frozenset(toleration.items()) for toleration in tolerations}
     missing = [
         toleration
         for toleration in scheduling.get("tolerations", ())
-        if toleration not in tolerations
+        if frozenset(toleration.items()) not in present
     ]
     if missing:
         spec["tolerations"] = [*tolerations, *missing]

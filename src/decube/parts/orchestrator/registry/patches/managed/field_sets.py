@@ -62,7 +62,7 @@ def union_all(sets: Iterable[FieldSet]) -> FieldSet:
 
 def difference(left: FieldSet, right: FieldSet) -> FieldSet:
     """Return the paths in `left` but not in `right`. Removing a path keeps its descendants."""
-    if left.keys().isdisjoint(right):
+    if left.keys().isdisjoint(right.keys()):  # With two views, it iterates over the smaller one.
         return left
     result = {}
     for step, node in left.items():

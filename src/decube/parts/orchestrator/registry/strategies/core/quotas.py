@@ -83,9 +83,9 @@ class ResourceQuotaStrategy(CoreV1BaseStrategy[ResourceQuota]):
         spec = quota["spec"]
         hard = spec.get("hard", {})
         _validate_quota_resources(hard, "spec.hard", errors)
-        scopes = spec.get("scopes", [])
+        scopes, standard = spec.get("scopes", []), set(filter(_is_standard_quota_resource, hard))
         for scope in scopes:
-            _validate_quota_scope(scope, hard, "spec.scopes", scopes, errors)
+            _validate_quota_scope(scope, standard, "spec.scopes", scopes, errors)
         for pair in _CONFLICTING_SCOPES:
             if set(pair) <= set(scopes):
                 errors.invalid("spec.scopes", scopes, "conflicting scopes")
@@ -94,7 +94,7 @@ class ResourceQuotaStrategy(CoreV1BaseStrategy[ResourceQuota]):
             path = "spec.scopeSelector.matchExpressions"
             if requirement["scopeName"] in _RESOURCES_BY_SCOPE:
                 _validate_quota_scope(
-                    requirement["scopeName"], hard, path, spec["scopeSelector"], errors
+                    requirement["scopeName"], standard, path, spec["scopeSelector"], errors
                 )
             _validate_scope_selector_requirement(requirement, path, errors)
 
@@ -147,14 +147,11 @@ def _is_standard_quota_resource(name: str) -> bool:
 
 
 def _validate_quota_scope(
-    scope: str, hard: dict[str, str], path: str, reported_value: object, errors: FieldErrorList
+    scope: str, resources: set[str], path: str, reported_value: object, errors: FieldErrorList
 ) -> None:
     if scope not in _RESOURCES_BY_SCOPE:
         errors.invalid(path, reported_value, "unsupported scope")
-    elif any(
-        _is_standard_quota_resource(name) and name not in _RESOURCES_BY_SCOPE[scope]
-        for name in hard
-    ):
+    elif not resources <= _RESOURCES_BY_SCOPE[scope]:
         errors.invalid(path, reported_value, "unsupported scope applied to resource")
 
 
