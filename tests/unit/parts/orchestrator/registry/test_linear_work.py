@@ -10,6 +10,8 @@ import pytest
 from tests.support.cost import calls_on_loop
 from tests.support.orchestrator.registries import registry_with_admission
 
+from decube.parts.orchestrator.apiserver.tables.network import NETWORK_AND_STORAGE_COLUMNS
+from decube.parts.orchestrator.apiserver.tables.pods import POD_COLUMNS
 from decube.parts.orchestrator.model.field_errors import FieldErrorList
 from decube.parts.orchestrator.model.kinds import (
     PODS,
@@ -30,6 +32,7 @@ if TYPE_CHECKING:
 
     from decube.parts.orchestrator.model.kinds import ResourceKind
 
+NOW = datetime(2026, 1, 1, tzinfo=UTC)
 SMALL, LARGE = 100, 400
 RATIO_MAX = 4.5
 """Linear work grows by 4 from `SMALL` to `LARGE`, quadratic work by 16."""
@@ -113,7 +116,7 @@ async def quota_of_devices(size: int) -> None:
     devices = [{"deviceClassName": name, "count": Count(1)} for name in names("d", size)]
     requests = [{"firstAvailable": devices}, *({"exactly": device} for device in devices)]
     claim = {"spec": {"devices": {"requests": requests}}}
-    usage = quota_usage_of_object(RESOURCE_CLAIMS, claim, datetime(2026, 1, 1, tzinfo=UTC))
+    usage = quota_usage_of_object(RESOURCE_CLAIMS, claim, NOW)
     assert usage["d1.deviceclass.resource.k8s.io/devices"].value == 2
 
 
@@ -138,6 +141,19 @@ async def runtime_class_tolerations(size: int) -> None:
     assert pod["spec"]["tolerations"] == own + of_class
 
 
+async def table_of_endpoints(size: int) -> None:
+    subset = {"addresses": [{"ip": "10.0.0.1"}] * size, "ports": [{"port": 1}] * size}
+    cell = NETWORK_AND_STORAGE_COLUMNS["endpoints"][1].cell({"subsets": [subset]}, NOW)
+    assert size == 1 or cell == f"10.0.0.1:1,10.0.0.1:1,10.0.0.1:1 + {size * size - 3} more..."
+
+
+async def table_of_readiness_gates(size: int) -> None:
+    gates = [{"conditionType": name} for name in names("g", size)]
+    conditions = [{"type": name, "status": "True"} for name in names("g", size)]
+    pod = {"spec": {"readinessGates": gates}, "status": {"conditions": conditions}}
+    assert POD_COLUMNS[-1].cell(pod, NOW) == f"{size}/{size}"
+
+
 @pytest.mark.parametrize(
     "work",
     [
@@ -149,6 +165,8 @@ async def runtime_class_tolerations(size: int) -> None:
         quota_of_devices,
         field_managers,
         runtime_class_tolerations,
+        table_of_endpoints,
+        table_of_readiness_gates,
     ],
 )
 async def test_work_is_linear(work: Callable[[int], Awaitable[None]]) -> None:

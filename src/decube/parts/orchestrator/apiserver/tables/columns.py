@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from datetime import datetime
+from itertools import islice
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from decube.parts.orchestrator.model.label_selectors import format_label_selector
@@ -112,13 +113,10 @@ def selector_column(path: str, *, name: str = "Selector", is_wide: bool = True) 
     )
 
 
-def format_truncated_list(values: Iterable[str]) -> str:
-    """Join the first three values with commas, followed by `+ N more...` for the rest."""
-    entries = list(values)
-    joined = ",".join(entries[:_SHOWN_MAX]) or NONE
-    return (
-        f"{joined} + {len(entries) - _SHOWN_MAX} more..." if len(entries) > _SHOWN_MAX else joined
-    )
+def format_truncated_list(values: Iterable[str], count: int) -> str:
+    """Join the first three of `count` values, followed by `+ N more...` for the rest."""
+    joined = ",".join(islice(values, _SHOWN_MAX)) or NONE
+    return f"{joined} + {count - _SHOWN_MAX} more..." if count > _SHOWN_MAX else joined
 
 
 NAME: Final = Column("Name", field_cell_renderer("metadata.name"))

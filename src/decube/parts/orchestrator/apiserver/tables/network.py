@@ -66,34 +66,34 @@ def _format_service_ports(service: Service, _: datetime) -> str:
 
 
 def _format_endpoint_addresses(endpoints: Endpoints, _: datetime) -> str:
-    return format_truncated_list(
-        str(Address(address["ip"], port["port"])) if port else address["ip"]
+    subsets = [
+        (subset.get("ports") or (None,), subset.get("addresses") or ())
         for subset in endpoints.get("subsets") or ()
-        for port in subset.get("ports") or (None,)
-        for address in subset.get("addresses") or ()
+    ]
+    pairs = (
+        str(Address(address["ip"], port["port"])) if port else address["ip"]
+        for ports, ips in subsets
+        for port in ports
+        for address in ips
     )
+    return format_truncated_list(pairs, sum(len(ports) * len(ips) for ports, ips in subsets))
 
 
 def _format_endpoint_slice_ports(endpoint_slice: EndpointSlice, _: datetime) -> str:
     ports = endpoint_slice.get("ports") or ()
-    joined = format_truncated_list(
-        str(port.get("port") or port.get("name") or "*") for port in ports
-    )
-    return joined.replace(NONE, "<unset>")
+    names = (str(port.get("port") or port.get("name") or "*") for port in ports)
+    return format_truncated_list(names, len(ports)).replace(NONE, "<unset>")
 
 
 def _format_endpoint_slice_addresses(endpoint_slice: EndpointSlice, _: datetime) -> str:
-    addresses = (
-        address
-        for endpoint in endpoint_slice["endpoints"] or ()
-        for address in endpoint["addresses"]
-    )
-    return format_truncated_list(addresses).replace(NONE, "<unset>")
+    endpoints = endpoint_slice["endpoints"] or ()
+    addresses = [address for endpoint in endpoints for address in endpoint["addresses"]]
+    return format_truncated_list(addresses, len(addresses)).replace(NONE, "<unset>")
 
 
 def _format_ingress_hosts(ingress: Ingress, _: datetime) -> str:
     hosts = [rule["host"] for rule in ingress["spec"].get("rules") or () if rule.get("host")]
-    return format_truncated_list(hosts) if hosts else "*"
+    return format_truncated_list(hosts, len(hosts)) if hosts else "*"
 
 
 def _format_pvc_capacity(claim: Object, _: datetime) -> str:

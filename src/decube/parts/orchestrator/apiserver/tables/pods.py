@@ -157,9 +157,9 @@ def _format_readiness_gates(pod: Pod, _: datetime) -> str:
     gates = pod["spec"].get("readinessGates") or ()
     if not gates:
         return NONE
-    count = sum(
-        _find_pod_condition(pod, gate["conditionType"]).get("status") == "True" for gate in gates
-    )
+    conditions = reversed(pod.get("status", {}).get("conditions") or ())  # The first one counts.
+    statuses = {condition["type"]: condition.get("status") for condition in conditions}
+    count = sum(statuses.get(gate["conditionType"]) == "True" for gate in gates)
     return f"{count}/{len(gates)}"
 
 
