@@ -19,6 +19,7 @@ from decube.parts.orchestrator.model.kinds import (
     SERVICES,
 )
 from decube.parts.orchestrator.model.metadata import Object, key_of, name_of, namespace_of
+from decube.parts.orchestrator.model.pods import init_and_regular_containers
 from decube.parts.orchestrator.model.resource_lists import (
     ResourceList,
     add_resources,
@@ -240,11 +241,11 @@ def _describe_missing_requests_and_limits(spec: PodSpec, names: list[str]) -> st
     missing: list[str] = []
     for name in names:
         side, _, resource = name.rpartition(".")
-        if resource not in ("cpu", "memory"):
+        if side not in ("", "requests", "limits") or resource not in ("cpu", "memory"):
             continue
         containers = sorted(
             container["name"]
-            for container in (*(spec["containers"] or ()), *spec.get("initContainers", ()))
+            for container in init_and_regular_containers(spec)
             if resource not in container.get("resources", {}).get(side or "requests", {})
         )
         if containers:
