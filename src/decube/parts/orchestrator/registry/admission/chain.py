@@ -224,9 +224,7 @@ class _PolicyAndWebhookChain:
             is_mutated |= await mutator.mutate(exposed, reinvocation, is_first_pass=True)
         if not is_mutated:
             return
-        if attributes.creates_object:
-            await _run_built_in_plugins_on_create(attributes, self._listers, self._disabled)
-        await admit_node_restriction(attributes, self._listers)
+        await _run_reinvocable_built_in_plugins(attributes, self._listers, self._disabled)
         for mutator, reinvocation in mutators:
             await mutator.mutate(exposed, reinvocation, is_first_pass=False)
         _copy_replicas_from_mutated_scale(attributes, exposed)
@@ -260,9 +258,7 @@ class AdmissionChain:
         Reinvokes plugins at most once. Raises `StatusError` if a plugin denies the request.
         """
         kind, options = attributes.kind, attributes.options
-        if kind.group_resource in _CREATE_PLUGINS and attributes.creates_object:
-            await _run_built_in_plugins_on_create(attributes, self._listers, self._disabled)
-        elif (
+        if (
             options.subresource == RESIZE_SUBRESOURCE
             and "LimitRanger" not in self._disabled
             and (pod := _new_pod_if_spec_changed(attributes))
@@ -270,7 +266,7 @@ class AdmissionChain:
             await set_default_container_resources(pod, self._listers)
         elif options.subresource == "binding" and "PodTopologyLabels" not in self._disabled:
             await add_topology_labels_to_binding(cast("Binding", attributes.new), self._listers)
-        await admit_node_restriction(attributes, self._listers)
+        await _run_reinvocable_built_in_plugins(attributes, self._listers, self._disabled)
         if self._dynamic is not None and self._dynamic.may_apply_to_write(kind, options.user):
             await self._dynamic.mutate(attributes)
         return attributes.new or {}
@@ -351,13 +347,17 @@ def _decode_and_default_mutated_object(attributes: AdmissionAttributes, patched:
     return item
 
 
-async def _run_built_in_plugins_on_create(
+async def _run_reinvocable_built_in_plugins(
     attributes: AdmissionAttributes, listers: ObjectLister | None, disabled: DisabledPlugins
 ) -> None:
-    """Run the built-in admission plugins on a new object. Raises `StatusError`."""
+    """Run the built-in plugins for new objects, and NodeRestriction. Raises `StatusError`.
+
+    As in upstream's `reinvoker`, they run once more if a policy or webhook has changed the object.
+    """
     for name, plugin in _CREATE_PLUGINS.get(attributes.kind.group_resource, ()):
-        if name not in disabled:
+        if attributes.creates_object and name not in disabled:
             await plugin(attributes.new or {}, listers)
+    await admit_node_restriction(attributes, listers)
 
 
 def _with_scale_objects_if_scaling(attributes: AdmissionAttributes) -> AdmissionAttributes:

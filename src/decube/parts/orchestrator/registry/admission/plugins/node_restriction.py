@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, Literal, cast
+from typing import TYPE_CHECKING, Final, cast
 
 from decube.parts.orchestrator.model.errors import forbidden
 from decube.parts.orchestrator.model.kinds import (
@@ -48,8 +48,11 @@ from decube.parts.orchestrator.model.pods import (
 from decube.parts.orchestrator.validation.certificate_requests import common_names_in_csr
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
     from decube.parts.orchestrator.model.api import (
         Node,
+        OwnerReference,
         PersistentVolume,
         Pod,
         PodCertificateRequest,
@@ -67,7 +70,7 @@ _RESIZE_STATUS_FIELDS: Final = (
     "allocatedResources",
     "allocatedResourceStatuses",
 )
-_CLAIM_STATUS_FIELDS: Final = (
+_RESOURCE_CLAIM_STATUS_FIELDS: Final = (
     "resourceClaimStatuses",
     "extendedResourceClaimStatus",
     "nodeAllocatableResourceClaimStatuses",
@@ -113,7 +116,8 @@ async def admit_node_restriction(
 async def _write_denial_reason(
     node: str, attributes: AdmissionAttributes, listers: ObjectLister | None
 ) -> str:
-    """Return why a node may not make a write, or "" if it may."""
+    """Return why a node may not make a write, or "" if it may. Like `Plugin.Admit`."""
+    stored_or_new = attributes.old or attributes.new or {}
     match resource := attributes.kind.group_resource:
         case "nodes" | "csinodes.storage.k8s.io" | "leases.coordination.k8s.io" if (
             attributes.name != node
@@ -133,9 +137,9 @@ async def _write_denial_reason(
             violation = _pv_write_denial_reason(node, attributes)
         case "pods":
             violation = await _pod_write_denial_reason(node, attributes, listers)
-        case "resourceslices.resource.k8s.io" if (attributes.old or attributes.new or {}).get(
-            "spec", {}
-        ).get("nodeName") != node:
+        case "resourceslices.resource.k8s.io" if (
+            stored_or_new.get("spec", {}).get("nodeName") != node
+        ):
             violation = f'node "{node}" can only modify ResourceSlices with its own nodeName'
         case _:
             violation = ""
@@ -246,27 +250,25 @@ async def _pod_certificate_denial_reason(
 
 
 def _node_write_denial_reason(node: str, new: Node, old: Node | None) -> str:
-    """Return why a kubelet may not make this write to its Node object, or "" if it may."""
+    """Return why a node may not make a write to its Node, or "" if it may. Like `admitNode`."""
     spec, old_spec = new.get("spec", {}), {} if old is None else old.get("spec", {})
     if old is not None and spec.get("taints") != old_spec.get("taints"):
         return f'node "{node}" is not allowed to modify taints'
     if spec.get("configSource") not in (None, old_spec.get("configSource")):
         return f'node "{node}" is not allowed to set configSource'
-    if _is_metadata_field_changed("ownerReferences", new, old):
+    if old is not None and _owner_references(new) != _owner_references(old):
         return f'node "{node}" is not allowed to modify ownerReferences'
     old_labels = {} if old is None else labels_of(old)
-    labels = labels_of(new)
-    changed = {
-        name
-        for name in labels.keys() | old_labels.keys()
-        if labels.get(name) != old_labels.get(name)
-    }
-    for name in sorted(changed):
+    for name, _ in sorted(labels_of(new).items() ^ old_labels.items()):
         domain = f".{name.rpartition('/')[0]}"
         is_kubelet_label = name in _KUBELET_LABELS or domain.endswith(_KUBELET_LABEL_DOMAINS)
         if domain.endswith(_KUBERNETES_LABEL_DOMAINS) and not is_kubelet_label:
             return f'node "{node}" is not allowed to modify the label "{name}"'
     return ""
+
+
+def _owner_references(node: Node) -> list[OwnerReference]:
+    return node["metadata"].get("ownerReferences") or []
 
 
 def _csr_denial_reason(node: str, spec: Object) -> str:
@@ -291,6 +293,16 @@ def _claim_write_denial_reason(node: str, attributes: AdmissionAttributes) -> st
     return ""
 
 
+def _claim_without_resize_status(claim: Object) -> Object:
+    """Return a PVC without the status fields that a kubelet sets after a volume expansion."""
+    metadata = _without(claim["metadata"], _SERVER_METADATA)
+    return {
+        **claim,
+        "metadata": metadata,
+        "status": _without(claim["status"], _RESIZE_STATUS_FIELDS),
+    }
+
+
 def _pv_write_denial_reason(node: str, attributes: AdmissionAttributes) -> str:
     """Return why a node may not make an update to a PersistentVolume, or "" if it may."""
     new = cast("PersistentVolume | None", attributes.new)
@@ -308,9 +320,7 @@ def _pv_write_denial_reason(node: str, attributes: AdmissionAttributes) -> str:
 
 
 def _pv_without_node_writable_fields(volume: PersistentVolume) -> Object:
-    metadata = {
-        name: value for name, value in volume["metadata"].items() if name not in _SERVER_METADATA
-    }
+    metadata = _without(volume["metadata"], _SERVER_METADATA)
     annotations = annotations_of(volume) | {STATE: "", GENERATION: ""}
     return {**volume, "metadata": {**metadata, "annotations": annotations}}
 
@@ -318,37 +328,45 @@ def _pv_without_node_writable_fields(volume: PersistentVolume) -> Object:
 async def _pod_write_denial_reason(
     node: str, attributes: AdmissionAttributes, listers: ObjectLister | None
 ) -> str:
-    """Return why a node may not make a write to a pod, or "" if it may."""
-    new, old = cast("Pod", attributes.new), cast("Pod | None", attributes.old)
+    """Return why a node may not make a write to a pod, or "" if it may.
+
+    Like `admitPod`, `admitPodStatus` and `admitPodEviction`.
+    """
+    new, old = cast("Pod", attributes.new), cast("Pod", attributes.old)
     match attributes.operation, attributes.options.subresource:
         case "CREATE", "":
             registered = await listers.get_from_cache_or_store(NODES, "", node) if listers else None
             return _pod_create_denial_reason(node, uid_of(registered) if registered else "", new)
         case "CREATE", "eviction":
             key = attributes.namespace, attributes.name
-            old = await listers.get_from_cache_or_store(PODS, *key) if listers else None
-        case ("DELETE", _) | ("UPDATE", "status"):
-            pass
-        case _:
-            return f'node "{node}" can only create, delete and evict pods, and update their status'
-    if old is None or old.get("spec", {}).get("nodeName") != node:
+            evicted = await listers.get_from_cache_or_store(PODS, *key) if listers else None
+            return _pod_of_other_node_reason(node, evicted)
+        case "DELETE", _:
+            return _pod_of_other_node_reason(node, old)
+        case "UPDATE", "status":
+            return _pod_of_other_node_reason(node, old) or _pod_status_denial_reason(node, new, old)
+    return f'node "{node}" can only create, delete and evict pods, and update their status'
+
+
+def _pod_of_other_node_reason(node: str, pod: Pod | None) -> str:
+    if pod is None or pod.get("spec", {}).get("nodeName") != node:
         return f'node "{node}" can only modify pods with spec.nodeName set to itself'
-    return _pod_status_denial_reason(node, new, old) if attributes.operation == "UPDATE" else ""
+    return ""
 
 
 def _pod_status_denial_reason(node: str, new: Pod, old: Pod) -> str:
     """Return why a node may not make an update to the status of its pod, or "" if it may."""
-    if _is_metadata_field_changed("labels", new, old):
+    if labels_of(new) != labels_of(old):
         return f'node "{node}" cannot update labels through pod status'
     status, old_status = new.get("status", {}), old.get("status", {})
-    for name in _CLAIM_STATUS_FIELDS:
+    for name in _RESOURCE_CLAIM_STATUS_FIELDS:
         if status.get(name) != old_status.get(name):
             return f'node "{node}" cannot update status.{name}'
     return ""
 
 
 def _pod_create_denial_reason(node: str, node_uid: str, pod: Pod) -> str:
-    """Return why a node may not create a pod, or "" for a permitted mirror pod."""
+    """Return why a node may not create a pod, or "" for a mirror pod. Like `admitPodCreate`."""
     if MIRROR_ANNOTATION not in annotations_of(pod):
         return (
             f'pod does not have "{MIRROR_ANNOTATION}" annotation, node "{node}" can only create '
@@ -373,21 +391,5 @@ def _pod_create_denial_reason(node: str, node_uid: str, pod: Pod) -> str:
     return ""
 
 
-def _is_metadata_field_changed(
-    name: Literal["labels", "ownerReferences"], new: AnyObject, old: AnyObject | None
-) -> bool:
-    """Return whether an update changes a metadata field."""
-    if old is None:
-        return False
-    return bool((new["metadata"].get(name) or None) != (old["metadata"].get(name) or None))
-
-
-def _claim_without_resize_status(claim: Object) -> Object:
-    """Return a PVC without the status fields that a kubelet sets after a volume expansion."""
-    status = {
-        name: value for name, value in claim["status"].items() if name not in _RESIZE_STATUS_FIELDS
-    }
-    metadata = {
-        name: value for name, value in claim["metadata"].items() if name not in _SERVER_METADATA
-    }
-    return {**claim, "metadata": metadata, "status": status}
+def _without(fields: Mapping[str, object], names: tuple[str, ...]) -> Object:
+    return {name: value for name, value in fields.items() if name not in names}
