@@ -36,7 +36,7 @@ from decube.parts.orchestrator.apiserver.handlers.probes import (
 )
 from decube.parts.orchestrator.apiserver.handlers.reads import ReadHandler
 from decube.parts.orchestrator.apiserver.handlers.resource_metrics import ResourceMetricsHandler
-from decube.parts.orchestrator.apiserver.handlers.reviews import REVIEW_GROUPS, AuthReviewHandler
+from decube.parts.orchestrator.apiserver.handlers.reviews import AuthReviewHandler
 from decube.parts.orchestrator.apiserver.handlers.scale import ScaleHandler
 from decube.parts.orchestrator.apiserver.handlers.token_requests import TokenRequestHandler
 from decube.parts.orchestrator.apiserver.handlers.writes import WriteHandler
@@ -69,7 +69,7 @@ from decube.parts.orchestrator.identity.account_tokens import ServiceAccountAuth
 from decube.parts.orchestrator.identity.revocations import TokenRevocationCache
 from decube.parts.orchestrator.identity.token_key import KEYS_PATH, TokenSigningKey
 from decube.parts.orchestrator.model.errors import StatusError, bad_request
-from decube.parts.orchestrator.model.kinds import API_SERVICES
+from decube.parts.orchestrator.model.kinds import API_SERVICES, REVIEW_GROUPS
 from decube.parts.orchestrator.model.networks import NETWORKS_PATH
 from decube.parts.orchestrator.model.version import GIT_VERSION
 from decube.parts.orchestrator.registry.storage.node_leases import (

@@ -147,6 +147,10 @@ def built_in_kind(api_version: str, kind: str) -> ResourceKind:
     raise KeyError(f"{api_version} {kind}")
 
 
+ADMISSION_GROUP: Final = "admissionregistration.k8s.io"
+REVIEW_GROUPS: Final = ("authentication.k8s.io", "authorization.k8s.io")
+"""The groups of TokenReviews and access reviews, which are never stored."""
+
 API_SERVICES: Final[ResourceKind[api.APIService]] = built_in_kind(
     "apiregistration.k8s.io/v1", "APIService"
 )

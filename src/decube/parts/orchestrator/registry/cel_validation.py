@@ -16,7 +16,7 @@ from weakref import WeakKeyDictionary
 from decube.kit.offload import LARGE, offload
 from decube.parts.orchestrator.model.errors import invalid
 from decube.parts.orchestrator.model.field_errors import FieldErrorList
-from decube.parts.orchestrator.model.kinds import CUSTOM_RESOURCE_DEFINITIONS
+from decube.parts.orchestrator.model.kinds import ADMISSION_GROUP, CUSTOM_RESOURCE_DEFINITIONS
 from decube.parts.orchestrator.model.schema.decoder import UnknownFieldCollector
 from decube.parts.orchestrator.model.schema.values import JsonUnmarshalError
 from decube.parts.orchestrator.registry.custom.compiled_schema import get_compiled_schema
@@ -30,7 +30,6 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
     from decube.parts.orchestrator.registry.custom.rules.compiler import RuleCompiler
 
-_ADMISSION_GROUP: Final = "admissionregistration.k8s.io"
 _BLOCKING_REASONS: Final = frozenset(
     f"FieldValue{name}"
     for name in ("NotSupported", "Required", "TooLong", "TooMany", "TypeInvalid")
@@ -53,7 +52,7 @@ async def validate_cel_and_raise_errors(
     elif kind is CUSTOM_RESOURCE_DEFINITIONS and not errors:
         if old is None or old["spec"]["versions"] != new["spec"]["versions"]:
             errors += await _validate_with_ratcheting(_find_crd_cel_rule_errors, attributes)
-    elif kind.group == _ADMISSION_GROUP and attributes.options.subresource != "status":
+    elif kind.group == ADMISSION_GROUP and attributes.options.subresource != "status":
         errors += await _validate_with_ratcheting(_find_policy_or_webhook_cel_errors, attributes)
     if errors:
         raise invalid(kind, new["metadata"].get("name", ""), errors)

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.parts.orchestrator.model.pods import is_sidecar
 from decube.parts.orchestrator.model.protocols import PROTOCOLS
+from decube.parts.orchestrator.model.resize import RESIZABLE_RESOURCES
 from decube.parts.orchestrator.model.restart_policies import RESTART_ACTIONS
 from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.environment import set_env_defaults, validate_env
@@ -46,7 +47,6 @@ if TYPE_CHECKING:
 _TERMINATION_MESSAGE_POLICIES: Final = ("File", "FallbackToLogsOnError")
 _RESTART_POLICIES: Final = frozenset({"Always", "Never", "OnFailure"})
 _RESIZE_POLICIES: Final = frozenset({"NotRequired", "RestartContainer"})
-_RESIZABLE_RESOURCES: Final = frozenset({"cpu", "memory"})
 _FORBIDDEN_FOR_EPHEMERAL: Final = ("ports", *PROBES, "lifecycle", "resizePolicy", "restartPolicy")
 
 
@@ -203,7 +203,7 @@ def _validate_resize_policy(
         if policy["resourceName"] in resources:
             errors.duplicate(f"{path}[{index}]", policy["resourceName"])
         resources.add(policy["resourceName"])
-        validate_enum(policy["resourceName"], _RESIZABLE_RESOURCES, path, errors)
+        validate_enum(policy["resourceName"], RESIZABLE_RESOURCES, path, errors)
         validate_enum(policy["restartPolicy"], _RESIZE_POLICIES, path, errors)
         if spec["restartPolicy"] == "Never" and policy["restartPolicy"] != "NotRequired":
             detail = "must be 'NotRequired' when pod `restartPolicy` is 'Never'"

@@ -26,7 +26,6 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.options import WriteOptions
 
-REVIEW_GROUPS: Final = ("authentication.k8s.io", "authorization.k8s.io")
 _GROUPS_MAX: Final = 10_000
 
 

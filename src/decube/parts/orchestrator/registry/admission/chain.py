@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any, Final, Protocol, cast
 import msgspec
 
 from decube.parts.orchestrator.model.kinds import (
+    ADMISSION_GROUP,
     MUTATING_ADMISSION_POLICY_BINDINGS,
     MUTATING_WEBHOOK_CONFIGURATIONS,
     PERSISTENT_VOLUME_CLAIMS,
@@ -99,7 +100,6 @@ if TYPE_CHECKING:
 
     Plugin = Callable[[Any, ObjectLister | None], Awaitable[None]]
 
-_ADMISSION_GROUP: Final = "admissionregistration.k8s.io"
 _DYNAMIC_ADMISSION_KINDS: Final = (
     MUTATING_WEBHOOK_CONFIGURATIONS,
     MUTATING_ADMISSION_POLICY_BINDINGS,
@@ -181,7 +181,7 @@ class _PolicyAndWebhookChain:
         False if the write is exempt, or if the watch caches show that no webhook or policy exists.
         This is the synchronous fast path of `applies_to_write`.
         """
-        if kind.group == _ADMISSION_GROUP:
+        if kind.group == ADMISSION_GROUP:
             return False
         if user is None and kind.group_resource in _ESSENTIAL_KINDS:
             return False

@@ -22,7 +22,7 @@ from decube.parts.orchestrator.registry.cache.aggregated_objects import (
     is_aggregated_api_object_key,
 )
 from decube.parts.orchestrator.registry.cache.catalogue import KindCatalogue
-from decube.parts.orchestrator.registry.storage.containerless_pods import POD_KEY_PREFIX
+from decube.parts.orchestrator.registry.storage.containerless_pods import POD_KEY_PREFIX_BYTES
 from decube.parts.orchestrator.registry.storage.unreadable import unreadable_reason
 from decube.store.types import KeyRange, KeyValue, Revision
 
@@ -87,7 +87,6 @@ class _PartialPod(_PartialObject):
 
 _DECODER: Final = msgspec.json.Decoder(_PartialObject)
 _POD_DECODER: Final = msgspec.json.Decoder(_PartialPod)
-_POD_KEY_PREFIX: Final = POD_KEY_PREFIX.encode()
 _NON_OBJECT_PREFIXES: Final = (_KEY_PREFIX + b"reserved/", _KEY_PREFIX + b"servers/")
 _DELETED_OWNERS_MAX: Final = 10_000
 _UNREADABLE_INDEX: Final = "unreadable"
@@ -99,7 +98,7 @@ def decode_graph_node(row: KeyValue) -> GraphNode:
         return _graph_node_of_unreadable_object(row.key)
     is_record = False
     try:
-        if row.key.startswith(_POD_KEY_PREFIX):
+        if row.key.startswith(POD_KEY_PREFIX_BYTES):
             pod = _POD_DECODER.decode(row.value)
             metadata, is_record = pod.metadata, not pod.spec.containers
         else:
@@ -146,7 +145,7 @@ class OwnerGraph:
         }
         self.caches = tuple(
             _MetadataCache(store, KeyRange.prefix(prefix), view=decode_graph_node, indexes=indexes)
-            for prefix in (_KEY_PREFIX, _POD_KEY_PREFIX)
+            for prefix in (_KEY_PREFIX, POD_KEY_PREFIX_BYTES)
         )
         self.aggregated: AggregatedApiObjectCache[GraphNode] = AggregatedApiObjectCache()
         """The objects of extension API servers, which the garbage collector fills in."""
@@ -182,7 +181,7 @@ class OwnerGraph:
         return kind
 
     def _find_kind_of_key(self, key: bytes) -> ResourceKind | None:
-        if key.startswith(_POD_KEY_PREFIX):
+        if key.startswith(POD_KEY_PREFIX_BYTES):
             return PODS
         if is_aggregated_api_object_key(key):
             return self.aggregated.find_kind_by_object_key(key)

@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from decube.store.protocol import Store
 
 POD_KEY_PREFIX: Final = "/decube/pods/"
+POD_KEY_PREFIX_BYTES: Final = POD_KEY_PREFIX.encode()
 POD_JSON_PREFIX: Final = b'{"kind":"Pod",'
 """The first bytes of every pod that was written through the Kubernetes API."""
 PHASES: Final = ("Pending", "Running", "Succeeded", "Failed", "Unknown")
@@ -66,7 +67,7 @@ def _pod_phase_or_unknown(status: dict[str, Any]) -> str:
 async def read_namespaces_with_pods(store: Store) -> list[str]:
     """Return the namespaces that contain pods, reading one key per namespace."""
     namespaces: list[str] = []
-    keys = KeyRange.prefix(POD_KEY_PREFIX.encode())
+    keys = KeyRange.prefix(POD_KEY_PREFIX_BYTES)
     while True:
         request = RangeRequest(range=keys, limit=1, keys_only=True)
         rows = (await store.range(request)).kvs
@@ -76,5 +77,5 @@ async def read_namespaces_with_pods(store: Store) -> list[str]:
         if slash:
             namespaces.append(namespace.decode(errors="replace"))
         # Skip the rest of the namespace: "0" is the character after "/".
-        next_key = POD_KEY_PREFIX.encode() + namespace + (b"0" if slash else b"\0")
+        next_key = POD_KEY_PREFIX_BYTES + namespace + (b"0" if slash else b"\0")
         keys = KeyRange(next_key, keys.end)

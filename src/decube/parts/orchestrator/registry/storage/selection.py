@@ -26,7 +26,6 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.metadata import JsonValue
     from decube.store.types import KeyValue
 
-_POD_KEY_PREFIX: Final = containerless_pods.POD_KEY_PREFIX.encode()
 _COMMON_FIELDS: Final = ("metadata.name", "metadata.namespace")
 _KEY_FIELDS: Final = {"metadata.namespace": 0, "metadata.name": 1, "name": 1}
 """The fields that are part of an `ObjectKey`, with their positions."""
@@ -162,7 +161,7 @@ def decode_indexed_fields(row: KeyValue) -> IndexedObjectFields:
         try:
             fields = _DECODER.decode(row.value)
         except msgspec.ValidationError:
-            if row.key.startswith(_POD_KEY_PREFIX):
+            if row.key.startswith(containerless_pods.POD_KEY_PREFIX_BYTES):
                 raise
             fields = IndexedObjectFields(_CUSTOM_DECODER.decode(row.value).metadata)
     except (msgspec.DecodeError, UnicodeDecodeError) as error:

@@ -26,7 +26,6 @@ if TYPE_CHECKING:
     from decube.store.types import KeyValue
 
 REMEDY: Final = "delete it with kubectl, or restore it"
-_POD_KEY_PREFIX: Final = containerless_pods.POD_KEY_PREFIX.encode()
 _ENCRYPTED_PREFIX: Final = b'{"encrypted":'
 _REASON_LENGTH_MAX: Final = 200
 _PATTERN_MISMATCH: Final = re.compile(r"Expected `str` matching regex '.*'")
@@ -106,7 +105,7 @@ def _find_unreadable_reason(row: KeyValue) -> str:
 
 
 def _malformed_object_reason(row: KeyValue) -> str:
-    is_pod = row.key.startswith(_POD_KEY_PREFIX)
+    is_pod = row.key.startswith(containerless_pods.POD_KEY_PREFIX_BYTES)
     *prefix_segments, path = row.key.split(b"/", 3 if is_pod else 5)
     if is_pod and not row.value.startswith(containerless_pods.POD_JSON_PREFIX):
         record = _RECORD_DECODER.decode(row.value)

@@ -18,6 +18,9 @@ from decube.client.destination import Destination
 from decube.client.http_client import Request, Response
 from decube.kit.crypto.trust import client_context
 from decube.kit.errors import DecubeError, Unavailable
+from decube.parts.orchestrator.registry.strategies.admissionregistration.webhooks import (
+    REVIEW_VERSIONS,
+)
 from decube.parts.orchestrator.registry.webhooks.service_resolver import (
     ResolvedEndpoint,
     ServiceResolverBackend,
@@ -34,7 +37,6 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.webhooks.connection_pool import WebhookConnectionPool
 
-_REVIEW_VERSIONS: Final = ("v1", "v1beta1")
 _HTTPS_PORT: Final = 443
 _TLS_CONTEXTS_MAX: Final = 64
 _DEADLINE_EXCEEDED: Final = "context deadline exceeded"
@@ -63,7 +65,7 @@ def pick_review_version(accepted: Iterable[str]) -> str:
 
     `accepted` is its `admissionReviewVersions` or `conversionReviewVersions`.
     """
-    return next((version for version in accepted if version in _REVIEW_VERSIONS), "")
+    return next((version for version in accepted if version in REVIEW_VERSIONS), "")
 
 
 async def post_review_to_webhook(

@@ -60,7 +60,7 @@ _RESULT_TYPES: Final[Mapping[Role, tuple[Type, ...]]] = {
     "applyConfiguration": (OBJECT,),
     "jsonPatch": (list_type_of(JSON_PATCH),),
 }
-_MUTATIONS: Final = ("applyConfiguration", "jsonPatch")
+MUTATION_ROLES: Final[tuple[Role, ...]] = ("applyConfiguration", "jsonPatch")
 _log = structlog.get_logger("decube.kubernetes")
 
 
@@ -209,7 +209,7 @@ class AdmissionExpressionCompiler:
         if role != "matchCondition":
             declared = {**declared, "variables": struct_type("kubernetes.variables", variables.get)}
         environment = BASE_ENVIRONMENT.with_variables(declared)
-        return with_mutation_types(environment) if role in _MUTATIONS else environment
+        return with_mutation_types(environment) if role in MUTATION_ROLES else environment
 
 
 def _compile_and_check_result_type(

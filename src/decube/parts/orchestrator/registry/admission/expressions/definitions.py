@@ -9,6 +9,7 @@ from decube.parts.orchestrator.cel.language.meter import CostLimitExceeded
 from decube.parts.orchestrator.cel.language.types import DYN, Type
 from decube.parts.orchestrator.model.field_errors import FieldErrorList
 from decube.parts.orchestrator.registry.admission.expressions.compiler import (
+    MUTATION_ROLES,
     AdmissionExpressionCompiler,
     InvalidAdmissionExpression,
     Role,
@@ -26,7 +27,6 @@ _POLICY_FIELDS: Final[tuple[tuple[str, str, Role], ...]] = (
     ("validations", "messageExpression", "message"),
     ("auditAnnotations", "valueExpression", "auditAnnotation"),
 )
-_MUTATIONS: Final[tuple[Role, ...]] = ("applyConfiguration", "jsonPatch")
 
 
 def find_cel_compile_errors(item: Object) -> FieldErrorList:
@@ -93,6 +93,6 @@ def _cel_expressions_with_paths(item: Object) -> Iterator[tuple[str, str, Role, 
                 )
                 yield f"{path}[{index}].{field}", trimmed, role, entry.get("name") or ""
     for index, mutation in enumerate(spec.get("mutations") or ()):
-        for role in _MUTATIONS:
+        for role in MUTATION_ROLES:
             if source := ((mutation.get(role) or {}).get("expression") or "").strip():
                 yield f"spec.mutations[{index}].{role}.expression", source, role, ""

@@ -12,6 +12,7 @@ from decube.parts.orchestrator.model.kinds import NAMESPACES, PODS, SERVICE_ACCO
 from decube.parts.orchestrator.model.metadata import is_terminating, name_or_generate_name
 from decube.parts.orchestrator.model.pods import (
     MIRROR_ANNOTATION,
+    init_and_regular_containers,
     objects_referenced_by_pod,
     projected_volume_sources,
 )
@@ -166,7 +167,7 @@ def _mount_service_account_token(spec: PodSpec) -> None:
     existing = next(names, "")
     name = existing or generate_name(_TOKEN_VOLUME)
     is_used = False
-    for container in (*spec.get("initContainers", ()), *(spec["containers"] or ())):
+    for container in init_and_regular_containers(spec):
         mounts = container.get("volumeMounts", [])
         if _TOKEN_PATH not in map(_MOUNT_PATH, mounts):
             mount: VolumeMount = {"name": name, "readOnly": True, "mountPath": _TOKEN_PATH}

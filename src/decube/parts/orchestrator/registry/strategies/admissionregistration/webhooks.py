@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import urlsplit
 
 from decube.parts.orchestrator.model.api import MutatingWebhookConfiguration
-from decube.parts.orchestrator.model.kinds import built_in_kinds
+from decube.parts.orchestrator.model.kinds import REVIEW_GROUPS, built_in_kinds
 from decube.parts.orchestrator.registry.strategies.admissionregistration.matching import (
     FAILURE_POLICIES,
     REINVOCATION_POLICIES,
@@ -25,10 +25,9 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import MutatingWebhook
     from decube.parts.orchestrator.model.field_errors import FieldErrorList
 
-_REVIEW_VERSIONS: Final = ("v1", "v1beta1")
+REVIEW_VERSIONS: Final = ("v1", "v1beta1")
 _SIDE_EFFECTS: Final = frozenset({"None", "NoneOnDryRun"})
 _URL_FORMAT_HINT: Final = "; desired format: https://host[/path]"
-_REVIEW_GROUPS: Final = ("authentication.k8s.io", "authorization.k8s.io")
 _TIMEOUT_S_MAX: Final = 30
 _NAME_SEGMENTS_MIN: Final = 3
 
@@ -62,7 +61,7 @@ class WebhookConfigurationStrategy(AdmissionRegistrationBaseStrategy[MutatingWeb
 
     def warnings(self, configuration: MutatingWebhookConfiguration) -> Iterator[str]:
         """Warn about rules that name kinds exempt from webhooks, such as TokenReview."""
-        reviews = [kind for kind in built_in_kinds() if kind.group in _REVIEW_GROUPS]
+        reviews = [kind for kind in built_in_kinds() if kind.group in REVIEW_GROUPS]
         for index, webhook in enumerate(configuration.get("webhooks") or ()):
             for position, rule in enumerate(webhook.get("rules") or ()):
                 groups, resources = rule.get("apiGroups", ()), rule.get("resources", ())
@@ -153,12 +152,12 @@ def _validate_url(url: str, path: str, errors: FieldErrorList) -> None:
 
 def validate_review_versions(versions: list[str], path: str, errors: FieldErrorList) -> None:
     """Validate `admissionReviewVersions` or `conversionReviewVersions`."""
-    supported = ", ".join(_REVIEW_VERSIONS)
+    supported = ", ".join(REVIEW_VERSIONS)
     if not versions:
         errors.required(path, f"must specify one of {supported}")
         return
     for index, version, is_repeated in enumerate_with_duplicate_flag(versions):
         if is_repeated:
             errors.invalid(f"{path}[{index}]", version, "duplicate version")
-    if not set(versions) & set(_REVIEW_VERSIONS):
+    if not set(versions) & set(REVIEW_VERSIONS):
         errors.invalid(path, versions, f"must include at least one of {supported}")

@@ -7,16 +7,17 @@ from itertools import pairwise
 from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.model.field_errors import OMITTED, FieldErrorList
+from decube.parts.orchestrator.model.pods import init_and_regular_containers
 from decube.parts.orchestrator.model.workloads import parse_completion_indexes
 from decube.parts.orchestrator.validation import formats
-from decube.parts.orchestrator.validation.pod_specs import CONTAINER_LISTS
+from decube.parts.orchestrator.validation.metadata import CONDITION_STATUSES
 from decube.parts.orchestrator.validation.values import (
     enumerate_with_duplicate_flag,
     validate_string_format,
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Collection, Sequence
 
     from decube.parts.orchestrator.model.api import (
         JobSpec,
@@ -31,7 +32,6 @@ _EXIT_CODES_MAX: Final = 255
 _PATTERNS_MAX: Final = 20
 _ACTIONS: Final = frozenset({"Count", "FailIndex", "FailJob", "Ignore"})
 _OPERATORS: Final = frozenset({"In", "NotIn"})
-_CONDITION_STATUSES: Final = frozenset({"False", "True", "Unknown"})
 _INDEXES: Final = re.compile(r"\d{1,18}(-\d{1,18})?(,\d{1,18}(-\d{1,18})?)*", re.ASCII)
 
 
@@ -42,12 +42,8 @@ def validate_pod_failure_policy(
     rules = policy.get("rules") or ()
     if len(rules) > _RULES_MAX:
         errors.too_many(f"{path}.rules", len(rules), _RULES_MAX)
-    pod_spec = spec["template"]["spec"]
-    names = {
-        container["name"]
-        for containers_field in CONTAINER_LISTS
-        for container in pod_spec.get(containers_field) or ()
-    }
+    containers = init_and_regular_containers(spec["template"]["spec"])
+    names = {container["name"] for container in containers}
     for index, rule in enumerate(rules):
         rule_path, action = f"{path}.rules[{index}]", rule.get("action")
         if action == "FailIndex" and "backoffLimitPerIndex" not in spec:
@@ -70,7 +66,7 @@ def validate_pod_failure_policy(
 
 
 def _validate_required_enum(
-    value: str | None, allowed: frozenset[str], path: str, errors: FieldErrorList
+    value: str | None, allowed: Collection[str], path: str, errors: FieldErrorList
 ) -> None:
     if not value:
         listed = " ".join(f'"{choice}"' for choice in sorted(allowed))
@@ -115,7 +111,7 @@ def _validate_on_pod_conditions(
             pattern.get("type", ""), formats.qualified_name_error, f"{field_path}.type", errors
         )
         _validate_required_enum(
-            pattern.get("status"), _CONDITION_STATUSES, f"{field_path}.status", errors
+            pattern.get("status"), CONDITION_STATUSES, f"{field_path}.status", errors
         )
 
 
