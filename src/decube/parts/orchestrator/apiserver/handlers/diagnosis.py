@@ -12,13 +12,12 @@ from typing import TYPE_CHECKING, Final
 
 from decube.kit.errors import Unavailable
 from decube.parts.orchestrator.apiserver.http.request_info import (
-    QueryParameters,
     ResourceRequest,
-    resolve_resource_request,
+    resolve_stored_object_path,
 )
 from decube.parts.orchestrator.apiserver.http.responses import Response, json_response
 from decube.parts.orchestrator.diagnosis.evaluator import ObjectDiagnoser
-from decube.parts.orchestrator.model.errors import StatusError, bad_request
+from decube.parts.orchestrator.model.errors import StatusError
 
 if TYPE_CHECKING:
     from decube.access.users import User
@@ -46,13 +45,7 @@ class ObjectHealthDiagnosisHandler:
         """Respond with the diagnosis of the object that the URL names. Raises `StatusError`."""
         if request.method != "GET":
             raise StatusError("MethodNotAllowed", f"{WHY_PATH} only supports GET")
-        path = request.path.removeprefix(WHY_PATH)
-        target = resolve_resource_request(self._catalogue, "GET", path, QueryParameters())
-        if target is None or "watch" not in target.kind.verbs:
-            raise StatusError("NotFound", "this server does not store objects of this resource")
-        is_object = target.verb == "get" and not target.subresource
-        if not is_object or target.kind.is_namespaced != bool(target.namespace):
-            raise bad_request(f"{WHY_PATH} must be followed by the path of one object")
+        target = resolve_stored_object_path(self._catalogue, request.path, WHY_PATH)
         request.audited_target = target
         self._access.authorize(user, target)
         may_read = partial(self._is_authorized_to_read, user)

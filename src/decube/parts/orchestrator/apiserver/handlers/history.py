@@ -19,7 +19,7 @@ import msgspec
 from decube.parts.orchestrator.apiserver.http.request_info import (
     QueryParameters,
     ResourceRequest,
-    resolve_resource_request,
+    resolve_stored_object_path,
 )
 from decube.parts.orchestrator.apiserver.http.responses import Response, json_response
 from decube.parts.orchestrator.history.entries import TimelineFilter
@@ -97,13 +97,7 @@ class ObjectChangeHistoryHandler:
         caches = self._watch_caches
         # The cache may not have a CustomResourceDefinition that was just created.
         await caches.definitions.wait_for_revision(await self._registry.current_store_revision())
-        path = request.path.removeprefix(HISTORY_PATH)
-        target = resolve_resource_request(caches.catalogue, "GET", path, QueryParameters())
-        if target is None or "watch" not in target.kind.verbs:
-            raise StatusError("NotFound", "this server does not store objects of this resource")
-        is_object = target.verb == "get" and not target.subresource
-        if not is_object or target.kind.is_namespaced != bool(target.namespace):
-            raise bad_request(f"{HISTORY_PATH} must be followed by the path of one object")
+        target = resolve_stored_object_path(caches.catalogue, request.path, HISTORY_PATH)
         if "/" in target.namespace + target.name:
             raise bad_request('a name may not contain "/"')
         return target

@@ -129,6 +129,19 @@ def resolve_resource_request(
     return ResourceRequest(kind, verb, namespace, name, subresource)
 
 
+def resolve_stored_object_path(catalogue: KindCatalogue, path: str, prefix: str) -> ResourceRequest:
+    """Return a `get` of the object whose API path follows `prefix`. Raises `StatusError`."""
+    target = resolve_resource_request(
+        catalogue, "GET", path.removeprefix(prefix), QueryParameters()
+    )
+    if target is None or "watch" not in target.kind.verbs:
+        raise StatusError("NotFound", "this server does not store objects of this resource")
+    is_object = target.verb == "get" and not target.subresource
+    if not is_object or target.kind.is_namespaced != bool(target.namespace):
+        raise bad_request(f"{prefix} must be followed by the path of one object")
+    return target
+
+
 def parse_request_info(method: str, path: str, query: QueryParameters) -> RequestInfo:
     """Parse the method and URL of a request, like upstream's `NewRequestInfo`."""
     match [unquote(segment) for segment in path.strip("/").split("/")]:
