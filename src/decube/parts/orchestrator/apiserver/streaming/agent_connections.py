@@ -11,12 +11,13 @@ from __future__ import annotations
 import asyncio
 from collections import defaultdict
 from contextlib import suppress
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
 
 import msgspec
 
 from decube.client.kubernetes.errors import AGENT_UNREACHABLE
-from decube.kit.tasks import cancel_and_wait
+from decube.kit.tasks import wait_for_any
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.metadata import name_of, namespace_of, uid_of
 from decube.serving.rest.transport.connection import (
@@ -196,6 +197,28 @@ async def relay_agent_response_to_client(
 
     With `on_upgrade`, that serves the client instead after the agent has upgraded.
     """
+    try:
+        head = await link.read_response_headers()
+        fields = [(name.encode("latin-1"), value.encode("latin-1")) for name, value in head.headers]
+        rest_scope = cast("RestScope", scope)
+        if head.status == _SWITCHING:
+            serve = on_upgrade or partial(_relay_both_ways, fields)
+            await _serve_upgraded_client(serve, link, scope, send)
+            return
+        on_disconnect(rest_scope, link.close)
+        await send({"type": _START, "status": head.status, "headers": fields})
+        await _relay_agent_bytes_to_client(link, send)
+        if link.is_incomplete:
+            abort_connection(rest_scope)
+        else:
+            await send({"type": _BODY, "body": b""})
+    finally:
+        link.close()
+
+
+async def _serve_upgraded_client(
+    serve: UpgradeHandler, link: AgentConnection, scope: Scope, send: Send
+) -> None:
     is_client_gone = asyncio.Event()
 
     async def close_link_after_client() -> None:
@@ -204,43 +227,27 @@ async def relay_agent_response_to_client(
         await asyncio.sleep(SLOW_READER_S_MAX)
         link.close()
 
+    on_disconnect(cast("RestScope", scope), is_client_gone.set)
     closer = asyncio.create_task(close_link_after_client(), name="link-closer")
     try:
-        head = await link.read_response_headers()
-        fields = [(name.encode("latin-1"), value.encode("latin-1")) for name, value in head.headers]
-        rest_scope = cast("RestScope", scope)
-        if head.status != _SWITCHING:
-            on_disconnect(rest_scope, link.close)
-            await send({"type": _START, "status": head.status, "headers": fields})
-            await _relay_agent_bytes_to_client(link, send)
-            if link.is_incomplete:
-                abort_connection(rest_scope)
-            else:
-                await send({"type": _BODY, "body": b""})
-            return
-        on_disconnect(rest_scope, is_client_gone.set)
-        if on_upgrade is not None:
-            await on_upgrade(link, scope, send)
-            return
-        received = take_over_connection(rest_scope)
-        await send({"type": _START, "status": _SWITCHING, "headers": fields})
-
-        async def relay_to_agent() -> None:
-            while data := await received.get():
-                await link.write(data)
-
-        tasks = {
-            asyncio.create_task(relay, name="link")
-            for relay in (_relay_agent_bytes_to_client(link, send), relay_to_agent())
-        }
-        try:
-            await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
-        finally:
-            await cancel_and_wait(*tasks)
-        abort_connection(rest_scope)
+        await serve(link, scope, send)
     finally:
         closer.cancel()
-        link.close()
+
+
+async def _relay_both_ways(
+    headers: list[tuple[bytes, bytes]], link: AgentConnection, scope: Scope, send: Send
+) -> None:
+    rest_scope = cast("RestScope", scope)
+    received = take_over_connection(rest_scope)
+    await send({"type": _START, "status": _SWITCHING, "headers": headers})
+
+    async def relay_to_agent() -> None:
+        while data := await received.get():
+            await link.write(data)
+
+    await wait_for_any(_relay_agent_bytes_to_client(link, send), relay_to_agent())
+    abort_connection(rest_scope)
 
 
 async def _relay_agent_bytes_to_client(link: AgentConnection, send: Send) -> None:
