@@ -35,7 +35,7 @@ from decube.parts.orchestrator.agent.runtime.state import (
     ContainerStartError,
     PodRuntimeState,
 )
-from decube.parts.orchestrator.agent.runtime.status import crash_loop_backoff_reason
+from decube.parts.orchestrator.agent.runtime.status import attach_delay_s, crash_loop_backoff_reason
 from decube.parts.orchestrator.model.metadata import is_terminating, key_of, uid_of
 from decube.parts.orchestrator.model.pods import host_ports_of, is_scheduled, is_terminal
 
@@ -296,6 +296,8 @@ class PodWorker:
         for instance in plan.backing_off:
             self._record_crash_loop_backoff(instance)
         if not plan.actions:
+            if delay_s := attach_delay_s(self.pod, state, node.now_ns()):
+                return delay_s
             await self._status.report_and_wait(state)
             if is_terminal(self.pod) and not self.is_static:
                 await node.volumes.tear_down(self.pod)

@@ -52,6 +52,7 @@ _PRESERVED_FIELDS: Final = ("startTime", "qosClass", "conditions", "nominatedNod
 """The fields that are copied from the old status, because they are set once or by others."""
 _PRESERVED_TERMINAL_FIELDS: Final = (*_PRESERVED_FIELDS, "reason", "message")
 _RESTARTING_ALL: Final = WaitingReason("RestartingAllContainers", "")
+_ATTACH_DELAY_S: Final = 1.0
 
 
 class PodStatusInputs(NamedTuple):
@@ -123,6 +124,22 @@ def generate_pod_status(
         updates.append(_all_containers_restarting_condition(state, restarting))
     status["conditions"] = apply_condition_updates(pod, updates, now)
     return status
+
+
+def attach_delay_s(pod: Pod, state: PodRuntimeState, now_ns: int) -> float:
+    """Return how long to wait before reporting that a pod of `kubectl run -i` has started.
+
+    kubectl shows the log of a completed pod, but attaches to a running one and misses its earlier
+    output. A kubelet notices a start up to a second later, when a short command has ended.
+    """
+    if phase_of(pod) != "Pending":
+        return 0.0
+    for container in pod["spec"]["containers"]:
+        instance = container.get("stdinOnce") and state.latest_container_instance(container["name"])
+        if instance and instance.state == "running":
+            age_s = (now_ns - instance.started_ns) / 1e9
+            return _ATTACH_DELAY_S - age_s if 0 <= age_s < _ATTACH_DELAY_S else 0.0
+    return 0.0
 
 
 def crash_loop_backoff_reason(instance: ContainerInstance, pod: Pod) -> WaitingReason:

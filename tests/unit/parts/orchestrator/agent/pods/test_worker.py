@@ -115,6 +115,23 @@ async def test_a_hanging_prefetch_yields_to_the_next_sync(lab: Lab) -> None:
     await lab.run_until(lambda: request.call_count == 2)
 
 
+@pytest.mark.parametrize("phase", ["Succeeded", "Running"])
+async def test_kubectl_run_waits_a_second_for_a_short_command(lab: Lab, phase: str) -> None:
+    """It attached to half of all `echo` commands after their output, and showed nothing."""
+    lab.container["stdinOnce"], lab.pod["spec"]["restartPolicy"] = True, "Never"
+    read, write = lab.node.read_pod_runtime_state, lab.node.patch_pod_status
+    for _ in range(2):
+        read.reset_mock()
+        lab.worker.wake()
+        await lab.run_until(lambda: read.called)
+    assert not write.called
+    if phase == "Running":
+        lab.node.now_ns = lambda: NOW_NS + 10**9
+    else:
+        lab.exit()
+    await lab.run_until(lambda: lab.worker.pod.get("status", {}).get("phase") == phase)
+
+
 async def test_containers_restart_while_the_api_server_hangs(lab: Lab) -> None:
     """Each restart waited for the timeouts of a status write and of its Secrets."""
     lab.container["envFrom"] = [{"secretRef": {"name": "a"}}]
