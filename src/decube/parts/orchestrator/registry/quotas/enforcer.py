@@ -7,7 +7,7 @@ transaction requires each quota to be unchanged, so two servers cannot both use 
 from __future__ import annotations
 
 from contextlib import nullcontext
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 from weakref import WeakValueDictionary
 
 from decube.kit.offload import offload
@@ -243,10 +243,11 @@ def _describe_missing_requests_and_limits(spec: PodSpec, names: list[str]) -> st
         side, _, resource = name.rpartition(".")
         if side not in ("", "requests", "limits") or resource not in ("cpu", "memory"):
             continue
+        section: Literal["limits", "requests"] = "limits" if side == "limits" else "requests"
         containers = sorted(
             container["name"]
             for container in init_and_regular_containers(spec)
-            if resource not in container.get("resources", {}).get(side or "requests", {})
+            if resource not in container.get("resources", {}).get(section, {})
         )
         if containers:
             missing.append(f"{name} for: {','.join(containers)}")

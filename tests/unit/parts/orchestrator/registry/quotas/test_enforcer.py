@@ -21,6 +21,7 @@ from decube.parts.orchestrator.model.kinds import (
     NAMESPACES,
     PODS,
     RESOURCE_QUOTAS,
+    SERVICE_ACCOUNTS,
     SERVICES,
     built_in_kind,
 )
@@ -223,17 +224,21 @@ def test_a_pod_uses_the_most_that_its_containers_need_at_once() -> None:
 async def test_only_cpu_and_memory_must_be_specified() -> None:
     """A quota of an extended resource that ends in `.memory` rejected each pod without it."""
     hard = {"requests.example.com/gpu.memory": "1", "limits.memory": "1"}
-    metadata = {"name": "a", "namespace": "default"}
+    metadata = {"name": "default", "namespace": "default"}
     counted = {"hard": hard, "used": dict.fromkeys(hard, "0")}
     item = {"metadata": metadata, "spec": {"containers": [{"name": "c", "image": "i"}]}}
     async with registry_with_admission() as registry:
-        await registry.create(RESOURCE_QUOTAS, {"metadata": metadata}, WriteOptions())
+        for kind in (SERVICE_ACCOUNTS, RESOURCE_QUOTAS):
+            await registry.create(kind, {"metadata": metadata}, WriteOptions())
         status = WriteOptions(subresource="status")
         await registry.update(
-            RESOURCE_QUOTAS, ("default", "a"), lambda quota: {**quota, "status": counted}, status
+            RESOURCE_QUOTAS,
+            ("default", "default"),
+            lambda quota: {**quota, "status": counted},
+            status,
         )
         with pytest.raises(StatusError, match=r"must specify limits\.memory for: c$"):
-            await registry._quotas.check(PODS, item)
+            await registry.create(PODS, item, WriteOptions())
 
 
 def test_node_ports_are_counted() -> None:
