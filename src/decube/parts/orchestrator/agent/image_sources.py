@@ -155,9 +155,7 @@ class ImageRegistryAndArchiveManager:
                 image_archives.decompress_archive, file, self._scratch_file
             )
             names = await asyncio.to_thread(image_archives.read_image_names, plain)
-            self._imports[key] = _ImportedImageArchive(
-                names
-            )  # Protects the images as soon as they exist.
+            self._imports[key] = _ImportedImageArchive(names)  # Exempts them from GC at once.
             await import_archive(self._runtime.socket, plain)
         finally:
             self._scratch_file.unlink(missing_ok=True)

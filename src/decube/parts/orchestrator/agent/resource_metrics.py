@@ -53,11 +53,8 @@ async def report_resource_usage_periodically(
     busy_ns, since_s = read_host_cpu_times().busy_ns, clock.monotonic_s()
     while True:
         await clock.sleep(_INTERVAL_S)
-        now_ns, now_s, memory = (
-            read_host_cpu_times().busy_ns,
-            clock.monotonic_s(),
-            read_host_memory_usage(),
-        )
+        now_ns, now_s = read_host_cpu_times().busy_ns, clock.monotonic_s()
+        memory = read_host_memory_usage()
         node = NodeUsage(
             name=name,
             window_seconds=max(1, round(now_s - since_s)),

@@ -126,15 +126,11 @@ async def _resolve_env_value_from(
         return resolve_resource_field_ref(pod, container, resource, references.allocatable)
     namespace = namespace_of(pod)
     if selector := source.get("configMapKeyRef"):
-        kind, values = (
-            "ConfigMap",
-            _config_map_values(await references.get_config_map(namespace, selector)),
-        )
+        kind = "ConfigMap"
+        values = _config_map_values(await references.get_config_map(namespace, selector))
     elif selector := source.get("secretKeyRef"):
-        kind, values = (
-            "Secret",
-            _decode_secret_data(await references.get_secret(namespace, selector)),
-        )
+        kind = "Secret"
+        values = _decode_secret_data(await references.get_secret(namespace, selector))
     else:
         return None
     key = selector["key"]

@@ -231,10 +231,8 @@ class LifecycleHookRunner:
         self, pod: Pod, container: Container, container_id: str, grace_s: float
     ) -> None:
         """Run a container's `preStop` hook, for at most the grace period."""
-        target, hook = (
-            self._build_hook_target(pod, container, container_id),
-            container["lifecycle"]["preStop"],
-        )
+        target = self._build_hook_target(pod, container, container_id)
+        hook = container["lifecycle"]["preStop"]
         await self._run_lifecycle_hook(pod, target, hook, grace_s, "FailedPreStopHook")
 
     def _build_hook_target(

@@ -260,10 +260,8 @@ def is_pod_finished(pod: Pod, state: PodRuntimeState) -> bool:
     """Return whether a pod's phase is terminal, or its exited containers make it terminal."""
     if is_terminal(pod):
         return True  # A controller can set the phase while containers still run.
-    spec, state = (
-        pod["spec"],
-        current_restart_all_round(pod, state).without_pre_restart_containers(state),
-    )
+    spec = pod["spec"]
+    state = current_restart_all_round(pod, state).without_pre_restart_containers(state)
     policy = spec.get("restartPolicy", "Always")
     for container in spec.get("initContainers", ()):
         instance = state.latest_container_instance(container["name"])

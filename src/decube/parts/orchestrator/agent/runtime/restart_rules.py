@@ -32,10 +32,7 @@ class RestartAllContainersRound(NamedTuple):
     """The instance whose exit has begun this round, until a container has started in it."""
 
     def includes_container(self, instance: ContainerInstance) -> bool:
-        """Return whether a container instance belongs to this generation of the pod's containers.
-
-        Each `RestartAllContainers` action begins a new generation.
-        """
+        """Return whether a container instance was started in this round."""
         return _restart_all_round_of_container(instance) == self.number
 
     def without_pre_restart_containers(self, state: PodRuntimeState) -> PodRuntimeState:

@@ -1,4 +1,4 @@
-"""A `kubectl logs`, `exec` or proxy request, and the connection on which the agent answers it.
+"""A `kubectl logs`, `exec` or proxy request, and the connection on which the agent responds.
 
 The response is one JSON line with the status and the headers, followed by raw bytes. The body of a
 proxied response is in frames instead, so that the API server can tell whether it is complete: each

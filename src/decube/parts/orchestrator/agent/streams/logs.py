@@ -103,10 +103,8 @@ async def stream_container_log(
             *lines, partial_line = (partial_line + data).split(b"\n")
             output = formatter.format(lines)
             if remaining_bytes is not None:
-                output, remaining_bytes = (
-                    output[:remaining_bytes],
-                    remaining_bytes - len(output[:remaining_bytes]),
-                )
+                output = output[:remaining_bytes]
+                remaining_bytes -= len(output)
             if output:
                 await connection.send_response_bytes(output)
             if remaining_bytes == 0 or (not data and (is_done or not options.follow)):

@@ -110,9 +110,7 @@ class ProjectedVolumeManager:
             return
         for volume in volumes.values():
             shows_pod = "downwardAPI" in volume.spec or "projected" in volume.spec
-            if shows_pod and _mutable_downward_api_fields(
-                volume.pod
-            ) != _mutable_downward_api_fields(pod):
+            if shows_pod and _downward_api_inputs(volume.pod) != _downward_api_inputs(pod):
                 self._mark_volume_stale(volume)
             volume.pod = pod
 
@@ -346,7 +344,7 @@ def _strip_object_for_cache(item: ConfigMap | Secret) -> ConfigMap | Secret:
     return stripped
 
 
-def _mutable_downward_api_fields(pod: Pod) -> tuple[object, ...]:
+def _downward_api_inputs(pod: Pod) -> tuple[object, ...]:
     """Return the mutable fields of a pod that its `downwardAPI` files can show."""
     return (
         pod["metadata"].get("labels"),
