@@ -6,6 +6,7 @@ import asyncio
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, Any
 
+from tests.support.cost import calls_on_loop
 from tests.support.orchestrator.controllers import NAMESPACES, cluster, new_aggregator
 from tests.support.store.backends import embedded
 
@@ -15,6 +16,7 @@ from decube.parts.orchestrator.controllers.garbage_collector.controller import (
     GarbageCollectorController,
 )
 from decube.parts.orchestrator.controllers.garbage_collector.dependents import (
+    owners_in_other_namespaces,
     plan_garbage_collection,
 )
 from decube.parts.orchestrator.controllers.runtime.controller import ControllerContext
@@ -171,3 +173,18 @@ async def test_an_owner_in_another_namespace_is_reported() -> None:
             "a": f'{prefix}default, name: b, uid: {uid}] does not exist in namespace "default"',
             "c": f'{prefix}, name: b, uid: {uid}] does not exist in namespace ""',
         }
+
+
+async def test_missing_owners_share_one_search() -> None:
+    """Each was looked for in every namespace."""
+
+    async def calls(count: int) -> int:
+        items = [item(f"a{n}", f"gone{n}", namespace=f"n{n}") for n in range(count)]
+        async with relations(*items) as graph:
+
+            async def search() -> None:
+                assert not list(owners_in_other_namespaces(graph.caches[0].entries(), graph))
+
+            return await calls_on_loop(search)
+
+    assert await calls(100) < 5 * await calls(25)

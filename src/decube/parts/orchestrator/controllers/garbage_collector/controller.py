@@ -25,7 +25,7 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
 from decube.parts.orchestrator.events import InvolvedObject, PendingEvent
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.finalizers import FOREGROUND, ORPHAN
-from decube.parts.orchestrator.model.kinds import API_SERVICES, NAMESPACES
+from decube.parts.orchestrator.model.kinds import API_SERVICES
 from decube.parts.orchestrator.registry.cache.aggregated_objects import is_aggregated_api_object_key
 from decube.reconcile.informer import EntryChange, list_and_watch
 from decube.store.types import Revision
@@ -43,6 +43,8 @@ if TYPE_CHECKING:
 
 _CONFLICT_RETRY_S: Final = 0.1
 _AGGREGATED_RETRY_S: Final = 1.0
+_VERIFY_OWNERS_KEY: Final = b"owners"
+_VERIFY_OWNERS_S: Final = 0.25
 
 
 class GarbageCollectorController(CustomQueueController[bytes]):
@@ -56,8 +58,8 @@ class GarbageCollectorController(CustomQueueController[bytes]):
         self._aggregator = aggregator
         self._aggregated: AggregatedObjectMonitor | None = None
         self._written_revisions: dict[bytes, int] = {}
-        self._unverified_keys: set[bytes] = set()
-        """The queued objects whose own change, not the deletion of an owner, has enqueued them."""
+        self._unverified: dict[bytes, Entry[GraphNode]] = {}
+        """The objects whose own change, not the deletion of an owner, has enqueued them."""
 
     @override
     async def feed_work_queue(self, context: ControllerContext, queue: WorkQueue[bytes]) -> None:
@@ -67,14 +69,14 @@ class GarbageCollectorController(CustomQueueController[bytes]):
                     self._graph.record_owner_deletion(old)
                 for key in _keys_to_reconcile_after_change(old, new, self._graph):
                     queue.add(key)
-                    if new is not None and key == new.row.key:
-                        self._unverified_keys.add(key)
+                    if new is not None and key == new.row.key and not new.view.is_terminating:
+                        self._unverified[key] = new
+                        queue.add(_VERIFY_OWNERS_KEY, after_s=_VERIFY_OWNERS_S)
 
         await self._graph.wait_for_revision(
             Revision(await context.registry.current_store_revision())
         )
-        for kind in (API_SERVICES, NAMESPACES):
-            await context.watch_cache_of_kind(kind).wait_until_loaded()
+        await context.watch_cache_of_kind(API_SERVICES).wait_until_loaded()
         async with asyncio.TaskGroup() as tasks:
             for cache in self._graph.caches:
                 tasks.create_task(list_and_watch(cache, enqueue), name=f"{self.name}-graph")
@@ -97,8 +99,9 @@ class GarbageCollectorController(CustomQueueController[bytes]):
 
     @override
     async def reconcile(self, key: bytes, context: ControllerContext) -> float | None:
-        is_unverified = key in self._unverified_keys
-        self._unverified_keys.discard(key)
+        if key == _VERIFY_OWNERS_KEY:
+            self._report_owners_in_other_namespaces(context)
+            return None
         await self._graph.wait_for_revision(Revision(self._written_revisions.pop(key, 0)))
         entry = self._graph.get(key)
         if entry is None or not self._graph.is_key_of_served_kind(key):
@@ -109,8 +112,6 @@ class GarbageCollectorController(CustomQueueController[bytes]):
         entry = self._graph.get(key)
         if entry is None:
             return None
-        if is_unverified and not entry.view.is_terminating:
-            self._report_owners_in_other_namespaces(entry, context)
         if self._must_deletion_await_informer_sync(entry.view):
             return _AGGREGATED_RETRY_S
         steps = plan_garbage_collection(entry, self._graph)
@@ -125,19 +126,14 @@ class GarbageCollectorController(CustomQueueController[bytes]):
         retry_s = _CONFLICT_RETRY_S if self._aggregated is None else _AGGREGATED_RETRY_S
         return retry_s if len(result.succeeded) < len(steps) else None
 
-    def _report_owners_in_other_namespaces(
-        self, entry: Entry[GraphNode], context: ControllerContext
-    ) -> None:
+    def _report_owners_in_other_namespaces(self, context: ControllerContext) -> None:
         """Record a warning for each such owner, like `reportInvalidNamespaceOwnerRef`."""
-
-        def namespaces() -> Iterator[str]:
-            cached = context.new_cache_snapshot().list_undecoded_objects(NAMESPACES)
-            return (namespace.name for namespace in cached)
-
-        node, kind = entry.view, self._graph.kind_of_storage_key(entry.row.key)
-        key = kind.parse_key(entry.row.key)
-        involved = InvolvedObject(kind.api_version, kind.kind, *key, node.uid)
-        for owner in owners_in_other_namespaces(node, self._graph, namespaces):
+        entries, self._unverified = self._unverified.values(), {}
+        served = (entry for entry in entries if self._graph.is_key_of_served_kind(entry.row.key))
+        for entry, owner in owners_in_other_namespaces(served, self._graph):
+            node, kind = entry.view, self._graph.kind_of_storage_key(entry.row.key)
+            key = kind.parse_key(entry.row.key)
+            involved = InvolvedObject(kind.api_version, kind.kind, *key, node.uid)
             message = (
                 f"ownerRef [{owner.api_version}/{owner.kind}, namespace: {node.namespace}, name: "
                 f'{owner.name}, uid: {owner.uid}] does not exist in namespace "{node.namespace}"'

@@ -13,10 +13,12 @@ collected: DeCube's own REST API stores such pods as data.
 from __future__ import annotations
 
 from functools import partial
+from itertools import chain
 from typing import TYPE_CHECKING, NamedTuple
 
 import msgspec
 
+from decube.objects.cache import Cache
 from decube.parts.orchestrator.controllers.runtime.plan import DeleteStep, Step, UpdateStep
 from decube.parts.orchestrator.model.finalizers import FOREGROUND, ORPHAN
 from decube.parts.orchestrator.model.metadata import (
@@ -113,20 +115,22 @@ def classify_owners(node: GraphNode, graph: OwnerGraph) -> OwnerClassification:
 
 
 def owners_in_other_namespaces(
-    node: GraphNode, graph: OwnerGraph, namespaces: Callable[[], Iterable[str]]
-) -> Iterator[OwnerEdge]:
-    """Yield the references to owners that exist, but in a namespace other than the object's."""
+    dependents: Iterable[Entry[GraphNode]], graph: OwnerGraph
+) -> Iterator[tuple[Entry[GraphNode], OwnerEdge]]:
+    """Yield the references to owners that exist, but in a namespace other than the dependent's.
 
-    def is_in(namespace: str, reference: OwnerEdge) -> bool:
-        key = graph.storage_key_of_owner(reference, namespace)
-        owner = None if key is None else graph.get(key)
-        return owner is not None and owner.view.uid == reference.uid
-
-    for reference in node.owners:
-        if not is_in(node.namespace, reference) and any(
-            is_in(namespace, reference) for namespace in namespaces()
-        ):
-            yield reference
+    The graph has no index by uid, so all owners that are not where they belong share one scan.
+    """
+    missing: dict[str, list[tuple[Entry[GraphNode], OwnerEdge]]] = {}
+    for dependent in dependents:
+        for reference in dependent.view.owners:
+            key = graph.storage_key_of_owner(reference, dependent.view.namespace)
+            if key is None or (owner := graph.get(key)) is None or owner.view.uid != reference.uid:
+                missing.setdefault(reference.uid, []).append((dependent, reference))
+    for owner in chain(*map(Cache.entries, graph.caches), graph.aggregated) if missing else ():
+        for dependent, reference in missing.get(owner.view.uid, ()):
+            if owner.view.namespace not in ("", dependent.view.namespace):
+                yield dependent, reference
 
 
 def plan_delete_as_part_of_cascade(entry: Entry[GraphNode], graph: OwnerGraph) -> DeleteStep:
