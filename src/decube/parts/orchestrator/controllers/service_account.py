@@ -138,9 +138,6 @@ class _PartialSecret(msgspec.Struct):
 
 
 _SECRET_TYPE: Final = new_partial_object_decoder(_PartialSecret)
-_SECRETS_BY_TYPE: Final = ObjectIndex(
-    SECRETS, lambda secret: [secret.decode_selected_fields(_SECRET_TYPE).type]
-)
 
 
 def _key_if_token_secret(secret: CachedObject[Secret], _: CacheSnapshot) -> Iterator[ObjectKey]:
@@ -148,10 +145,18 @@ def _key_if_token_secret(secret: CachedObject[Secret], _: CacheSnapshot) -> Iter
         yield secret.key
 
 
-def _map_to_token_secrets_in_namespace(
+def _account_name_if_token_secret(secret: CachedObject[Secret]) -> list[str]:
+    is_token = secret.decode_selected_fields(_SECRET_TYPE).type == TOKEN_SECRET_TYPE
+    return [annotations_of(secret.decode()).get(ACCOUNT_NAME_ANNOTATION, "")] if is_token else []
+
+
+_TOKENS_BY_ACCOUNT: Final = ObjectIndex(SECRETS, _account_name_if_token_secret)
+
+
+def _map_account_to_token_secrets(
     account: CachedObject[ServiceAccount], snapshot: CacheSnapshot
 ) -> list[ObjectKey]:
-    return _SECRETS_BY_TYPE.find_keys(snapshot, TOKEN_SECRET_TYPE, account.namespace)
+    return _TOKENS_BY_ACCOUNT.find_keys(snapshot, account.name, account.namespace)
 
 
 class ServiceAccountTokenController(Controller[Secret]):
@@ -164,7 +169,7 @@ class ServiceAccountTokenController(Controller[Secret]):
     kind = SECRETS
     watches = (
         Watch(SECRETS, _key_if_token_secret),
-        Watch(SERVICE_ACCOUNTS, _map_to_token_secrets_in_namespace),
+        Watch(SERVICE_ACCOUNTS, _map_account_to_token_secrets),
     )
 
     def __init__(self, token_key: TokenSigningKey, ca_certificate: str) -> None:

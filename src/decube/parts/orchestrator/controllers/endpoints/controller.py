@@ -28,6 +28,7 @@ from decube.parts.orchestrator.controllers.endpoints.topology import (
     TOPOLOGY_WATCH,
     add_zone_hints,
     has_automatic_topology,
+    has_zone_changed,
 )
 from decube.parts.orchestrator.controllers.runtime.controller import Controller
 from decube.parts.orchestrator.controllers.runtime.indexes import (
@@ -45,7 +46,6 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
 )
 from decube.parts.orchestrator.controllers.runtime.watches import (
     Watch,
-    is_create_or_delete_event,
     map_endpoint_slice_to_service,
     map_object_to_own_key,
 )
@@ -96,7 +96,7 @@ class EndpointSliceController(Controller[Service]):
     kind = SERVICES
     watches = (
         Watch(PODS, _SERVICES_BY_SELECTOR.keys_selecting),
-        Watch(NODES, _map_node_to_services, is_create_or_delete_event),
+        Watch(NODES, _map_node_to_services, has_zone_changed),
         Watch(ENDPOINT_SLICES, map_endpoint_slice_to_service),
         Watch(ENDPOINTS, map_object_to_own_key),
         TOPOLOGY_WATCH,

@@ -65,25 +65,27 @@ def _zone_and_cpu(node: CachedObject[Node]) -> list[tuple[str, str]]:
     return [(node.labels.get(LABEL_ZONE, ""), (status.allocatable or {}).get("cpu", "0"))]
 
 
+def has_zone_changed(old: CachedObject[Node] | None, new: CachedObject[Node] | None) -> bool:
+    """Filter watch events: pass those of a node that joins or leaves a zone, or the cluster."""
+    return old is None or new is None or old.labels.get(LABEL_ZONE) != new.labels.get(LABEL_ZONE)
+
+
 def _has_topology_changed(old: CachedObject[Node] | None, new: CachedObject[Node] | None) -> bool:
-    if old is None or new is None or old.labels.get(LABEL_ZONE) != new.labels.get(LABEL_ZONE):
+    if old is None or new is None or has_zone_changed(old, new):
         return True
     return _zone_and_cpu(old) != _zone_and_cpu(new)
 
 
-def _needs_hints(cached: CachedObject[Service]) -> list[bool]:
-    service = cached.decode()
-    return [bool(service["spec"].get("trafficDistribution")) or has_automatic_topology(service)]
-
-
 _NODES_BY_ZONE_AND_CPU: Final = ObjectIndex(NODES, _zone_and_cpu)
-_SERVICES_BY_NEED_OF_HINTS: Final = ObjectIndex(SERVICES, _needs_hints)
+_SERVICES_BY_IS_AUTOMATIC: Final = ObjectIndex(
+    SERVICES, lambda service: [has_automatic_topology(service.decode())]
+)
 TOPOLOGY_WATCH: Final = Watch(
     NODES,
-    lambda _, snapshot: _SERVICES_BY_NEED_OF_HINTS.find_keys(snapshot, value=True),
+    lambda _, snapshot: _SERVICES_BY_IS_AUTOMATIC.find_keys(snapshot, value=True),
     _has_topology_changed,
 )
-"""Enqueues the Services whose hints can depend on a changed node."""
+"""Enqueues the Services whose hints depend on all nodes."""
 
 
 def add_zone_hints(

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 from tests.support.orchestrator.controllers import Json, snapshot_of
+from tests.support.orchestrator.token_key import shared_token_key
 
 from decube.parts.orchestrator.controllers.cluster_role_aggregation import (
     ClusterRoleAggregationController,
@@ -16,6 +17,7 @@ from decube.parts.orchestrator.controllers.endpoints.controller import EndpointS
 from decube.parts.orchestrator.controllers.job.controller import JobPodFinalizerController
 from decube.parts.orchestrator.controllers.replica_set import ReplicaSetController
 from decube.parts.orchestrator.controllers.runtime.watches import spec_labels_or_owners_changed
+from decube.parts.orchestrator.controllers.service_account import ServiceAccountTokenController
 from decube.parts.orchestrator.controllers.stateful_set.controller import StatefulSetController
 from decube.parts.orchestrator.controllers.volumes.attach_detach import AttachDetachController
 from decube.parts.orchestrator.controllers.volumes.binding import (
@@ -34,6 +36,8 @@ from decube.parts.orchestrator.model.kinds import (
     POD_DISRUPTION_BUDGETS,
     PODS,
     REPLICA_SETS,
+    SECRETS,
+    SERVICE_ACCOUNTS,
     SERVICES,
     STATEFUL_SETS,
     STORAGE_CLASSES,
@@ -42,6 +46,12 @@ from decube.parts.orchestrator.model.kinds import (
     built_in_kind,
 )
 from decube.parts.orchestrator.model.metadata import new_controller_reference
+from decube.parts.orchestrator.model.networks import TOPOLOGY_MODE_ANNOTATION
+from decube.parts.orchestrator.model.nodes import LABEL_ZONE
+from decube.parts.orchestrator.model.service_accounts import (
+    ACCOUNT_NAME_ANNOTATION,
+    TOKEN_SECRET_TYPE,
+)
 from decube.parts.orchestrator.model.workloads import TRACKING_FINALIZER
 
 if TYPE_CHECKING:
@@ -63,10 +73,17 @@ def cached(obj: Json) -> CachedObject:
     )
 
 
-def enqueued(controller: ObjectController[Json], changed: Json, *others: Json) -> set[str]:
+def enqueued(
+    controller: ObjectController[Json], changed: Json, *others: Json, old: Json = None
+) -> set[str]:
     """Return the names that the watches of a controller enqueue for a changed object."""
     snapshot, event = snapshot_of(NOW, changed, *others), cached(changed)
-    watches = [watch for watch in controller.all_watches() if watch.kind is event.kind]
+    watches = [
+        watch
+        for watch in controller.all_watches()
+        if watch.kind is event.kind
+        and (watch.predicate is None or watch.predicate(old and cached(old), event))
+    ]
     return {name for watch in watches for _, name in watch.keys(event, snapshot)}
 
 
@@ -163,7 +180,31 @@ def test_a_node_enqueues_the_services_of_its_pods() -> None:
             build(PODS, name, {"labels": {"app": name}}, spec={"nodeName": name}),
         )
     ]
-    assert enqueued(EndpointSliceController(), build(NODES, "a"), *objects) == {"a"}
+    old, moved = build(NODES, "a"), build(NODES, "a", {"labels": {LABEL_ZONE: "new"}})
+    assert enqueued(EndpointSliceController(), old, *objects) == {"a"}
+    assert enqueued(EndpointSliceController(), moved, *objects, old=old) == {"a"}
+    assert enqueued(EndpointSliceController(), old, *objects, old=old) == set()
+
+
+def test_only_automatic_topology_depends_on_nodes_without_its_pods() -> None:
+    """Each node that came or went enqueued all Services with `trafficDistribution`."""
+    near = build(SERVICES, "near", spec={"trafficDistribution": "PreferClose"})
+    auto = build(SERVICES, "auto", {"annotations": {TOPOLOGY_MODE_ANNOTATION: "Auto"}}, spec={})
+    assert enqueued(EndpointSliceController(), build(NODES, "a"), near, auto) == {"auto"}
+
+
+def test_an_account_enqueues_only_its_own_tokens() -> None:
+    """It enqueued all tokens of its namespace."""
+    secrets = [
+        build(SECRETS, name, {"annotations": {ACCOUNT_NAME_ANNOTATION: account}}, type=secret_type)
+        for name, account, secret_type in (
+            ("own", "a", TOKEN_SECRET_TYPE),
+            ("foreign", "b", TOKEN_SECRET_TYPE),
+            ("opaque", "a", "Opaque"),
+        )
+    ]
+    controller = ServiceAccountTokenController(shared_token_key(), "")
+    assert enqueued(controller, build(SERVICE_ACCOUNTS, "a"), *secrets) == {"own"}
 
 
 def test_any_cluster_role_enqueues_the_aggregated_ones() -> None:
