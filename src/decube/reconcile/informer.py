@@ -21,7 +21,7 @@ LIST_BATCH_SIZE: Final = 25
 V = TypeVar("V")
 EntryChange: TypeAlias = tuple[Entry[V] | None, Entry[V] | None]
 """The old and the new entry. Old is None for a created or listed object, new for a deleted one."""
-_OLD_AND_NEW: Final = attrgetter("before", "after")
+OLD_AND_NEW: Final = attrgetter("before", "after")
 
 
 async def list_and_watch(
@@ -37,4 +37,4 @@ async def list_and_watch(
         async for entries in cooperative_batches(cache.entries(), LIST_BATCH_SIZE):
             handle((None, entry) for entry in entries)
         with suppress(Compacted):
-            await cache.run_handler(revision, lambda events: handle(map(_OLD_AND_NEW, events)))
+            await cache.run_handler(revision, lambda events: handle(map(OLD_AND_NEW, events)))

@@ -13,6 +13,7 @@ Each key fails alone: it is requeued with backoff, and its object gets a warning
 from __future__ import annotations
 
 import asyncio
+from contextlib import suppress
 from functools import partial
 from operator import attrgetter
 from typing import TYPE_CHECKING, Any, Final
@@ -20,7 +21,7 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 from typing_extensions import override
 
-from decube.kit.errors import DecubeError
+from decube.kit.errors import Compacted, DecubeError
 from decube.kit.tasks import cooperative_batches
 from decube.parts.orchestrator.controllers.runtime.controller import (
     AnyController,
@@ -38,12 +39,12 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
 from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, CacheSnapshot
 from decube.parts.orchestrator.controllers.runtime.summaries import SummaryCache
 from decube.parts.orchestrator.model.metadata import ObjectKey
-from decube.reconcile.informer import LIST_BATCH_SIZE, EntryChange, list_and_watch
+from decube.reconcile.informer import LIST_BATCH_SIZE, OLD_AND_NEW, EntryChange, list_and_watch
 from decube.reconcile.loop import ReconcileLoop
 from decube.store.types import Revision
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
+    from collections.abc import Callable, Iterable, Iterator
 
     from decube.kit.clock import Clock
     from decube.objects.cache import Cache
@@ -130,7 +131,11 @@ class ControllerRunner(CustomQueueController[ObjectKey]):
                 handler = partial(
                     self._enqueue_affected_objects, context, queue, own_cache, watches
                 )
-                informer = list_and_watch(context.watch_cache_of_kind(kind), handler)
+                informer = (
+                    list_and_watch(own_cache, handler)
+                    if kind is self._controller.kind
+                    else self._watch_related_kind(context, queue, kind, handler)
+                )
                 tasks.create_task(informer, name=f"{name}-{kind.resource}")
             tasks.create_task(
                 self._resync_after_handler_errors(context, queue), name=f"{name}-resync"
@@ -138,6 +143,22 @@ class ControllerRunner(CustomQueueController[ObjectKey]):
             tasks.create_task(
                 self._summaries.evict_idle_forever(context.clock), name=f"{name}-summaries"
             )
+
+    async def _watch_related_kind(
+        self,
+        context: ControllerContext,
+        queue: WorkQueue[ObjectKey],
+        kind: ResourceKind,
+        handle: Callable[[Iterable[EntryChange[IndexedObjectFields]]], None],
+    ) -> None:
+        """Handle only changes: a list would enqueue each object many times, and lacks deletions."""
+        cache = context.watch_cache_of_kind(kind)
+        seen = cache.revision
+        while True:
+            with suppress(Compacted):
+                await cache.run_handler(seen, lambda events: handle(map(OLD_AND_NEW, events)))
+            seen = cache.revision
+            await self._enqueue_all_objects(context, queue)
 
     def _enqueue_affected_objects(
         self,
@@ -177,15 +198,20 @@ class ControllerRunner(CustomQueueController[ObjectKey]):
         self, context: ControllerContext, queue: WorkQueue[ObjectKey]
     ) -> None:
         """Enqueue all objects again whenever mapping a watch event to queue keys has failed."""
-        kind = self._controller.kind
         while True:
             await self._needs_resync.wait()
             self._needs_resync.clear()
-            cache = context.watch_cache_of_kind(kind)
-            async for entries in cooperative_batches(cache.entries(), LIST_BATCH_SIZE):
-                for entry in entries:
-                    queue.add(kind.parse_key(entry.row.key))
-            await context.clock.sleep(_RESYNC_PAUSE_S + len(cache) * _RESYNC_PAUSE_S_PER_OBJECT)
+            await self._enqueue_all_objects(context, queue)
+            count = len(context.watch_cache_of_kind(self._controller.kind))
+            await context.clock.sleep(_RESYNC_PAUSE_S + count * _RESYNC_PAUSE_S_PER_OBJECT)
+
+    async def _enqueue_all_objects(
+        self, context: ControllerContext, queue: WorkQueue[ObjectKey]
+    ) -> None:
+        objects = context.new_cache_snapshot().list_undecoded_objects(self._controller.kind)
+        async for batch in cooperative_batches(objects, LIST_BATCH_SIZE):
+            for cached in batch:
+                queue.add(cached.key)
 
     @override
     async def reconcile(self, key: ObjectKey, context: ControllerContext) -> float | None:

@@ -13,9 +13,10 @@ from tests.support.store.backends import embedded
 from decube.kit.clock import ManualClock
 from decube.kit.ids import SequentialIds
 from decube.parts.orchestrator.controllers.replica_set import ReplicaSetController
+from decube.parts.orchestrator.controllers.runtime import watches
 from decube.parts.orchestrator.controllers.runtime.runner import run_controller
 from decube.parts.orchestrator.controllers.runtime.summaries import IDLE_S
-from decube.parts.orchestrator.model.kinds import PODS, REPLICA_SETS, built_in_kind
+from decube.parts.orchestrator.model.kinds import NAMESPACES, PODS, REPLICA_SETS
 from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
 from decube.parts.orchestrator.registry.options import WriteOptions
 from decube.parts.orchestrator.registry.service import Registry
@@ -26,7 +27,7 @@ if TYPE_CHECKING:
 
     from decube.objects.cache import Cache
     from decube.parts.orchestrator.controllers.runtime.plan import ReconcilePlan
-    from decube.parts.orchestrator.controllers.runtime.snapshot import CacheSnapshot
+    from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, CacheSnapshot
     from decube.parts.orchestrator.model.api import ReplicaSet
     from decube.parts.orchestrator.model.metadata import Object
     from decube.store.protocol import Store, Watch
@@ -142,14 +143,14 @@ class Running(NamedTuple):
 
 
 @asynccontextmanager
-async def controller_with_pods(replicas: int) -> AsyncIterator[Running]:
+async def controller_with_pods(
+    replicas: int, counting: Counting | None = None
+) -> AsyncIterator[Running]:
     """Run the controller until it has created the pods of a ReplicaSet, without passing time."""
-    clock, counting = ManualClock(), Counting()
+    clock, counting = ManualClock(), counting or Counting()
     async with embedded() as store, asyncio.TaskGroup() as group, asyncio.timeout(60):
         registry, caches = Registry(store, clock, SequentialIds()), WatchCacheManager(store)
-        await registry.create(
-            built_in_kind("v1", "Namespace"), {"metadata": {"name": "default"}}, WriteOptions()
-        )
+        await registry.create(NAMESPACES, {"metadata": {"name": "default"}}, WriteOptions())
         item = replica_set("a", replicas)
         item["metadata"]["namespace"] = "default"
         await registry.create(REPLICA_SETS, item, WriteOptions())
@@ -197,6 +198,35 @@ async def test_the_first_changes_of_a_new_pod_share_one_plan() -> None:
         assert await running.settle(step_s=0) == 1
         while not (await running.registry.get(REPLICA_SETS, "default", "a"))["status"]["replicas"]:
             await running.settle()
+
+
+async def test_a_start_maps_no_related_objects() -> None:
+    """Each listed node enqueued all DaemonSets, and each listed pod was mapped by many watches."""
+    mapped: list[str] = []
+
+    def remember(changed: CachedObject, _: CacheSnapshot) -> tuple[()]:
+        mapped.append(changed.name)
+        return ()
+
+    counting = Counting()
+    counting.watches = (watches.Watch(NAMESPACES, remember),)
+    async with controller_with_pods(1, counting) as running:
+        await running.registry.create(NAMESPACES, {"metadata": {"name": "new"}}, WriteOptions())
+        while not mapped:
+            await running.settle()
+        assert mapped == ["new"]
+
+
+async def test_a_deletion_that_a_relist_hides_is_noticed() -> None:
+    """Only the listed pods enqueued their owners, so a ReplicaSet never replaced its only one."""
+    async with controller_with_pods(1) as running:
+        while running.controller.plans < 3:
+            await running.settle()
+        before = await running.settle()
+        (pod,) = running.pods.entries()
+        running.pods._entries.remove(pod.row.key)
+        running.pods._history.restart(running.pods.revision)
+        assert await running.settle() > before
 
 
 def with_phase(phase: str, pod: Object) -> Object:
