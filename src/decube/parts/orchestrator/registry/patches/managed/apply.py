@@ -152,7 +152,7 @@ def _field_managers_before_apply(
     if not managers and live["metadata"].get("uid"):
         first = msgspec.structs.replace(writer, manager=_BEFORE_FIRST_APPLY)
         diff = diff_fields(
-            object_type.empty_part, without_unmanaged_fields(live), object_type.shape
+            object_type.empty_for_diff, without_unmanaged_fields(live), object_type.shape
         )
         entry = first.managed_fields_entry(
             UPDATE, recursive_difference(diff.added_or_modified, writer.ignored)

@@ -151,7 +151,9 @@ def set_managed_fields_on_create(
     """Set `managedFields` of a new object. Sent entries keep what the writer does not set."""
     metadata = item["metadata"]
     client_entries = metadata.pop("managedFields", None)
-    diff = diff_fields(object_type.empty_part, without_unmanaged_fields(item), object_type.shape)
+    diff = diff_fields(
+        object_type.empty_for_diff, without_unmanaged_fields(item), object_type.shape
+    )
     if client_entries and (managers := _client_supplied_managed_fields(client_entries)):
         _record_update(metadata, managers, diff.without_fields(writer.ignored), writer)
     elif fields := recursive_difference(diff.added_or_modified, writer.ignored):

@@ -65,7 +65,7 @@ class RootMergeSchema:
     def __init__(self, shape: MergeSchema, empty: Object) -> None:
         self.shape = shape
         self.empty = empty
-        self.empty_part = without_unmanaged_fields(empty)
+        self.empty_for_diff = without_unmanaged_fields(empty)
 
 
 def without_unmanaged_fields(item: Object) -> Object:
