@@ -148,6 +148,8 @@ def built_in_kind(api_version: str, kind: str) -> ResourceKind:
 
 
 ADMISSION_GROUP: Final = "admissionregistration.k8s.io"
+WEBHOOK_REVIEW_VERSIONS: Final = ("v1", "v1beta1")
+"""The supported versions of AdmissionReview and ConversionReview."""
 REVIEW_GROUPS: Final = ("authentication.k8s.io", "authorization.k8s.io")
 """The groups of TokenReviews and access reviews, which are never stored."""
 

@@ -18,9 +18,7 @@ from decube.client.destination import Destination
 from decube.client.http_client import Request, Response
 from decube.kit.crypto.trust import client_context
 from decube.kit.errors import DecubeError, Unavailable
-from decube.parts.orchestrator.registry.strategies.admissionregistration.webhooks import (
-    REVIEW_VERSIONS,
-)
+from decube.parts.orchestrator.model.kinds import WEBHOOK_REVIEW_VERSIONS
 from decube.parts.orchestrator.registry.webhooks.service_resolver import (
     ResolvedEndpoint,
     ServiceResolverBackend,
@@ -65,7 +63,7 @@ def pick_review_version(accepted: Iterable[str]) -> str:
 
     `accepted` is its `admissionReviewVersions` or `conversionReviewVersions`.
     """
-    return next((version for version in accepted if version in REVIEW_VERSIONS), "")
+    return next((version for version in accepted if version in WEBHOOK_REVIEW_VERSIONS), "")
 
 
 async def post_review_to_webhook(

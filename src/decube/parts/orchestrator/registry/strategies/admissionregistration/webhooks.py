@@ -6,7 +6,11 @@ from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import urlsplit
 
 from decube.parts.orchestrator.model.api import MutatingWebhookConfiguration
-from decube.parts.orchestrator.model.kinds import REVIEW_GROUPS, built_in_kinds
+from decube.parts.orchestrator.model.kinds import (
+    REVIEW_GROUPS,
+    WEBHOOK_REVIEW_VERSIONS,
+    built_in_kinds,
+)
 from decube.parts.orchestrator.registry.strategies.admissionregistration.matching import (
     FAILURE_POLICIES,
     REINVOCATION_POLICIES,
@@ -25,7 +29,6 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import MutatingWebhook
     from decube.parts.orchestrator.model.field_errors import FieldErrorList
 
-REVIEW_VERSIONS: Final = ("v1", "v1beta1")
 _SIDE_EFFECTS: Final = frozenset({"None", "NoneOnDryRun"})
 _URL_FORMAT_HINT: Final = "; desired format: https://host[/path]"
 _TIMEOUT_S_MAX: Final = 30
@@ -152,12 +155,12 @@ def _validate_url(url: str, path: str, errors: FieldErrorList) -> None:
 
 def validate_review_versions(versions: list[str], path: str, errors: FieldErrorList) -> None:
     """Validate `admissionReviewVersions` or `conversionReviewVersions`."""
-    supported = ", ".join(REVIEW_VERSIONS)
+    supported = ", ".join(WEBHOOK_REVIEW_VERSIONS)
     if not versions:
         errors.required(path, f"must specify one of {supported}")
         return
     for index, version, is_repeated in enumerate_with_duplicate_flag(versions):
         if is_repeated:
             errors.invalid(f"{path}[{index}]", version, "duplicate version")
-    if not set(versions) & set(REVIEW_VERSIONS):
+    if not set(versions) & set(WEBHOOK_REVIEW_VERSIONS):
         errors.invalid(path, versions, f"must include at least one of {supported}")
