@@ -7,6 +7,7 @@ to NXDOMAIN matters: musl's resolver stops its search at a name that exists, and
 from __future__ import annotations
 
 import struct
+from contextlib import suppress
 from ipaddress import ip_address
 from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
 
@@ -229,7 +230,8 @@ def _srv_records_for_ports(
             records.append((name, record := DnsRecord(b"", SRV, TTL_S, data)))
             if port.get("name"):
                 labels = f"_{port['name']}._{port.get('protocol', 'TCP')}"
-                records.append((encode_subdomain_name(labels, name), record))
+                with suppress(Invalid):  # A name of 63 characters has no room for the underscore.
+                    records.append((encode_subdomain_name(labels, name), record))
     return records
 
 

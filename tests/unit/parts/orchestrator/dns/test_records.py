@@ -108,3 +108,12 @@ def test_headless_service_without_ready_pods_does_not_exist() -> None:
 def test_external_service_is_another_name(target: str, expected: list[str]) -> None:
     zone = zone_of((service("out", type="ExternalName", externalName=target), []))
     assert texts(ask(zone, "out.default.svc.cluster.local")) == expected
+
+
+def test_a_port_name_that_is_too_long_for_a_label_loses_only_its_own_record() -> None:
+    """With the underscore, a name of 63 characters is no DNS label. The Service had no names."""
+    zone = zone_of((service("web", {**HTTP, "name": "a" * 63}, clusterIP="10.96.0.7"), []))
+    assert texts(ask(zone, "web.default.svc.cluster.local", "A")) == ["10.96.0.7"]
+    assert texts(ask(zone, "web.default.svc.cluster.local", "SRV")) == [
+        "0 100 80 web.default.svc.cluster.local."
+    ]
