@@ -14,6 +14,8 @@ HOST_RESOLV_CONF: Final = Path("/etc/resolv.conf")
 _PORT: Final = 53
 _SERVERS_MAX: Final = 8
 _RELOAD_PERIOD_S: Final = 2.0
+_LOOPBACK_BY_UNSPECIFIED_IP: Final = {"0.0.0.0": "127.0.0.1", "::": "::1"}  # noqa: S104 - no bind
+"""The response to a query for an unspecified IP comes from loopback."""
 
 
 class NameServer(NamedTuple):
@@ -49,5 +51,6 @@ def parse_name_servers(content: str) -> tuple[NameServer, ...]:
         match line.split():
             case ["nameserver", host, *_]:
                 with suppress(ValueError):
-                    servers.append(NameServer(str(ip_address(host))))
+                    ip = str(ip_address(host))
+                    servers.append(NameServer(_LOOPBACK_BY_UNSPECIFIED_IP.get(ip, ip)))
     return tuple(dict.fromkeys(servers))[:_SERVERS_MAX]

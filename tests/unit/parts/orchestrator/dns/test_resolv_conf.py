@@ -39,3 +39,9 @@ async def test_a_changed_file_is_reloaded(tmp_path: Path) -> None:
     path.unlink()
     await clock.advance(2)
     assert found.name_servers() == (NameServer("192.0.2.2"),)
+
+
+def test_an_unspecified_address_means_this_host() -> None:
+    """Glibc accepts it, but the forwarder ignored the responses, which come from loopback."""
+    servers = parse_name_servers("nameserver 0.0.0.0\nnameserver ::\n")
+    assert [server.host for server in servers] == ["127.0.0.1", "::1"]
