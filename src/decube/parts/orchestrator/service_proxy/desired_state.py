@@ -73,14 +73,17 @@ class DesiredProxyState:
         for key, service in changes:
             if key in _NODE_LOCAL_SERVICES:
                 continue
+            self._dirty[key] = None
+            self.health_ports.pop(key, None)
             if service is None:
                 self._services.pop(key, None)
-            else:
-                self._services[key] = service
-            self.health_ports.pop(key, None)
-            if service is not None and (port := service.get("spec", {}).get("healthCheckNodePort")):
+                continue
+            self._services[key] = service
+            if port := service.get("spec", {}).get("healthCheckNodePort"):
                 self.health_ports[key] = port
-            self._dirty[key] = None
+            # If it was recreated, it may no longer be the oldest Service with these addresses.
+            for address in self._claimed_addresses.get(key, ()):
+                self._dirty.update(dict.fromkeys(self._contenders.get(address, ())))
 
     def update_endpoint_slices(self, changes: Iterable[Change[EndpointSlice]]) -> None:
         """Record added, updated and deleted EndpointSlices, except those labelled as headless."""
@@ -105,6 +108,7 @@ class DesiredProxyState:
                 for address in node.get("status", {}).get("addresses") or ()
                 if address["type"] in ("InternalIP", "ExternalIP")
                 and Address(address["address"], 0).is_ip
+                and "%" not in address["address"]  # an IPv6 zone
             )
             cidrs = node.get("spec", {}).get("podCIDRs") or ()
             local_node = self.node._replace(
@@ -203,7 +207,10 @@ class DesiredProxyState:
         return {}, set()
 
     def _set_local_endpoint_ips(self, key: ObjectKey, ips: set[str]) -> None:
-        self.local_ips.subtract(self._local_ips_by_service.pop(key, ()))
+        for ip in self._local_ips_by_service.pop(key, ()):
+            self.local_ips[ip] -= 1
+            if not self.local_ips[ip]:
+                del self.local_ips[ip]
         if ips:
             self._local_ips_by_service[key] = ips
             self.local_ips.update(ips)

@@ -181,7 +181,7 @@ class NftablesProxier:
             yield self._diff_and_cache_frontends(desired.frontends, desired)
         while desired.is_dirty:
             yield self._diff_and_cache_frontends(desired.process_next_dirty_services(), desired)
-        hairpins = (f"{ip} . {ip}" for ip in +desired.local_ips)
+        hairpins = (f"{ip} . {ip}" for ip in desired.local_ips)
         yield self._diff_and_cache_nft_sets(desired.family, local_endpoints=hairpins)
 
     def _diff_and_cache_nft_sets(

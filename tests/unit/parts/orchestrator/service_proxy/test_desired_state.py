@@ -92,6 +92,36 @@ def test_an_address_belongs_to_the_older_of_two_services(desired: DesiredProxySt
     assert not desired.is_dirty
 
 
+def test_a_recreated_service_loses_a_shared_address(desired: DesiredProxyState) -> None:
+    """If its deletion and creation came as one change, it kept the address of an older Service."""
+    shared = "192.0.2.1 . 6 . 80"
+    for name, ip, day in (("web", ADDRESS, 1), ("other", "10.96.0.11", 2), ("web", ADDRESS, 3)):
+        made = service(name, ip, externalIPs=["192.0.2.1"])
+        made["metadata"]["creationTimestamp"] = f"2026-01-0{day}T00:00:00Z"
+        desired.update_services(changes(made))
+        while desired.is_dirty:
+            desired.process_next_dirty_services()
+    assert desired.service_owning_address(shared) == ("default", "other")
+    assert desired.frontends[shared] == ServiceFrontend(())
+
+
+def test_the_ips_of_removed_local_endpoints_are_forgotten(desired: DesiredProxyState) -> None:
+    """Each sync iterated over the IPs of all pods that the node had ever had."""
+    desired.update_services(changes(service()))
+    desired.process_next_dirty_services()
+    desired.update_endpoint_slices(changes(slice_of("web", endpoint("10.244.1.3", "one"))))
+    desired.process_next_dirty_services()
+    assert list(desired.local_ips) == ["10.244.1.3"]
+
+
+def test_a_node_address_with_a_zone_is_ignored() -> None:
+    """The API accepts any text as an address, and this one crashed the proxy."""
+    desired, made = DesiredProxyState("one", IPV6), node("one", "fd00::1", "fd00:1::/64")
+    made["status"]["addresses"].append({"type": "ExternalIP", "address": "fe80::1%eth0"})
+    desired.update_node(changes(made))
+    assert desired.node.addresses == ("fd00::1",)
+
+
 def test_a_new_address_of_the_node_moves_node_ports(desired: DesiredProxyState) -> None:
     ports = [{"port": 80, "nodePort": 30080}]
     desired.update_services(changes(service(type="NodePort", ports=ports)))
