@@ -13,7 +13,7 @@ import structlog
 from msgspec.structs import replace
 
 from decube.containers.cgroup_stats import CgroupUsage, find_container_cgroup
-from decube.kit.errors import DecubeError, NotFound
+from decube.kit.errors import DecubeError
 from decube.parts.orchestrator.agent.host_stats import read_host_cpu_times, read_host_memory_usage
 from decube.parts.orchestrator.agent.runtime.cri_config import (
     CONTAINER_NAME_LABEL,
@@ -48,7 +48,7 @@ class ContainerUsageSample(NamedTuple):
 async def report_resource_usage_periodically(
     api: KubernetesClient, runtime: ContainerRuntime, name: str, clock: Clock
 ) -> None:
-    """Post CPU and memory usage to the API server every 10 seconds, if it accepts such reports."""
+    """Post CPU and memory usage to the API server every 10 seconds, until cancelled."""
     previous: dict[str, ContainerUsageSample] = {}
     busy_ns, since_s = read_host_cpu_times().busy_ns, clock.monotonic_s()
     while True:
@@ -66,8 +66,6 @@ async def report_resource_usage_periodically(
             samples = await sample_container_usage(runtime, clock)
             node = replace(node, pods=_pod_usage_between_samples(samples, previous))
             await api.call("POST", NODE_REPORTS.path(), {"nodes": [node]})
-        except NotFound:
-            return
         except DecubeError as error:
             _log.debug("cannot report resource usage", error=error.message)
         else:
