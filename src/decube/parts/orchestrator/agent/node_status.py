@@ -17,7 +17,7 @@ from decube.parts.orchestrator.agent.runtime.node_features import read_runtime_f
 from decube.parts.orchestrator.model.conditions import find_condition, is_condition_true
 from decube.parts.orchestrator.model.kinds import NODES
 from decube.parts.orchestrator.model.metadata import labels_of
-from decube.parts.orchestrator.model.nodes import node_owner_reference
+from decube.parts.orchestrator.model.nodes import LABEL_ARCH, LABEL_OS, node_owner_reference
 from decube.parts.orchestrator.model.resource_lists import is_native_resource
 from decube.parts.orchestrator.model.volumes import SUPPORTS_LOCAL_VOLUMES
 from decube.parts.orchestrator.node_state.lease import (
@@ -147,9 +147,11 @@ class NodeStatusUpdater:
         )
 
     async def _follow_node_changes(self) -> None:
-        """React when the Node is deleted or cordoned, or its extended resources change."""
+        """React when the Node is deleted or cordoned, or its labels or resources change."""
+        required = {(key, self._host.labels()[key]) for key in (LABEL_OS, LABEL_ARCH)}
         async for _ in self._nodes.changes():
-            if not (node := self._cached_node()):
+            # Registering restores these labels, like the kubelet's `updateNode`.
+            if not (node := self._cached_node()) or not required <= labels_of(node).items():
                 self._is_registered = False
             if not node or _extended_resources_patch(node):
                 self._problems.changed.set()

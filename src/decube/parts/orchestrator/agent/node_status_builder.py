@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import platform
+from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 
@@ -117,14 +118,16 @@ class NodeStatusBuilder(NamedTuple):
         ]
 
     def _read_system_info(self) -> NodeSystemInfo:
-        system = platform.freedesktop_os_release() if Path("/etc/os-release").exists() else {}
+        os_image = "Linux"
+        with suppress(OSError, UnicodeDecodeError):
+            os_image = platform.freedesktop_os_release()["PRETTY_NAME"]
         machine_id = _read_file_or_empty("/etc/machine-id")
         return {
             "machineID": machine_id,
             "systemUUID": _read_file_or_empty("/sys/class/dmi/id/product_uuid") or machine_id,
             "bootID": _read_file_or_empty("/proc/sys/kernel/random/boot_id"),
             "kernelVersion": platform.release(),
-            "osImage": system.get("PRETTY_NAME", "Linux"),
+            "osImage": os_image,
             "containerRuntimeVersion": self.runtime,
             "kubeletVersion": kubelet_version(product_version()),
             "kubeProxyVersion": GIT_VERSION,
@@ -148,6 +151,6 @@ def _cpu_architecture() -> str:
 
 def _read_file_or_empty(file: str) -> str:
     try:
-        return Path(file).read_text().strip()
+        return Path(file).read_text("utf-8", "replace").strip()
     except OSError:
         return ""

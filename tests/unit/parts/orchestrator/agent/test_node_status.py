@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import platform
 from typing import TYPE_CHECKING, Any
 from unittest.mock import AsyncMock, Mock
 
@@ -14,6 +15,7 @@ from decube.parts.orchestrator.agent.node_status_builder import NodeStatusBuilde
 from decube.parts.orchestrator.node_state.problems import NodeProblemTracker
 
 if TYPE_CHECKING:
+    from collections.abc import AsyncIterator
     from pathlib import Path
 
     from decube.parts.orchestrator.model.api import ContainerImage
@@ -80,3 +82,34 @@ async def test_only_a_new_boot_id_is_a_reboot(lab: Lab) -> None:
         lab.api.get.return_value = {"metadata": {}, "status": {"nodeInfo": {"bootID": boot_id}}}
         await lab.updater.register()
     assert lab.reasons() == ["Starting", "Rebooted"]
+
+
+async def test_an_os_release_that_is_not_utf8_does_not_prevent_the_registration(
+    lab: Lab, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The agent exited with `UnicodeDecodeError`."""
+    (tmp_path / "os-release").write_text('# (c) Société\nPRETTY_NAME="OS"\n', "latin-1")
+    monkeypatch.setattr(platform, "_os_release_candidates", [tmp_path / "os-release"])
+    monkeypatch.setattr(platform, "_os_release_cache", None)
+    await lab.updater.register()
+    assert lab.api.create.call_args.args[2]["status"]["nodeInfo"]["osImage"] == "Linux"
+
+
+@pytest.mark.parametrize(
+    ("label", "is_restored"), [("os", True), ("arch", True), ("hostname", False)]
+)
+async def test_the_os_and_arch_labels_are_restored(
+    lab: Lab, label: str, *, is_restored: bool
+) -> None:
+    """A Node that had lost them, or was replaced without them, had none until a restart."""
+    await lab.updater.register()
+    labels = lab.host.labels()
+    del labels[f"kubernetes.io/{label}"]
+    lab.nodes.objects["", "one"] = {"metadata": {"labels": labels}}
+
+    async def one_change() -> AsyncIterator[None]:
+        yield
+
+    lab.nodes.changes = one_change
+    await lab.updater._follow_node_changes()
+    assert lab.updater._is_registered is not is_restored
