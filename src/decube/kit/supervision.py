@@ -6,7 +6,7 @@ restarting the process is the remedy.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, Protocol
+from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
 import structlog
 
@@ -36,6 +36,13 @@ class Task(Protocol):
     def run(self) -> Callable[[], Awaitable[None]]:
         """Run the task until it finishes or is cancelled."""
         ...
+
+
+class NamedTask(NamedTuple):
+    """A `Task` that is only a name and a function."""
+
+    name: str
+    run: Callable[[], Awaitable[None]]
 
 
 async def run_supervised(task: Task, clock: Clock = _SYSTEM_CLOCK) -> None:

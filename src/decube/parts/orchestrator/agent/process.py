@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import gc
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final
 
 import structlog
 
@@ -24,7 +24,7 @@ from decube.kit.process.memory import (
 )
 from decube.kit.process.open_files import raise_open_file_limit
 from decube.kit.process.signals import run_until_signal
-from decube.kit.supervision import run_supervised
+from decube.kit.supervision import NamedTask, run_supervised
 from decube.parts.orchestrator.agent.api_servers import ApiServerAddressTracker
 from decube.parts.orchestrator.agent.certificate_rotation import ClientCertificateManager
 from decube.parts.orchestrator.agent.cluster_networks import ClusterNetworkConfigLoader
@@ -90,13 +90,6 @@ GC_THRESHOLDS: Final = (5_000, 20, 20)
 """The thresholds of Python's garbage collector, for `gc.set_threshold`."""
 _MEMORY_RELEASE_INTERVAL_S: Final = 60.0
 _log = structlog.get_logger("decube.agent")
-
-
-class _SupervisedTask(NamedTuple):
-    """A named background task of the agent, which is restarted after an unexpected error."""
-
-    name: str
-    run: Loop
 
 
 def run(client_config: ClientConfig, options: AgentOptions, ready: Callable[[str], None]) -> int:
@@ -408,7 +401,7 @@ async def _run_tasks_with_restart(loops: Mapping[str, Loop]) -> None:
     try:
         async with asyncio.TaskGroup() as tasks:
             for name, run in loops.items():
-                task = _SupervisedTask(f"agent-{name}", run)
+                task = NamedTask(f"agent-{name}", run)
                 tasks.create_task(run_supervised(task), name=task.name)
     except* StartFailure as failures:
         raise failures.exceptions[0] from None

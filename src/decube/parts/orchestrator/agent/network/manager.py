@@ -8,10 +8,10 @@ from __future__ import annotations
 import asyncio
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final
 
 from decube.kit.errors import Unavailable
-from decube.kit.supervision import run_supervised
+from decube.kit.supervision import NamedTask, run_supervised
 from decube.parts.orchestrator.agent.network import pod_network
 from decube.parts.orchestrator.agent.network.cni_config import CniPaths
 from decube.parts.orchestrator.agent.network.connections import RouteAndFirewallManager
@@ -58,11 +58,6 @@ _RECOVERY_S: Final = 5.0
 _LOCAL_ADDRESSES_FAILED: Final = NodeProblemType(NETWORK_DEGRADED, "LocalAddressesFailed")
 _POD_NETWORK_FAILED: Final = NodeProblemType(NETWORK_UNAVAILABLE, "PodNetworkFailed")
 _BRIDGE_FILTER_FAILED: Final = NodeProblemType(NETWORK_DEGRADED, "BridgeFilterFailed")
-
-
-class _NetworkBackgroundTask(NamedTuple):
-    name: str
-    run: Runnable
 
 
 class NetworkManager:
@@ -155,10 +150,8 @@ class NetworkManager:
         async with asyncio.TaskGroup() as tasks:
             for crash, run in components.items():
                 task_name = "agent-" + crash.reason.removesuffix("Crashed").lower()
-                component = _NetworkBackgroundTask(
-                    task_name, partial(self._run_with_crash_reporting, crash, run)
-                )
-                tasks.create_task(run_supervised(component, clock), name=task_name)
+                task = NamedTask(task_name, partial(self._run_with_crash_reporting, crash, run))
+                tasks.create_task(run_supervised(task, clock), name=task_name)
 
     async def _run_with_crash_reporting(self, crash: NodeProblemType, run: Runnable) -> None:
         """Run a network component. A crash sets a Node condition until it runs stably again."""
