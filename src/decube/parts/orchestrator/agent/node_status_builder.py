@@ -16,12 +16,9 @@ from decube.parts.orchestrator.agent.host_stats import (
     read_huge_page_capacity,
 )
 from decube.parts.orchestrator.model.nodes import (
-    BETA_NODE_LABELS,
     KUBELET_PORT,
-    LABEL_ARCH,
-    LABEL_HOSTNAME,
-    LABEL_OS,
     pressure_conditions,
+    well_known_node_labels,
 )
 from decube.parts.orchestrator.model.quantities import Quantity
 from decube.parts.orchestrator.model.resource_lists import HUGE_PAGES_PREFIX
@@ -62,9 +59,7 @@ class NodeStatusBuilder(NamedTuple):
 
     def labels(self) -> dict[str, str]:
         """Return the well-known labels that the kubelet sets."""
-        labels = {LABEL_ARCH: _cpu_architecture(), LABEL_HOSTNAME: self.name, LABEL_OS: "linux"}
-        beta = {old: labels[new] for old, (_, new) in BETA_NODE_LABELS.items() if new in labels}
-        return labels | beta
+        return well_known_node_labels(self.name, _cpu_architecture())
 
     def capacity(self) -> dict[str, str]:
         """Return `status.capacity`."""

@@ -36,6 +36,13 @@ _PRESSURE_REASONS: Final = {
 }
 
 
+def well_known_node_labels(name: str, architecture: str) -> dict[str, str]:
+    """Return the labels with which a kubelet registers its Node, including the beta ones."""
+    labels = {LABEL_ARCH: architecture, LABEL_HOSTNAME: name, LABEL_OS: "linux"}
+    beta = {old: labels[new] for old, (_, new) in BETA_NODE_LABELS.items() if new in labels}
+    return beta | labels
+
+
 def pressure_conditions(pressures: Container[str] = ()) -> Iterator[NodeCondition]:
     """Yield a node's pressure conditions with the kubelet's reasons; `pressures` are true."""
     for condition_type, (resource, sufficient, insufficient) in _PRESSURE_REASONS.items():

@@ -12,14 +12,11 @@ import msgspec
 from decube.kit.net.ip_families import IPV4, first_of_family
 from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.model.nodes import (
-    BETA_NODE_LABELS,
-    LABEL_ARCH,
-    LABEL_HOSTNAME,
-    LABEL_OS,
     LABEL_REGION,
     LABEL_ZONE,
     SIMULATED_PROVIDER,
     pressure_conditions,
+    well_known_node_labels,
 )
 from decube.parts.orchestrator.model.version import KUBERNETES_VERSION
 
@@ -87,7 +84,6 @@ def ipv4_to_dual_stack_ips(ipv4: str, families: Sequence[str]) -> list[str]:
 def new_node(shape: SimulatedNodeTemplate, name: str, index: int, now: datetime) -> Node:
     """Return a Node as a kubelet would register it."""
     zone = shape.zones[index % len(shape.zones)]
-    labels = {LABEL_ARCH: "amd64", LABEL_HOSTNAME: name, LABEL_OS: "linux"}
     pod_cidrs = [
         f"{address}/{64 if ':' in address else 24}"
         for address in ipv4_to_dual_stack_ips(f"{pod_ip_prefix(index)}.0", shape.ip_families)
@@ -96,8 +92,7 @@ def new_node(shape: SimulatedNodeTemplate, name: str, index: int, now: datetime)
         "metadata": {
             "name": name,
             "labels": {
-                **{old: labels[new] for old, (_, new) in BETA_NODE_LABELS.items() if new in labels},
-                **labels,
+                **well_known_node_labels(name, "amd64"),
                 "node.kubernetes.io/instance-type": f"simulated-{shape.cpus}-{shape.memory_gib}",
                 LABEL_REGION: "simulated",
                 LABEL_ZONE: zone,
