@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from ipaddress import ip_network
 from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.model.conditions import find_condition
@@ -58,6 +59,13 @@ def pressure_conditions(pressures: Container[str] = ()) -> Iterator[NodeConditio
 def ready_condition_status(node: Node) -> str:
     """Return a node's `Ready` status: "True", "False", "Unknown", or "" without the condition."""
     return find_condition(node.get("status", {}).get("conditions"), "Ready").get("status", "")
+
+
+def pod_cidrs_of(node: Node) -> tuple[str, ...]:
+    """Return a node's `spec.podCIDRs` in canonical form. Raises `ValueError`."""
+    spec = node.get("spec", {})
+    cidrs = spec.get("podCIDRs") or [spec.get("podCIDR", "")]
+    return tuple(str(ip_network(cidr, strict=False)) for cidr in cidrs if cidr)
 
 
 def is_simulated(node: Node) -> bool:

@@ -10,7 +10,7 @@ from decube.kit.net.addresses import Address
 from decube.kit.net.ip_families import IPV4, ip_family_of
 from decube.parts.orchestrator.model.metadata import labels_of
 from decube.parts.orchestrator.model.networks import HEADLESS_LABEL
-from decube.parts.orchestrator.model.nodes import LABEL_ZONE
+from decube.parts.orchestrator.model.nodes import LABEL_ZONE, pod_cidrs_of
 from decube.parts.orchestrator.node_state.services import EndpointSliceIndex
 from decube.parts.orchestrator.service_proxy.frontends import (
     ProxyNodeConfig,
@@ -110,7 +110,7 @@ class DesiredProxyState:
                 and Address(address["address"], 0).is_ip
                 and "%" not in address["address"]  # an IPv6 zone
             )
-            cidrs = node.get("spec", {}).get("podCIDRs") or ()
+            cidrs = pod_cidrs_of(node)
             local_node = self.node._replace(
                 addresses=canonical_ips_of_family(ips, self.family),
                 pod_cidrs=tuple(cidr for cidr in cidrs if ip_family_of(cidr) == self.family),

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 import structlog
 
 from decube.parts.orchestrator.agent.network.cni_config import read_configured_pod_cidrs
+from decube.parts.orchestrator.model.nodes import pod_cidrs_of
 from decube.parts.orchestrator.node_state.problems import (
     NETWORK_DEGRADED,
     NETWORK_UNAVAILABLE,
@@ -55,7 +56,7 @@ class PodCidrTracker:
             node = next(iter(nodes.objects.values()), None)
             if node is None:
                 continue
-            if cidrs := _parse_node_pod_cidrs(node):
+            if cidrs := pod_cidrs_of(node):
                 if timeout is not None:
                     timeout.cancel()
                     timeout = None
@@ -112,9 +113,3 @@ class PodCidrTracker:
             self.cidrs = cidrs
             self._changed.set()
             self._changed.clear()
-
-
-def _parse_node_pod_cidrs(node: Node) -> tuple[str, ...]:
-    spec = node.get("spec", {})
-    cidrs = spec.get("podCIDRs") or [spec.get("podCIDR", "")]
-    return tuple(str(ip_network(cidr, strict=False)) for cidr in cidrs if cidr)

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import base64
-from ipaddress import ip_address, ip_network
+from ipaddress import ip_address
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.parts.orchestrator.model.metadata import annotations_of, name_of
-from decube.parts.orchestrator.model.nodes import ready_condition_status
+from decube.parts.orchestrator.model.nodes import pod_cidrs_of, ready_condition_status
 from decube.parts.orchestrator.model.pod_tunnel import (
     TUNNEL_MODE_ANNOTATION,
     WIREGUARD_KEY_ANNOTATION,
@@ -36,14 +36,13 @@ class PeerNode(NamedTuple):
 
 def parse_peer_node(node: Node) -> PeerNode:
     """Extract the addresses and annotations of a Node. Raises `ValueError`."""
-    spec, annotations = node.get("spec", {}), annotations_of(node)
+    annotations = annotations_of(node)
     addresses = node.get("status", {}).get("addresses") or ()
     internal = (entry for entry in addresses if entry.get("type") == "InternalIP")
-    pod_cidrs = spec.get("podCIDRs") or filter(None, [spec.get("podCIDR", "")])
     return PeerNode(
         name_of(node),
         tuple(_parse_ip(entry.get("address", "")) for entry in internal),
-        tuple(str(ip_network(cidr)) for cidr in pod_cidrs),
+        pod_cidrs_of(node),
         annotations.get(TUNNEL_MODE_ANNOTATION, ""),
         _parse_wireguard_public_key(annotations.get(WIREGUARD_KEY_ANNOTATION, "")),
         ready_condition_status(node) == "True",
