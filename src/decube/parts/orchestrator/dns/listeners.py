@@ -35,19 +35,14 @@ _DRAIN_S_MAX: Final = 1.0
 _READ_BATCH_SIZE: Final = 64
 """The number of datagrams to read before yielding to other tasks."""
 _QUERY_BYTES_MAX: Final = 4096
-IP_FREEBIND: Final = 15
-_IPV6_FREEBIND: Final = 78
+_IP_FREEBIND: Final = 15
 
 
 def bind_socket(kind: socket.SocketKind, address: str, port: int) -> socket.socket:
     """Listen on UDP or TCP, even at an IP not yet assigned to the host. Raises `OSError`."""
-    family = socket_family_of(address)
-    with socket.socket(family, kind) as sock:
+    with socket.socket(socket_family_of(address), kind) as sock:
         sock.settimeout(0)
-        if family == socket.AF_INET:
-            sock.setsockopt(socket.IPPROTO_IP, IP_FREEBIND, 1)
-        else:
-            sock.setsockopt(socket.IPPROTO_IPV6, _IPV6_FREEBIND, 1)
+        sock.setsockopt(socket.IPPROTO_IP, _IP_FREEBIND, 1)  # It applies to IPv6 too.
         if kind == socket.SOCK_STREAM:
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         sock.bind((address, port))

@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING, Final
 from decube.containers.simulated.network import CniNetwork
 from decube.kit.errors import Unavailable, system_reason
 from decube.kit.net.addresses import Address
-from decube.kit.net.ip_families import socket_family_of
 from decube.kit.net.local_addresses import route_source
 from decube.parts.orchestrator.agent.connectivity.probes import (
     ConnectivityResult,
@@ -31,7 +30,7 @@ from decube.parts.orchestrator.agent.network.firewall.traffic import (
     DefaultDropChain,
 )
 from decube.parts.orchestrator.agent.node_services.standby import API_PORT, DNS_PORT
-from decube.parts.orchestrator.dns.listeners import IP_FREEBIND
+from decube.parts.orchestrator.dns.listeners import bind_socket
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Sequence
@@ -106,14 +105,9 @@ def _port_bind_error_message(
     address: str, port: int, socket_types: Sequence[socket.SocketKind]
 ) -> str:
     """Return the error that binding an address would cause, or "" if it is free."""
-    for socket_type in socket_types:
-        with socket.socket(socket_family_of(address), socket_type) as probe:
-            probe.setsockopt(socket.IPPROTO_IP, IP_FREEBIND, 1)
-            probe.setsockopt(
-                socket.SOL_SOCKET, socket.SO_REUSEADDR, socket_type == socket.SOCK_STREAM
-            )
-            try:
-                probe.bind((address, port))
-            except OSError as error:
-                return f"cannot listen at {Address(address, port)}: {system_reason(error)}"
+    try:
+        for socket_type in socket_types:
+            bind_socket(socket_type, address, port).close()
+    except OSError as error:
+        return f"cannot listen at {Address(address, port)}: {system_reason(error)}"
     return ""
