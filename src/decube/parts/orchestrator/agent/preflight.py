@@ -36,7 +36,6 @@ _PROGRAMS: Final = (("ip", "iproute2"), ("nft", "nftables"), ("conntrack", "conn
 _CONFIG_FILE_HINT: Final = "/etc/containerd/config.toml, and restart containerd"
 _TRIAL_LABELS: Final = {"decube.io/trial": "true"}
 _REASON_MAX: Final = 300
-_RESTART_HINT: Final = "of /etc/containerd/config.toml, and restart containerd"
 _NEEDED_CONTROLLERS: Final = ("cpu", "memory", "pids")
 _TRIAL_CGROUP: Final = "decube-check"
 _BUNDLED_CONTAINERD_UNIT: Final = Path("/etc/systemd/system/decube-containerd.service")
@@ -249,19 +248,21 @@ _KNOWN_ERRORS: Final = (
         r"oom_score_adj|child's PID from pipe",
         PreflightFailure(
             "this machine may not lower oom_score_adj",
-            f"set restrict_oom_score_adj = true in the settings of pods {_RESTART_HINT}",
+            f"set restrict_oom_score_adj = true in the settings of pods of {_CONFIG_FILE_HINT}",
         ),
     ),
     (
         r"/ns/\w+: no such file|has stopped",
         PreflightFailure(
             "the sandbox image's process has exited",
-            f"remove sandbox_image or sandbox {_RESTART_HINT}",
+            f"remove sandbox_image or sandbox of {_CONFIG_FILE_HINT}",
         ),
     ),
     (
         r"(?i)systemd|dbus",
-        PreflightFailure(r"systemd does not run", f"set SystemdCgroup = false {_RESTART_HINT}"),
+        PreflightFailure(
+            r"systemd does not run", f"set SystemdCgroup = false of {_CONFIG_FILE_HINT}"
+        ),
     ),
 )
 """Patterns of runtime errors, each with its diagnosis."""

@@ -91,7 +91,7 @@ class NetworkManager:
                 observed, pod_cidrs.cidrs, addresses.addresses
             )
         )
-        self._connector = RouteAndFirewallManager(
+        self._routes = RouteAndFirewallManager(
             api,
             options,
             networks,
@@ -145,7 +145,7 @@ class NetworkManager:
             components[NodeProblemType(NETWORK_DEGRADED, "ModulesCrashed")] = (
                 self._keep_br_netfilter_loaded
             )
-            components |= self._connector.background_tasks()
+            components |= self._routes.background_tasks()
             components[NodeProblemType(POLICY_DEGRADED, "PoliciesCrashed")] = policies.run
         async with asyncio.TaskGroup() as tasks:
             for crash, run in components.items():
@@ -207,7 +207,7 @@ class NetworkManager:
             self._pod_cidrs.cidrs
         )
         cni = CniPaths(self._options.cni, self._options.data)
-        mtu = self._connector.paths.pod_mtu(observed)
+        mtu = self._routes.paths.pod_mtu(observed)
         config = pod_network.PodNetworkConfig(self._pod_cidrs.cidrs, self._networks, cni, mtu)
         return pod_network.plan_pod_bridge(config, observed)
 

@@ -1,6 +1,6 @@
 """The desired state of a node's own network: the pod bridge, forwarding, and local cluster IPs.
 
-The `plan_*` functions are pure, and contribute to the `HostNetworkReconciler`.
+The `plan_*` functions are pure, and the `HostNetworkReconciler` applies their results.
 """
 
 from __future__ import annotations
@@ -28,6 +28,7 @@ from decube.parts.orchestrator.agent.network.desired import (
     Sysctl,
 )
 from decube.parts.orchestrator.agent.network.overlaps import list_host_subnets
+from decube.parts.orchestrator.agent.network.paths.mtu import ETHERNET_MTU
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -46,7 +47,6 @@ _BRIDGE_NETFILTER: Final = {
 }
 _PORT: Final = Link("", "veth", master=BRIDGE, is_hairpin=True, alias=f"pod on {BRIDGE}")
 """The host's end of a pod's veth pair. The alias identifies it after it has left the bridge."""
-_ETHERNET_MTU: Final = 1500
 _LINK_LOCAL_GATEWAY: Final = Address(BRIDGE, "fe80::1/64")
 """Neighbour discovery needs a link-local address, and the kernel does not restore its own."""
 _ROUTER_ADVERTISEMENT_PROTOCOL: Final = 9
@@ -82,7 +82,7 @@ def plan_br_netfilter_sysctls() -> DesiredNetwork:
 
 def plan_pod_bridge(config: PodNetworkConfig, observed: ObservedNetwork) -> DesiredNetwork:
     """Plan the bridge with its ports, addresses and routes, and the CNI configuration."""
-    mtu = config.mtu or _ETHERNET_MTU
+    mtu = config.mtu or ETHERNET_MTU
     ports = (
         # An older pod may have a larger MTU, which its port must keep.
         replace(_PORT, name=link.name, mtu=max(mtu, link.mtu))

@@ -71,25 +71,25 @@ class HostNetworkReconciler:
         """The kernel's state at the end of the last reconciliation."""
         self._problems = problems
         self._clock = clock
-        self._contributions: dict[NodeProblemType, DesiredNetworkProvider] = {}
-        self._observers: list[Callable[[ObservedNetwork], None]] = []
+        self._providers: dict[NodeProblemType, DesiredNetworkProvider] = {}
+        self._callbacks: list[Callable[[ObservedNetwork], None]] = []
         self._is_requested = asyncio.Event()
         self._lock = asyncio.Lock()
         self._has_failed = False
         self._polled_contents: dict[Path, str] = {}
         self._links_with_neighbours: set[int] = set()
 
-    def add_desired_state_provider(self, contribution: DesiredNetworkProvider) -> None:
+    def add_desired_state_provider(self, provider: DesiredNetworkProvider) -> None:
         """Register a provider of desired network state, and request a sync.
 
         Replaces any provider that reports its failures with the same Node condition (`problem`).
         """
-        self._contributions[contribution.problem] = contribution
+        self._providers[provider.problem] = provider
         self.request_sync()
 
-    def add_post_reconcile_callback(self, observer: Callable[[ObservedNetwork], None]) -> None:
+    def add_post_reconcile_callback(self, callback: Callable[[ObservedNetwork], None]) -> None:
         """Register a callback that gets the observed host network after each reconciliation."""
-        self._observers.append(observer)
+        self._callbacks.append(callback)
 
     def request_sync(self) -> None:
         """Trigger a reconciliation soon, because a component's desired state may have changed."""
@@ -112,45 +112,45 @@ class HostNetworkReconciler:
         """Apply all desired state to the host's network now, and report failures on the Node."""
         async with self._lock:
             self._is_requested.clear()
-            contributions = list(self._contributions.values())
-            planners = [contribution.plan for contribution in contributions]
-            self.observed, outcomes = await _apply_changes_until_converged(
+            providers = list(self._providers.values())
+            planners = [provider.plan for provider in providers]
+            self.observed, diffs = await _apply_changes_until_converged(
                 planners, _apply_and_log_changes
             )
-            for observer in self._observers:
-                observer(self.observed)
+            for callback in self._callbacks:
+                callback(self.observed)
             self._has_failed = False
-            for contribution, outcome in zip(contributions, outcomes, strict=True):
-                if outcome.desired is not None or outcome.errors:
-                    await self._run_provider_configure_hook(contribution, outcome.errors)
-            self._update_watched_files_and_interfaces(
-                [outcome for outcome in outcomes if outcome.desired]
-            )
+            for provider, diff in zip(providers, diffs, strict=True):
+                if diff.desired is not None or diff.errors:
+                    await self._run_provider_configure_hook(provider, diff.errors)
+            self._update_watched_files_and_interfaces([diff for diff in diffs if diff.desired])
 
     async def _run_provider_configure_hook(
-        self, part: DesiredNetworkProvider, errors: list[str]
+        self, provider: DesiredNetworkProvider, errors: list[str]
     ) -> None:
         """Run a network component's `configure` hook, and set or clear its failure condition.
 
         The Node condition is set if the hook fails or there are earlier `errors`.
         """
-        if part.configure is not None:
+        if provider.configure is not None:
             try:
-                await part.configure(self.observed)
+                await provider.configure(self.observed)
             except DecubeError as error:
                 errors = [*errors, error.message]
         if errors:
             self._has_failed = True
-            self._problems.report(part.problem, f"{part.impact}: {_join_first_messages(errors)}")
+            self._problems.report(
+                provider.problem, f"{provider.impact}: {_join_first_messages(errors)}"
+            )
         else:
-            self._problems.clear(part.problem)
+            self._problems.clear(provider.problem)
 
-    def _update_watched_files_and_interfaces(self, outcomes: Iterable[_NetworkDiff]) -> None:
+    def _update_watched_files_and_interfaces(self, diffs: Iterable[_NetworkDiff]) -> None:
         """Record which files, and which interfaces' ARP/NDP and FDB entries, to watch for drift."""
         self._polled_contents, self._links_with_neighbours = {}, set()
-        for outcome in outcomes:
-            self._polled_contents |= outcome.contents
-            desired = outcome.desired or DesiredNetwork()
+        for diff in diffs:
+            self._polled_contents |= diff.contents
+            desired = diff.desired or DesiredNetwork()
             names = {neighbour.link for neighbour in desired.neighbours}
             for name in names.union(entry.link for entry in desired.fdb_entries):
                 with suppress(OSError):
@@ -174,8 +174,8 @@ class HostNetworkReconciler:
 
 async def reconcile_host_network_once(*planners: NetworkPlanner) -> None:
     """Reconcile the host's network once, outside the agent's loop. Raises `Unavailable`."""
-    _, outcomes = await _apply_changes_until_converged(planners, apply_network_changes)
-    if errors := [error for outcome in outcomes for error in outcome.errors]:
+    _, diffs = await _apply_changes_until_converged(planners, apply_network_changes)
+    if errors := [error for diff in diffs for error in diff.errors]:
         raise Unavailable(_join_first_messages(errors))
 
 
@@ -236,21 +236,21 @@ async def _apply_changes_until_converged(
     attempts: list[set[NetworkChange]] = []
     while True:
         observed = await read_host_network_state()
-        outcomes = [_diff_desired_and_observed(plan, observed) for plan in planners]
-        changes = [change for outcome in outcomes for change in outcome.changes]
+        diffs = [_diff_desired_and_observed(plan, observed) for plan in planners]
+        changes = [change for diff in diffs for change in diff.changes]
         # If nothing has succeeded since these changes failed, they would fail again.
         is_stuck = bool(attempts) and errors.keys() == attempts[-1] == set(changes)
         if not changes or is_stuck or len(attempts) == _PASSES_MAX:
             break
         errors = await apply(changes)
         attempts.append(set(changes))
-    for outcome in outcomes:
-        for change in outcome.changes:
+    for diff in diffs:
+        for change in diff.changes:
             if change in errors:
-                outcome.errors.append(errors[change])
+                diff.errors.append(errors[change])
             elif all(change in attempt for attempt in attempts):
-                outcome.errors.append(f"another program keeps changing {change.target}")
-    return observed, outcomes
+                diff.errors.append(f"another program keeps changing {change.target}")
+    return observed, diffs
 
 
 def _diff_desired_and_observed(plan: NetworkPlanner, observed: ObservedNetwork) -> _NetworkDiff:

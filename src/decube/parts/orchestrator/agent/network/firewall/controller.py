@@ -15,6 +15,7 @@ from decube.kit.process.subprocesses import run_program
 from decube.kit.tasks import wait_at_most
 from decube.parts.orchestrator.agent.network.firewall import firewalld, iptables, nftables
 from decube.parts.orchestrator.agent.network.firewall.kernel import HostFirewallReader
+from decube.parts.orchestrator.model.nftables_syntax import NFTABLES_SYNTAX
 from decube.parts.orchestrator.node_state.problems import NETWORK_DEGRADED, NodeProblemType
 
 if TYPE_CHECKING:
@@ -63,14 +64,14 @@ class FirewallController:
 
     async def run(self) -> None:
         """Keep the rules that allow pod traffic until cancelled, and leave them in place."""
-        filters, checked = None, None
+        snapshot, checked = None, None
         retry_s, retry_at_s = _POLL_PERIOD_S, math.inf
         while True:
             self._has_new_traffic.clear()
-            filters = await self.read_firewall_state() or filters
-            is_due = (filters, self._traffic) != checked or self._clock.monotonic_s() > retry_at_s
-            if filters is not None and is_due:
-                checked = (filters, self._traffic)
+            snapshot = await self.read_firewall_state() or snapshot
+            is_due = (snapshot, self._traffic) != checked or self._clock.monotonic_s() > retry_at_s
+            if snapshot is not None and is_due:
+                checked = (snapshot, self._traffic)
                 try:
                     if await self._sync(*checked):
                         checked = None  # A reload could bring back exactly the state before.
@@ -87,7 +88,7 @@ class FirewallController:
     async def read_firewall_state(self) -> HostFirewallSnapshot | None:
         """Return the host's firewall state, or None on failure. Report repeated failures."""
         try:
-            filters = await self._reader.read()
+            snapshot = await self._reader.read()
         except OSError as error:
             self._read_failures += 1
             if self._read_failures >= _READ_FAILURES_MAX:
@@ -96,14 +97,14 @@ class FirewallController:
             return None
         self._read_failures = 0
         self._problems.clear(_UNREADABLE)
-        return filters
+        return snapshot
 
-    async def _sync(self, filters: HostFirewallSnapshot, traffic: AllowedPodTraffic) -> bool:
+    async def _sync(self, snapshot: HostFirewallSnapshot, traffic: AllowedPodTraffic) -> bool:
         """Allow pod traffic in the firewalls; return whether one changed. Raises `Unavailable`."""
         try:
             async with asyncio.timeout(_SYNC_S_MAX):
-                has_changed = await sync_pod_traffic_firewall_rules(filters, traffic)
-                closed = await find_chains_blocking_pods(filters, traffic)
+                has_changed = await sync_pod_traffic_firewall_rules(snapshot, traffic)
+                closed = await find_chains_blocking_pods(snapshot, traffic)
         except TimeoutError as error:
             raise Unavailable("its program does not respond") from error
         if unmanaged := [chain for chain in closed if not chain.is_managed]:
@@ -122,17 +123,17 @@ async def read_host_firewall_state() -> HostFirewallSnapshot:
 
 
 async def sync_pod_traffic_firewall_rules(
-    filters: HostFirewallSnapshot, traffic: AllowedPodTraffic | None
+    snapshot: HostFirewallSnapshot, traffic: AllowedPodTraffic | None
 ) -> bool:
     """Allow pod traffic in iptables and firewalld, and return whether any rule changed.
 
     Removes the agent's rules instead if `traffic` is None. Raises `Unavailable`.
     """
     has_changed = False
-    for program, family in iptables.find_iptables_programs(filters):
+    for program, family in iptables.find_iptables_programs(snapshot):
         table = await iptables.read_filter_table(program, family)
         has_changed |= await iptables.sync_pod_traffic_accept_chains(table, traffic)
-    if firewalld.is_firewalld_running(filters):
+    if firewalld.is_firewalld_running(snapshot):
         has_changed |= await firewalld.sync_pod_traffic_zone_rules(traffic)
     return has_changed
 
@@ -143,21 +144,21 @@ async def remove_firewall_rules() -> None:
 
 
 async def find_chains_blocking_pods(
-    filters: HostFirewallSnapshot, traffic: AllowedPodTraffic
+    snapshot: HostFirewallSnapshot, traffic: AllowedPodTraffic
 ) -> list[DefaultDropChain]:
     """Return the firewall chains that drop pod traffic by default. Raises `Unavailable`."""
     closed = (
         firewalld.list_default_drop_chains(traffic)
-        if firewalld.is_firewalld_running(filters)
+        if firewalld.is_firewalld_running(snapshot)
         else []
     )
     of_iptables: set[tuple[str, str, str]] = set()
-    for program, family in iptables.find_iptables_programs(filters):
+    for program, family in iptables.find_iptables_programs(snapshot):
         table = await iptables.read_filter_table(program, family)
         closed += iptables.list_default_drop_chains(table, traffic)
-        of_iptables |= {(iptables.NFT_FAMILIES[family], "filter", name) for name in table.policies}
+        of_iptables |= {(NFTABLES_SYNTAX[family].ip, "filter", name) for name in table.policies}
     listings: dict[tuple[str, str], str] = {}
-    for chain in filters.chains:
+    for chain in snapshot.chains:
         key = (chain.family, chain.table)
         if chain.table == firewalld.FIREWALLD_TABLE or (*key, chain.name) in of_iptables:
             continue

@@ -37,9 +37,9 @@ class Zone(NamedTuple):
     own_rules: list[str]
 
 
-def is_firewalld_running(filters: HostFirewallSnapshot) -> bool:
+def is_firewalld_running(snapshot: HostFirewallSnapshot) -> bool:
     """Return whether firewalld runs with its nftables backend, as opposed to iptables."""
-    return any(chain.table == FIREWALLD_TABLE for chain in filters.chains)
+    return any(chain.table == FIREWALLD_TABLE for chain in snapshot.chains)
 
 
 async def sync_pod_traffic_zone_rules(traffic: AllowedPodTraffic | None) -> bool:

@@ -16,6 +16,7 @@ from decube.kit.process.subprocesses import run_program
 from decube.parts.orchestrator.agent.network.cni_config import BRIDGE
 from decube.parts.orchestrator.agent.network.firewall.traffic import DefaultDropChain
 from decube.parts.orchestrator.agent.network.paths.plan import VXLAN_PORT
+from decube.parts.orchestrator.model.nftables_syntax import NFTABLES_SYNTAX
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -24,7 +25,6 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.agent.network.firewall.kernel import HostFirewallSnapshot
     from decube.parts.orchestrator.agent.network.firewall.traffic import AllowedPodTraffic, Hook
 
-NFT_FAMILIES: Final[dict[IpFamily, str]] = {"IPv4": "ip", "IPv6": "ip6"}
 _BUILT_IN_CHAINS: Final[dict[str, Hook]] = {
     "INPUT": "input",
     "FORWARD": "forward",
@@ -48,14 +48,14 @@ class FilterTable(NamedTuple):
     """By chain, without `-A CHAIN`."""
 
 
-def find_iptables_programs(filters: HostFirewallSnapshot) -> Iterator[tuple[str, IpFamily]]:
+def find_iptables_programs(snapshot: HostFirewallSnapshot) -> Iterator[tuple[str, IpFamily]]:
     """Yield the installed iptables program for each table `filter` that the kernel has."""
-    in_nftables = {chain.family for chain in filters.chains if chain.table == "filter"}
+    in_nftables = {chain.family for chain in snapshot.chains if chain.table == "filter"}
     for family in IP_FAMILIES:
         name = "iptables" if family == IPV4 else "ip6tables"
         backends = {
-            "nft": NFT_FAMILIES[family] in in_nftables,
-            "legacy": family in filters.legacy_families,
+            "nft": NFTABLES_SYNTAX[family].ip in in_nftables,
+            "legacy": family in snapshot.legacy_families,
         }
         candidates = [f"{name}-{backend}" for backend, is_used in backends.items() if is_used]
         installed = [program for program in candidates if shutil.which(f"{program}-save")]

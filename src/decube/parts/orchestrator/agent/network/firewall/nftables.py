@@ -16,8 +16,8 @@ from typing import TYPE_CHECKING, Final
 from decube.kit.net.ip_families import ip_family_of
 from decube.kit.release import running_release, user_environment
 from decube.parts.orchestrator.agent.network.cni_config import BRIDGE
-from decube.parts.orchestrator.agent.network.firewall.iptables import NFT_FAMILIES
 from decube.parts.orchestrator.agent.network.firewall.traffic import DefaultDropChain
+from decube.parts.orchestrator.model.nftables_syntax import NFTABLES_SYNTAX
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -43,7 +43,7 @@ def describe_chain_if_blocking_pods(
     networks = {
         family: cidr
         for cidr in traffic.cluster_cidrs
-        if chain.family in ("inet", family := NFT_FAMILIES[ip_family_of(cidr)])
+        if chain.family in ("inet", family := NFTABLES_SYNTAX[ip_family_of(cidr)].ip)
     }
     pattern = rf'^\tchain "?{re.escape(chain.name)}"? {{\n(.*?)^\t}}'
     body = re.search(pattern, listing, re.MULTILINE | re.DOTALL)
@@ -65,10 +65,10 @@ def describe_chain_if_blocking_pods(
     for family, cidr in networks.items():
         directions = {"input": "", "forward": "sd", "output": "d"}[chain.hook]
         matches += (f"{family} {direction}addr {cidr}" for direction in directions)
-    place = f"{chain.family} {chain.table} {chain.name}"
-    script = "; ".join(f"insert rule {place} {match} accept" for match in matches)
+    chain_id = f"{chain.family} {chain.table} {chain.name}"
+    script = "; ".join(f"insert rule {chain_id} {match} accept" for match in matches)
     command = f"{nft_path_for_error_message()} '{script}'"
-    return DefaultDropChain(f"the nftables chain {place}", chain.hook, command, is_managed=False)
+    return DefaultDropChain(f"the nftables chain {chain_id}", chain.hook, command, is_managed=False)
 
 
 def nft_path_for_error_message() -> str:

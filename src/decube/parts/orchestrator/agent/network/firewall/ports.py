@@ -13,6 +13,7 @@ from decube.kit.process.subprocesses import run_program
 from decube.parts.orchestrator.agent.network.firewall import iptables
 from decube.parts.orchestrator.agent.network.firewall.firewalld import FIREWALLD_TABLE
 from decube.parts.orchestrator.agent.network.firewall.nftables import nft_path_for_error_message
+from decube.parts.orchestrator.model.nftables_syntax import NFTABLES_SYNTAX
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
@@ -76,18 +77,20 @@ _Verdict = Literal["may accept", "drop", "return"]
 
 
 async def find_blocked_ports(
-    filters: HostFirewallSnapshot, ports: Sequence[Port], family: IpFamily
+    snapshot: HostFirewallSnapshot, ports: Sequence[Port], family: IpFamily
 ) -> list[BlockedPorts]:
     """Return the given ports that each host firewall blocks. Raises `Unavailable`."""
-    found, nft_family = [], iptables.NFT_FAMILIES[family]
-    programs = [program for program, of in iptables.find_iptables_programs(filters) if of == family]
+    found, nft_family = [], NFTABLES_SYNTAX[family].ip
+    programs = [
+        program for program, of in iptables.find_iptables_programs(snapshot) if of == family
+    ]
     for program in programs:
         table = await iptables.read_filter_table(program, family)
         is_policy_drop = table.policies.get("INPUT") == "DROP"
         chains = _FirewallSimulator(table.rules, _IPTABLES)
         if closed := chains.blocked_ports("INPUT", ports, is_policy_drop=is_policy_drop):
             found.append(_suggest_iptables_allow_command(table, closed))
-    for chain in filters.chains:
+    for chain in snapshot.chains:
         is_read = programs and (chain.family, chain.table, chain.name) == (
             nft_family,
             "filter",
@@ -182,10 +185,10 @@ def _suggest_nftables_allow_command(chain: FilterChain, ports: list[Port]) -> Bl
         options = " ".join(f"--add-port={port}" for port in ports)
         command = f"firewall-cmd --permanent {options} && firewall-cmd --reload"
         return BlockedPorts("firewalld", ports, command)
-    place = f"{chain.family} {chain.table} {chain.name}"
+    chain_id = f"{chain.family} {chain.table} {chain.name}"
     script = "; ".join(
-        f"insert rule {place} {protocol} dport {number} accept" for number, protocol in ports
+        f"insert rule {chain_id} {protocol} dport {number} accept" for number, protocol in ports
     )
     return BlockedPorts(
-        f"the nftables chain {place}", ports, f"{nft_path_for_error_message()} '{script}'"
+        f"the nftables chain {chain_id}", ports, f"{nft_path_for_error_message()} '{script}'"
     )

@@ -75,7 +75,7 @@ class InterNodeRouteController:
         self._prober = PeerReachabilityProber(self._handle_probe_round_results, clock)
         self._inputs: InterNodeRoutingInputs | None = None
         self._plan: InterNodeRoutingPlan | None = None
-        self._verdicts: dict[str, bool] = {}
+        self._is_direct_working: dict[str, bool] = {}
         self._underlay_mtu = mtu.ETHERNET_MTU
         self._applied_pod_mtu = 0
         impact = "the pods of some nodes cannot be reached"
@@ -140,7 +140,7 @@ class InterNodeRouteController:
             self._tunnel_mtu(observed),
         )
         self._plan = plan_routes_to_peers(
-            local, list(inputs.peers.values()), self._verdicts, observed
+            local, list(inputs.peers.values()), self._is_direct_working, observed
         )
         return self._plan.network
 
@@ -178,13 +178,13 @@ class InterNodeRouteController:
             await asyncio.to_thread(mtu.set_pod_interface_mtu, ports, size)
 
     def _handle_probe_round_results(self) -> None:
-        verdicts = self._prober.direct_reachability_by_peer()
-        if verdicts != self._verdicts:
-            for name, is_working in verdicts.items():
-                if is_working != self._verdicts.get(name, True):
+        is_direct_working = self._prober.direct_reachability_by_peer()
+        if is_direct_working != self._is_direct_working:
+            for name, is_working in is_direct_working.items():
+                if is_working != self._is_direct_working.get(name, True):
                     path = "a direct route" if is_working else "the tunnel"
                     _log.info(f"probes have chosen {path} to the pods of a node", node=name)
-            self._verdicts = verdicts
+            self._is_direct_working = is_direct_working
             self._reconciler.request_sync()
         peers = self._inputs.peers if self._inputs else {}
         silent = {

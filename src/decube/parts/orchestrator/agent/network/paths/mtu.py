@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from decube.containers.simulated.namespaces import entered_network_namespace
-from decube.kit.net.ip_families import is_ipv6
+from decube.kit.net.ip_families import ip_family_of, is_ipv6
 from decube.kit.net.netlink import (
     NETLINK_ROUTE,
     NetlinkClient,
@@ -18,6 +18,7 @@ from decube.kit.net.netlink import (
     encode_string_attribute,
     encode_u32_attribute,
 )
+from decube.parts.orchestrator.agent.network.cni_config import DEFAULT_ROUTES
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -43,7 +44,7 @@ _NSID_HEADER: Final = bytes(4)
 
 def find_underlay_mtu(address: str, observed: ObservedNetwork) -> int:
     """Return the MTU of the link with the node's IP, or else of the default route; 0 if unknown."""
-    default = "::/0" if is_ipv6(address) else "0.0.0.0/0"
+    default = DEFAULT_ROUTES[ip_family_of(address)]
     holders = [entry.link for entry in observed.addresses if entry.cidr.startswith(f"{address}/")]
     if holders in ([], ["lo"]):  # A router may translate the IP.
         holders = [route.link for route in observed.routes if route.destination == default]

@@ -28,6 +28,7 @@ from decube.parts.orchestrator.agent.network.desired import (
 )
 from decube.parts.orchestrator.agent.network.paths.claims import PeerNodeConflictChecker
 from decube.parts.orchestrator.agent.network.uplink import HostIpConflictChecker
+from decube.parts.orchestrator.agent.node_addresses import OWN_INTERFACE_PREFIX
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
@@ -258,7 +259,7 @@ class _DirectlyConnectedSubnets:
         self._subnets = {
             ip_interface(address.cidr).network
             for address in observed.addresses
-            if address.link != "lo" and not address.link.startswith("decube")
+            if address.link != "lo" and not address.link.startswith(OWN_INTERFACE_PREFIX)
         }
 
     def direct_gateways_for_peer(self, peer: PeerNode) -> dict[str, str]:
