@@ -12,12 +12,12 @@ import socket
 from functools import partial
 from ipaddress import ip_address, ip_network
 from itertools import count
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from decube.kit.errors import system_reason
 from decube.kit.net.addresses import Address
+from decube.kit.net.ip_families import socket_family_of
 from decube.kit.process.subprocesses import run_program
-from decube.parts.orchestrator.dns.listeners import bind_socket
 from decube.parts.orchestrator.service_proxy.frontends import DROPPING_FRONTEND
 from decube.parts.orchestrator.service_proxy.nft import ROUTE_PROTOCOL
 from decube.parts.orchestrator.service_proxy.relays import TcpRelay, UdpRelay, connect_to_endpoint
@@ -30,6 +30,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.service_proxy.frontends import ServiceFrontend
 
 _TCP, _UDP = "6", "17"
+_IP_FREEBIND: Final = 15
 
 
 class UserspaceProxier:
@@ -91,12 +92,12 @@ class UserspaceProxier:
         if protocol == _TCP:
             self._listeners[address] = await asyncio.start_server(
                 partial(self._tcp_relay.accept, partial(connect_to_endpoint, select)),
-                sock=bind_socket(socket.SOCK_STREAM, *bind_address),
+                sock=_bind_socket_to_service_address(socket.SOCK_STREAM, bind_address),
             )
         elif protocol == _UDP:
             _, self._listeners[address] = await asyncio.get_running_loop().create_datagram_endpoint(
                 lambda: UdpRelay(select),
-                sock=bind_socket(socket.SOCK_DGRAM, *bind_address),
+                sock=_bind_socket_to_service_address(socket.SOCK_DGRAM, bind_address),
             )
 
     def _select_endpoint(self, desired: DesiredProxyState, address: str, client_ip: str) -> str:
@@ -114,6 +115,21 @@ class UserspaceProxier:
                 del self._clients[next(iter(self._clients))]  # the least recently used
             self._clients[address, client_ip] = endpoint, now_s + frontend.affinity_timeout_s
         return endpoint
+
+
+def _bind_socket_to_service_address(
+    kind: socket.SocketKind, address: tuple[str, int]
+) -> socket.socket:
+    """Bind a socket to a Service address, even if no interface has that IP. Raises `OSError`."""
+    bound = socket.socket(socket_family_of(address[0]), kind)
+    try:
+        bound.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, kind == socket.SOCK_STREAM)
+        bound.setsockopt(socket.SOL_IP, _IP_FREEBIND, 1)  # IPv6 needs more than the route
+        bound.bind(address)
+    except OSError:
+        bound.close()
+        raise
+    return bound
 
 
 def _endpoints_for_client(
