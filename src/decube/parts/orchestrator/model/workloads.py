@@ -32,12 +32,3 @@ def job_finished_condition(job: Job) -> JobCondition:
     """Return the true `Complete` or `Failed` condition of a Job, or {} if it is not finished."""
     conditions = true_job_conditions(job.get("status", {}))
     return conditions.get(JOB_COMPLETE) or conditions.get(JOB_FAILED, {})
-
-
-def parse_completion_indexes(text: str, completions: int) -> set[int]:
-    """Parse a Job's completion indexes, such as `1,3-5`, dropping those beyond `completions`."""
-    indexes: set[int] = set()
-    for interval in text.split(",") if text else ():
-        first, _, last = interval.partition("-")
-        indexes.update(range(int(first), min(int(last or first) + 1, completions)))
-    return indexes

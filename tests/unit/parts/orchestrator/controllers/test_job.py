@@ -6,6 +6,7 @@ from copy import deepcopy
 from datetime import UTC, datetime, timedelta
 
 import pytest
+from tests.support.cost import peak_bytes
 from tests.support.orchestrator.controllers import Json, cluster, snapshot_of
 
 from decube.parts.orchestrator.controllers.job.controller import (
@@ -16,7 +17,6 @@ from decube.parts.orchestrator.controllers.job.failure_policy import match_pod_f
 from decube.parts.orchestrator.controllers.job.tracking import (
     COMPLETION_INDEX,
     INDEX_FAILURE_COUNT,
-    format_completion_indexes,
 )
 from decube.parts.orchestrator.controllers.runtime.plan import (
     CreateStep,
@@ -24,10 +24,13 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
     ReconcilePlan,
     UpdateStep,
 )
+from decube.parts.orchestrator.model.conditions import is_condition_true
+from decube.parts.orchestrator.model.field_errors import FieldErrorList
 from decube.parts.orchestrator.model.kinds import JOBS, NAMESPACES, PODS
 from decube.parts.orchestrator.model.metadata import new_controller_reference
-from decube.parts.orchestrator.model.workloads import TRACKING_FINALIZER, parse_completion_indexes
+from decube.parts.orchestrator.model.workloads import TRACKING_FINALIZER
 from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
+from decube.parts.orchestrator.registry.strategies.batch.job_policies import validate_success_policy
 
 NOW = datetime(2026, 1, 1, 0, 1, tzinfo=UTC)
 
@@ -152,15 +155,6 @@ def test_a_job_fails_at_its_deadline() -> None:
 
 
 @pytest.mark.parametrize(
-    ("text", "indexes"),
-    [("", set()), ("0", {0}), ("1,2", {1, 2}), ("1,3-5,7", {1, 3, 4, 5, 7})],
-)
-def test_indexes_have_a_short_form(text: str, indexes: set[int]) -> None:
-    assert format_completion_indexes(indexes) == text
-    assert parse_completion_indexes(text, 100) == indexes
-
-
-@pytest.mark.parametrize(
     ("rule", "counts", "message"),
     [
         ({"action": "Ignore", "onExitCodes": {"operator": "In", "values": [1]}}, False, ""),
@@ -243,6 +237,41 @@ def test_a_success_policy_stops_the_other_pods_without_counting_them() -> None:
     assert [step.finalizer for step in steps if isinstance(step, DeleteStep)] == [
         TRACKING_FINALIZER
     ]
+
+
+@pytest.mark.parametrize(
+    ("rule", "is_met"),
+    [
+        ({"succeededIndexes": "0,2-3"}, True),
+        ({"succeededIndexes": "0-3"}, False),
+        ({"succeededIndexes": "1-999999", "succeededCount": 2}, True),
+        ({"succeededIndexes": "1-999999", "succeededCount": 3}, False),
+    ],
+)
+async def test_the_indexes_of_a_success_policy_are_not_expanded(
+    rule: Json, *, is_met: bool
+) -> None:
+    """Validation and each reconcile made a set of them, with up to two billion items."""
+    policy: Json = {"rules": [rule]}
+    spec = {"completionMode": "Indexed", "completions": 1_000_000, "successPolicy": policy}
+    item, errors = job({"completedIndexes": "0,2-3"}, **spec), FieldErrorList()
+
+    async def validate_and_plan() -> None:
+        validate_success_policy(item["spec"], policy, "", errors)
+        conditions = next_status(plan(item), item).get("conditions")
+        assert (errors, is_condition_true(conditions, "SuccessCriteriaMet")) == ([], is_met)
+
+    assert await peak_bytes(validate_and_plan) < 1 << 20
+
+
+async def test_a_reconcile_does_not_expand_the_completed_indexes() -> None:
+    """So each completion cost more than the one before."""
+    item = job({"completedIndexes": "0-999998"}, completionMode="Indexed", completions=1_000_000)
+
+    async def reconcile() -> None:
+        assert next_status(plan(item), item)["succeeded"] == 999_999
+
+    assert await peak_bytes(reconcile) < 1 << 20
 
 
 def test_a_job_of_another_controller_is_deleted_after_its_ttl() -> None:

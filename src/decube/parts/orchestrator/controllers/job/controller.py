@@ -28,7 +28,6 @@ from decube.parts.orchestrator.controllers.job.pods import (
 from decube.parts.orchestrator.controllers.job.tracking import (
     SUCCESS_CRITERIA_MET,
     JobPodTracker,
-    format_completion_indexes,
 )
 from decube.parts.orchestrator.controllers.runtime.controller import Controller
 from decube.parts.orchestrator.controllers.runtime.plan import (
@@ -226,7 +225,7 @@ def _new_job_status(
         **counters,
         "conditions": conditions,
         "active": len(active) + (0 if snapshot.last_rejection else actions.created_count),
-        "completedIndexes": format_completion_indexes(tracker.completed_indexes),
+        "completedIndexes": str(tracker.completed_indexes),
         "completionTime": find_condition(conditions, JOB_COMPLETE).get("lastTransitionTime")
         or tracker.status.get("completionTime", ""),
     }
@@ -241,7 +240,7 @@ def _new_job_status(
     if is_finishing or not is_condition_true(conditions, _SUSPENDED):
         status["startTime"] = tracker.status.get("startTime") or snapshot.timestamp
     if tracker.has_backoff_limit_per_index:
-        status["failedIndexes"] = format_completion_indexes(tracker.failed_indexes)
+        status["failedIndexes"] = str(tracker.failed_indexes)
     return status
 
 

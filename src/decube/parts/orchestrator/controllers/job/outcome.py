@@ -17,12 +17,12 @@ from decube.parts.orchestrator.controllers.job.tracking import (
     SUCCESS_CRITERIA_MET,
     JobPodTracker,
 )
+from decube.parts.orchestrator.model.completion_indexes import CompletionIndexes
 from decube.parts.orchestrator.model.conditions import find_condition
 from decube.parts.orchestrator.model.pods import is_terminal
 from decube.parts.orchestrator.model.workloads import (
     JOB_COMPLETE,
     JOB_FAILED,
-    parse_completion_indexes,
 )
 
 if TYPE_CHECKING:
@@ -122,9 +122,9 @@ def _indexed_job_outcome(tracker: JobPodTracker) -> JobOutcome | None:
 
 
 def _matches_success_policy_rule(rule: SuccessPolicyRule, tracker: JobPodTracker) -> bool:
-    required_count, completed = rule.get("succeededCount"), tracker.completed_indexes
-    if rule.get("succeededIndexes"):
-        required = parse_completion_indexes(rule["succeededIndexes"], tracker.spec["completions"])
-        completed = completed & required
+    required_count, count = rule.get("succeededCount"), len(tracker.completed_indexes)
+    if indexes := rule.get("succeededIndexes"):
+        required = CompletionIndexes.parse(indexes, tracker.spec["completions"])
+        count = tracker.completed_indexes.count_common(required)
         required_count = len(required) if required_count is None else required_count
-    return required_count is not None and len(completed) >= required_count
+    return required_count is not None and count >= required_count

@@ -112,12 +112,7 @@ def _pods_to_delete(tracker: JobPodTracker, count: int) -> list[Pod]:
 def _pending_completion_indexes(tracker: JobPodTracker, count: int) -> list[int]:
     """Return a Job's lowest completion indexes that are neither finished nor running."""
     running = [*tracker.active, *(tracker.terminating if tracker.replaces_only_failed else ())]
-    taken = {
-        *tracker.completed_indexes,
-        *tracker.failed_indexes,
-        *map(completion_index_of, running),
-    }
-    pending = (index for index in range(tracker.spec["completions"]) if index not in taken)
+    pending = tracker.finished_or_running_indexes(running).missing(tracker.spec["completions"])
     return list(islice(pending, count))
 
 

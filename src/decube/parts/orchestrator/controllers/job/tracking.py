@@ -19,6 +19,7 @@ from decube.parts.orchestrator.controllers.workloads.counts import (
     omit_empty_fields,
     parse_non_negative_int,
 )
+from decube.parts.orchestrator.model.completion_indexes import CompletionIndexes
 from decube.parts.orchestrator.model.conditions import is_condition_true
 from decube.parts.orchestrator.model.metadata import (
     annotations_of,
@@ -27,11 +28,9 @@ from decube.parts.orchestrator.model.metadata import (
     uid_of,
 )
 from decube.parts.orchestrator.model.pods import is_active, is_terminal, phase_of
-from decube.parts.orchestrator.model.workloads import TRACKING_FINALIZER, parse_completion_indexes
+from decube.parts.orchestrator.model.workloads import TRACKING_FINALIZER
 
 if TYPE_CHECKING:
-    from collections.abc import Collection
-
     from decube.parts.orchestrator.model.api import Job, JobStatus, Pod, UncountedTerminatedPods
 
 COMPLETION_INDEX: Final = "batch.kubernetes.io/job-completion-index"
@@ -86,34 +85,34 @@ class JobPodTracker:
         self.failed = (
             self.status.get("failed", 0) + len(self._uncounted_failed) + len(self._new_failures)
         )
-        self.completed_indexes: set[int] = set()
-        self.failed_indexes: set[int] = set()
+        self.completed_indexes = self.failed_indexes = CompletionIndexes()
         if self.is_indexed:
             self._set_completed_and_failed_indexes(newly_failed)
 
     def _set_completed_and_failed_indexes(self, newly_failed: list[Pod]) -> None:
         completions = self.spec["completions"]
-        self._recorded_indexes = parse_completion_indexes(
+        self._recorded_indexes = CompletionIndexes.parse(
             self.status.get("completedIndexes", ""), completions
         )
-        self.completed_indexes = self._recorded_indexes | set(
+        self.completed_indexes = self._recorded_indexes | CompletionIndexes.of(
             map(_completion_index_or_zero, self._new_successes)
         )
         self.succeeded = len(self.completed_indexes)
         if not self.has_backoff_limit_per_index:
             return
-        self.failed_indexes = parse_completion_indexes(
+        self.failed_indexes = CompletionIndexes.parse(
             self.status.get("failedIndexes", ""), completions
         )
-        if self._is_failing:
-            return  # The Job itself stops the remaining pods.
-        for pod in newly_failed:
-            action = self.pod_failure_policy_action(pod)
-            is_last_attempt = (
-                completion_index_failure_count(pod) >= self.spec["backoffLimitPerIndex"]
-            )
-            if action.fails_index or (action.is_counted and is_last_attempt):
-                self.failed_indexes.add(_completion_index_or_zero(pod))
+        if not self._is_failing:  # Otherwise the Job itself stops the remaining pods.
+            final = filter(self._fails_its_index, newly_failed)
+            self.failed_indexes |= CompletionIndexes.of(map(_completion_index_or_zero, final))
+
+    def _fails_its_index(self, failed_pod: Pod) -> bool:
+        """Return whether a pod's completion index gets no further attempt, like `isIndexFailed`."""
+        action = self.pod_failure_policy_action(failed_pod)
+        failures = completion_index_failure_count(failed_pod)
+        is_last_attempt = failures >= self.spec["backoffLimitPerIndex"]
+        return action.fails_index or (action.is_counted and is_last_attempt)
 
     def _has_valid_completion_index(self, pod: Pod) -> bool:
         """Return whether a pod's completion index is in range. Always true for NonIndexed Jobs."""
@@ -138,6 +137,11 @@ class JobPodTracker:
         """Match a failed pod against the Job's `podFailurePolicy`."""
         return match_pod_failure_policy(self.spec.get("podFailurePolicy"), pod)
 
+    def finished_or_running_indexes(self, running: list[Pod]) -> CompletionIndexes:
+        """Return the completion indexes that need no new pod while these pods run."""
+        indexes = (index for index in map(completion_index_of, running) if index is not None)
+        return self.completed_indexes | self.failed_indexes | CompletionIndexes.of(indexes)
+
     def pods_awaiting_replacement_by_index(self) -> dict[int, Pod]:
         """Return the last failed pod of each index that will be retried, by index.
 
@@ -146,8 +150,7 @@ class JobPodTracker:
         """
         if not self.has_backoff_limit_per_index:
             return {}
-        running = {completion_index_of(pod) for pod in self.active}
-        not_retried = self.completed_indexes | self.failed_indexes | running
+        not_retried = self.finished_or_running_indexes(self.active)
         in_order = sorted(
             self.tracked.values(),
             key=lambda pod: (completion_index_failure_count(pod), pod_finish_time(pod)),
@@ -225,17 +228,3 @@ def completion_index_failure_count(pod: Pod, annotation: str = INDEX_FAILURE_COU
 
 def _completion_index_or_zero(pod: Pod) -> int:
     return completion_index_of(pod) or 0
-
-
-def format_completion_indexes(indexes: Collection[int]) -> str:
-    """Format indexes as in `status.completedIndexes`: {1, 3, 4, 5, 7, 8} is `1,3-5,7,8`."""
-    intervals: list[list[int]] = []
-    for index in sorted(indexes):
-        if intervals and index == intervals[-1][1] + 1:
-            intervals[-1][1] = index
-        else:
-            intervals.append([index, index])
-    return ",".join(
-        f"{first}" if first == last else f"{first}{',' if last == first + 1 else '-'}{last}"
-        for first, last in intervals
-    )

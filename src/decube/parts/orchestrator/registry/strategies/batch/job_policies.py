@@ -6,9 +6,9 @@ import re
 from itertools import pairwise
 from typing import TYPE_CHECKING, Final
 
+from decube.parts.orchestrator.model.completion_indexes import CompletionIndexes
 from decube.parts.orchestrator.model.field_errors import OMITTED, FieldErrorList
 from decube.parts.orchestrator.model.pods import init_and_regular_containers
-from decube.parts.orchestrator.model.workloads import parse_completion_indexes
 from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.metadata import CONDITION_STATUSES
 from decube.parts.orchestrator.validation.values import (
@@ -147,7 +147,7 @@ def validate_success_policy(
                 f"must be less than or equal to {completions} (the number of specified completions)"
             )
             errors.invalid(f"{rule_path}.succeededCount", count, detail)
-        listed = 0 if problem else len(parse_completion_indexes(indexes or "", completions))
+        listed = 0 if problem else len(CompletionIndexes.parse(indexes or "", completions))
         if count is not None and indexes is not None and count > listed:
             detail = (
                 f"must be less than or equal to {listed} (the number of indexes in the specified "

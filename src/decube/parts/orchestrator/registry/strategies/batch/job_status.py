@@ -6,6 +6,7 @@ from datetime import datetime
 from itertools import pairwise
 from typing import TYPE_CHECKING, Final, cast
 
+from decube.parts.orchestrator.model.completion_indexes import CompletionIndexes
 from decube.parts.orchestrator.model.conditions import find_condition
 from decube.parts.orchestrator.model.field_errors import IMMUTABLE, OMITTED, FieldErrorList
 from decube.parts.orchestrator.model.workloads import true_job_conditions
@@ -14,8 +15,6 @@ from decube.parts.orchestrator.registry.strategies.batch.job_policies import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
-
     from decube.parts.orchestrator.model.api import Job, JobSpec, JobStatus
     from decube.parts.orchestrator.model.metadata import Object
 
@@ -146,21 +145,14 @@ def _validate_job_status_indexes(spec: JobSpec, status: JobStatus, errors: Field
         errors.invalid("status.failedIndexes", failed, detail)
     if "completions" not in spec:
         return
-    intervals: list[tuple[int, int]] = []
+    intervals: list[range] = []
     for name, indexes in (("completedIndexes", completed), ("failedIndexes", failed)):
         if problem := completion_indexes_error(indexes, spec["completions"]):
             errors.invalid(f"status.{name}", indexes, f"error parsing {name}: {problem}")
         else:
-            intervals += _parse_completion_index_ranges(indexes)
-    for (_, last), (first, _) in pairwise(sorted(intervals)):
-        if first <= last:
-            detail = f"failedIndexes and completedIndexes overlap at index: {first}"
+            intervals += CompletionIndexes.parse(indexes, spec["completions"]).intervals
+    for earlier, later in pairwise(sorted(intervals, key=lambda interval: interval.start)):
+        if later.start in earlier:
+            detail = f"failedIndexes and completedIndexes overlap at index: {later.start}"
             errors.invalid("status.failedIndexes", failed, detail)
             return
-
-
-def _parse_completion_index_ranges(indexes: str) -> Iterator[tuple[int, int]]:
-    """Yield the first and last index of each range in Job completion indexes such as `1,3-5`."""
-    for interval in filter(None, indexes.split(",")):
-        first, _, last = interval.partition("-")
-        yield int(first), int(last or first)
