@@ -47,6 +47,7 @@ WATCHED_KINDS: Final[tuple[ResourceKind, ...]] = (
 )
 _POD_DECODER: Final = msgspec.json.Decoder(structs.Pod)
 _NODE_DECODER: Final = msgspec.json.Decoder(structs.Node)
+_VOLUME_DECODER: Final = msgspec.json.Decoder(structs.PersistentVolume)
 _BINDING_IN_FLIGHT: Final = 0
 KeyT = TypeVar("KeyT")
 StructT = TypeVar("StructT")
@@ -195,9 +196,8 @@ class SchedulerEventHandler:
         if kind is PERSISTENT_VOLUME_CLAIMS:
             _update_cached_object(storage.claims, key, row, structs.PersistentVolumeClaim)
         elif kind is PERSISTENT_VOLUMES:
-            _update_cached_object(storage.volumes, name, row, structs.PersistentVolume)
-            if name not in storage.volumes or storage.volumes[name].spec.claim_ref is not None:
-                storage.assumed_claims.pop(name, None)
+            volume = _VOLUME_DECODER.decode(row.value) if row and row.value else None
+            storage.set_volume(name, volume)
         elif kind is CSI_NODES:
             _update_cached_object(storage.csi_nodes, name, row, structs.CSINode)
         elif kind is CSI_DRIVERS:

@@ -49,8 +49,13 @@ class PreemptionResult(NamedTuple):
 
 
 class _DisruptionBudget(NamedTuple):
+    name: str
     selector: Selector
     disruptions_allowed: int
+
+
+_BudgetsByLabels = dict[tuple[str, ...], dict[tuple[str | None, ...], list[_DisruptionBudget]]]
+"""The budgets of a namespace, by the keys and then the values of the labels that they require."""
 
 
 class _PreemptionCandidate(NamedTuple):
@@ -121,7 +126,7 @@ def _has_only_resource_constraints(cache: SchedulerCache, pod: PodInfo) -> bool:
 
 
 def _potential_preemption_victims(
-    cache: SchedulerCache, node: str, priority: int, budgets: dict[str, list[_DisruptionBudget]]
+    cache: SchedulerCache, node: str, priority: int, budgets: dict[str, _BudgetsByLabels]
 ) -> tuple[Victims, set[ObjectKey]]:
     """Return the pods on a node that could be preempted, and the subset that a PDB protects.
 
@@ -132,24 +137,27 @@ def _potential_preemption_victims(
     lower = [key for key, pod in pods.items() if pod.priority < priority]
     lower.sort(key=lambda key: (-pods[key].priority, pods[key].start_time))
     protected: set[ObjectKey] = set()
-    disruptions: Counter[tuple[str, int]] = Counter()
+    disruptions: Counter[ObjectKey] = Counter()
     for key in lower:
         info = pods[key].info
-        for position, budget in enumerate(budgets.get(info.namespace, ())):
-            if not pods[key].is_nominated and budget.selector.matches(info.labels):
-                disruptions[info.namespace, position] += 1
-                if disruptions[info.namespace, position] > budget.disruptions_allowed:
-                    protected.add(key)
+        for label_keys, by_values in budgets.get(info.namespace, {}).items():
+            for budget in by_values.get(tuple(map(info.labels.get, label_keys)), ()):
+                if not pods[key].is_nominated and budget.selector.matches(info.labels):
+                    disruptions[info.namespace, budget.name] += 1
+                    if disruptions[info.namespace, budget.name] > budget.disruptions_allowed:
+                        protected.add(key)
     lower.sort(key=lambda key: key not in protected)
     return [(key, pods[key]) for key in lower], protected
 
 
-def _disruption_budgets_by_namespace(cache: SchedulerCache) -> dict[str, list[_DisruptionBudget]]:
-    budgets: dict[str, list[_DisruptionBudget]] = {}
-    for (namespace, _), budget in cache.disruption_budgets.items():
+def _disruption_budgets_by_namespace(cache: SchedulerCache) -> dict[str, _BudgetsByLabels]:
+    budgets: dict[str, _BudgetsByLabels] = {}
+    for (namespace, name), budget in cache.disruption_budgets.items():
         if (selector := budget.spec.selector) is not None:
-            parsed = _DisruptionBudget(selector.selector(), budget.status.disruptions_allowed)
-            budgets.setdefault(namespace, []).append(parsed)
+            parsed = _DisruptionBudget(name, selector.selector(), budget.status.disruptions_allowed)
+            labels = dict(parsed.selector.required_labels)
+            by_values = budgets.setdefault(namespace, {}).setdefault(tuple(labels), {})
+            by_values.setdefault(tuple(labels.values()), []).append(parsed)
     return budgets
 
 

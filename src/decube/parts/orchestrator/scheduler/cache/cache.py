@@ -6,22 +6,27 @@ binding is being written), while it waits for volumes, and while it is nominated
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import Counter, defaultdict
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
+
+import msgspec
+from msgspec.structs import replace
 
 from decube.parts.orchestrator.scheduler.cache.node_table import NodeTable
 from decube.parts.orchestrator.scheduler.cache.pod_counts import MatchingPodCounter
+from decube.parts.orchestrator.scheduler.structs import storage_class_of
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
+    from collections.abc import Hashable, Iterator, Mapping
 
     from decube.parts.orchestrator.model.metadata import ObjectKey
     from decube.parts.orchestrator.scheduler import structs
     from decube.parts.orchestrator.scheduler.pod_info import PodInfo
 
 _DIRTY_ROWS_MAX: Final = 1000
+_VolumeGroups: TypeAlias = "dict[Hashable, dict[str, structs.PersistentVolume]]"
 
 
 class AssignedPod(NamedTuple):
@@ -51,7 +56,31 @@ class VolumeBindingCache:
     capacities: dict[ObjectKey, structs.CSIStorageCapacity] = field(default_factory=dict)
     assumed_claims: dict[str, ObjectKey] = field(default_factory=dict)
     """By volume: the claim that the scheduler has chosen it for, until its `claimRef` says so."""
+    reserved_volumes: _VolumeGroups = field(default_factory=dict)
+    """By the key of the claim in their `claimRef`."""
+    free_volumes: _VolumeGroups = field(default_factory=dict)
+    """Those without a `claimRef`, in groups of interchangeable ones such as the disks of a node."""
     version: int = 0
+
+    def set_volume(self, name: str, volume: structs.PersistentVolume | None) -> None:
+        """Add or replace a volume, or remove it for None."""
+        if (old := self.volumes.pop(name, None)) is not None:
+            groups, key = self._group_of(old)
+            del groups[key][name]
+            if not groups[key]:
+                del groups[key]
+        if volume is not None:
+            groups, key = self._group_of(volume)
+            self.volumes[name] = groups.setdefault(key, {})[name] = volume
+        if volume is None or volume.spec.claim_ref is not None:
+            self.assumed_claims.pop(name, None)
+
+    def _group_of(self, volume: structs.PersistentVolume) -> tuple[_VolumeGroups, Hashable]:
+        if (reference := volume.spec.claim_ref) is not None:
+            return self.reserved_volumes, (reference.namespace, reference.name)
+        metadata, spec = volume.metadata, replace(volume.spec, csi=None)
+        fields = metadata.labels, metadata.deletion_timestamp, storage_class_of(volume), spec
+        return self.free_volumes, msgspec.json.encode((fields, volume.status))
 
 
 class SchedulerCache:
@@ -66,8 +95,9 @@ class SchedulerCache:
         self.pod_counts = MatchingPodCounter(self.nodes)
         self.host_ports: dict[tuple[str, int], dict[int, list[str]]] = {}
         """By protocol and port number, and then by row: the host IPs on which the port is used."""
-        self.claim_users: dict[ObjectKey, Counter[int]] = {}
-        """By claim, and then by row: the number of pods that use the claim."""
+        self.claim_users: dict[ObjectKey, int] = {}
+        """The number of pods that use each claim."""
+        self.claim_users_by_row: defaultdict[int, dict[ObjectKey, int]] = defaultdict(dict)
         self.dirty_rows = DirtyNodeLog()
         self.pods_version = 0
         """Rises whenever a pod is added or removed."""
@@ -137,12 +167,10 @@ class SchedulerCache:
         nodes.add_or_subtract_pod_requests(info, row, delta)
         self.pod_counts.update_pod_counts(info, row, delta)
         for claim in info.claims:
-            users = self.claim_users.setdefault((info.namespace, claim), Counter())
-            users[row] += delta
-            if not users[row]:
-                del users[row]
-            if not users:
-                del self.claim_users[info.namespace, claim]
+            key = info.namespace, claim
+            for users in (self.claim_users, self.claim_users_by_row[row]):
+                if count := users.pop(key, 0) + delta:
+                    users[key] = count
         for port in info.host_ports:
             by_row = self.host_ports.setdefault((port.protocol, port.host_port), {})
             if delta > 0:

@@ -23,6 +23,8 @@ if TYPE_CHECKING:
 
 _SELECTORS_MAX: Final = 1000
 _Label = tuple[str, str]
+_NAMESPACE: Final = ""
+"""The key under which a pod's namespace is indexed like a label: tenants run equal applications."""
 
 
 class MatchingPodCounter:
@@ -37,10 +39,10 @@ class MatchingPodCounter:
         self._by_selectors: dict[tuple[PodSelector, ...], NodeValues] = {}
         # Each under the rarest label that it requires, or under None.
         self._selectors_by_label: dict[_Label | None, list[tuple[PodSelector, ...]]] = {}
-        self._by_term: dict[ExistingPodAffinityTerm, NodeValues] = {}
-        # Memos of the entries above that concern a pod. Cleared when those entries change.
+        self._terms_by_label: dict[_Label | None, dict[ExistingPodAffinityTerm, NodeValues]] = {}
+        self._label_of_term: dict[ExistingPodAffinityTerm, _Label | None] = {}
+        # A memo of the selectors that match a pod. Cleared when the selectors change.
         self._selector_counts_of: dict[PodInfo, list[NodeValues]] = {}
-        self._terms_selecting: dict[PodInfo, list[tuple[ExistingPodAffinityTerm, NodeValues]]] = {}
 
     def set_namespace_labels(self, name: str, labels: Mapping[str, str] | None) -> None:
         """Update the labels of a namespace. None means that it was deleted."""
@@ -55,7 +57,7 @@ class MatchingPodCounter:
         self._grow_per_node_count_arrays()
         rows = self._rows_by_pod[pod]
         if not rows:
-            for label in pod.labels.items():
+            for label in _indexed_labels(pod):
                 self._pods_by_label[label].add(pod)
         rows[row] = rows.get(row, 0) + delta
         if not rows[row]:
@@ -63,10 +65,10 @@ class MatchingPodCounter:
         for counts in self._count_arrays_matching_pod(pod):
             counts[row] += delta
         for term in pod.affinity_terms:
-            if term not in self._by_term:
-                self._by_term[term] = np.zeros(self._size, np.int64)
-                self._terms_selecting.clear()
-            self._by_term[term][row] += delta
+            if term not in self._label_of_term:
+                rarest = self._label_of_term[term] = self._rarest_required_label(term.term.selector)
+                self._terms_by_label.setdefault(rarest, {})[term] = np.zeros(self._size, np.int64)
+            self._terms_by_label[self._label_of_term[term]][term][row] += delta
         if not rows:
             self._drop_cached_selector_matches(pod)
 
@@ -78,7 +80,7 @@ class MatchingPodCounter:
             if len(self._by_selectors) >= _SELECTORS_MAX:
                 self._clear_selector_caches()
             counts = np.zeros(self._size, np.int64)
-            label = self._rarest_required_label(selectors)
+            label = self._rarest_required_label(*selectors)
             for pod in self._rows_by_pod if label is None else self._pods_by_label.get(label, ()):
                 if self.pod_matches_selectors(pod, *selectors):
                     rows = self._rows_by_pod[pod]
@@ -92,24 +94,28 @@ class MatchingPodCounter:
         self, pod: PodInfo
     ) -> list[tuple[ExistingPodAffinityTerm, NodeValues]]:
         """Return existing pods' affinity terms that select a pod, with their counts per node."""
-        if not self._by_term:
+        if not self._label_of_term:
             return []
         self._grow_per_node_count_arrays()
-        terms = self._terms_selecting.get(pod)
-        if terms is None:
-            terms = self._terms_selecting[pod] = [
-                (existing, counts)
-                for existing, counts in self._by_term.items()
-                if existing.term.selector.matches(pod, self.namespace_labels)
-            ]
-        return terms
+        return [
+            (existing, counts)
+            for label in (None, *_indexed_labels(pod))
+            if label in self._terms_by_label
+            for existing, counts in self._terms_by_label[label].items()
+            if existing.term.selector.matches(pod, self.namespace_labels)
+        ]
 
     def pod_matches_selectors(self, pod: PodInfo, *selectors: PodSelector) -> bool:
         """Return whether a pod matches all the selectors."""
         return all(selector.matches(pod, self.namespace_labels) for selector in selectors)
 
-    def _rarest_required_label(self, selectors: tuple[PodSelector, ...]) -> _Label | None:
-        labels = (label for selector in selectors for label in selector.labels.required_labels)
+    def _rarest_required_label(self, *selectors: PodSelector) -> _Label | None:
+        labels = [label for selector in selectors for label in selector.labels.required_labels]
+        labels += [
+            (_NAMESPACE, min(selector.namespaces))
+            for selector in selectors
+            if len(selector.namespaces) == 1 and selector.namespace_labels is None
+        ]
         return min(labels, key=lambda label: len(self._pods_by_label.get(label, ())), default=None)
 
     def _count_arrays_matching_pod(self, pod: PodInfo) -> list[NodeValues]:
@@ -118,7 +124,7 @@ class MatchingPodCounter:
         if arrays is None:
             arrays = self._selector_counts_of[pod] = [
                 self._by_selectors[selectors]
-                for label in (None, *pod.labels.items())
+                for label in (None, *_indexed_labels(pod))
                 for selectors in self._selectors_by_label.get(label, ())
                 if self.pod_matches_selectors(pod, *selectors)
             ]
@@ -127,23 +133,23 @@ class MatchingPodCounter:
     def _drop_cached_selector_matches(self, pod: PodInfo) -> None:
         """Forget which selectors match a pod, once no pod with the same `PodInfo` is on a node."""
         del self._rows_by_pod[pod]
-        for label in pod.labels.items():
+        for label in _indexed_labels(pod):
             self._pods_by_label[label].discard(pod)
             if not self._pods_by_label[label]:
                 del self._pods_by_label[label]
         self._selector_counts_of.pop(pod, None)
-        self._terms_selecting.pop(pod, None)
-        for term in pod.affinity_terms:
-            if term in self._by_term and not self._by_term[term].any():
-                del self._by_term[term]
-                self._terms_selecting.clear()
+        for term in filter(self._label_of_term.__contains__, pod.affinity_terms):
+            terms = self._terms_by_label[rarest := self._label_of_term[term]]
+            if not terms[term].any():
+                del terms[term], self._label_of_term[term]
+                if not terms:
+                    del self._terms_by_label[rarest]
 
     def _clear_selector_caches(self) -> None:
         """Drop the cached pod counts of all label selectors. They are rebuilt on next use."""
         self._by_selectors.clear()
         self._selectors_by_label.clear()
         self._selector_counts_of.clear()
-        self._terms_selecting.clear()
 
     def _grow_per_node_count_arrays(self) -> None:
         """Grow the arrays of per-node pod counts to the size of the scheduler's node table."""
@@ -151,5 +157,10 @@ class MatchingPodCounter:
             return
         padding = (0, self._nodes.node_array_length - self._size)
         self._size = self._nodes.node_array_length
-        self._by_term = {term: np.pad(counts, padding) for term, counts in self._by_term.items()}
+        for terms in self._terms_by_label.values():
+            terms.update({term: np.pad(counts, padding) for term, counts in terms.items()})
         self._clear_selector_caches()
+
+
+def _indexed_labels(pod: PodInfo) -> tuple[_Label, ...]:
+    return (*pod.labels.items(), (_NAMESPACE, pod.namespace))

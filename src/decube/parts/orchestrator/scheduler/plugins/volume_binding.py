@@ -8,6 +8,7 @@ The zone and region labels of a bound volume also restrict the pod, as in the `V
 
 from __future__ import annotations
 
+from itertools import filterfalse, islice
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
@@ -115,7 +116,7 @@ class VolumeBindingPlugin:
         chosen: dict[str, dict[str, NodeMask]] = {}
         for name in sorted(sizes, key=sizes.__getitem__):
             chosen[name], unserved = {}, self._nodes.new_node_mask(value=True)
-            for volume in self._volumes_matching_claim(pod.namespace, claims[name]):
+            for volume in self._volumes_matching_claim(pod, claims[name]):
                 remaining = remaining_by_volume.get(volume.metadata.name)
                 if remaining is None:
                     remaining = self._nodes_matching_volume_affinity(volume)
@@ -252,20 +253,26 @@ class VolumeBindingPlugin:
         return min(labeled, key=len, default=None)
 
     def _volumes_matching_claim(
-        self, namespace: str, claim: PersistentVolumeClaim
+        self, pod: PodInfo, claim: PersistentVolumeClaim
     ) -> list[PersistentVolume]:
-        """Return the PVs pre-bound to a PVC, or else the suitable free ones, smallest first."""
-        key = namespace, claim.metadata.name
+        """Return the PVs pre-bound to a PVC, or else enough suitable free ones, smallest first."""
+        storage, key = self._storage, (pod.namespace, claim.metadata.name)
         selector = None if claim.spec.selector is None else claim.spec.selector.selector()
-        reserved, free = [], []
-        for volume in self._storage.volumes.values():
-            holder = self._claim_reserving_volume(volume)
-            if holder not in (None, key) or not _volume_satisfies_claim(volume, claim):
-                continue
-            if holder == key:
-                reserved.append(volume)
-            elif selector is None or selector.matches(volume.metadata.labels):
-                free.append(volume)
+        assumed = (
+            storage.volumes[name] for name, by in storage.assumed_claims.items() if by == key
+        )
+        reserved = [
+            volume
+            for volume in (*storage.reserved_volumes.get(key, {}).values(), *assumed)
+            if _volume_satisfies_claim(volume, claim)
+        ]
+        free: list[PersistentVolume] = []
+        for group in storage.free_volumes.values():
+            first = next(iter(group.values()))
+            is_selected = selector is None or selector.matches(first.metadata.labels)
+            if is_selected and _volume_satisfies_claim(first, claim):
+                unassumed = filterfalse(self._claim_reserving_volume, group.values())
+                free += islice(unassumed, len(pod.claims))
         return sorted(
             reserved or free, key=lambda volume: _parse_storage_quantity(volume.spec.capacity)
         )

@@ -43,7 +43,7 @@ class NodeVolumeLimitsPlugin:
     def __init__(self, cache: SchedulerCache) -> None:
         self._nodes = cache.nodes
         self._storage = cache.storage
-        self._claim_users = cache.claim_users
+        self._claims_by_row = cache.claim_users_by_row
 
     def filter(self, pod: PodInfo) -> Rejections:
         """Reject the nodes where the pod's volumes would exceed a limit in the CSINode object."""
@@ -57,18 +57,13 @@ class NodeVolumeLimitsPlugin:
         for name in pod.claims:
             driver, handle = self._csi_driver_and_handle_of_claim(pod.namespace, name)
             needed[driver].add(handle)
-        limits = self._csi_volume_limits(needed.keys())
-        if not limits:
-            return rejected
-        attached: defaultdict[tuple[str, int], set[str]] = defaultdict(set)
-        for key, rows in self._claim_users.items():
-            driver, handle = self._csi_driver_and_handle_of_claim(*key)
-            if driver in needed:
-                for row in rows:
-                    attached[driver, row].add(handle)
-        for (driver, row), limit in limits.items():
-            new = needed[driver] - attached[driver, row]
-            rejected[row] |= bool(new) and len(new) + len(attached[driver, row]) > limit
+        for (driver, row), limit in self._csi_volume_limits(needed.keys()).items():
+            claims = self._claims_by_row[row]
+            if len(claims) + len(needed[driver]) > limit:  # Most nodes are far from their limit.
+                volumes = (self._csi_driver_and_handle_of_claim(*key) for key in claims)
+                attached = {handle for name, handle in volumes if name == driver}
+                new = needed[driver] - attached
+                rejected[row] |= bool(new) and len(new) + len(attached) > limit
         return rejected
 
     def _csi_volume_limits(self, drivers: Container[str]) -> dict[tuple[str, int], int]:

@@ -55,7 +55,7 @@ def add_claim(
     if bound:
         spec["volumeName"] = name
         source = {"driver": DRIVER, "volumeHandle": f"disk-{name}"}
-        cache.storage.volumes[name] = msgspec.convert({"spec": {"csi": source}}, PersistentVolume)
+        cache.storage.set_volume(name, msgspec.convert({"spec": {"csi": source}}, PersistentVolume))
     claim = {"metadata": {"name": name}, "spec": spec, "status": {"phase": "Bound" * bound}}
     cache.storage.claims["default", name] = msgspec.convert(claim, PersistentVolumeClaim)
     cache.storage.version += 1

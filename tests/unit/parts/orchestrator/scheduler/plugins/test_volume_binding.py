@@ -60,7 +60,7 @@ def add_volume(cache: SchedulerCache, name: str, node: str, size: str = "1Gi") -
             "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchFields": fields}]}},
         },
     }
-    cache.storage.volumes[name] = msgspec.convert(volume, PersistentVolume)
+    cache.storage.set_volume(name, msgspec.convert(volume, PersistentVolume))
     cache.storage.version += 1
 
 
@@ -81,7 +81,7 @@ def test_a_bound_volume_decides_the_node(cache: SchedulerCache) -> None:
 def test_a_volume_follows_the_labels_of_nodes(cache: SchedulerCache) -> None:
     term = {"matchExpressions": [{"key": "rack", "operator": "In", "values": ["1"]}]}
     volume = {"spec": {"nodeAffinity": {"required": {"nodeSelectorTerms": [term]}}}}
-    cache.storage.volumes["disk"] = msgspec.convert(volume, PersistentVolume)
+    cache.storage.set_volume("disk", msgspec.convert(volume, PersistentVolume))
     add_claim(cache, "local", volume="disk")
     framework = Framework(cache)
     assert not framework.find_best_node(pod_info()).node
@@ -179,7 +179,7 @@ def test_the_zone_label_of_a_volume_restricts_its_pod(cache: SchedulerCache, pre
         cache.nodes.add_or_update_node(msgspec.convert(node, Node))
 
     volume = {"metadata": {"labels": {f"{prefix}.kubernetes.io/zone": "b__c"}}}
-    cache.storage.volumes["disk"] = msgspec.convert(volume, PersistentVolume)
+    cache.storage.set_volume("disk", msgspec.convert(volume, PersistentVolume))
     add_claim(cache, "local", volume="disk")
     framework = Framework(cache)
     for name in ("node-0", "node-1", "node-2"):
@@ -204,5 +204,5 @@ def test_a_volume_is_bound_before_its_claim(cache: SchedulerCache, phase: str, n
     add_claim(cache, "local")
     volume = msgspec.to_builtins(cache.storage.volumes["disk"]) | {"status": {"phase": phase}}
     volume["spec"]["claimRef"] = {"namespace": "default", "name": "data"}
-    cache.storage.volumes["disk"] = msgspec.convert(volume, PersistentVolume)
+    cache.storage.set_volume("disk", msgspec.convert(volume, PersistentVolume))
     assert Framework(cache).find_best_node(pod_info()).node == node
