@@ -166,22 +166,16 @@ class _ContainerRuntimeConfig(NamedTuple):
 
 
 def _runtime_connection_failure(socket: Path, error: DecubeError) -> PreflightResult:
-    name = "container runtime"
+    finding, remedy = error.message, "systemctl start containerd, or name its socket"
     if isinstance(error, Unimplemented):
+        finding = "its CRI plugin is disabled"
         remedy = f'remove "cri" from disabled_plugins in {_CONFIG_FILE_HINT}'
-        return PreflightResult(
-            name, is_met=False, finding="its CRI plugin is disabled", remedy=remedy
-        )
-    if socket == CONTAINERD_SOCKET and _BUNDLED_CONTAINERD_UNIT.exists():
+    elif socket == CONTAINERD_SOCKET and _BUNDLED_CONTAINERD_UNIT.exists():
         remedy = f"systemctl start {_BUNDLED_CONTAINERD_UNIT.stem}"
-        return PreflightResult(name, is_met=False, finding=error.message, remedy=remedy)
-    if shutil.which("containerd") is None:
+    elif shutil.which("containerd") is None:
+        finding = f"no response at {socket}"
         remedy = "apt-get install containerd runc, and start it; or name its socket"
-        return PreflightResult(
-            name, is_met=False, finding=f"no response at {socket}", remedy=remedy
-        )
-    remedy = "systemctl start containerd, or name its socket"
-    return PreflightResult(name, is_met=False, finding=error.message, remedy=remedy)
+    return PreflightResult("container runtime", is_met=False, finding=finding, remedy=remedy)
 
 
 def _check_host_requirements(runtime_config: _ContainerRuntimeConfig) -> Iterator[PreflightResult]:

@@ -6,6 +6,7 @@ import re
 from typing import TYPE_CHECKING, Final
 
 from decube.kit.errors import Unavailable
+from decube.parts.orchestrator.agent.network import masquerade, policy_table
 from decube.parts.orchestrator.agent.network.cni_config import CNI_CONFIG_FILE
 from decube.parts.orchestrator.agent.network.desired import (
     BRIDGE_ROUTE_PROTOCOL,
@@ -14,14 +15,15 @@ from decube.parts.orchestrator.agent.network.desired import (
 from decube.parts.orchestrator.agent.network.diff import NetworkChange
 from decube.parts.orchestrator.agent.network.firewall.controller import remove_firewall_rules
 from decube.parts.orchestrator.agent.network.host_port_table import remove_host_port_rules
-from decube.parts.orchestrator.agent.network.masquerade import remove_masquerade_rules
 from decube.parts.orchestrator.agent.network.pod_network import plan_loopback_cluster_ips
-from decube.parts.orchestrator.agent.network.policy_table import remove_network_policy_tables
 from decube.parts.orchestrator.agent.network.reconciler import (
     apply_network_changes,
     read_host_network_state,
 )
-from decube.parts.orchestrator.service_proxy.nft import is_nft_installed
+from decube.parts.orchestrator.service_proxy.nft import (
+    delete_ipv4_and_ipv6_tables,
+    is_nft_installed,
+)
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -38,8 +40,8 @@ async def remove_pod_network_from_host(cni_directory: Path, networks: ClusterNet
     own = _find_agent_routes_and_interfaces(await read_host_network_state(), networks)
     errors = await apply_network_changes([NetworkChange("delete", target) for target in own])
     if is_nft_installed():
-        await remove_network_policy_tables()
-        await remove_masquerade_rules(networks)
+        await delete_ipv4_and_ipv6_tables(policy_table.TABLE_NAME)
+        await delete_ipv4_and_ipv6_tables(masquerade.TABLE_NAME)
         await remove_host_port_rules()
     await remove_firewall_rules()
     if errors:

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.agent.network.pod_cidrs import PodCidrTracker
     from decube.parts.orchestrator.node_state.problems import NodeProblemTracker
 
-_TABLE: Final = "decube_pods"
+TABLE_NAME: Final = "decube_pods"
 _LINK_SCOPED: Final = {IPV4: "224.0.0.0/4", IPV6: "fe80::/10, ff00::/8"}
 """With `br_netfilter`, the rule also sees these packets between the pods of the bridge."""
 _PAUSE_S: Final = 0.5
@@ -51,7 +51,7 @@ class MasqueradeController:
         backoff, is_modified = Backoff(_RETRIES, clock=self._clock), asyncio.Event()
         while True:
             try:
-                with watch_nftables_tables({_TABLE}, is_modified.set):
+                with watch_nftables_tables({TABLE_NAME}, is_modified.set):
                     while True:
                         is_modified.clear()
                         cidrs = self._pod_cidrs.cidrs
@@ -73,20 +73,13 @@ async def load_masquerade_rules(pod_cidrs: Sequence[str], networks: ClusterNetwo
     await commit_transaction([_nft_masquerade_script(cidr, networks) for cidr in pod_cidrs])
 
 
-async def remove_masquerade_rules(networks: ClusterNetworks) -> None:
-    """Delete the nftables tables that masquerade pod traffic. Raises `Unavailable`."""
-    await commit_transaction(
-        nft_delete_table_script(family, _TABLE) for family in networks.families
-    )
-
-
 def _nft_masquerade_script(pod_cidr: str, networks: ClusterNetworks) -> str:
     family = ip_family_of(pod_cidr)
     ip = NFTABLES_SYNTAX[family].ip
     internal = networks.pod_cidr_of(family), networks.service_cidr_of(family), _LINK_SCOPED[family]
     excluded = ", ".join(filter(None, internal))
     return f"""\
-{nft_delete_table_script(family, _TABLE)}table {ip} {_TABLE} {{
+{nft_delete_table_script(family, TABLE_NAME)}table {ip} {TABLE_NAME} {{
   chain out {{
     type nat hook postrouting priority srcnat + 1;
     {ip} saddr {pod_cidr} {ip} daddr != {{ {excluded} }} masquerade fully-random;

@@ -22,7 +22,6 @@ from decube.parts.orchestrator.agent.network.cni_config import BRIDGE
 from decube.parts.orchestrator.model.nftables_syntax import NFTABLES_SYNTAX, nft_delete_table_script
 from decube.parts.orchestrator.service_proxy.nft import (
     commit_transaction,
-    delete_ipv4_and_ipv6_tables,
     find_rejected_items_by_bisection,
 )
 
@@ -240,11 +239,6 @@ class NetworkPolicyNftablesTable:
     ) -> Iterator[str]:
         if listed := ", ".join(sorted(elements)):
             yield f"{action} element {self._table} {name} {{ {listed} }}\n"
-
-
-async def remove_network_policy_tables() -> None:
-    """Delete the nftables tables of NetworkPolicies. Raises `Unavailable`."""
-    await delete_ipv4_and_ipv6_tables(TABLE_NAME)
 
 
 def _nft_empty_table_script(family: IpFamily) -> str:
