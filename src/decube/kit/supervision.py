@@ -13,6 +13,7 @@ import structlog
 from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.clock import SystemClock
 from decube.kit.exit_codes import StartFailure
+from decube.kit.tasks import first_error
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -45,8 +46,13 @@ class NamedTask(NamedTuple):
     run: Callable[[], Awaitable[None]]
 
 
-async def run_supervised(task: Task, clock: Clock = _SYSTEM_CLOCK) -> None:
-    """Run a task until it ends by itself or is cancelled. Raises `StartFailure` from the task."""
+async def run_supervised(
+    task: Task, clock: Clock = _SYSTEM_CLOCK, *, on_failure: Callable[[str], None] | None = None
+) -> None:
+    """Run a task until it ends by itself or is cancelled. Raises `StartFailure` from the task.
+
+    `on_failure` gets a message about each other error.
+    """
     backoff = Backoff(_RESTARTS, clock=clock)
     while True:
         started_s = clock.monotonic_s()
@@ -54,7 +60,9 @@ async def run_supervised(task: Task, clock: Clock = _SYSTEM_CLOCK) -> None:
             await task.run()
         except StartFailure:
             raise
-        except Exception:  # noqa: BLE001 - the root of a task, which logs it
+        except Exception as error:  # noqa: BLE001 - the root of a task, which logs it
+            if on_failure is not None:
+                on_failure(f"the task {task.name} failed and restarts: {first_error(error)!r}")
             if clock.monotonic_s() - started_s > _RESTARTS.max_s:
                 backoff.reset()
             delay_s = backoff.next_delay_s()

@@ -27,11 +27,14 @@ async def test_a_task_that_fails_starts_again() -> None:
         if errors:
             raise errors.pop()
 
-    running = asyncio.create_task(run_supervised(Task("work", run), clock))
+    reports: list[str] = []
+    supervised = run_supervised(Task("work", run), clock, on_failure=reports.append)
+    running = asyncio.create_task(supervised)
     while not running.done():
         await clock.advance(60)
     await running
-    assert runs == 3
+    assert (runs, len(reports)) == (3, 2)
+    assert reports[0] == "the task work failed and restarts: ValueError('unexpected')"
 
 
 async def test_a_start_failure_in_a_task_ends_the_server() -> None:

@@ -81,6 +81,7 @@ if TYPE_CHECKING:
 
     from decube.client.kubernetes.kubeconfig import ClientConfig
     from decube.model.cluster_networks import ClusterNetworks
+    from decube.parts.orchestrator.agent.events import NodeEventRecorder
     from decube.parts.orchestrator.agent.options import AgentOptions
     from decube.parts.orchestrator.model.api import Node
 
@@ -138,10 +139,9 @@ async def _run_agent_components(
     listener = KubeletPortListener(components.kubelet_api, health, api, components.node)
     loops["kubelet-port"] = partial(listener.run, *options.health)
     loops["cluster-networks"] = partial(cluster.verify_config_matches_api_server, clock)
+    loops |= _containerd_and_mube_heartbeat_tasks(options, health_status, containerd, clock)
     try:
-        await _run_tasks_with_restart(
-            loops | _containerd_and_mube_heartbeat_tasks(options, health_status, containerd, clock)
-        )
+        await _run_tasks_with_restart(loops, components.node.events)
     finally:
         components.node.prober.close()
         await runtime.close()
@@ -395,14 +395,15 @@ async def _malloc_trim_periodically(clock: Clock) -> None:
         release_free_memory()
 
 
-async def _run_tasks_with_restart(loops: Mapping[str, Loop]) -> None:
-    """Run tasks concurrently, and restart each after an unexpected error."""
+async def _run_tasks_with_restart(loops: Mapping[str, Loop], events: NodeEventRecorder) -> None:
+    """Run tasks concurrently. After an unexpected error, record an event and restart the task."""
+    report = partial(events.record_node_event, "TaskCrashed", is_warning=True)
     freeze_startup_objects()
     try:
         async with asyncio.TaskGroup() as tasks:
             for name, run in loops.items():
                 task = NamedTask(f"agent-{name}", run)
-                tasks.create_task(run_supervised(task), name=task.name)
+                tasks.create_task(run_supervised(task, on_failure=report), name=task.name)
     except* StartFailure as failures:
         raise failures.exceptions[0] from None
 

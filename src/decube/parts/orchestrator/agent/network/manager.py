@@ -150,20 +150,15 @@ class NetworkManager:
         async with asyncio.TaskGroup() as tasks:
             for crash, run in components.items():
                 task_name = "agent-" + crash.reason.removesuffix("Crashed").lower()
-                task = NamedTask(task_name, partial(self._run_with_crash_reporting, crash, run))
-                tasks.create_task(run_supervised(task, clock), name=task_name)
+                task = NamedTask(task_name, partial(self._run_and_clear_crash, crash, run))
+                report = partial(problems.report, crash)
+                tasks.create_task(run_supervised(task, clock, on_failure=report), name=task_name)
 
-    async def _run_with_crash_reporting(self, crash: NodeProblemType, run: Runnable) -> None:
-        """Run a network component. A crash sets a Node condition until it runs stably again."""
+    async def _run_and_clear_crash(self, crash: NodeProblemType, run: Runnable) -> None:
+        """Run a network component, and clear the Node condition of its crash once it is stable."""
         recovery = asyncio.get_running_loop().call_later(_RECOVERY_S, self._problems.clear, crash)
         try:
             await run()
-        except Exception as error:
-            cause: BaseException = error
-            while isinstance(cause, ExceptionGroup):
-                cause = cause.exceptions[0]
-            self._problems.report(crash, f"a task of the agent failed and restarts: {cause!r}")
-            raise
         finally:
             recovery.cancel()
 
