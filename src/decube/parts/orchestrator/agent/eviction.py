@@ -46,6 +46,7 @@ from decube.parts.orchestrator.model.pods import (
 )
 from decube.parts.orchestrator.model.quantities import parse_quantity
 from decube.parts.orchestrator.model.resource_lists import (
+    pod_limits,
     pod_requests,
     resource_list_to_integers,
 )
@@ -269,8 +270,8 @@ def storage_limit_eviction_message(
         name, limit = container["name"], limits[container["name"]]
         if 0 < _parse_limit_bytes(limit) < containers.get(name, 0):
             return f'Container {name} exceeded its local ephemeral storage limit "{limit}".'
-    total = sum(map(_parse_limit_bytes, limits.values()))
-    if 0 < total < sum(containers.values()) + sum(volumes.values()):
+    total = pod_limits(pod["spec"]).get("ephemeral-storage")
+    if total and 0 < total.value < sum(containers.values()) + sum(volumes.values()):
         return f"Pod ephemeral local storage usage exceeds the total limit of containers {total}."
     return ""
 

@@ -82,6 +82,7 @@ def test_limits_of_storage_count_containers_and_volumes() -> None:
         {"name": "init", "resources": {"limits": {"ephemeral-storage": "10"}}}
     ]
     assert storage_limit_eviction_message(target, {"init": 50}, {}) == ""
+    assert "containers 100." in storage_limit_eviction_message(target, {"a": 55}, {"cache": 50})
 
 
 def test_the_use_of_a_directory_has_no_files_of_others(tmp_path: Path) -> None:
