@@ -141,7 +141,7 @@ def _sources(target: Target) -> Iterator[tuple[str, Callable[[], object]]]:
 
 def _describe_machine(target: Target) -> dict[str, object]:
     system: dict[str, str] = {}
-    with suppress(OSError):
+    with suppress(OSError, UnicodeDecodeError):
         system = platform.freedesktop_os_release()
     return {
         "time": SystemClock().now(),
