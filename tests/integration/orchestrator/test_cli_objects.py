@@ -11,6 +11,7 @@ from tests.support.orchestrator.server import Orchestrator
 from tests.support.waiting import wait_until
 
 from decube.cli.orchestrator import apply
+from decube.cli.orchestrator.wait import parse_condition
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -51,6 +52,21 @@ spec:
   versions: [{name: v1, served: true, storage: true, schema: {openAPIV3Schema: {type: object}}}]
 ---
 {apiVersion: example.com/v1, kind: Widget, metadata: {name: a}}
+"""
+THINGS = """
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata: {name: things.example.com}
+spec:
+  group: example.com
+  scope: Cluster
+  names: {plural: things, kind: Thing}
+  versions:
+  - name: v1
+    served: true
+    storage: true
+    subresources: {scale: {specReplicasPath: .spec.size, statusReplicasPath: .status.size}}
+    schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}
 """
 
 
@@ -297,3 +313,34 @@ def test_types_and_names_are_completed(cli: InnerCli) -> None:
         (("get", "pods", "-n", "kube-sy"), "kube-system"),
     ):
         assert cli("__complete", "words", *words).stdout == f"{found}\n"
+
+
+def apply_thing(cli: InnerCli, name: str, fields: str) -> None:
+    """Apply a cluster-scoped custom resource without a schema."""
+    thing = f"{{apiVersion: example.com/v1, kind: Thing, metadata: {{name: {name}}}, {fields}}}"
+    applied = cli("apply", "-f", "-", typed=f"{THINGS}---\n{thing}")
+    assert applied.returncode == 0, applied.stderr
+
+
+@pytest.mark.parametrize(
+    ("status", "is_met"),
+    [
+        ("{conditions: [text, {reason: a}, {type: Ready, status: 'True'}]}", True),
+        ("Ready", False),
+        ("{conditions: {Ready: 'True'}}", False),
+        ("{conditions: [{type: Ready, status: 'True', observedGeneration: 0}]}", False),
+        ("{observedGeneration: 0, conditions: [{type: Ready, status: 'True'}]}", False),
+        ("{observedGeneration: a1, conditions: [{type: Ready, status: 'True'}]}", True),
+    ],
+)
+def test_a_condition_counts_if_it_is_readable_and_current(
+    cli: InnerCli, status: str, *, is_met: bool
+) -> None:
+    """An unusual status caused a traceback, and a condition of an earlier spec ended the wait."""
+    apply_thing(cli, "awaited", f"status: {status}")
+    assert (
+        parse_condition("condition=ready")[1](
+            json.loads(cli("get", "thing/awaited", "-o", "json").stdout)
+        )
+        is is_met
+    )

@@ -96,10 +96,18 @@ def parse_condition(text: str) -> tuple[str, Condition]:
 
 
 def _has_condition(name: str, expected: str) -> Condition:
+    """Like kubectl's `checkCondition`: a condition of an earlier generation does not count."""
+
     def is_met(obj: dict[str, Any] | None) -> bool:
-        conditions = (obj or {}).get("status", {}).get("conditions") or ()
-        states = {entry["type"].lower(): str(entry["status"]).lower() for entry in conditions}
-        return states.get(name) == expected
+        match obj:  # A custom resource can have any status.
+            case {"metadata": metadata, "status": {"conditions": list(conditions)} as status}:
+                for entry in conditions:
+                    if isinstance(entry, dict) and str(entry.get("type")).lower() == name:
+                        observed = entry.get("observedGeneration", status.get("observedGeneration"))
+                        if isinstance(observed, int) and observed < metadata.get("generation", 0):
+                            return False
+                        return str(entry.get("status")).lower() == expected
+        return False
 
     return is_met
 
