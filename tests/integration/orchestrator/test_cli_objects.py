@@ -344,3 +344,16 @@ def test_a_condition_counts_if_it_is_readable_and_current(
         )
         is is_met
     )
+
+
+def test_a_custom_resource_selects_only_its_own_pods(cli: InnerCli) -> None:
+    """A plain map of labels selected all pods, so that `exec` ran in a foreign one."""
+    assert cli("run", "foreign").returncode == 0
+    for spec, message in (
+        ("{selector: {app: absent}}", "has no pods"),
+        ("{selector: {pods: {app: absent}}}", "does not select pods"),
+        ("text", "does not select pods"),
+    ):
+        apply_thing(cli, "selecting", f"spec: {spec}")
+        assert message in cli("logs", "thing/selecting").stderr
+    assert cli("delete", "pod/foreign", "--no-wait").returncode == 0

@@ -18,7 +18,6 @@ ContainerName = Annotated[
     str, Parameter(name=["--container", "-c"], help="The container; by default the first.")
 ]
 _DEFAULT_CONTAINER_ANNOTATION: Final = "kubectl.kubernetes.io/default-container"
-_KINDS_WITH_LABEL_MAPS: Final = ("Service", "ReplicationController")
 
 
 class SelectedPods(NamedTuple):
@@ -67,14 +66,15 @@ def _pod_selector(obj: "Object", reference: str) -> str:
     """Return the label selector of an object's pods, as text. Raises `Invalid`."""
     from decube.model.selector import read_selector
 
-    selector = (obj.get("spec") or {}).get("selector")
-    if not selector:
-        raise Invalid(
-            f"{reference} does not select pods",
-            hint="name a pod, a Service with a selector, or a workload like deploy/web or job/x",
-        )
-    is_label_map = obj["kind"] in _KINDS_WITH_LABEL_MAPS
-    return str(read_selector({"matchLabels": selector} if is_label_map else selector))
+    match obj:  # A custom resource can have any spec.
+        case {"spec": {"selector": dict(selector)}}:
+            is_label_map = all(isinstance(value, str) for value in selector.values())
+            if text := str(read_selector({"matchLabels": selector} if is_label_map else selector)):
+                return text
+    raise Invalid(
+        f"{reference} does not select pods",
+        hint="name a pod, a Service with a selector, or a workload like deploy/web or job/x",
+    )
 
 
 def _most_useful_first(pods: "list[Pod]") -> "list[Pod]":
