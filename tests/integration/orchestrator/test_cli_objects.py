@@ -357,3 +357,9 @@ def test_a_custom_resource_selects_only_its_own_pods(cli: InnerCli) -> None:
         apply_thing(cli, "selecting", f"spec: {spec}")
         assert message in cli("logs", "thing/selecting").stderr
     assert cli("delete", "pod/foreign", "--no-wait").returncode == 0
+
+
+def test_a_cluster_scoped_resource_is_scaled(cli: InnerCli) -> None:
+    """The request had a namespace."""
+    apply_thing(cli, "sized", "spec: {size: 1}")
+    assert cli("scale", "thing/sized", "--replicas", "2").stdout.endswith("/sized scaled\n")

@@ -119,13 +119,10 @@ class TargetReader:
 
     def namespace(self, target: Target) -> str:
         """Return the namespace to query; "" for all namespaces or a cluster-scoped resource."""
-        if not target.kind.is_namespaced:
-            return ""
-        if self.all_namespaces:
-            if target.names:
-                raise Invalid("objects of all namespaces cannot be chosen by name")
-            return ""
-        return self.session.namespace
+        namespace = self.session.namespace_of(target.kind)
+        if namespace and self.all_namespaces and target.names:
+            raise Invalid("objects of all namespaces cannot be chosen by name")
+        return "" if self.all_namespaces else namespace
 
     async def table(self, target: Target) -> "ObjectTable":
         """Return a target's objects as a server-side table, reporting missing names."""

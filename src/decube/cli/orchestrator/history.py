@@ -82,8 +82,8 @@ async def _resolve(arguments: tuple[str, ...], session: Session) -> _Subject:
     if len(targets) != 1 or len(targets[0].names) != 1:
         raise Invalid("name one object, like deploy/web", hint="without one, it is the namespace")
     kind, (name,) = targets[0]
-    namespace = session.namespace if kind.is_namespaced else ""
-    return _Subject(kind.reference(name), _PREFIX + kind.resource.path(namespace, name))
+    path = kind.resource.path(session.namespace_of(kind), name)
+    return _Subject(kind.reference(name), _PREFIX + path)
 
 
 async def _read_timeline(

@@ -52,9 +52,13 @@ class Session:
 
         return await discover_resources(self.api)
 
+    def namespace_of(self, kind: "ApiResource") -> str:
+        """Return the namespace for the objects of a kind; "" if it is cluster-scoped."""
+        return self.namespace if kind.is_namespaced else ""
+
     async def resolve(self, target: "Target", selector: str) -> tuple[str, list[str]]:
         """Return a target's namespace and names. Without names, it lists by label selector."""
-        namespace = self.namespace if target.kind.is_namespaced else ""
+        namespace = self.namespace_of(target.kind)
         if target.names:
             return namespace, target.names
         query = {"labelSelector": selector} if selector else {}

@@ -36,7 +36,7 @@ async def select_pods(session: Session, reference: str) -> SelectedPods:
         kinds, [reference if "/" in reference else f"pod/{reference}"]
     )
     try:
-        obj = await session.api.get(kind.resource, session.namespace * kind.is_namespaced, name)
+        obj = await session.api.get(kind.resource, session.namespace_of(kind), name)
     except NotFound as error:
         error.details = {
             "hint": f"`decube get {kind.plural} -A` shows the {kind.plural} of all namespaces"

@@ -41,7 +41,7 @@ def scale(
                 patch = {"spec": {"replicas": replicas}}
                 try:
                     result = await session.api.patch(
-                        kind.resource, session.namespace, name, patch, "scale"
+                        kind.resource, session.namespace_of(kind), name, patch, "scale"
                     )
                 except DecubeError as error:
                     codes.append(report_error(error))
