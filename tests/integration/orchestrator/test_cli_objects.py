@@ -363,3 +363,14 @@ def test_a_cluster_scoped_resource_is_scaled(cli: InnerCli) -> None:
     """The request had a namespace."""
     apply_thing(cli, "sized", "spec: {size: 1}")
     assert cli("scale", "thing/sized", "--replicas", "2").stdout.endswith("/sized scaled\n")
+
+
+def test_a_name_can_have_the_symbols_of_selectors(cli: InnerCli) -> None:
+    """The names of roles can. `describe`, `events`, `wait` and `get -w` sent invalid selectors."""
+    name = r"cn=a,ou=b\c"
+    role = {"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "Role"}
+    manifest = json.dumps({**role, "metadata": {"name": name}})
+    assert cli("apply", "-f", "-", typed=manifest).returncode == 0
+    for typed in (("describe",), ("wait", "--for", "create"), ("events", "--for")):
+        done = cli(*typed, f"role/{name}")
+        assert done.returncode == 0, done.stderr

@@ -4,8 +4,8 @@ from typing import TYPE_CHECKING, Any, Final
 
 from decube.cli.options import Output
 from decube.cli.orchestrator.events import (
-    event_field_selector,
     events_from_table,
+    involved_object_fields,
     print_events,
     read_events,
 )
@@ -56,7 +56,7 @@ def describe(
                 events = await read_events(
                     session.api,
                     namespace,
-                    event_field_selector(obj["kind"], obj["metadata"]["name"]),
+                    involved_object_fields(obj["kind"], obj["metadata"]["name"]),
                 )
                 described.append({"object": obj, "events": events_from_table(events)})
                 if output == "name":

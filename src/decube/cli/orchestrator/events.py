@@ -42,19 +42,16 @@ def events(
     """
 
     async def work(session: Session) -> None:
-        query = {}
+        fields: dict[str, str] = {"type": kind} if kind else {}
         namespace = "" if all_namespaces else session.namespace
         if about:
             (target, *others) = parse_named_targets(await session.kinds(), [about])
             if others:
                 raise Invalid("--for accepts one object", field="for")
-            query = event_field_selector(target.kind.name, target.names[0])
+            fields |= involved_object_fields(target.kind.name, target.names[0])
             if not target.kind.is_namespaced:
                 namespace = ""
-        if kind:
-            selectors = [query.get("fieldSelector", ""), f"type={kind}"]
-            query["fieldSelector"] = ",".join(filter(None, selectors))
-        table = await read_events(session.api, namespace, query)
+        table = await read_events(session.api, namespace, fields)
         if output in ("json", "yaml"):
             items = events_from_table(table)
             print_object({"events": items, "count": len(items)}, output)
@@ -69,20 +66,20 @@ def events(
     cluster.run(work)
 
 
-def event_field_selector(kind: str, name: str) -> dict[str, str]:
-    """Return the field selector for the events of an object."""
-    return {"fieldSelector": f"involvedObject.kind={kind},involvedObject.name={name}"}
+def involved_object_fields(kind: str, name: str) -> dict[str, str]:
+    """Return the fields that select the events of an object."""
+    return {"involvedObject.kind": kind, "involvedObject.name": name}
 
 
 async def read_events(
-    api: "KubernetesClient", namespace: str, query: dict[str, str]
+    api: "KubernetesClient", namespace: str, fields: dict[str, str]
 ) -> "ObjectTable":
     """List the events of a namespace, or of all for "", the newest last."""
-    from decube.client.kubernetes.resource import Resource
+    from decube.client.kubernetes.resource import Resource, field_query
     from decube.client.kubernetes.tables import read_table
 
     path = Resource("v1", "events").path(namespace)
-    table = await read_table(api, path, {**query, "includeObject": "Object"})
+    table = await read_table(api, path, {**field_query(fields), "includeObject": "Object"})
     return table._replace(rows=sorted(table.rows, key=lambda row: _last_seen_timestamp(row.item)))
 
 

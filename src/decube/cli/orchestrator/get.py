@@ -261,6 +261,7 @@ async def _watch_and_print_objects(
     reader: TargetReader, targets: list[Target], layout: TableLayout, output: str
 ) -> int:
     """Print the objects of one kind, then each change, until Ctrl-C."""
+    from decube.client.kubernetes.resource import field_query
     from decube.client.kubernetes.tables import TABLE
 
     if len(targets) != 1 or len(targets[0].names) > 1:
@@ -270,9 +271,7 @@ async def _watch_and_print_objects(
     show, version = await (_print_initial_table if is_table else _print_initial_objects)(
         reader, target, layout, output
     )
-    query = dict(reader.query)
-    if target.names:
-        query["fieldSelector"] = f"metadata.name={target.names[0]}"
+    query = field_query({"metadata.name": target.names[0]}) if target.names else reader.query
     accept = TABLE if is_table else "application/json"
     namespace, api = reader.namespace(target), reader.session.api
     while not reader.failures:

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, Final, Generic, NamedTuple
 import structlog
 from typing_extensions import TypeVar
 
+from decube.client.kubernetes.resource import field_query
 from decube.kit.errors import Compacted, DecubeError, Unauthenticated
 
 if TYPE_CHECKING:
@@ -168,7 +169,7 @@ async def watch_object(
     api: KubernetesClient, resource: TypedResource[ObjectT], namespace: str, name: str
 ) -> AsyncGenerator[ObjectT | None]:
     """Yield an object now and after each change, or None while it does not exist."""
-    query = {"fieldSelector": f"metadata.name={name}"}
+    query = field_query({"metadata.name": name})
     while True:
         items, version = await api.list(resource, query, namespace)
         yield items[0] if items else None

@@ -1,12 +1,16 @@
-"""Identifies a resource of the Kubernetes API, and builds its URL paths."""
+"""Identifies a resource of the Kubernetes API, and builds its URL paths and selectors."""
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass
-from typing import Any, Generic, TypeAlias
+from typing import TYPE_CHECKING, Any, Generic, TypeAlias
 from urllib.parse import quote
 
 from typing_extensions import TypeVar
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
 
 Object: TypeAlias = dict[str, Any]
 """An object without a static type, like `Unstructured`."""
@@ -39,3 +43,9 @@ class Resource(TypedResource[Object]):
 
     api_version: str
     resource: str
+
+
+def field_query(fields: Mapping[str, str]) -> dict[str, str]:
+    """Return the query that selects by the values of fields, like `fields.SelectorFromSet`."""
+    terms = (name + "=" + re.sub(r"[\\,=]", r"\\\g<0>", value) for name, value in fields.items())
+    return {"fieldSelector": ",".join(terms)}
