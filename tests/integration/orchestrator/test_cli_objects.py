@@ -374,3 +374,14 @@ def test_a_name_can_have_the_symbols_of_selectors(cli: InnerCli) -> None:
     for typed in (("describe",), ("wait", "--for", "create"), ("events", "--for")):
         done = cli(*typed, f"role/{name}")
         assert done.returncode == 0, done.stderr
+
+
+def test_a_description_has_the_true_values(cli: InnerCli) -> None:
+    """It counted base64's padding, dropped `false` and 0, and let a field replace the name."""
+    apply_thing(cli, "described", "name: other, enabled: false, size: 0, spec: {}")
+    lines = cli("describe", "thing/described").stdout.splitlines()
+    assert lines[0] == "name: described"
+    assert set(lines[-4:]) == {"enabled: false", "name: other", "size: 0", "events: none"}
+    manifest = "{apiVersion: v1, kind: Secret, metadata: {name: short}, stringData: {a: b}}"
+    assert cli("apply", "-f", "-", typed=manifest).returncode == 0
+    assert "  a: 1 bytes" in cli("describe", "secret/short").stdout.splitlines()

@@ -1,5 +1,6 @@
 """`decube describe`: shows objects in detail, with their events."""
 
+from base64 import b64decode
 from typing import TYPE_CHECKING, Any, Final
 
 from decube.cli.options import Output
@@ -85,19 +86,15 @@ def _print_description(obj: "Object", events: "ObjectTable") -> None:
     rest = {
         name: value
         for name, value in obj.items()
-        if name not in ("apiVersion", "kind", "metadata") and value
+        if name not in ("apiVersion", "kind", "metadata") and value not in (None, "", {}, [])
     }
-    print_line(as_yaml(header | _redact_secret(obj["kind"], rest)).rstrip())
+    if (obj["apiVersion"], obj["kind"]) == ("v1", "Secret"):
+        data = obj.get("data", {})
+        rest["data"] = {key: f"{len(b64decode(value))} bytes" for key, value in data.items()}
+    for fields in filter(None, (header, rest)):
+        print_line(as_yaml(fields).rstrip())
     if not events.rows:
         print_line("events: none")
         return
     print_line("events:")
     print_events(events, omitted=("OBJECT",))
-
-
-def _redact_secret(kind: str, content: "Object") -> "Object":
-    """Replace the values of a Secret's `data` by their sizes."""
-    if kind != "Secret":
-        return content
-    sizes = {key: f"{len(value) * 3 // 4} bytes" for key, value in content.get("data", {}).items()}
-    return {**content, "data": sizes}
