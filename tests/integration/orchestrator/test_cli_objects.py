@@ -385,3 +385,39 @@ def test_a_description_has_the_true_values(cli: InnerCli) -> None:
     manifest = "{apiVersion: v1, kind: Secret, metadata: {name: short}, stringData: {a: b}}"
     assert cli("apply", "-f", "-", typed=manifest).returncode == 0
     assert "  a: 1 bytes" in cli("describe", "secret/short").stdout.splitlines()
+
+
+def test_a_missing_permission_hides_nothing_else(
+    server: Orchestrator, cli: InnerCli, tmp_path: Path
+) -> None:
+    """One forbidden list ended `get` and `describe`, and failed a `delete` that had succeeded."""
+    rules = [
+        {"apiGroups": [""], "resources": ["services"], "verbs": ["get", "list"]},
+        {"apiGroups": [""], "resources": ["serviceaccounts"], "verbs": ["delete"]},
+    ]
+    rbac, named = {"apiVersion": "rbac.authorization.k8s.io/v1"}, {"metadata": {"name": "few"}}
+    binding = {
+        "roleRef": {"kind": "Role", "name": "few"},
+        "subjects": [{"kind": "ServiceAccount", "name": "few"}],
+    }
+    account = {"apiVersion": "v1", "kind": "ServiceAccount"}
+    items = [
+        account | named,
+        account | {"metadata": {"name": "unused"}},
+        rbac | named | {"kind": "Role", "rules": rules},
+        rbac | named | {"kind": "RoleBinding", **binding},
+    ]
+    assert cli("apply", "-f", "-", typed="\n---\n".join(map(json.dumps, items))).returncode == 0
+    config = json.loads(server.kubeconfig.read_text())
+    config["users"][0]["user"] = {"token": server.kubectl("create", "token", "few").strip()}
+    (tmp_path / "config").write_text(json.dumps(config))
+    as_user = ("--kubeconfig", str(tmp_path / "config"))
+    wait_until(lambda: cli("get", "svc/kubernetes", *as_user).returncode == 0, "the role applies")
+    for output in ("table", "name"):
+        listed = cli("get", "secrets,svc", "-o", output, *as_user)
+        assert (listed.returncode, "service/kubernetes" in listed.stdout) == (11, True)
+    assert cli("get", "secrets", "-o", "json", *as_user).stdout == ""
+    described = cli("describe", "svc/kubernetes", *as_user)
+    assert (described.returncode, described.stdout.endswith("events: unknown\n")) == (0, True)
+    assert "events is forbidden" in described.stderr
+    assert cli("delete", "sa/unused", *as_user).returncode == 0

@@ -131,9 +131,9 @@ class _Deletion:
                 self._record_failure(add_pointer(error, pointer_for_resource(ref.kind.plural)))
                 continue
             self._record_success(ref.reference)
-            waits.append(
-                WaitCondition(ref, deletion_condition(_uid_from_delete_response(response)))
-            )
+            # Any other response means that the object is gone already.
+            if (metadata := response.get("metadata", {})).get("deletionTimestamp"):
+                waits.append(WaitCondition(ref, deletion_condition(metadata["uid"])))
         return waits
 
     def delete_jobs_and_print(self, jobs: Sequence[BoundJob]) -> None:
@@ -173,11 +173,3 @@ def _validate_arguments(resources: Sequence[str], *, is_many: bool, has_files: b
         raise Invalid(
             f"name at least one of the {resources[0]}", hint="--all deletes all of the namespace"
         )
-
-
-def _uid_from_delete_response(response: dict[str, Any]) -> str:
-    """Return the uid from a delete response: a `Status`, or the terminating object."""
-    details = (
-        response.get("details") if response.get("kind") == "Status" else response.get("metadata")
-    )
-    return str((details or {}).get("uid", ""))

@@ -15,7 +15,7 @@ from decube.cli.orchestrator.options import Cluster, Selector, Session, Targets,
 from decube.cli.parsing.declarations import App
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import as_yaml, print_line, print_object
-from decube.kit.errors import Invalid
+from decube.kit.errors import Denied
 
 if TYPE_CHECKING:
     from decube.client.kubernetes.resource import Object
@@ -46,20 +46,13 @@ def describe(
 
     async def work(session: Session) -> int:
         targets = parse_targets(await session.kinds(), resources)
-        if selector and any(target.names for target in targets):
-            raise Invalid("give either names or a selector", field="selector")
-        reader = TargetReader(session, query, all_namespaces=False)
+        reader = TargetReader(session, targets, query, all_namespaces=False)
         described = []
         for target in targets:
             for obj in await reader.objects(target):
                 obj["metadata"].pop("managedFields", None)
-                namespace = obj["metadata"].get("namespace", "")
-                events = await read_events(
-                    session.api,
-                    namespace,
-                    involved_object_fields(obj["kind"], obj["metadata"]["name"]),
-                )
-                described.append({"object": obj, "events": events_from_table(events)})
+                events = await _read_events_of(session, obj)
+                described.append({"object": obj, "events": events and events_from_table(events)})
                 if output == "name":
                     print_line(target.kind.reference(obj["metadata"]["name"]))
                 elif output == "table":
@@ -75,7 +68,16 @@ def describe(
     return cluster.run(work)
 
 
-def _print_description(obj: "Object", events: "ObjectTable") -> None:
+async def _read_events_of(session: Session, obj: "Object") -> "ObjectTable | None":
+    fields = involved_object_fields(obj["kind"], obj["metadata"]["name"])
+    try:
+        return await read_events(session.api, obj["metadata"].get("namespace", ""), fields)
+    except Denied as error:
+        report(f"warning: {error.message}")
+        return None
+
+
+def _print_description(obj: "Object", events: "ObjectTable | None") -> None:
     from decube.parts.orchestrator.model.metadata import LAST_APPLIED_ANNOTATION
 
     metadata = {name: value for name, value in obj["metadata"].items() if name not in _HIDDEN}
@@ -93,8 +95,8 @@ def _print_description(obj: "Object", events: "ObjectTable") -> None:
         rest["data"] = {key: f"{len(b64decode(value))} bytes" for key, value in data.items()}
     for fields in filter(None, (header, rest)):
         print_line(as_yaml(fields).rstrip())
-    if not events.rows:
-        print_line("events: none")
+    if events is None or not events.rows:
+        print_line("events: unknown" if events is None else "events: none")
         return
     print_line("events:")
     print_events(events, omitted=("OBJECT",))

@@ -1,6 +1,7 @@
 """`decube get`: lists or watches objects, as server-side tables or in full."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Annotated, Any, Final
 
@@ -66,9 +67,7 @@ def get(
 
     async def work(session: Session) -> int:
         targets = parse_targets(await session.kinds(), resources)
-        if query and any(target.names for target in targets):
-            raise Invalid("give either names or a selector", field="selector")
-        reader = TargetReader(session, query, all_namespaces=all_namespaces)
+        reader = TargetReader(session, targets, query, all_namespaces=all_namespaces)
         if watch:
             return await _watch_and_print_objects(reader, targets, layout, output)
         if output in ("table", "wide"):
@@ -111,7 +110,17 @@ def list_nodes(
 class TargetReader:
     """Gets or lists the requested resources, and collects the exit codes of failed requests."""
 
-    def __init__(self, session: Session, query: dict[str, str], *, all_namespaces: bool) -> None:
+    def __init__(
+        self,
+        session: Session,
+        targets: list[Target],
+        query: dict[str, str],
+        *,
+        all_namespaces: bool,
+    ) -> None:
+        if query and any(target.names for target in targets):
+            raise Invalid("give either names or a selector", field="selector")
+        self._is_one_list = len(targets) == 1 and not targets[0].names
         self.session = session
         self.query = query
         self.all_namespaces = all_namespaces
@@ -129,16 +138,13 @@ class TargetReader:
         from decube.client.kubernetes.tables import ObjectTable, read_table
 
         namespace, resource = self.namespace(target), target.kind.resource
-        if not target.names:
-            return await read_table(self.session.api, resource.path(namespace), self.query)
         table = ObjectTable([], [], [])
-        for name in target.names:
-            try:
-                single = await read_table(self.session.api, resource.path(namespace, name), {})
-            except DecubeError as error:
-                self._report_failure(error, target)
-                continue
-            table = single._replace(rows=table.rows + single.rows)
+        for name in target.names or [""]:
+            with self._reporting_failure(target):
+                read = await read_table(
+                    self.session.api, resource.path(namespace, name), self.query
+                )
+                table = read._replace(rows=table.rows + read.rows)
         return table
 
     async def objects(self, target: Target) -> list[dict[str, Any]]:
@@ -148,21 +154,24 @@ class TargetReader:
     async def objects_and_version(self, target: Target) -> tuple[list[dict[str, Any]], str]:
         """Return full objects, and the `resourceVersion` from which to watch."""
         namespace, kind, api = self.namespace(target), target.kind, self.session.api
-        type_meta = {"apiVersion": kind.resource.api_version, "kind": kind.name}
         if not target.names:
-            items, version = await api.list(kind.resource, self.query, namespace)
-            return [{**type_meta, **obj} for obj in items], version
+            with self._reporting_failure(target):
+                return await api.list(kind.resource, self.query, namespace)
         objects: list[dict[str, Any]] = []
         for name in target.names:
-            try:
-                objects.append(await api.call("GET", kind.resource.path(namespace, name)))
-            except DecubeError as error:
-                self._report_failure(error, target)
+            with self._reporting_failure(target):
+                objects.append(await api.get(kind.resource, namespace, name))
         return objects, objects[-1]["metadata"]["resourceVersion"] if objects else ""
 
-    def _report_failure(self, error: DecubeError, target: Target) -> None:
-        pointer = pointer_for_resource(target.kind.plural)
-        self.failures.append(report_error(add_pointer(error, pointer)))
+    @contextmanager
+    def _reporting_failure(self, target: Target) -> Iterator[None]:
+        try:
+            yield
+        except DecubeError as error:
+            if self._is_one_list:
+                raise  # The output would look like an empty list.
+            pointer = pointer_for_resource(target.kind.plural)
+            self.failures.append(report_error(add_pointer(error, pointer)))
 
 
 @dataclass(frozen=True, kw_only=True)
