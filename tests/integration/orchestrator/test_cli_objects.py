@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import json
 from concurrent.futures import ThreadPoolExecutor
-from typing import TYPE_CHECKING
+from contextlib import aclosing
+from typing import TYPE_CHECKING, Any
 
 import pytest
 from tests.support.orchestrator.server import Orchestrator
@@ -12,14 +13,14 @@ from tests.support.waiting import wait_until
 
 from decube.cli.orchestrator import apply
 from decube.cli.orchestrator.wait import parse_condition
+from decube.client.kubernetes.client import KubernetesClient
+from decube.kit.errors import Denied
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import AsyncIterator, Iterator
     from pathlib import Path
 
     from tests.support.cli import InnerCli
-
-    from decube.client.kubernetes.client import KubernetesClient
 
 WEB = """
 apiVersion: v1
@@ -421,3 +422,22 @@ def test_a_missing_permission_hides_nothing_else(
     assert (described.returncode, described.stdout.endswith("events: unknown\n")) == (0, True)
     assert "events is forbidden" in described.stderr
     assert cli("delete", "sa/unused", *as_user).returncode == 0
+
+
+@pytest.mark.parametrize("output", ["table", "name"])
+def test_an_old_object_is_watched_from_now(
+    cli: InnerCli, monkeypatch: pytest.MonkeyPatch, output: str
+) -> None:
+    """The watch began at its last change, which the server forgets, as in a restart."""
+    watch, versions = KubernetesClient.watch, []
+
+    async def watch_once(*arguments: Any) -> AsyncIterator[object]:  # noqa: ANN401
+        versions.append(arguments[3])
+        if versions != [""]:
+            raise Denied("the test is over")
+        async with aclosing(watch(*arguments)) as batches:
+            yield await anext(batches)
+
+    monkeypatch.setattr(KubernetesClient, "watch", watch_once)
+    assert cli("get", "svc/kubernetes", "-w", "-o", output).stdout.count("kubernetes") == 1
+    assert versions == ["", ""]

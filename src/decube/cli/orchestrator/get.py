@@ -281,6 +281,8 @@ async def _watch_and_print_objects(
         reader, target, layout, output
     )
     query = field_query({"metadata.name": target.names[0]}) if target.names else reader.query
+    # The server may have forgotten the last change of one object, so that watch starts from now.
+    shown_version, version = (version, "") if target.names else ("", version)
     accept = TABLE if is_table else "application/json"
     namespace, api = reader.namespace(target), reader.session.api
     while not reader.failures:
@@ -290,6 +292,8 @@ async def _watch_and_print_objects(
                     target.kind.resource, query, version, namespace, accept
                 ):
                     for event_type, obj in events:
+                        if obj["metadata"]["resourceVersion"] == shown_version:
+                            continue
                         version = obj["metadata"]["resourceVersion"]
                         if event_type != "BOOKMARK":
                             show(event_type, obj)
