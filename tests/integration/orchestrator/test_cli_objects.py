@@ -183,6 +183,7 @@ def test_a_directory_is_applied_and_a_wrong_file_is_named(cli: InnerCli, tmp_pat
     [
         (("get", "depoy"), 3, "did you mean deploy?"),
         (("get",), 2, "name a resource type"),
+        (("get", ","), 2, "name a resource type"),
         (("get", "pods", "a", "svc/b"), 2, '"pods" is not TYPE/NAME'),
         (("delete", "pods"), 2, "--all"),
         (("apply",), 2, "--file is required"),
@@ -441,3 +442,9 @@ def test_an_old_object_is_watched_from_now(
     monkeypatch.setattr(KubernetesClient, "watch", watch_once)
     assert cli("get", "svc/kubernetes", "-w", "-o", output).stdout.count("kubernetes") == 1
     assert versions == ["", ""]
+
+
+def test_a_namespace_that_is_a_number_is_named(cli: InnerCli) -> None:
+    """It caused a traceback."""
+    manifest = "{apiVersion: v1, kind: ConfigMap, metadata: {name: a, namespace: 2026}}"
+    assert "metadata.namespace is not a string" in cli("apply", "-f", "-", typed=manifest).stderr

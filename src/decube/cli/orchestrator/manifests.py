@@ -130,6 +130,8 @@ def resolve_manifests(
                 hint="check apiVersion and kind; a custom resource needs its definition first",
             )
         namespace = obj["metadata"].get("namespace") or ""
+        if kind.is_namespaced and not isinstance(namespace, str):
+            raise Invalid(f"{source}: metadata.namespace is not a string", hint="put it in quotes")
         if kind.is_namespaced and explicit and namespace and namespace != explicit:
             raise Invalid(
                 f'{source}: the namespace "{namespace}" does not match --namespace "{explicit}"',

@@ -141,7 +141,7 @@ class Target(NamedTuple):
 
 def parse_targets(kinds: "ResourceMapper", arguments: Sequence[str]) -> list[Target]:
     """Parse the resource arguments of a command. Raises `Invalid` and `NotFound`."""
-    if not arguments:
+    if not arguments or not arguments[0].strip(","):
         raise Invalid(
             "name a resource type, like pods or deploy/web", hint="`all` shows the usual ones"
         )
