@@ -162,6 +162,7 @@ def test_a_waiting_pod_is_explained(cli: InnerCli) -> None:
     wait_until(lambda: "2 Insufficient cpu" in cli("describe", "pod/big").stdout, "reason")
     events = ("events", "--for", "pod/big", "--type", "Warning")
     wait_until(lambda: "2 Insufficient cpu" in cli(*events).stdout, "an event")
+    assert "event/" not in cli("get", "pods,events").stdout  # their first column is an age
     assert cli("delete", "pods", "--all").returncode == 2  # needs --yes without a terminal
     assert "pod/big deleted\n" in cli("delete", "pods", "--all", "--yes").stdout
 

@@ -233,7 +233,7 @@ def _format_row_cells(
 ) -> list[str]:
     """Format a row. With `kind`, the name is prefixed by it, for output with several kinds."""
     shown = [_format_cell(row.cells[index]) for index in _visible_columns(table, layout)]
-    if kind is not None:
+    if kind is not None and table.columns[0].lower() == "name":
         shown[0] = kind.reference(shown[0])
     metadata = row.item["metadata"]
     labels = ",".join(f"{key}={text}" for key, text in (metadata.get("labels") or {}).items())
