@@ -9,6 +9,9 @@ import pytest
 from tests.support.cli import InnerCli
 from tests.support.orchestrator.server import Orchestrator
 
+from decube.parts.orchestrator.model.metadata import new_controller_reference
+from decube.parts.orchestrator.model.workloads import REVISION_ANNOTATION
+
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
@@ -90,3 +93,22 @@ def test_errors_name_the_next_step(
 ) -> None:
     done = cli(*typed)
     assert (done.returncode, message in done.stderr) == (code, True), done.stderr
+
+
+def test_only_numbered_replica_sets_are_revisions(cli: InnerCli) -> None:
+    """An annotation that is no number caused a traceback."""
+    printed(cli, "run", "odd", "--replicas", "0")
+    printed(cli, "rollout", "status", "deploy/odd")
+    owner = json.loads(cli("get", "deploy/odd", "-o", "json").stdout)
+    spec = {name: owner["spec"][name] for name in ("replicas", "selector", "template")}
+    spec["template"]["spec"]["containers"][0]["image"] = "restored"
+    metadata = {
+        "name": "restored",
+        "labels": {"app": "odd"},
+        "annotations": {REVISION_ANNOTATION: "unknown"},
+        "ownerReferences": [new_controller_reference(owner)],
+    }
+    manifest = {"apiVersion": "apps/v1", "kind": "ReplicaSet", "metadata": metadata, "spec": spec}
+    assert cli("apply", "-f", "-", typed=json.dumps(manifest)).returncode == 0
+    assert "restored" not in cli("rollout", "history", "deploy/odd").stdout
+    assert printed(cli, "rollout", "history", "deploy/odd").split()[:2] == ["1", "odd"]

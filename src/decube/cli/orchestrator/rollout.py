@@ -280,22 +280,18 @@ class Revision(NamedTuple):
 async def read_revisions(session: Session, obj: "Object") -> list[Revision]:
     """Return a workload's revisions from its ReplicaSets or ControllerRevisions, oldest first."""
     from decube.client.kubernetes.resource import Resource
+    from decube.parts.orchestrator.model.metadata import controller_of
 
     is_deployment = obj["kind"] == "Deployment"
     resource = Resource("apps/v1", "replicasets" if is_deployment else "controllerrevisions")
     candidates, _ = await session.api.list(resource, {}, obj["metadata"]["namespace"])
-    uid = obj["metadata"]["uid"]
-    owned = [
-        child
+    read = _revision_from_replica_set if is_deployment else _revision_from_controller_revision
+    revisions = (
+        read(child)
         for child in candidates
-        if any(owner["uid"] == uid for owner in child["metadata"].get("ownerReferences") or ())
-    ]
-    return sorted(
-        map(
-            _revision_from_replica_set if is_deployment else _revision_from_controller_revision,
-            owned,
-        )
+        if (owner := controller_of(child)) and owner["uid"] == obj["metadata"]["uid"]
     )
+    return sorted(filter(None, revisions), key=lambda revision: revision.number)
 
 
 def _find_revision(revisions: list[Revision], number: int) -> Revision:
@@ -311,16 +307,17 @@ def _find_revision(revisions: list[Revision], number: int) -> Revision:
     )
 
 
-def _revision_from_replica_set(obj: "Object") -> Revision:
+def _revision_from_replica_set(obj: "Object") -> Revision | None:
     from decube.parts.orchestrator.model.workloads import REVISION_ANNOTATION, TEMPLATE_HASH_LABEL
 
     annotations = obj["metadata"].get("annotations") or {}
+    if not (number := annotations.get(REVISION_ANNOTATION, "")).isdecimal():
+        return None
     template = obj["spec"]["template"]
     template["metadata"]["labels"].pop(TEMPLATE_HASH_LABEL, None)
     patch = [{"op": "replace", "path": "/spec/template", "value": template}]
-    number = int(annotations.get(REVISION_ANNOTATION, 0))
     return Revision(
-        number, annotations.get(_CHANGE_CAUSE, ""), _format_container_images(template), patch
+        int(number), annotations.get(_CHANGE_CAUSE, ""), _format_container_images(template), patch
     )
 
 
