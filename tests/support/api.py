@@ -125,6 +125,7 @@ async def parts_over(store: Store, metrics: CollectorRegistry) -> AsyncIterator[
                 WebPart(LiveUpdates(store, NODE, metrics, SystemClock()), _sessions(), control),
             )
         finally:
+            await control.close()
             await snapshots.close()
 
 

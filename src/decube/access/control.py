@@ -8,7 +8,7 @@ roles. Until these are loaded, no request is allowed.
 from __future__ import annotations
 
 import asyncio
-from contextlib import asynccontextmanager, suppress
+from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -38,12 +38,12 @@ from decube.kit.errors import (
     Unauthenticated,
     Unavailable,
 )
-from decube.kit.tasks import wait_at_most
+from decube.kit.tasks import cancel_and_wait, wait_at_most
 from decube.model.timestamps import rfc3339
 from decube.store.types import KeyRange, Revision, WatchRequest
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+    from collections.abc import Awaitable, Callable, Sequence
 
     from decube.access.audit.log import AuditLog
     from decube.access.authentication.authenticator import Authenticator
@@ -62,6 +62,7 @@ _RESTORING: Final = "a snapshot is being restored: try again in a moment"
 _CLOCK: Final = SystemClock()
 _log = structlog.get_logger("decube.access")
 _RECHECK_S: Final = 10.0
+_TEMPORARY_IDLE_S: Final = 10.0
 _OFF_AFTER_S: Final = 1.0
 _WATCH_RETRIES: Final = BackoffPolicy(max_s=_RECHECK_S)
 
@@ -94,6 +95,9 @@ class AccessControl:
         self._is_kept = False
         self._changed = asyncio.Event()
         self._initial_sync_ended = asyncio.Event()
+        self._temporary: Authorizer | None = None
+        self._temporary_task: asyncio.Task[None] | None = None
+        self._is_temporary_used = False
         self.state = AccessState()
         self.is_on = False
         self.audit: AuditLog | None = None
@@ -184,17 +188,35 @@ class AccessControl:
         if self.authenticator is not None:
             await wait_at_most(self._initial_sync_ended.wait(), _INITIAL_SYNC_S_MAX)
 
-    @asynccontextmanager
-    async def authorization(self) -> AsyncIterator[Authorizer]:
-        """Yield the authorizer; a temporary one while access control is off.
+    async def authorization(self) -> Authorizer:
+        """Return the authorizer; a temporary one while access control is off.
 
-        So roles can be prepared and checked before they have an effect.
+        So roles can be prepared and checked before they have an effect. Raises `Unavailable`.
         """
         if self.authorizer is not None:
-            yield self.authorizer
-            return
-        async with self._make_authorizer().running() as authorizer:
-            yield authorizer
+            return self.authorizer
+        if (authorizer := self._temporary) is None:
+            authorizer = self._temporary = self._make_authorizer()
+            self._temporary_task = asyncio.create_task(self._run_while_used(authorizer))
+        self._is_temporary_used = True
+        try:
+            async with asyncio.timeout(_READY_S_MAX):
+                await authorizer.wait_until_ready()
+        except TimeoutError as error:
+            raise Unavailable("the roles cannot be read in time") from error
+        await authorizer.compare()
+        return authorizer
+
+    async def _run_while_used(self, temporary: Authorizer) -> None:
+        """Run the temporary authorizer until it is idle, so that requests share its caches."""
+        running = asyncio.create_task(temporary.run(), name="authorization")
+        try:
+            while self._is_temporary_used and not running.done():
+                self._is_temporary_used = False
+                await asyncio.wait([running], timeout=_TEMPORARY_IDLE_S)
+        finally:
+            self._temporary = None
+            await cancel_and_wait(running)
 
     def pause(self) -> None:
         """Reject requests and ignore changes of the state, while a snapshot replaces the data."""
@@ -341,7 +363,9 @@ class AccessControl:
         return () if self.authorizer is None else self.authorizer.rules_of(user, namespace)
 
     async def close(self) -> None:
-        """Flush and close the audit log."""
+        """Stop the temporary authorizer, and flush and close the audit log."""
+        if self._temporary_task is not None:
+            await cancel_and_wait(self._temporary_task)
         if self.audit is not None:
             await asyncio.to_thread(self.audit.close)
 

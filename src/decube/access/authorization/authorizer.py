@@ -8,8 +8,8 @@ use what is public.
 from __future__ import annotations
 
 import asyncio
-from contextlib import asynccontextmanager
-from typing import TYPE_CHECKING, Final, Self
+from functools import cache
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 
@@ -26,7 +26,7 @@ from decube.kit.clock import SystemClock
 from decube.kit.errors import Unavailable
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Sequence
+    from collections.abc import Sequence
 
     from decube.access.authorization.rules import Rule
     from decube.access.authorization.types import AnyBinding, AnyRole
@@ -36,7 +36,6 @@ if TYPE_CHECKING:
     from decube.objects.codec import UnreadableRows
     from decube.store.protocol import Store
 
-_READY_S_MAX: Final = 10.0
 _SYSTEM_CLOCK: Final = SystemClock()
 
 
@@ -75,21 +74,6 @@ class Authorizer:
             tasks.create_task(self.policies.run())
             tasks.create_task(self._freshness.run())
             tasks.create_task(self._built_in.run())
-
-    @asynccontextmanager
-    async def running(self) -> AsyncIterator[Self]:
-        """Run the authorizer within a context. Raises `Unavailable` if it does not sync in time."""
-        task = asyncio.create_task(self.run(), name="authorization")
-        try:
-            try:
-                async with asyncio.timeout(_READY_S_MAX):
-                    await self.wait_until_ready()
-            except TimeoutError as error:
-                raise Unavailable("the roles cannot be read in time") from error
-            yield self
-        finally:
-            task.cancel()
-            await asyncio.wait([task])
 
     async def compare(self) -> None:
         """Wait until the cached roles and bindings have caught up with the store."""
@@ -139,11 +123,11 @@ class Authorizer:
         grants = [Grant(Subject("Group", ADMINISTRATORS))]
         if executor := executor_of(action):
             grants.append(Grant(Subject("User", f"{EXECUTOR_PREFIX}{executor}")))
+        allows = cache(lambda rules: rules is not None and rules.allows(action))
         for binding in self.policies.bindings():
             if binding.namespace and (action.path or binding.namespace != action.namespace):
                 continue
-            rules = self._resolver.rules_of_role(binding.role, binding.namespace)
-            if rules is not None and rules.allows(action):
+            if allows(self._resolver.rules_of_role(binding.role, binding.namespace)):
                 grants += [
                     Grant(subject, binding.name, binding.namespace, binding.role)
                     for subject in binding.subjects

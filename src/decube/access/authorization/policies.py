@@ -1,6 +1,6 @@
 """Watch caches of the stored roles and bindings, one for each kind.
 
-Bindings are indexed by subject, so a lookup does not depend on other users' bindings.
+Bindings are indexed by namespace and subject, so a lookup does not depend on other bindings.
 """
 
 from __future__ import annotations
@@ -144,10 +144,10 @@ class PolicyCaches:
 
     def bindings_of(self, subject: str, namespace: str) -> Iterator[CachedBinding]:
         """Return a subject's ClusterRoleBindings, and its RoleBindings in a namespace."""
-        for entry in self.cluster_bindings.select(_BY_SUBJECT, subject):
+        for entry in self.cluster_bindings.select(_BY_SUBJECT, f"/{subject}"):
             yield entry.view
         if namespace:
-            for entry in self._bindings.select(_BY_SUBJECT, subject):
+            for entry in self._bindings.select(_BY_SUBJECT, f"{namespace}/{subject}"):
                 if entry.view.namespace == namespace:
                     yield entry.view
 
@@ -167,7 +167,7 @@ def _to_cached_binding(obj: AnyBinding) -> CachedBinding:
 
 
 def _subject_keys(binding: CachedBinding) -> Iterable[str]:
-    return {subject.key(binding.namespace) for subject in binding.subjects}
+    return {f"{binding.namespace}/{subject.key(binding.namespace)}" for subject in binding.subjects}
 
 
 def _view(

@@ -55,7 +55,7 @@ class RuleResolver:
         """Return the rules of the role that a binding in `namespace` refers to, or None."""
         if self._changes != self._policies.changes:
             self._clear_cache()
-        key = (ref, namespace)
+        key = (ref, "" if ref.kind == "ClusterRole" else namespace)
         if (rule_set := self._by_role.get(key)) is None:
             role = self._policies.role(ref, namespace)
             if role is None:
@@ -72,10 +72,13 @@ class RuleResolver:
 
     def _rules_from_bindings(self, user: User, namespace: str) -> Iterator[Rule]:
         yield from _implicit_rules(user)
-        for subject in (f"user {user.name}", *(f"group {group}" for group in user.groups)):
-            for binding in self._policies.bindings_of(subject, namespace):
-                rules = self.rules_of_role(binding.role, binding.namespace)
-                yield from () if rules is None else rules.rules
+        roles = dict.fromkeys(
+            self.rules_of_role(binding.role, binding.namespace)
+            for subject in (f"user {user.name}", *(f"group {group}" for group in user.groups))
+            for binding in self._policies.bindings_of(subject, namespace)
+        )
+        for role in filter(None, roles):
+            yield from role.rules
 
     def _collect_role_rules(self, role: CachedRole) -> Iterator[Rule]:
         """Return a role's rules. Aggregated roles can select each other, so each is read once."""

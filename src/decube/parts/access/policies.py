@@ -75,26 +75,26 @@ class Policies:
             item = with_default_api_groups(item)
         KINDS[resource].check(item)
         objects, is_new = self._objects[resource], True
-        async with self._control.authorization() as authorizer:
+        authorizer = await self._control.authorization()
 
-            def apply_changes(stored: Any) -> Any:  # noqa: ANN401 - an object of the kind
-                authorizer.check_write(user, item, stored)
-                metadata = msgspec.structs.replace(
-                    stored.metadata,
-                    labels=item.metadata.labels,
-                    annotations=item.metadata.annotations,
-                )
-                changed = msgspec.structs.replace(item, metadata=metadata)
-                return stored if changed == stored else changed
+        def apply_changes(stored: Any) -> Any:  # noqa: ANN401 - an object of the kind
+            authorizer.check_write(user, item, stored)
+            metadata = msgspec.structs.replace(
+                stored.metadata,
+                labels=item.metadata.labels,
+                annotations=item.metadata.annotations,
+            )
+            changed = msgspec.structs.replace(item, metadata=metadata)
+            return stored if changed == stored else changed
 
-            authorizer.check_write(user, item)
-            try:
-                written = await objects.create(item)
-            except AlreadyExists:
-                is_new = False
-                name, namespace = item.metadata.name, item.metadata.namespace
-                written = await objects.update(namespace, name, apply_changes)
-            await authorizer.policies.wait_until_seen(written)
+        authorizer.check_write(user, item)
+        try:
+            written = await objects.create(item)
+        except AlreadyExists:
+            is_new = False
+            name, namespace = item.metadata.name, item.metadata.namespace
+            written = await objects.update(namespace, name, apply_changes)
+        await authorizer.policies.wait_until_seen(written)
         return Applied(written, is_new)
 
     async def delete(self, resource: str, namespace: str, name: str) -> bool:
@@ -108,12 +108,12 @@ class Policies:
 
     async def grant(self, user: User, role: str, subject: Subject, namespace: str) -> None:
         """Bind a subject to a ClusterRole; see `Grants.grant`."""
-        async with self._control.authorization() as authorizer:
-            grants = Grants(self._store, authorizer, self._unreadable)
-            await grants.grant(user, role, subject, namespace)
+        authorizer = await self._control.authorization()
+        grants = Grants(self._store, authorizer, self._unreadable)
+        await grants.grant(user, role, subject, namespace)
 
     async def revoke(self, role: str, subject: Subject, namespace: str) -> int:
         """Remove a subject from the bindings of a ClusterRole; return how many changed."""
-        async with self._control.authorization() as authorizer:
-            grants = Grants(self._store, authorizer, self._unreadable)
-            return await grants.revoke(role, subject, namespace)
+        authorizer = await self._control.authorization()
+        grants = Grants(self._store, authorizer, self._unreadable)
+        return await grants.revoke(role, subject, namespace)

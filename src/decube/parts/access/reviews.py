@@ -57,29 +57,29 @@ class AccessReviews:
 
     async def can(self, user: User, attributes: Attributes) -> Decision:
         """Return whether a user is authorized for an action."""
-        async with self._control.authorization() as authorizer:
-            try:
-                authorizer.check(user, attributes)
-            except Denied as error:
-                role = str(error.details.get("role", ""))
-                return Decision(allowed=False, reason=error.message, role=role)
+        authorizer = await self._control.authorization()
+        try:
+            authorizer.check(user, attributes)
+        except Denied as error:
+            role = str(error.details.get("role", ""))
+            return Decision(allowed=False, reason=error.message, role=role)
         return Decision(allowed=True)
 
     async def rules(self, user: User, namespace: str) -> Sequence[Rule]:
         """Return the rules that apply to a user in a namespace, or with "" cluster-wide."""
-        async with self._control.authorization() as authorizer:
-            return authorizer.rules_of(user, namespace)
+        authorizer = await self._control.authorization()
+        return authorizer.rules_of(user, namespace)
 
     async def who_can(self, attributes: Attributes) -> list[Allowed]:
         """Return all users and groups that are authorized for an action."""
-        async with self._control.authorization() as authorizer:
-            return [
-                Allowed(
-                    kind=grant.subject.kind,
-                    name=grant.subject.name,
-                    namespace=grant.namespace,
-                    binding=grant.binding,
-                    role=grant.role.name if grant.role else "",
-                )
-                for grant in authorizer.who_can(attributes)
-            ]
+        authorizer = await self._control.authorization()
+        return [
+            Allowed(
+                kind=grant.subject.kind,
+                name=grant.subject.name,
+                namespace=grant.namespace,
+                binding=grant.binding,
+                role=grant.role.name if grant.role else "",
+            )
+            for grant in authorizer.who_can(attributes)
+        ]

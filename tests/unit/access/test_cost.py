@@ -1,0 +1,45 @@
+"""Requests about roles cost no more with many other roles and bindings."""
+
+from __future__ import annotations
+
+import pytest
+from tests.support.access.policies import access_over, action, bind, meta, rule, user
+from tests.support.cost import calls_on_loop
+from tests.support.store.backends import embedded
+
+from decube.access.authorization.types import ClusterRole
+from decube.access.control import AccessControl
+from decube.config.sections.access import AccessSettings
+from decube.objects.codec import UnreadableRows
+from decube.parts.access.reviews import AccessReviews
+
+
+async def test_requests_share_current_roles_while_access_control_is_off() -> None:
+    """Each request read all roles and bindings again."""
+    async with embedded() as store, access_over(store) as other_server:
+        control = AccessControl(store, store, UnreadableRows(), AccessSettings(), pytest.fail)
+        reviews = AccessReviews(control)
+
+        async def may_read() -> bool:
+            return (await reviews.can(user("ada"), action("get pods"))).allowed
+
+        first = await calls_on_loop(may_read)
+        assert await calls_on_loop(may_read) < first / 3
+        await other_server.create(bind("view", "ada"))
+        assert await may_read()
+        await control.close()
+
+
+async def test_a_role_with_many_bindings_is_evaluated_once() -> None:
+    """Its rules were visited for each binding."""
+    role = ClusterRole(meta("large"), rules=tuple(rule("get", f"r{n}") for n in range(100)))
+    async with embedded() as store, access_over(store) as access:
+
+        async def review() -> None:
+            access.authorizer.who_can(action("get /debug"))
+            access.authorizer.allows(user("ada"), action("get pods"))
+
+        await access.create(role, bind(role, "ada"))
+        with_one = await calls_on_loop(review)
+        await access.create(*(bind(role, "ada", f"u{number}") for number in range(20)))
+        assert await calls_on_loop(review) < 2 * with_one
