@@ -180,9 +180,8 @@ class RunLogReader:
             if is_last and content.endswith(b"\n"):
                 index -= 1  # it ends the last line
             is_last = False
-            while (index := content.rfind(b"\n", 0, index)) >= 0:
-                lines -= 1
-                if lines == 0:
-                    return first + index + 1
+            if (line_ends := content.count(b"\n", 0, index)) >= lines:
+                return first + len(content[:index].rsplit(b"\n", lines)[0]) + 1
+            lines -= line_ends
             start = first
         return start

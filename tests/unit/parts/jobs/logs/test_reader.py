@@ -6,6 +6,7 @@ import asyncio
 from typing import TYPE_CHECKING
 
 import pytest
+from tests.support.cost import calls_on_loop
 from tests.support.jobs.logs import LOG, RUN, KnownRuns, logs_in, running
 from tests.support.waiting import WAIT_S_MAX, wait_until_asleep
 
@@ -121,6 +122,13 @@ async def test_a_tail_has_the_last_lines(
     await logs.writer.append(LOG, 0, b"a\nb\nlast\n")
     offset = await logs.reader.offset_of_tail(LOG, lines)
     assert await logs.reader.read(LOG, offset) == tail
+
+
+async def test_a_tail_does_not_visit_each_line(location: DirectoryLocation) -> None:
+    """A million short lines delayed all other requests."""
+    logs = logs_in(location)
+    await logs.writer.append(LOG, 0, b"\n" * 100_000)
+    assert await calls_on_loop(lambda: logs.reader.offset_of_tail(LOG, 99_999)) < 1000
 
 
 async def test_a_tail_counts_lines_across_pieces(location: DirectoryLocation) -> None:
