@@ -98,7 +98,9 @@ def value_error(parameter: Parameter, value: str) -> str:
     value = _canonical_value(parameter, value)
     if not _matches_parameter_type(parameter, value):
         return f"must be {_TYPE_NAMES[parameter.type]}, not {displayed}"
-    choices = (_canonical_value(parameter, choice) for choice in parameter.choices)
+    choices = (
+        map(str.lower, parameter.choices) if parameter.type == "boolean" else parameter.choices
+    )
     if parameter.choices and value not in choices:
         return f"must be one of {', '.join(parameter.choices)}, not {displayed}"
     if parameter.pattern and not matches_pattern(parameter.pattern, value):

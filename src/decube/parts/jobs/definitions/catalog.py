@@ -7,7 +7,7 @@ from copy import copy
 from typing import TYPE_CHECKING, NamedTuple
 
 from decube.kit.errors import Corrupt, Denied, Invalid, NotFound
-from decube.kit.offload import offload
+from decube.kit.offload import LARGE, offload
 from decube.model.metadata import ObjectMeta
 from decube.model.names import Name
 from decube.parts.jobs.definitions.arguments import (
@@ -94,7 +94,10 @@ class JobCatalog:
         jobs = await read_step_jobs(job.metadata.name, job.spec, self.get)
         for name, named in jobs.items():
             _authorize(Job(ObjectMeta(name=Name(name)), named.spec), user)
-        validate_passed_arguments(job.spec, jobs, arguments.plain | arguments.secret)
+        # Up to 1,000 steps validate each value, with patterns that may not be compiled yet.
+        weight = LARGE * any(named.spec.env_vars.args for named in jobs.values())
+        values = arguments.plain | arguments.secret
+        await offload(weight, validate_passed_arguments, job.spec, jobs, values)
         return jobs
 
     async def unset_secrets(self, job: str) -> list[UnsetSecret]:

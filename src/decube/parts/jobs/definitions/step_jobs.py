@@ -6,23 +6,25 @@ change. A secret parameter reaches a job only under its own name, and stays encr
 
 from __future__ import annotations
 
+from functools import lru_cache
 from typing import TYPE_CHECKING, Final
 
 import msgspec
 
 from decube.kit.errors import Invalid, NotFound
+from decube.kit.offload import estimate_json_cost, offload
 from decube.model.names import quoted
 from decube.parts.jobs.definitions.arguments import value_error
 from decube.parts.jobs.definitions.artifacts import validate_runtime
 from decube.parts.jobs.definitions.step_validation import errors_of_step, reject_fields
 from decube.parts.jobs.definitions.steps import OVERRIDES, jobs_named_by, task_of_step, variable_of
 from decube.parts.jobs.file_names import is_declared
-from decube.parts.jobs.types import StepJob
+from decube.parts.jobs.types import JobSpec, StepJob
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping
 
-    from decube.parts.jobs.types import Job, JobSpec, Parameter, Step
+    from decube.parts.jobs.types import Job, Parameter, Step
 
     GetJob = Callable[[str], Awaitable[Job]]
 
@@ -38,12 +40,14 @@ async def read_step_jobs(name: str, spec: JobSpec, get: GetJob) -> dict[str, Ste
     reader = _StepJobReader(get)
     await reader.read((name,), spec)
     jobs = dict(sorted(reader.jobs.items()))
-    if (size := len(msgspec.json.encode((spec, jobs)))) > DEFINITION_BYTES_MAX:
+    definition = msgspec.json.encode((spec, jobs))
+    if (size := len(definition)) > DEFINITION_BYTES_MAX:
         raise Invalid(
             f"the workflow and the jobs that it names have {size} bytes, at most "
             f"{DEFINITION_BYTES_MAX} are allowed: put scripts into files or images",
             field="steps",
         )
+    await offload(estimate_json_cost(definition), _validate_definition, definition)
     return jobs
 
 
@@ -54,7 +58,7 @@ class _StepJobReader:
         self._steps = 0
 
     async def read(self, path: tuple[str, ...], spec: JobSpec) -> None:
-        """Read and validate the jobs of a workflow. `path` leads to it from the outermost one."""
+        """Read the jobs of a workflow. `path` leads to it from the outermost one."""
         self._steps += len(spec.steps)
         if len(path) > NESTING_MAX:
             raise Invalid(f"workflows are nested more than {NESTING_MAX} deep", field="job")
@@ -66,11 +70,6 @@ class _StepJobReader:
                     job = await self._read_job(step.job, path)
                     if job.steps:
                         await self.read((*path, step.job), job)
-                    _validate_call(step, spec, self.jobs)
-        for step in spec.steps:
-            with errors_of_step(step.name):
-                _validate_products(step, spec, self.jobs)
-                _validate_runtime_of(step, spec, self.jobs)
 
     async def _read_job(self, name: str, path: tuple[str, ...]) -> JobSpec:
         if name in path:
@@ -82,6 +81,26 @@ class _StepJobReader:
                 raise Invalid(f"job {name} does not exist: publish it", field="job") from error
             self.jobs[name] = StepJob(job.spec, job.metadata.labels)
         return self.jobs[name].spec
+
+
+@lru_cache(maxsize=16)
+def _validate_definition(definition: bytes) -> None:
+    """Validate a workflow and its jobs, in JSON. Further runs of it find the result cached."""
+    spec, jobs = msgspec.json.decode(definition, type=tuple[JobSpec, dict[str, StepJob]])
+    _validate_uses(spec, jobs, set())
+
+
+def _validate_uses(spec: JobSpec, jobs: Mapping[str, StepJob], validated: set[str]) -> None:
+    """Validate how steps use jobs and each other, also in nested workflows not yet `validated`."""
+    for step in spec.steps:
+        with errors_of_step(step.name):
+            if step.job and step.job not in validated:
+                validated.add(step.job)
+                _validate_uses(jobs[step.job].spec, jobs, validated)
+            if step.job:
+                _validate_call(step, spec, jobs)
+            _validate_products(step, spec, jobs)
+            _validate_runtime_of(step, spec, jobs)
 
 
 def _validate_products(step: Step, spec: JobSpec, jobs: Mapping[str, StepJob]) -> None:

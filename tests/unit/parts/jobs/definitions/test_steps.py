@@ -6,6 +6,7 @@ from typing import Any
 
 import msgspec
 import pytest
+from tests.support.cost import calls_on_loop
 from tests.support.jobs.workflows import step, workflow
 
 from decube.kit.errors import Invalid, NotFound
@@ -147,3 +148,11 @@ def test_a_step_overrides_the_defaults_of_its_workflow() -> None:
         2,
     )
     assert task.requires == {"os": "linux", "zone": "b"}
+
+
+async def test_a_large_workflow_is_validated_outside_the_event_loop() -> None:
+    """Each input was compared with each result there, whenever a run was queued."""
+    inputs = [{"step": "a", "file": f"r19/{number}"} for number in range(100)]
+    producer = step("a", results=[f"r{number}/*" for number in range(20)])
+    spec = workflow(producer, *(step(name, "a", inputs=inputs) for name in "bcde"))
+    assert await calls_on_loop(lambda: read_step_jobs("flow", spec, get)) < 2000
