@@ -15,17 +15,13 @@ from decube.model.problems import Problem
 from decube.model.run_states import FAILED_RUN_STATES
 from decube.model.timestamps import rfc3339
 from decube.parts.jobs.notifications.failures import DeliveryFailure, list_failures
-from decube.parts.jobs.runs.dispatch.matching import (
-    no_executor_reason,
-    offered_labels,
-    required_labels,
-)
+from decube.parts.jobs.runs.dispatch.matching import required_labels
 from decube.parts.jobs.runs.history import RunQuery
 from decube.parts.jobs.runs.states import awaits_decision
 from decube.parts.jobs.schedules.types import next_times
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+    from collections.abc import Callable, Iterable, Iterator, Mapping
 
     from decube.access.users import User
     from decube.kit.clock import Clock
@@ -68,8 +64,8 @@ class JobProblems:
         failed = await self._without_missed_times(failed)
         await dispatcher.runs.wait_until_loaded()
         await dispatcher.sessions.cache.wait_until_loaded()
-        executors = [offered_labels(entry.view) for entry in dispatcher.sessions.cache.entries()]
-        waiting = (find_waiting_run(run, executors, now) for run in self._unfinished_candidates())
+        reason_of = dispatcher.sessions.no_executor_reason
+        waiting = (find_waiting_run(run, reason_of, now) for run in self._unfinished_candidates())
         undelivered = map(_delivery_problem, await list_failures(self._storage.store, now))
         return [*filter(None, waiting), *find_failed_runs(failed, now), *undelivered]
 
@@ -171,9 +167,9 @@ def find_failed_runs(runs: Iterable[Run], now: datetime) -> Iterator[Problem]:
 
 
 def find_waiting_run(
-    run: Run, executors: Sequence[Mapping[str, str]], now: datetime
+    run: Run, no_executor_reason: Callable[[Mapping[str, str]], str], now: datetime
 ) -> Problem | None:
-    """Return why an unfinished run waits for a person or a machine. `executors` are labels."""
+    """Return why an unfinished run waits for a person or a machine."""
     spec, status = run.spec, run.status
     warning = partial(
         _problem_of(run),
@@ -187,7 +183,7 @@ def find_waiting_run(
         if status.is_blocked:
             return warning(reason="Blocked", message=status.reason, since=created)
         required = required_labels(spec.task.requires, spec.executor, spec.features)
-        cause = no_executor_reason(required, executors)
+        cause = no_executor_reason(required)
         is_stuck = cause and now - datetime.fromisoformat(created) > _PENDING_GRACE
         return warning(reason="NoExecutor", message=cause, since=created) if is_stuck else None
     for step in status.steps:

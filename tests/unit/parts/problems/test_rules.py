@@ -250,4 +250,4 @@ def a_workflow(**status: object) -> Run:
     ],
 )
 def test_waiting_runs(run: Run, expected: str) -> None:
-    assert summary([find_waiting_run(run, [], NOW)]) == expected
+    assert summary([find_waiting_run(run, lambda _: "no executor", NOW)]) == expected

@@ -15,7 +15,7 @@ from prometheus_client.registry import Collector
 
 from decube.model.timestamps import rfc3339_micro
 from decube.parts.jobs.metrics.transitions import kind_of
-from decube.parts.jobs.runs.dispatch.matching import offered_labels, required_labels
+from decube.parts.jobs.runs.dispatch.matching import required_labels
 from decube.parts.jobs.runs.dispatch.queue import run_id_of
 from decube.parts.jobs.runs.ids import created_at, is_run_id
 
@@ -112,8 +112,7 @@ class _PendingReasons:
     def __init__(self, dispatcher: Dispatcher, now: str) -> None:
         self._now = now
         self._is_full = dispatcher.queue.is_full
-        self._offers = [offered_labels(entry.view) for entry in dispatcher.sessions.cache.entries()]
-        self._is_offered: dict[frozenset[tuple[str, str]], bool] = {}
+        self._no_executor_reason = dispatcher.sessions.no_executor_reason
         self._latest: dict[str, tuple[object, str]] = {}
 
     def of(self, run: RunSummary) -> str:
@@ -131,15 +130,9 @@ class _PendingReasons:
 
     def _of_dispatchable(self, run: RunSummary) -> str:
         spec = run.spec
-        if not spec.is_workflow:
-            labels = required_labels(spec.task.requires, spec.executor, spec.features)
-            required = frozenset(labels.items())
-            if required not in self._is_offered:
-                self._is_offered[required] = any(
-                    required <= offer.items() for offer in self._offers
-                )
-            if not self._is_offered[required]:
-                return "no_executor"
+        required = required_labels(spec.task.requires, spec.executor, spec.features)
+        if not spec.is_workflow and self._no_executor_reason(required):
+            return "no_executor"
         return (
             "limit" if any(self._is_full(*limit) for limit in spec.limits.items()) else "capacity"
         )

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import re
 import secrets
+import threading
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Final
 
@@ -28,20 +29,22 @@ _MILLISECOND: Final = timedelta(milliseconds=1)
 
 
 class RunIdGenerator:
-    """Generates increasing run ids on one server."""
+    """Generates increasing run ids on one server, in any thread."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
         self._last = 0
+        self._lock = threading.Lock()
 
     def new(self) -> Name:
         """Return a run id above all earlier ones, unless the clock went back over a minute."""
         lowest = _lowest_numeric_id_at(self._clock.now())
-        self._last += 1
-        if self._last < lowest or self._last > lowest + _AHEAD_MAX:
-            # A random start makes collisions with other servers unlikely.
-            self._last = lowest + secrets.randbelow(_SEQUENCE_START_MAX)
-        return Name(str(self._last))
+        with self._lock:
+            self._last += 1
+            if self._last < lowest or self._last > lowest + _AHEAD_MAX:
+                # A random start makes collisions with other servers unlikely.
+                self._last = lowest + secrets.randbelow(_SEQUENCE_START_MAX)
+            return Name(str(self._last))
 
 
 def is_run_id(text: str) -> bool:

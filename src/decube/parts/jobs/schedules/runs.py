@@ -12,7 +12,7 @@ from decube.model.metadata import ObjectMeta
 from decube.model.names import Name, Namespace
 from decube.model.timestamps import rfc3339
 from decube.parts.jobs.definitions.validation import RECEIVERS_MAX
-from decube.parts.jobs.runs.dispatch.queue import run_id_of, run_key
+from decube.parts.jobs.runs.dispatch.queue import run_id_of
 from decube.parts.jobs.runs.ids import created_at
 from decube.parts.jobs.runs.states import awaits_decision, fail_pending, is_finished
 from decube.parts.jobs.runs.storage import RUNS
@@ -22,10 +22,11 @@ from decube.parts.jobs.types import Job, Notification
 from decube.store.types import is_absent
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Iterator, Mapping, Sequence
 
     from decube.access.users import User
     from decube.model.metadata import ResourceVersion
+    from decube.objects.cache_storage import Entry
     from decube.objects.objects import Companions
     from decube.parts.jobs.definitions.catalog import JobCatalog, UnsetSecret
     from decube.parts.jobs.runs.dispatch.dispatcher import Dispatcher
@@ -226,10 +227,8 @@ class QueueSubmitter:
 
         A step that waits for an executor does so only if no other step is active.
         """
-        runs, waiting, is_active = self._dispatcher.runs, "", False
-        for entry in runs.entries():
-            if not self._is_below(entry.view, workflow):
-                continue
+        waiting, is_active = "", False
+        for entry in self._runs_below(workflow):
             status = entry.view.status
             if status.is_blocked or status.state == "LOST":
                 return run_id_of(entry)
@@ -239,8 +238,7 @@ class QueueSubmitter:
                 is_active = True
         return "" if is_active else waiting
 
-    def _is_below(self, run: RunSummary, workflow: str) -> bool:
-        parent, runs = run.spec.parent, self._dispatcher.runs
-        while parent and parent != workflow and (ancestor := runs.get(run_key(parent))):
-            parent = ancestor.view.spec.parent
-        return parent == workflow
+    def _runs_below(self, workflow: str) -> Iterator[Entry[RunSummary]]:
+        for entry in self._dispatcher.runs.select("parent", workflow):
+            yield entry
+            yield from self._runs_below(run_id_of(entry))

@@ -10,6 +10,7 @@ from msgspec import UNSET, UnsetType
 from msgspec.structs import replace
 
 from decube.kit.errors import DecubeError, Invalid
+from decube.kit.tasks import cooperative_batches
 from decube.model.metadata import ObjectMeta, ResourceVersion
 from decube.model.names import Name, validate_name
 from decube.model.timestamps import rfc3339
@@ -36,6 +37,7 @@ if TYPE_CHECKING:
     from decube.parts.jobs.types import Job, Notification
 
 _WARNINGS_MAX: Final = 20
+_SCHEDULES_PER_YIELD: Final = 10
 
 
 class ScheduleChange(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -106,12 +108,13 @@ class ScheduleService:
         return await self._objects.list(query)
 
     async def scan(self) -> AsyncIterator[Schedule]:
-        """Yield all schedules, reading one page at a time."""
+        """Yield all schedules, reading one page at a time. Other tasks run in between."""
         token = ""
         while True:
             page = await self.list(continue_token=token)
-            for schedule in page.items:
-                yield schedule
+            async for batch in cooperative_batches(page.items, _SCHEDULES_PER_YIELD):
+                for schedule in batch:
+                    yield schedule
             if not (token := page.continue_token):
                 return
 

@@ -6,6 +6,7 @@ or reveals a secret, authorizes its user like a run and makes that user the owne
 
 from __future__ import annotations
 
+import asyncio
 import base64
 from contextlib import suppress
 from datetime import timedelta
@@ -199,6 +200,7 @@ class TriggerService:
             while len(warnings) < _WARNINGS_MAX:
                 page = await self.list(continue_token=token)
                 for trigger in page.items:
+                    await asyncio.sleep(0)  # reading jobs from the embedded store never suspends
                     if reason := await self._obstacle(trigger.spec, job):
                         name = trigger.metadata.name
                         warnings.append(

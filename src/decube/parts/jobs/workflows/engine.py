@@ -16,22 +16,19 @@ from msgspec.structs import replace
 
 from decube.kit.backoff import BackoffPolicy
 from decube.kit.errors import Conflict, DecubeError, Invalid, NotFound, Unavailable
+from decube.kit.offload import offload
 from decube.kit.tasks import run_all
-from decube.parts.jobs.runs.dispatch.matching import (
-    no_executor_reason,
-    offered_labels,
-    required_labels,
-)
+from decube.parts.jobs.runs.dispatch.matching import required_labels
 from decube.parts.jobs.runs.dispatch.queue import RunClaim, cached_row, run_id_of, run_key
 from decube.parts.jobs.runs.states import cancel, give_up_pending, is_finished
 from decube.parts.jobs.runs.storage import RunUpdate
 from decube.parts.jobs.runs.types import Run
-from decube.parts.jobs.workflows.plan import Plan, Snapshot, active_children, plan
+from decube.parts.jobs.workflows.plan import Plan, Snapshot, active_children, plan, plan_weight
 from decube.reconcile.informer import list_and_watch
 from decube.reconcile.loop import ReconcileLoop
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping
+    from collections.abc import Callable, Iterable
     from datetime import datetime
 
     from decube.kit.clock import Clock
@@ -65,7 +62,7 @@ class WorkflowEngine:
         self._storage = storage
         self._runs = dispatcher.runs
         self._queue = dispatcher.queue
-        self._executors = dispatcher.sessions.cache
+        self._sessions = dispatcher.sessions
         self._clock = clock
         self._is_leader = is_leader
         self._new_id = new_id
@@ -78,7 +75,7 @@ class WorkflowEngine:
 
     async def run(self) -> None:
         """Drive workflows until cancelled."""
-        await self._executors.wait_until_loaded()
+        await self._sessions.cache.wait_until_loaded()
         changes = list_and_watch(self._runs, self._enqueue)
         await run_all(changes, self._loop.run(), self._enqueue_deferred())
 
@@ -162,7 +159,9 @@ class WorkflowEngine:
         snapshot = await self._take_snapshot(run)
         current = replace(run, status=replace(run.status, slots=slots)) if is_pending else run
         try:
-            planned = plan(current, snapshot, self._new_id)
+            planned = await offload(
+                plan_weight(run, snapshot), plan, current, snapshot, self._new_id
+            )
             await self._write(run, planned)
         except Conflict:
             return _CONFLICT_DELAY_S
@@ -183,14 +182,10 @@ class WorkflowEngine:
                 ended[child_id] = None
             elif isinstance(child, Run) and is_finished(child):
                 ended[child_id] = child
-        executors: dict[str, dict[str, str]] = {}
-        if any(step.fan_out is not None for step in run.spec.steps):
-            connected = (entry.view for entry in self._executors.entries())
-            executors = {executor.metadata.name: offered_labels(executor) for executor in connected}
-        unservable = {child: self._unservable_reason(child, executors) for child in active}
-        return Snapshot(ended, executors, unservable, self._clock.now())
+        unservable = {child: self._unservable_reason(child) for child in active}
+        return Snapshot(ended, self._sessions.offers(), unservable, self._clock.now())
 
-    def _unservable_reason(self, run_id: str, executors: Mapping[str, Mapping[str, str]]) -> str:
+    def _unservable_reason(self, run_id: str) -> str:
         """Return why the machine to which a pending run is bound cannot take it, or ""."""
         entry = self._runs.get(run_key(run_id))
         if entry is None or not entry.view.spec.executor:
@@ -199,8 +194,7 @@ class WorkflowEngine:
         if status.state != "PENDING" or status.is_in_doubt:
             return ""
         required = required_labels(spec.task.requires, spec.executor, spec.features)
-        offered = executors.get(spec.executor)
-        return no_executor_reason(required, [] if offered is None else [offered])
+        return self._sessions.no_executor_reason(required)
 
     async def _write(self, run: Run, planned: Plan) -> None:
         """Store a plan. Raises `Conflict` if the run has changed since it was read."""

@@ -49,6 +49,7 @@ PASSED_BYTES_MAX: Final = 256 << 10
 _REASON_LENGTH_MAX: Final = 300
 """These three bound the size of the run's status."""
 _MACHINE_CHECK_INTERVAL_S: Final = 2.0
+_MATCHES_PER_UNIT: Final = 10
 _SINGLE_RUN: Final = FanOut()
 _IN_DOUBT_REASON: Final = (
     "the store went back in time, so its next steps may have run already: decide with `decube jobs "
@@ -92,6 +93,13 @@ def plan(run: Run, snapshot: Snapshot, new_id: Callable[[], Name]) -> Plan:
     if not run.spec.steps and not run.status.cancelled_by:
         raise Invalid(f"its job revision {run.spec.revision} is missing or damaged")
     return _Planner(run, snapshot, new_id).plan()
+
+
+def plan_weight(run: Run, snapshot: Snapshot) -> int:
+    """Estimate the CPU cost of matching inputs with files, to decide on a worker thread."""
+    files = sum(len(child.status.files) for child in snapshot.ended.values() if child)
+    files += sum(len(entry.files) for status in run.status.steps for entry in status.runs)
+    return files and files * sum(len(step.inputs) for step in run.spec.steps) // _MATCHES_PER_UNIT
 
 
 def active_children(run: Run) -> list[str]:
@@ -231,7 +239,7 @@ class _Planner:
             }
             if len(machines) < fan_out.machines_min:
                 raise Unavailable(
-                    no_executor_reason(required, executors.values())
+                    no_executor_reason(required, executors)
                     or f"machines_min is {fan_out.machines_min}, but {len(machines)} match"
                 )
             machines |= kept.keys()

@@ -7,7 +7,9 @@ from typing import TYPE_CHECKING, NamedTuple
 import pytest
 from msgspec.structs import replace
 from tests.support.access.keyring import keyring_of
+from tests.support.cost import calls_on_loop
 from tests.support.jobs.executors import FakeExecutor, dispatching
+from tests.support.jobs.queued_runs import queue
 from tests.support.store.backends import embedded
 from tests.unit.parts.jobs.schedules.conftest import ADA, BOB, Scene
 
@@ -276,3 +278,15 @@ async def test_a_stored_schedule_with_a_step_beyond_its_field_keeps_running(
     )
     await product.schedules.update("hourly", ScheduleChange(overlap="queue"), ADA)
     assert (await launch_after(product)).last_run
+
+
+async def test_the_reason_of_a_stalled_workflow_ignores_other_runs(product: Product) -> None:
+    """Each due schedule of a workflow scanned all unfinished runs."""
+    store, runs = product.scene.store, product.launcher._runs
+    (workflow,) = await queue(store, is_workflow=True)
+    (nested,) = await queue(store, is_workflow=True, parent=workflow)
+    await queue(store, parent=nested)
+    await queue(store, 500)
+    await product.dispatcher.runs.wait_until((await store.status()).revision)
+    assert "is still waiting" in await runs.stall_reason(workflow)
+    assert await calls_on_loop(lambda: runs.stall_reason(workflow)) < 1000

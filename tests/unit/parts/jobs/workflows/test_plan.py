@@ -12,10 +12,12 @@ from tests.support.jobs.workflows import ANN, BOB, PlannedRun, release, step, wo
 
 from decube.access.users import OWNER, User
 from decube.kit.errors import Conflict, Denied, Invalid
+from decube.kit.offload import LARGE
 from decube.parts.jobs.definitions.steps import task_of_step
 from decube.parts.jobs.runs.states import awaits_decision, mark_in_doubt
 from decube.parts.jobs.types import JobSpec, StepJob, StoredFile
 from decube.parts.jobs.workflows.approvals import Decision, decide
+from decube.parts.jobs.workflows.plan import Snapshot, plan_weight
 
 
 def deploying(**fan_out: object) -> PlannedRun:
@@ -380,3 +382,12 @@ def test_an_approver_who_cancels_withdraws_the_approval(user: User, state: str) 
     first.cancel(user)
     first.end(*first.active, state="CANCELLED")
     assert PlannedRun(release(), retry_of=first).states["approve"] == state
+
+
+def test_a_plan_with_many_files_and_inputs_is_left_to_a_thread() -> None:
+    """Matching them took seconds on the event loop."""
+    inputs = [{"step": "a", "file": f"r/{number}"} for number in range(100)]
+    flow = PlannedRun(workflow(step("a", results=["r"]), step("b", "a", inputs=inputs)))
+    assert plan_weight(flow.run, Snapshot({}, {}, {}, flow.now)) < LARGE
+    flow.end("a", files=tuple(StoredFile(f"r/{number}", "ab", 1) for number in range(100)))
+    assert plan_weight(flow.run, Snapshot({}, {}, {}, flow.now)) >= LARGE

@@ -20,19 +20,20 @@ from decube.objects.cache import Cache
 from decube.parts.jobs.protocol import Session, Verdicts, Work
 from decube.parts.jobs.runs.dispatch.assigner import RunAssigner
 from decube.parts.jobs.runs.dispatch.long_poll import LongPoll
-from decube.parts.jobs.runs.dispatch.matching import offered_labels
 from decube.parts.jobs.runs.dispatch.pending_reasons import with_pending_reason
 from decube.parts.jobs.runs.dispatch.queue import (
     RunQueue,
     blocked_jobs_of,
     cached_row,
     decode_summary,
+    parents_of,
     run_id_of,
     run_key,
     schedules_of,
     sessions_of,
 )
 from decube.parts.jobs.runs.dispatch.rollback import RollbackReconciler
+from decube.parts.jobs.runs.dispatch.sessions import offered_labels
 from decube.parts.jobs.runs.states import (
     StaleAttempt,
     apply_executor_lost,
@@ -69,6 +70,7 @@ if TYPE_CHECKING:
 _LONG_POLL_LEASE_FRACTION: Final = 0.6
 """A long poll is also the heartbeat, so it waits at most this fraction of the lease."""
 _CACHE_SYNC_S_MAX: Final = 5.0
+_ASSIGNMENTS_PER_POLL_MAX: Final = 1000
 _log = structlog.get_logger("decube.jobs")
 
 
@@ -107,6 +109,7 @@ class Dispatcher:
                 "session": sessions_of,
                 "schedule": schedules_of,
                 "blocked": blocked_jobs_of,
+                "parent": parents_of,
             },
         )
         self.queue = RunQueue(self.runs, clock)
@@ -136,8 +139,8 @@ class Dispatcher:
         """Return a run with `status.reason` saying why it is still pending, if it is."""
         if not self.sessions.cache.revision:  # the server has just started
             return run
-        executors = (offered_labels(entry.view) for entry in self.sessions.cache.entries())
-        return with_pending_reason(run, executors, self.queue.is_full, self._clock.now())
+        reason_of = self.sessions.no_executor_reason
+        return with_pending_reason(run, reason_of, self.queue.is_full, self._clock.now())
 
     async def unfinished(self, schedule: str, seen: ResourceVersion) -> list[Name]:
         """Return the ids of a schedule's unfinished runs, oldest first.
@@ -227,7 +230,7 @@ class Dispatcher:
         """
         executor = await self.sessions.renew(name, request.session)
         verdicts = await self._apply_reports(name, request.session, request.reports)
-        free = min(request.free, executor.spec.capacity)
+        free = min(request.free, executor.spec.capacity, _ASSIGNMENTS_PER_POLL_MAX)
         poll = LongPoll(offered_labels(executor), request.session, free)
         wait_s_max = executor.status.lease_seconds * _LONG_POLL_LEASE_FRACTION
         if "stale" in verdicts:

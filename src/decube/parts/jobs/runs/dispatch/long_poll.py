@@ -37,6 +37,7 @@ class LongPolls:
 
     def __init__(self) -> None:
         self._idle: dict[LongPoll, None] = {}
+        self._idle_by_label: dict[tuple[str, str], dict[LongPoll, None]] = {}
         self._woken: set[LongPoll] = set()
         self._newest: dict[str, LongPoll] = {}
         # The poll that was woken last, and its remaining capacity.
@@ -59,10 +60,20 @@ class LongPolls:
         self._woken.discard(poll)
         if poll.free:
             self._idle[poll] = None
+            for label in poll.labels.items():
+                self._idle_by_label.setdefault(label, {})[poll] = None
+
+    def _mark_busy(self, poll: LongPoll) -> None:
+        if poll in self._idle:
+            del self._idle[poll]
+            for label in poll.labels.items():
+                del self._idle_by_label[label][poll]
+                if not self._idle_by_label[label]:
+                    del self._idle_by_label[label]
 
     def leave(self, poll: LongPoll) -> None:
         """Unregister an executor's long poll that has ended."""
-        self._idle.pop(poll, None)
+        self._mark_busy(poll)
         self._woken.discard(poll)
         if self._newest.get(poll.session) is poll:
             del self._newest[poll.session]
@@ -79,9 +90,10 @@ class LongPolls:
             if capacity and poll in self._woken and _executor_has_labels(poll, labels):
                 self._latest = poll, capacity - 1
                 return
-        for poll in self._idle:
+        candidates = (self._idle_by_label.get(label, {}) for label in labels)
+        for poll in min(candidates, key=len, default=self._idle):
             if _executor_has_labels(poll, labels):
-                del self._idle[poll]
+                self._mark_busy(poll)
                 self._woken.add(poll)
                 poll.woken.set()
                 self._latest = poll, poll.free - 1

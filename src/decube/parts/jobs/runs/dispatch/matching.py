@@ -9,12 +9,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from decube.parts.jobs.protocol import FILES_FEATURE, OUTPUTS_FEATURE
-from decube.parts.jobs.runs.revisions import UPGRADED_SERVER_LABEL
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
 
-    from decube.parts.jobs.runs.dispatch.sessions import Executor
     from decube.parts.jobs.types import InputFile, Task
 
 _NAME_KEY: Final = " name"
@@ -25,13 +23,6 @@ def required_features(task: Task, inputs: Sequence[InputFile]) -> tuple[str, ...
     """Return the features that an executor needs to run a task with these files."""
     features = (OUTPUTS_FEATURE,) if task.outputs else ()
     return (*features, FILES_FEATURE) if task.results or inputs else features
-
-
-def offered_labels(executor: Executor) -> dict[str, str]:
-    """Return the labels by which runs select an executor."""
-    metadata = executor.metadata
-    labels = {**metadata.labels, UPGRADED_SERVER_LABEL: "true"}
-    return required_labels(labels, metadata.name, executor.spec.features)
 
 
 def required_labels(
@@ -46,15 +37,15 @@ def required_labels(
     return required
 
 
-def no_executor_reason(required: Mapping[str, str], executors: Iterable[Mapping[str, str]]) -> str:
-    """Return why none of the executors offers the required labels, or "" if one does."""
-    candidates = list(executors)
+def no_executor_reason(
+    required: Mapping[str, str], executors: Mapping[str, Mapping[str, str]]
+) -> str:
+    """Return why none of the executors, by name, offers the required labels, or "" if one does."""
+    if (name := required.get(_NAME_KEY)) and name not in executors:
+        return f"executor {name} is not connected"
+    candidates = [executors[name]] if name else executors.values()
     if any(required.items() <= offered.items() for offered in candidates):
         return ""
-    if name := required.get(_NAME_KEY):
-        candidates = [offered for offered in candidates if offered.get(_NAME_KEY) == name]
-        if not candidates:
-            return f"executor {name} is not connected"
     if not candidates:
         return "no executor is connected: start one with `decube executor start`"
     labels = {key: value for key, value in required.items() if not key.startswith(" ")}

@@ -8,24 +8,24 @@ from typing import TYPE_CHECKING
 from msgspec.structs import replace
 
 from decube.model.timestamps import rfc3339, rfc3339_micro
-from decube.parts.jobs.runs.dispatch.matching import no_executor_reason, required_labels
+from decube.parts.jobs.runs.dispatch.matching import required_labels
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping
+    from collections.abc import Callable, Mapping
 
     from decube.parts.jobs.runs.types import Run
 
 
 def with_pending_reason(
     run: Run,
-    executors: Iterable[Mapping[str, str]],
+    no_executor_reason: Callable[[Mapping[str, str]], str],
     is_full: Callable[[str, int], bool],
     now: datetime,
 ) -> Run:
     """Return a pending run with `status.reason` saying why it is not dispatched.
 
-    `executors` holds the labels of each connected executor. `is_full` takes the name and size of a
-    concurrency limit. A run in backoff keeps its stored reason.
+    `no_executor_reason` takes the required labels, and `is_full` the name and size of a concurrency
+    limit. A run in backoff keeps its stored reason.
     """
     status = run.status
     if status.state != "PENDING" or status.is_in_doubt:
@@ -36,7 +36,7 @@ def with_pending_reason(
         return replace(run, status=replace(status, reason=reason))
     spec = run.spec
     required = required_labels(spec.task.requires, spec.executor, spec.features)
-    reason = "" if spec.is_workflow else no_executor_reason(required, executors)
+    reason = "" if spec.is_workflow else no_executor_reason(required)
     reason = reason or next(
         (_full_limit_reason(*limit) for limit in spec.limits.items() if is_full(*limit)), ""
     )

@@ -3,8 +3,8 @@
 `RunQueue` tracks pending runs, backoff delays and taken concurrency slots, and wakes the long polls
 of executors. `FairQueue` orders the runs: higher priority first, then the user who was served
 least, then each user's runs by age. Runs with the same constraints share a *lane*, so a full limit
-or a missing executor blocks no other runs, and each step takes the same time however many runs
-wait.
+or a missing executor blocks no other runs, and a poll visits each lane at most once, however many
+runs wait or are taken.
 
 To save memory and CPU, the cache decodes only a `RunSummary` of each run.
 """
@@ -15,6 +15,7 @@ import asyncio
 import heapq
 from collections import Counter, OrderedDict
 from datetime import datetime, timedelta
+from itertools import chain
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
@@ -62,6 +63,8 @@ class RunQueue:
         self._taken: Counter[str] = Counter()
         # Slots reserved for assignments in flight. Another server may still take them first.
         self._reserved: dict[str, str] = {}
+        # For each limit, one bit for each slot that a search has found taken or reserved.
+        self._skipped: dict[str, int] = {}
         self._sessions: Counter[str] = Counter()
         self._finish_events: dict[str, asyncio.Event] = {}
         # Jobs whose latest run was short.
@@ -100,6 +103,7 @@ class RunQueue:
         for slot in claim.slots:
             if self._reserved.get(slot) == claim.run_id:
                 del self._reserved[slot]
+                self._stop_skipping(slot)
         entry = self.runs.get(run_key(claim.run_id))
         if entry is not None and is_blocked:
             self._delay_run(rfc3339_micro(self._clock.now() + _SLOT_CONFLICT_DELAY), claim.run_id)
@@ -156,6 +160,8 @@ class RunQueue:
                     self._short_since = rfc3339_micro(self._clock.now() - _SHORT_RUN)
                     for change in changes:
                         self._apply_change(change.before, change.after)
+                    if any(change.before and change.before.view.status.slots for change in changes):
+                        self.wake_for_queued_runs()
             except Compacted:
                 continue
 
@@ -163,6 +169,7 @@ class RunQueue:
         self._pending, self._delayed, self._slots = FairQueue(), [], set()
         self._reserved.clear()
         self._taken.clear()
+        self._skipped.clear()
         self._sessions.clear()
         for entry in sorted(self.runs.entries(), key=lambda entry: entry.row.key):
             self._apply_change(None, entry)
@@ -172,9 +179,9 @@ class RunQueue:
             self._finish_events.pop(run_id).set()
 
     def _apply_change(self, old: Entry[RunSummary] | None, new: Entry[RunSummary] | None) -> None:
-        freed = old.view.status.slots if old is not None else ()
-        for slot in freed:
+        for slot in old.view.status.slots if old is not None else ():
             self._slots.discard(slot)
+            self._stop_skipping(slot)
             self._taken[_concurrency_limit_of_slot(slot)] -= 1
         for entry, delta in ((old, -1), (new, 1)):
             if entry is not None and entry.view.status.state in ("ASSIGNED", "RUNNING"):
@@ -194,8 +201,6 @@ class RunQueue:
             self._enqueue_if_pending(new)
             if new.view.status.cancelled_by:
                 self._polls.wake_session(new.view.status.session)
-        if freed:
-            self.wake_for_queued_runs()
 
     def _enqueue_if_pending(self, entry: Entry[RunSummary]) -> None:
         """Queue a pending run, or delay it until its `not_before`; dequeue any other."""
@@ -229,9 +234,19 @@ class RunQueue:
 
     def _find_free_slot(self, limit: str, size: int) -> str:
         """Return the name of a free slot of a concurrency limit, or "" if it is full."""
-        names = (f"{limit}/{index}" for index in range(size))
-        taken = (self._slots, self._reserved)
-        return next((name for name in names if not any(name in slots for slots in taken)), "")
+        while True:
+            skipped = self._skipped.get(limit, 0)
+            index = (~skipped & (skipped + 1)).bit_length() - 1  # of the lowest zero bit
+            if index >= size:
+                return ""
+            if (slot := f"{limit}/{index}") not in self._slots and slot not in self._reserved:
+                return slot
+            self._skipped[limit] = skipped | (1 << index)
+
+    def _stop_skipping(self, slot: str) -> None:
+        limit, _, index = slot.rpartition("/")
+        if (skipped := self._skipped.pop(limit, 0)) and (skipped := skipped & ~(1 << int(index))):
+            self._skipped[limit] = skipped
 
     async def _requeue_delayed_runs(self) -> None:
         """Requeue delayed runs when their time has come."""
@@ -284,20 +299,14 @@ class QueuePosition(NamedTuple):
     user: str
 
 
-class _SubQueue:
-    """The queued runs with equal labels and limits: one FIFO queue per priority and user."""
-
-    def __init__(self) -> None:
-        self.queues: dict[tuple[int, str], OrderedDict[str, None]] = {}
-        self.heap: list[tuple[int, float, str]] = []
-
-
 class FairQueue:
     """A priority queue of run ids that is fair between users (start-time fair queueing)."""
 
     def __init__(self) -> None:
         self._positions: dict[str, QueuePosition] = {}
-        self._lanes: dict[RunConstraints, _SubQueue] = {}
+        # The lanes of each negated priority and user, and a heap with the turn of each such pair.
+        self._lanes: dict[tuple[int, str], dict[RunConstraints, OrderedDict[str, None]]] = {}
+        self._turns: list[tuple[int, float, str]] = []
         self._virtual_times: dict[str, float] = {}
         self._floor = 0.0
 
@@ -311,31 +320,29 @@ class FairQueue:
                 return
             self.remove(run_id)
         self._positions[run_id] = position
-        if (lane := self._lanes.get(position.constraints)) is None:
-            lane = self._lanes[position.constraints] = _SubQueue()
-        queue_key = (-position.priority, position.user)
-        queue = lane.queues.get(queue_key)
-        if queue is None:
-            queue = lane.queues[queue_key] = OrderedDict()
-            heapq.heappush(
-                lane.heap, (queue_key[0], self._virtual_time(position.user), position.user)
-            )
-        queue[run_id] = None
+        constraints, priority, user = position
+        if (lanes := self._lanes.get((-priority, user))) is None:
+            lanes = self._lanes[-priority, user] = {}
+            heapq.heappush(self._turns, (-priority, self._virtual_time(user), user))
+        if (lane := lanes.get(constraints)) is None:
+            lane = lanes[constraints] = OrderedDict()
+        lane[run_id] = None
         if is_first:
-            queue.move_to_end(run_id, last=False)
+            lane.move_to_end(run_id, last=False)
 
     def remove(self, run_id: str) -> QueuePosition | None:
         """Dequeue a run and return its position, or None if it was not queued."""
         position = self._positions.pop(run_id, None)
         if position is not None:
-            del self._lanes[position.constraints].queues[-position.priority, position.user][run_id]
+            lanes = self._lanes[-position.priority, position.user]
+            del lanes[position.constraints][run_id]
+            if not lanes[position.constraints]:
+                del lanes[position.constraints]
         return position
 
     def constraints(self) -> list[RunConstraints]:
         """Return the distinct constraints of all queued runs."""
-        return [
-            constraints for constraints, lane in self._lanes.items() if any(lane.queues.values())
-        ]
+        return list(dict.fromkeys(chain.from_iterable(self._lanes.values())))
 
     def take(
         self, labels: Mapping[str, str], count: int, has_room: Callable[[RunConstraints], bool]
@@ -344,54 +351,54 @@ class FairQueue:
 
         `has_room` is called before each run, to check its concurrency limits.
         """
-        lanes = [
-            (constraints, lane)
-            for constraints, lane in self._lanes.items()
-            if all(labels.get(name) == value for name, value in constraints.labels)
-        ]
-        while count > 0:
-            best: tuple[tuple[int, float, str], RunConstraints, _SubQueue] | None = None
-            for constraints, lane in lanes:
-                head = self._next_run_sort_key(lane)
-                if head is None or (best is not None and head >= best[0]):
+        # For each priority and user, a heap with the first run of each matching lane.
+        heads_of: dict[tuple[int, str], list[tuple[str, RunConstraints]]] = {}
+        passed: list[tuple[int, float, str]] = []
+        try:
+            while count > 0 and (turn := self._next_turn()):
+                priority, virtual_time, user = turn
+                lanes = self._lanes[priority, user]
+                if (heads := heads_of.get((priority, user))) is None:
+                    heads = heads_of[priority, user] = sorted(
+                        (next(iter(lane)), constraints)
+                        for constraints, lane in lanes.items()
+                        if all(labels.get(name) == value for name, value in constraints.labels)
+                    )
+                if not heads:
+                    passed.append(heapq.heappop(self._turns))
                     continue
-                if not constraints.limits or has_room(constraints):
-                    best = (head, constraints, lane)
-            if best is None:
-                break
-            (priority, virtual_time, user), _, lane = best
-            run_id, _ = lane.queues[priority, user].popitem(last=False)
-            self._floor = max(self._floor, virtual_time)
-            self._virtual_times[user] = virtual_time + 1
-            count -= 1
-            yield run_id, self._positions.pop(run_id)
-        self._prune_idle_entries()
+                run_id, constraints = heapq.heappop(heads)
+                if has_room(constraints) and (position := self.remove(run_id)):
+                    if lane := lanes.get(constraints):
+                        heapq.heappush(heads, (next(iter(lane)), constraints))
+                    self._floor = max(self._floor, virtual_time)
+                    self._virtual_times[user] = virtual_time + 1
+                    count -= 1
+                    yield run_id, position
+        finally:
+            for turn in passed:
+                heapq.heappush(self._turns, turn)
+        self._prune_virtual_times()
 
-    def _next_run_sort_key(self, lane: _SubQueue) -> tuple[int, float, str] | None:
-        """Return the sort key of a sub-queue's next run: priority, fair-queueing time and user."""
-        heap = lane.heap
-        while heap:
-            priority, virtual_time, user = heap[0]
-            if not lane.queues[priority, user]:
-                heapq.heappop(heap)
-                del lane.queues[priority, user]
-                continue
-            current = self._virtual_time(user)
-            if current <= virtual_time:
-                return heap[0]
-            heapq.heapreplace(heap, (priority, current, user))
+    def _next_turn(self) -> tuple[int, float, str] | None:
+        """Return the negated priority, fair-queueing time and user that are served next."""
+        while self._turns:
+            priority, virtual_time, user = self._turns[0]
+            if not self._lanes[priority, user]:
+                heapq.heappop(self._turns)
+                del self._lanes[priority, user]
+            elif (current := self._virtual_time(user)) > virtual_time:
+                heapq.heapreplace(self._turns, (priority, current, user))
+            else:
+                return self._turns[0]
         return None
 
     def _virtual_time(self, user: str) -> float:
         """Return a user's fair-queueing time: the runs served so far, at least a global minimum."""
         return max(self._virtual_times.get(user, 0.0), self._floor)
 
-    def _prune_idle_entries(self) -> None:
-        """Drop empty sub-queues, and per-user counters that no longer affect the order."""
-        for constraints in [
-            constraints for constraints, lane in self._lanes.items() if not lane.heap
-        ]:
-            del self._lanes[constraints]
+    def _prune_virtual_times(self) -> None:
+        """Drop the per-user counters that no longer affect the order."""
         if len(self._virtual_times) > _USERS_KEPT_MAX:
             above = {
                 user: virtual_time
@@ -467,6 +474,12 @@ def blocked_jobs_of(summary: RunSummary) -> Iterator[str]:
     """Index a run by its job's name if it waits for a prerequisite, such as a secret."""
     if summary.status.is_blocked:
         yield summary.spec.job
+
+
+def parents_of(summary: RunSummary) -> Iterator[str]:
+    """Index the run of a step by the run of its workflow."""
+    if summary.spec.parent:
+        yield summary.spec.parent
 
 
 def sessions_of(summary: RunSummary) -> Iterator[str]:

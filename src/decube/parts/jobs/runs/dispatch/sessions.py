@@ -27,10 +27,12 @@ from decube.objects.codec import Codec
 from decube.objects.kind import Kind
 from decube.objects.objects import Companions, Objects
 from decube.parts.jobs.protocol import SESSION_OVER, Registration, Runtime
+from decube.parts.jobs.runs.dispatch.matching import no_executor_reason, required_labels
+from decube.parts.jobs.runs.revisions import UPGRADED_SERVER_LABEL
 from decube.store.types import Compare, CompareOperator, CompareTarget, KeyRange, LeaseId
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterator, Mapping
 
     from decube.kit.clock import Clock
     from decube.kit.ids import Ids
@@ -41,6 +43,7 @@ CAPACITY_MAX: Final = 10_000
 TTL_S_DEFAULT: Final = 30
 _MARGIN_S_MAX: Final = 20
 _RENEWALS_PER_TTL: Final = 6
+_REASONS_KEPT_MAX: Final = 4096
 _log = structlog.get_logger("decube.jobs")
 
 
@@ -70,6 +73,13 @@ class Executor(Resource, frozen=True, rename="camel", omit_defaults=True):
 
     spec: ExecutorSpec = ExecutorSpec()
     status: ExecutorStatus = ExecutorStatus()
+
+
+def offered_labels(executor: Executor) -> dict[str, str]:
+    """Return the labels by which runs select an executor."""
+    metadata = executor.metadata
+    labels = {**metadata.labels, UPGRADED_SERVER_LABEL: "true"}
+    return required_labels(labels, metadata.name, executor.spec.features)
 
 
 def validate_executor(executor: Executor) -> None:
@@ -113,6 +123,27 @@ class ExecutorSessions:
             store, EXECUTORS.scope(), view=codec.decode, indexes={"session": _index_by_session}
         )
         self._renewed_at: dict[str, float] = {}
+        # Derived from the cache when it had this number of changes.
+        self._changes = -1
+        self._offers: dict[str, dict[str, str]] = {}
+        self._reasons: dict[tuple[tuple[str, str], ...], str] = {}
+
+    def offers(self) -> Mapping[str, Mapping[str, str]]:
+        """Return the labels that each connected executor offers, by its name."""
+        if self._changes != self.cache.changes:
+            self._changes, self._reasons = self.cache.changes, {}
+            executors = (entry.view for entry in self.cache.entries())
+            self._offers = {item.metadata.name: offered_labels(item) for item in executors}
+        return self._offers
+
+    def no_executor_reason(self, required: Mapping[str, str]) -> str:
+        """Return why no connected executor offers the required labels, or "" if one does."""
+        offers, key = self.offers(), tuple(required.items())
+        if key not in self._reasons:
+            if len(self._reasons) >= _REASONS_KEPT_MAX:
+                self._reasons.clear()
+            self._reasons[key] = no_executor_reason(required, offers)
+        return self._reasons[key]
 
     async def open(self, name: str, registration: Registration, lease_s: int) -> Executor:
         """Open a session that lasts at least `lease_s` after each heartbeat.

@@ -64,6 +64,15 @@ def test_a_run_that_waits_again_is_the_first_of_its_user() -> None:
     assert taken(runs) == ["1", "2"]
 
 
+def test_the_older_run_of_a_user_comes_first_whatever_its_constraints() -> None:
+    """A job with a backlog starved the same user's jobs that had other labels or limits."""
+    runs = FairQueue()
+    runs.add("1", queue_position())
+    runs.add("2", queue_position(needs=RunConstraints(limits=(("job/a", 1),))))
+    runs.add("3", queue_position())
+    assert taken(runs) == ["1", "2", "3"]
+
+
 def test_removed_runs_are_not_taken_and_all_others_once() -> None:
     generator = Random(1)  # noqa: S311 - not for secrets
     runs = FairQueue()

@@ -1,0 +1,88 @@
+"""Dispatch costs no more than the runs that it concerns, however many others there are."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import pytest
+from tests.support.cost import calls_on_loop
+from tests.support.jobs.executors import FakeExecutor, dispatching
+from tests.support.jobs.queued_runs import queue, queue_each
+from tests.support.store.backends import embedded
+
+from decube.objects.codec import UnreadableRows
+from decube.parts.jobs.runs.dispatch.long_poll import LongPoll, LongPolls
+from decube.parts.jobs.runs.storage import RunStorage, RunUpdate
+from decube.parts.jobs.runs.transactions import BATCH_MAX
+from decube.parts.jobs.runs.types import Run, RunSpec
+from decube.parts.jobs.types import Task
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+
+@pytest.mark.parametrize(
+    "limits_of", [lambda _: {"job/a": 1000}, lambda number: {f"job/{number}": 1}]
+)
+async def test_a_poll_is_linear_in_its_runs(limits_of: Callable[[int], dict[str, int]]) -> None:
+    """Each run searched all slots of its limit, and all lanes."""
+
+    async def calls(count: int) -> int:
+        async with embedded() as store, dispatching(store) as dispatcher:
+            executor = await FakeExecutor.connect(dispatcher, capacity=count)
+            specs = [RunSpec(job="a", limits=limits_of(number)) for number in range(count)]
+            await queue_each(store, specs)
+            await dispatcher.runs.wait_until((await store.status()).revision)
+
+            async def poll() -> None:
+                assert len((await executor.work(count, wait_s=20)).assignments) == count
+
+            return await calls_on_loop(poll)
+
+    assert await calls(100) < 6 * await calls(20)
+
+
+async def test_a_run_looks_only_at_the_idle_executors_with_its_labels() -> None:
+    """Each waiting lane was compared with each idle executor, whenever a poll ended."""
+    polls = LongPolls()
+    idle = [LongPoll({"os": "linux", "id": str(number)}, "", free=1) for number in range(500)]
+    for poll in idle:
+        polls.mark_idle(poll)
+
+    async def wake() -> None:
+        polls.wake((("os", "linux"), ("gpu", "yes")))
+        polls.wake((("os", "linux"), ("id", "499")))
+
+    assert await calls_on_loop(wake) < 100
+    assert [poll for poll in idle if poll.woken.is_set()] == idle[-1:]
+
+
+async def test_similar_runs_share_the_search_for_an_executor() -> None:
+    """A list compared each pending run with each executor."""
+    async with embedded() as store, dispatching(store) as dispatcher:
+        for number in range(30):
+            await FakeExecutor.connect(dispatcher, f"e{number}")
+        (run_id,) = await queue(store, task=Task(requires={"gpu": "yes"}))
+        await dispatcher.sessions.cache.wait_until((await store.status()).revision)
+        run = await RunStorage(store, UnreadableRows()).get(run_id)
+
+        async def explain() -> None:
+            assert "gpu=yes" in dispatcher.with_pending_reason(run).status.reason
+
+        await explain()
+        assert await calls_on_loop(explain) < 100
+
+
+async def test_a_large_update_prepares_one_batch_at_a_time() -> None:
+    """Nothing else ran while the reports on 10,000 runs were applied."""
+    async with embedded() as store:
+        storage, events = RunStorage(store, UnreadableRows()), []
+        storage.on_change = lambda _old, _new: events.append("stored")
+
+        def apply(run: Run) -> Run:
+            events.append("applied")
+            return Run(run.metadata, RunSpec(job="b"))
+
+        run_ids = await queue(store, BATCH_MAX + 1)
+        await storage.update_all([(RunUpdate(run_id, apply), None) for run_id in run_ids])
+        assert events.index("stored") == BATCH_MAX
