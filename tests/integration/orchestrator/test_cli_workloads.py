@@ -6,9 +6,13 @@ import json
 from typing import TYPE_CHECKING
 
 import pytest
+import yaml
 from tests.support.cli import InnerCli
 from tests.support.orchestrator.server import Orchestrator
 
+from decube.cli.orchestrator import drain
+from decube.client.kubernetes.client import KubernetesClient
+from decube.parts.orchestrator.model.kinds import PODS
 from decube.parts.orchestrator.model.metadata import new_controller_reference
 from decube.parts.orchestrator.model.workloads import REVISION_ANNOTATION
 
@@ -112,3 +116,36 @@ def test_only_numbered_replica_sets_are_revisions(cli: InnerCli) -> None:
     assert cli("apply", "-f", "-", typed=json.dumps(manifest)).returncode == 0
     assert "restored" not in cli("rollout", "history", "deploy/odd").stdout
     assert printed(cli, "rollout", "history", "deploy/odd").split()[:2] == ["1", "odd"]
+
+
+def test_a_protected_pod_does_not_hold_up_the_others(
+    cli: InnerCli, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """No pod after it was evicted, and the drain failed if it was replaced meanwhile."""
+    pod = (
+        "{apiVersion: v1, kind: Pod, metadata: {name: %s, labels: {id: %s}}, "
+        "spec: {nodeName: simulated-%d, containers: [{name: a, image: a}]}}"
+    )
+    budget = (
+        "{apiVersion: policy/v1, kind: PodDisruptionBudget, metadata: {name: held}, "
+        "spec: {minAvailable: 1, selector: {matchLabels: {id: held}}}}"
+    )
+    manifests = "\n---\n".join((pod % ("a", "held", 0), pod % ("b", "free", 0), budget))
+    assert cli("apply", "-f", "-", typed=manifests).returncode == 0
+    printed(cli, "wait", "pod/a", "--for", "condition=Ready")
+    printed(cli, "wait", "pdb/held", "--for", "jsonpath={.status.currentHealthy}=1")
+    call = KubernetesClient.call
+
+    async def replace_after_b(
+        api: KubernetesClient, method: str, path: str, *rest: object, **options: str
+    ) -> object:
+        response = await call(api, method, path, *rest, **options)
+        if path.endswith("/b/eviction"):
+            await api.delete(PODS, "default", "a", {"gracePeriodSeconds": 0})
+            await api.create(PODS, "default", yaml.safe_load(pod % ("a", "new", 1)))
+        return response
+
+    monkeypatch.setattr(KubernetesClient, "call", replace_after_b)
+    monkeypatch.setattr(drain, "_RETRY_S", 0.01)
+    assert "is drained" in printed(cli, "drain", "simulated-0", "--force", "--timeout", "10s")
+    printed(cli, "drain", "simulated-0", "--undo")

@@ -1,7 +1,9 @@
 """`decube drain`: cordons a node and evicts its pods, like `kubectl drain`."""
 
 import asyncio
+import itertools
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Annotated, Final, cast
 
@@ -16,7 +18,7 @@ from decube.cli.orchestrator.wait import (
 from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import print_line, print_object
-from decube.kit.errors import Exhausted, Invalid, NotFound, Unavailable
+from decube.kit.errors import Conflict, Exhausted, Invalid, NotFound, Unavailable
 
 if TYPE_CHECKING:
     from decube.client.kubernetes.discovery import ApiResource
@@ -109,49 +111,47 @@ async def _evict_pods(
     grace_period: int | None,
     timeout_s: float,
 ) -> list[WaitCondition]:
-    """Evict pods, and return the conditions that wait for their deletion."""
-    waits = []
+    """Evict pods, each as soon as its budget allows it. Return the conditions of their deletion."""
+    pending = {
+        ObjectRef(kind, pod["metadata"]["namespace"], pod["metadata"]["name"]): pod["metadata"][
+            "uid"
+        ]
+        for pod in pods
+    }
+    waits = [WaitCondition(ref, deletion_condition(uid)) for ref, uid in pending.items()]
     try:
         async with asyncio.timeout(timeout_s):
-            for pod in pods:
-                await _evict_pod(session, kind, pod, grace_period)
-                metadata = pod["metadata"]
-                ref = ObjectRef(kind, metadata["namespace"], metadata["name"])
-                waits.append(WaitCondition(ref, deletion_condition(metadata["uid"])))
+            for attempt in itertools.count():
+                for ref, uid in list(pending.items()):
+                    try:
+                        await _evict_pod(session, ref, uid, grace_period)
+                        del pending[ref]
+                    except Exhausted as error:
+                        if not attempt:
+                            report(f"pod {ref.namespace}/{ref.name} must wait: {error.message}")
+                if not pending:
+                    break
+                await asyncio.sleep(_RETRY_S)
     except TimeoutError as error:
         raise Unavailable(
-            f"{len(pods) - len(waits)} pods could not be evicted in {timeout_s:g} s",
+            f"{len(pending)} pods could not be evicted in {timeout_s:g} s",
             hint="`decube get pdb -A` shows the disruption budgets; --timeout waits longer",
         ) from error
     return waits
 
 
-async def _evict_pod(
-    session: Session, kind: "ApiResource", pod: "Pod", grace_period: int | None
-) -> None:
-    """Evict a pod as soon as the disruption budgets allow it."""
-    metadata = pod["metadata"]
+async def _evict_pod(session: Session, ref: ObjectRef, uid: str, grace_period: int | None) -> None:
+    """Evict a pod, unless it is gone or replaced. Raises `Exhausted` if it must wait."""
     grace = {} if grace_period is None else {"gracePeriodSeconds": grace_period}
     eviction = {
         "apiVersion": "policy/v1",
         "kind": "Eviction",
-        "metadata": {"name": metadata["name"], "namespace": metadata["namespace"]},
-        "deleteOptions": {**grace, "preconditions": {"uid": metadata["uid"]}},
+        "metadata": {"name": ref.name, "namespace": ref.namespace},
+        "deleteOptions": {**grace, "preconditions": {"uid": uid}},
     }
-    path = kind.resource.path(metadata["namespace"], metadata["name"], "eviction")
-    is_reported = False
-    while True:
-        try:
-            await session.api.call("POST", path, eviction)
-        except NotFound:
-            return
-        except Exhausted as error:
-            if not is_reported:
-                report(f"pod {metadata['namespace']}/{metadata['name']} must wait: {error.message}")
-            is_reported = True
-            await asyncio.sleep(_RETRY_S)
-        else:
-            return
+    path = ref.kind.resource.path(ref.namespace, ref.name, "eviction")
+    with suppress(NotFound, Conflict):
+        await session.api.call("POST", path, eviction)
 
 
 def plan_drain(pods: Sequence["Pod"], options: DrainOptions) -> list["Pod"]:
