@@ -60,11 +60,16 @@ def diagnose_pod(view: UserScopedLister, pod: Pod) -> Finding | None:
 
 def _diagnose_containers(view: UserScopedLister, pod: Pod) -> Finding | None:
     status = pod.get("status", {})
+    # Sidecars are stopped when their pod ends, so their exit codes explain nothing.
+    sidecars = filter(pods.is_sidecar, pod["spec"].get("initContainers", ()))
+    stopped = {sidecar["name"] for sidecar in sidecars if pods.is_terminal(pod)}
     for container in (
         *status.get("initContainerStatuses", ()),
         *status.get("containerStatuses", ()),
     ):
-        if finding := _diagnose_container(view, pod, container):
+        if container["name"] not in stopped and (
+            finding := _diagnose_container(view, pod, container)
+        ):
             return finding
     return (
         _diagnose_pending_pod(view, pod)
@@ -224,8 +229,9 @@ def _diagnose_unready_pod(view: UserScopedLister, pod: Pod) -> Finding | None:
 def _startup_time_allowed_by_probes_s(pod: Pod) -> int:
     """Return the longest time that a pod's startup and readiness probes allow for its startup."""
     delays = [0]
-    for container in pod["spec"]["containers"]:
+    for container in pods.init_and_regular_containers(pod["spec"]):
         startup = container.get("startupProbe", {})
-        delays.append(startup.get("failureThreshold", 0) * startup.get("periodSeconds", 0))
+        probing_s = startup.get("failureThreshold", 0) * startup.get("periodSeconds", 0)
+        delays.append(startup.get("initialDelaySeconds", 0) + probing_s)
         delays.append(container.get("readinessProbe", {}).get("initialDelaySeconds", 0))
     return max(delays)

@@ -285,3 +285,23 @@ async def test_a_failed_job_of_the_past_does_not_break_its_custom_resource() -> 
 @pytest.mark.parametrize("status", ["text", {"conditions": 1}, {"conditions": [1, {"type": []}]}])
 async def test_the_status_of_a_custom_resource_may_have_any_shape(status: object) -> None:
     await check([stored(CACHES, "a", status=status), CRD], "")
+
+
+async def test_a_stopped_sidecar_is_not_why_its_pod_failed() -> None:
+    """Its exit by SIGTERM hid the container that had failed."""
+    kind, failed = pod(
+        "a",
+        phase="Failed",
+        initContainerStatuses=[{"name": "proxy", "state": {"terminated": {"exitCode": 143}}}],
+        containerStatuses=[{"name": "main", "state": {"terminated": {"exitCode": 1}}}],
+    )
+    failed["spec"]["initContainers"] = [{"name": "proxy", "restartPolicy": "Always"}]
+    await check([(kind, failed)], CRASH)
+
+
+@pytest.mark.parametrize("field", ["containers", "initContainers"])
+async def test_a_pod_may_be_unready_for_as_long_as_its_probes_allow(field: str) -> None:
+    """The probes of sidecars, and the delay of a startup probe, did not count."""
+    kind, slow = pod("a", **condition("Ready", "False"))
+    slow["spec"][field] = [{"name": "slow", "startupProbe": {"initialDelaySeconds": 3600}}]
+    await check([(kind, slow)], "")
