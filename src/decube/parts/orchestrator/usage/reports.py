@@ -114,7 +114,8 @@ class ResourceUsageCache:
                 for name, report in self._nodes.items()
                 if self._is_report_within_ttl(report)
             }
-        if len(self._nodes.keys() | {node.name for node in reports.nodes}) > _NODES_MAX:
+        added = {node.name for node in reports.nodes if node.name not in self._nodes}
+        if len(self._nodes) + len(added) > _NODES_MAX:
             raise Exhausted(f"more than {_NODES_MAX} nodes report what they use")
         for node in reports.nodes:
             pods = {(pod.namespace, pod.name): pod for pod in node.pods}
@@ -130,12 +131,8 @@ class ResourceUsageCache:
     def pod_usage(self, node: str, namespace: str, name: str) -> UsageSample | None:
         """Return the usage of a pod's containers, None without a recent report from its node."""
         report = self._nodes.get(node)
-        pod = (
-            report.pods.get((namespace, name))
-            if report and self._is_report_within_ttl(report)
-            else None
-        )
-        if report is None or pod is None:
+        pod = report.pods.get((namespace, name)) if report else None
+        if report is None or pod is None or not self._is_report_within_ttl(report):
             return None
         return UsageSample(report.time, report.node.window_seconds, pod.containers)
 
