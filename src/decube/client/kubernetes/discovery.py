@@ -104,7 +104,7 @@ def resources_of_crd(crd: Object) -> list[ApiResource]:
         spec, names = crd["spec"], crd["spec"]["names"]
         entry = {"resource": names["plural"], "responseKind": names, "scope": spec["scope"]}
         return [
-            _parse_resource(f"{spec['group']}/{version['name']}", {**entry, "verbs": ()})
+            _parse_resource(f"{spec['group']}/{version['name']}", entry)
             for version in spec["versions"]
             if version["served"]
         ]
@@ -121,6 +121,6 @@ def _parse_resource(api_version: str, entry: dict[str, Any]) -> ApiResource:
         entry["scope"] == "Namespaced",
         frozenset(filter(None, names | set(entry.get("shortNames") or ()))),
         tuple(entry.get("categories") or ()),
-        tuple(entry["verbs"]),
+        tuple(entry.get("verbs") or ()),
         tuple(subresource["subresource"] for subresource in entry.get("subresources") or ()),
     )
