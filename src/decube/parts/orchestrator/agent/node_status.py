@@ -147,11 +147,9 @@ class NodeStatusUpdater:
         )
 
     async def _follow_node_changes(self) -> None:
-        """React when the Node is deleted or cordoned, or its labels or resources change."""
-        required = {(key, self._host.labels()[key]) for key in (LABEL_OS, LABEL_ARCH)}
+        """React when the Node is deleted or cordoned, or its extended resources change."""
         async for _ in self._nodes.changes():
-            # Registering restores these labels, like the kubelet's `updateNode`.
-            if not (node := self._cached_node()) or not required <= labels_of(node).items():
+            if not (node := self._cached_node()):
                 self._is_registered = False
             if not node or _extended_resources_patch(node):
                 self._problems.changed.set()
@@ -180,10 +178,11 @@ class NodeStatusUpdater:
                     await self.register()
                 await self._renew_lease()
                 await self._report_status()
-                failures = 0
                 if self._is_ready and not self._was_ready:
                     self._was_ready = True
                     ready()
+                await self._restore_os_and_arch_labels()
+                failures = 0
             except DecubeError as error:
                 if not failures:
                     _log.warning("cannot update the node's lease or status", error=error.message)
@@ -247,6 +246,12 @@ class NodeStatusUpdater:
             self._reported_conditions, self._reported_at_s = conditions, now_s
             self._reported_images = status.get("images")
         self._record_node_problem_events()
+
+    async def _restore_os_and_arch_labels(self) -> None:
+        """Like the kubelet's `updateNode`. A policy may deny it, so a heartbeat does it last."""
+        labels = {key: self._host.labels()[key] for key in (LABEL_OS, LABEL_ARCH)}
+        if (node := self._cached_node()) and not labels.items() <= labels_of(node).items():
+            await self._api.patch(NODES, "", self._host.name, {"metadata": {"labels": labels}})
 
     def _cached_node(self) -> Node:
         return self._nodes.objects.get(("", self._host.name), {})

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import platform
 from typing import TYPE_CHECKING, Any
-from unittest.mock import AsyncMock, Mock
+from unittest.mock import AsyncMock, Mock, patch
 
 import pytest
 
 from decube.kit.clock import ManualClock
-from decube.kit.errors import AlreadyExists, Unavailable
+from decube.kit.errors import AlreadyExists, Denied, Unavailable
 from decube.parts.orchestrator.agent.node_status import NodeStatusUpdater
 from decube.parts.orchestrator.agent.node_status_builder import NodeStatusBuilder
 from decube.parts.orchestrator.node_state.problems import NodeProblemTracker
@@ -26,7 +26,7 @@ class Lab:
 
     def __init__(self, directory: Path) -> None:
         self.api, self.runtime, self.events = AsyncMock(), AsyncMock(), Mock()
-        self.nodes = Mock(objects={})
+        self.nodes, self.renew_lease = Mock(objects={}), AsyncMock()
         self.images: list[ContainerImage] | None = None
         self.runtime.failed_conditions.return_value = {}
         self.runtime.features_by_handler.side_effect = Unavailable("down")
@@ -48,6 +48,25 @@ class Lab:
 
     def written(self) -> list[dict[str, Any]]:
         return [call.args[2]["status"] for call in self.api.call.call_args_list]
+
+    async def heartbeat_with_labels(self, labels: dict[str, str]) -> None:
+        """Register, show a Node with these labels to the updater, and run its next heartbeat."""
+        await self.updater.register()
+        node = {"metadata": {"name": "one", "uid": "u", "labels": labels}}
+        self.nodes.objects["", "one"] = self.api.get.return_value = node
+        self.api.create.side_effect = AlreadyExists("the node exists")
+
+        async def one_change() -> AsyncIterator[None]:
+            yield
+
+        self.nodes.changes = one_change
+        await self.updater._follow_node_changes()
+        with (
+            patch.object(self.updater, "_renew_lease", self.renew_lease),
+            patch.object(self.updater, "_wait_for_next_status_update", side_effect=EOFError),
+            pytest.raises(EOFError),
+        ):
+            await self.updater._heartbeat_loop(Mock())
 
 
 @pytest.fixture
@@ -102,14 +121,16 @@ async def test_the_os_and_arch_labels_are_restored(
     lab: Lab, label: str, *, is_restored: bool
 ) -> None:
     """A Node that had lost them, or was replaced without them, had none until a restart."""
-    await lab.updater.register()
     labels = lab.host.labels()
     del labels[f"kubernetes.io/{label}"]
-    lab.nodes.objects["", "one"] = {"metadata": {"labels": labels}}
+    await lab.heartbeat_with_labels(labels)
+    patched = [call.args[3]["metadata"]["labels"] for call in lab.api.patch.call_args_list]
+    assert any(f"kubernetes.io/{label}" in names for names in patched) is is_restored
 
-    async def one_change() -> AsyncIterator[None]:
-        yield
 
-    lab.nodes.changes = one_change
-    await lab.updater._follow_node_changes()
-    assert lab.updater._is_registered is not is_restored
+async def test_a_denied_label_does_not_stop_the_heartbeats(lab: Lab) -> None:
+    """The agent tried to register instead of renewing its Lease, so its pods were evicted."""
+    lab.api.patch.side_effect = Denied("a policy forbids that nodes change their labels")
+    await lab.heartbeat_with_labels({})
+    assert lab.api.patch.called
+    assert lab.renew_lease.called
