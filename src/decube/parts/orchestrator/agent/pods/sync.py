@@ -151,6 +151,7 @@ class PodSyncer:
         if old_ids - self._replaced_sandbox_ids:
             message = "Pod sandbox changed, it will be killed and re-created."
             node.events.record_pod_event(pod, "SandboxChanged", message)
+            self._failed_starts.clear()  # The old sandbox may have caused them.
         self._replaced_sandbox_ids = old_ids
         with_containers = {instance.sandbox_id for instance in state.containers}
         for old in state.sandboxes:

@@ -338,6 +338,19 @@ async def test_only_a_new_spec_retries_a_failed_start_early(lab: Lab, step: str)
     await lab.run_until(lambda: attempt.call_count == 3)
 
 
+async def test_a_failed_start_does_not_delay_the_replacement_of_its_sandbox(lab: Lab) -> None:
+    """If the sandbox had died, the pod waited ten seconds for a new one."""
+    node, sandboxes = lab.node, [sandbox()]
+    node.read_pod_runtime_state.side_effect = lambda _: PodRuntimeState([*sandboxes], [])
+    node.runtime.create_container.side_effect = Internal("the sandbox is not running")
+    node.runtime.run_sandbox.side_effect = hang
+    node.clock = ManualClock()
+    await lab.run_until(lambda: "Failed" in lab.event_reasons())
+    sandboxes[0] = replace(sandboxes[0], is_ready=False)
+    lab.worker.wake()
+    await lab.run_until(lambda: node.runtime.run_sandbox.called)
+
+
 async def test_a_crashed_target_does_not_block_debugging_with_shared_processes(lab: Lab) -> None:
     """The ephemeral container waited for a target whose PID namespace it does not use."""
     lab.pod["spec"]["shareProcessNamespace"] = True
