@@ -18,7 +18,6 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import msgspec
 
-from decube.objects.cache import Cache
 from decube.parts.orchestrator.controllers.runtime.plan import DeleteStep, Step, UpdateStep
 from decube.parts.orchestrator.model.finalizers import FOREGROUND, ORPHAN
 from decube.parts.orchestrator.model.metadata import (
@@ -127,7 +126,9 @@ def owners_in_other_namespaces(
             key = graph.storage_key_of_owner(reference, dependent.view.namespace)
             if key is None or (owner := graph.get(key)) is None or owner.view.uid != reference.uid:
                 missing.setdefault(reference.uid, []).append((dependent, reference))
-    for owner in chain(*map(Cache.entries, graph.caches), graph.aggregated) if missing else ():
+    if not missing:
+        return
+    for owner in chain(*(cache.entries() for cache in graph.caches), graph.aggregated):
         for dependent, reference in missing.get(owner.view.uid, ()):
             if owner.view.namespace not in ("", dependent.view.namespace):
                 yield dependent, reference

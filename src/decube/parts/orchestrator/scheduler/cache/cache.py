@@ -71,7 +71,8 @@ class VolumeBindingCache:
                 del groups[key]
         if volume is not None:
             groups, key = self._group_of(volume)
-            self.volumes[name] = groups.setdefault(key, {})[name] = volume
+            groups.setdefault(key, {})[name] = volume
+            self.volumes[name] = volume
         if volume is None or volume.spec.claim_ref is not None:
             self.assumed_claims.pop(name, None)
 

@@ -138,8 +138,9 @@ class MatchingPodCounter:
             if not self._pods_by_label[label]:
                 del self._pods_by_label[label]
         self._selector_counts_of.pop(pod, None)
-        for term in filter(self._label_of_term.__contains__, pod.affinity_terms):
-            terms = self._terms_by_label[rarest := self._label_of_term[term]]
+        for term in self._label_of_term.keys() & pod.affinity_terms:
+            rarest = self._label_of_term[term]
+            terms = self._terms_by_label[rarest]
             if not terms[term].any():
                 del terms[term], self._label_of_term[term]
                 if not terms:
