@@ -4,12 +4,11 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Annotated, Any, Literal
 
 from decube.cli.options import Output
-from decube.cli.orchestrator.options import AllNamespaces, Cluster, Session, parse_named_targets
+from decube.cli.orchestrator.options import AllNamespaces, Cluster, Session, parse_one_target
 from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import print_line, print_object
 from decube.cli.terminal.table import print_table
-from decube.kit.errors import Invalid
 
 if TYPE_CHECKING:
     from decube.client.kubernetes.client import KubernetesClient
@@ -45,12 +44,9 @@ def events(
         fields: dict[str, str] = {"type": kind} if kind else {}
         namespace = "" if all_namespaces else session.namespace
         if about:
-            (target, *others) = parse_named_targets(await session.kinds(), [about])
-            if others:
-                raise Invalid("--for accepts one object", field="for")
-            fields |= involved_object_fields(target.kind.name, target.names[0])
-            if not target.kind.is_namespaced:
-                namespace = ""
+            involved, name = parse_one_target(await session.kinds(), [about])
+            fields |= involved_object_fields(involved.name, name)
+            namespace = namespace and session.namespace_of(involved)
         table = await read_events(session.api, namespace, fields)
         if output in ("json", "yaml"):
             items = events_from_table(table)

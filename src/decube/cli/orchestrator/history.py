@@ -6,7 +6,7 @@ from urllib.parse import urlencode
 
 from decube.cli.options import OUTPUT
 from decube.cli.orchestrator.history_output import print_changes, print_entry, print_extent
-from decube.cli.orchestrator.options import Cluster, Session, parse_named_targets
+from decube.cli.orchestrator.options import Cluster, Session, parse_one_target
 from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.confirmation import Yes, confirm
 from decube.cli.terminal.output import print_line, print_object
@@ -78,10 +78,7 @@ def history(
 
 
 async def _resolve(arguments: tuple[str, ...], session: Session) -> _Subject:
-    targets = parse_named_targets(await session.kinds(), arguments or ("ns", session.namespace))
-    if len(targets) != 1 or len(targets[0].names) != 1:
-        raise Invalid("name one object, like deploy/web", hint="without one, it is the namespace")
-    kind, (name,) = targets[0]
+    kind, name = parse_one_target(await session.kinds(), arguments or ("ns", session.namespace))
     path = kind.resource.path(session.namespace_of(kind), name)
     return _Subject(kind.reference(name), _PREFIX + path)
 

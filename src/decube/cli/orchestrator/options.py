@@ -165,3 +165,13 @@ def parse_named_targets(kinds: "ResourceMapper", arguments: Sequence[str]) -> li
         if not target.names:
             raise Invalid(f"name at least one of the {target.kind.plural}")
     return targets
+
+
+def parse_one_target(
+    kinds: "ResourceMapper", arguments: Sequence[str]
+) -> tuple["ApiResource", str]:
+    """Return the kind and name of exactly one object. Raises `Invalid` and `NotFound`."""
+    (kind, names), *others = parse_named_targets(kinds, arguments)
+    if others or len(names) > 1:
+        raise Invalid("name one object, like deploy/web")
+    return kind, names[0]

@@ -3,11 +3,10 @@
 from typing import TYPE_CHECKING, Final
 
 from decube.cli.options import Output
-from decube.cli.orchestrator.options import Cluster, Session, Targets, parse_named_targets
+from decube.cli.orchestrator.options import Cluster, Session, Targets, parse_one_target
 from decube.cli.parsing.declarations import App
 from decube.cli.terminal.output import print_line, print_object
 from decube.cli.terminal.table import escape_controls
-from decube.kit.errors import Invalid
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -35,12 +34,9 @@ def why(*resources: Targets, cluster: Cluster = Cluster(), output: Output = "tab
     """
 
     async def work(session: Session) -> int:
-        targets = parse_named_targets(await session.kinds(), resources)
-        if len(targets) != 1 or len(targets[0].names) != 1:
-            raise Invalid("name one object, like deploy/web")
-        kind = targets[0].kind
-        namespace, (name,) = await session.resolve(targets[0], "")
-        diagnosis = await session.api.call("GET", _PATH + kind.resource.path(namespace, name))
+        kind, name = parse_one_target(await session.kinds(), resources)
+        path = kind.resource.path(session.namespace_of(kind), name)
+        diagnosis = await session.api.call("GET", _PATH + path)
         if output in ("json", "yaml"):
             print_object(diagnosis, output)
         elif output == "name":

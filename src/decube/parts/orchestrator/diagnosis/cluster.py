@@ -20,10 +20,8 @@ _NODE_FAILURES: Final = ("Pressure", "Degraded", "Unavailable", "OrphanedVolumes
 
 def diagnose_node(view: UserScopedLister, node: Node) -> Finding | None:
     """Return a finding if a node is unreachable, not ready, under pressure or degraded."""
-    subject, conditions = (
-        DiagnosedObjectRef.from_object(NODES, node),
-        node.get("status", {}).get("conditions", []),
-    )
+    subject = DiagnosedObjectRef.from_object(NODES, node)
+    conditions = node.get("status", {}).get("conditions", [])
     step = "run `decube doctor` on that machine"
     ready = find_condition(conditions, "Ready")
     since, detail = ready.get("lastTransitionTime") or "", ready.get("message", "")
@@ -43,10 +41,8 @@ def diagnose_node(view: UserScopedLister, node: Node) -> Finding | None:
 
 def diagnose_claim(view: UserScopedLister, claim: PersistentVolumeClaim) -> Finding | None:
     """Return a finding if a PVC is lost or cannot bind, but not if it awaits its first pod."""
-    subject, phase = (
-        DiagnosedObjectRef.from_object(PERSISTENT_VOLUME_CLAIMS, claim),
-        claim["status"].get("phase"),
-    )
+    subject = DiagnosedObjectRef.from_object(PERSISTENT_VOLUME_CLAIMS, claim)
+    phase = claim["status"].get("phase")
     if phase == "Bound":
         return None
     if phase == "Lost":

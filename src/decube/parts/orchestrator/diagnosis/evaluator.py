@@ -74,10 +74,10 @@ class ObjectDiagnoser:
         try:
             if (obj := view.get(kind, namespace, name)) is not None:
                 return Diagnosis.from_finding(diagnose(view, kind, obj))
-            if diagnose_unreadable_object := view.diagnose_unreadable_object(
+            if finding := view.diagnose_unreadable_object(
                 DiagnosedObjectRef(kind, namespace, name)
             ):
-                return Diagnosis.from_finding(diagnose_unreadable_object)
+                return Diagnosis.from_finding(finding)
             raise not_found(kind, name)
         except ReadForbidden as error:
             return Diagnosis(stopped=str(error))

@@ -134,10 +134,8 @@ def _diagnose_pod_claims(view: UserScopedLister, pod: Pod) -> Iterator[Finding]:
 def _diagnose_container(
     view: UserScopedLister, pod: Pod, status: ContainerStatus
 ) -> Finding | None:
-    subject, waiting = (
-        DiagnosedObjectRef.from_object(kinds.PODS, pod),
-        status.get("state", {}).get("waiting", {}),
-    )
+    subject = DiagnosedObjectRef.from_object(kinds.PODS, pod)
+    waiting = status.get("state", {}).get("waiting", {})
     reason, detail = waiting.get("reason", ""), waiting.get("message", "")
     if "Image" in reason:
         message = f"cannot pull the image {status.get('image')}: {detail}"
@@ -159,10 +157,8 @@ def _diagnose_container_exit(
     view: UserScopedLister, pod: Pod, status: ContainerStatus, *, is_looping: bool
 ) -> Finding | None:
     """Return a finding if a container exited with an error, or with any code in a crash loop."""
-    subject, container = (
-        DiagnosedObjectRef.from_object(kinds.PODS, pod),
-        _container_display_name(pod, status),
-    )
+    subject = DiagnosedObjectRef.from_object(kinds.PODS, pod)
+    container = _container_display_name(pod, status)
     state = status.get("lastState", {}) if is_looping else status.get("state", {})
     ended = state.get("terminated")
     if not ended or not (is_looping or ended["exitCode"]):

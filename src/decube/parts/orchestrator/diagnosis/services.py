@@ -114,10 +114,8 @@ def diagnose_api_service(view: UserScopedLister, api_service: api.APIService) ->
     available = find_condition(api_service.get("status", {}).get("conditions"), "Available")
     if available.get("status") != "False":
         return None
-    subject, target = (
-        DiagnosedObjectRef.from_object(kinds.API_SERVICES, api_service),
-        api_service["spec"]["service"],
-    )
+    subject = DiagnosedObjectRef.from_object(kinds.API_SERVICES, api_service)
+    target = api_service["spec"]["service"]
     message = f"is not available: {available.get('message')}"
     step = f"repair its server, or run `decube delete {subject}`"
     return Finding(subject, available.get("reason", "Unavailable"), message, step).with_cause(

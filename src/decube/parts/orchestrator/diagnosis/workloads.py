@@ -16,9 +16,13 @@ from decube.parts.orchestrator.diagnosis.findings import (
 from decube.parts.orchestrator.diagnosis.pods import diagnose_first_failing_pod
 from decube.parts.orchestrator.diagnosis.view import STARTUP_S
 from decube.parts.orchestrator.model import kinds
-from decube.parts.orchestrator.model.conditions import find_condition, is_condition_true
+from decube.parts.orchestrator.model.conditions import find_condition
 from decube.parts.orchestrator.model.metadata import annotations_of
-from decube.parts.orchestrator.model.workloads import REVISION_ANNOTATION
+from decube.parts.orchestrator.model.workloads import (
+    JOB_COMPLETE,
+    REVISION_ANNOTATION,
+    job_finished_condition,
+)
 from decube.parts.orchestrator.registry.strategies.batch.schedules import CronJobSchedule
 
 if TYPE_CHECKING:
@@ -37,10 +41,8 @@ _MISSING_ACCOUNT: Final = re.compile(r'serviceaccount "([a-z0-9.-]+)" not found'
 
 def diagnose_deployment(view: UserScopedLister, deployment: api.Deployment) -> Finding | None:
     """Return a finding if a Deployment lacks ready pods, or its rollout is stuck or paused."""
-    subject, status = (
-        DiagnosedObjectRef.from_object(kinds.DEPLOYMENTS, deployment),
-        deployment.get("status", {}),
-    )
+    subject = DiagnosedObjectRef.from_object(kinds.DEPLOYMENTS, deployment)
+    status = deployment.get("status", {})
     desired, ready = deployment["spec"].get("replicas", 1), status.get("readyReplicas", 0)
     updated = status.get("updatedReplicas", 0)
     if ready >= desired and updated == status.get("replicas", 0):
@@ -76,10 +78,8 @@ def diagnose_deployment(view: UserScopedLister, deployment: api.Deployment) -> F
 
 def diagnose_replica_set(view: UserScopedLister, replica_set: api.ReplicaSet) -> Finding | None:
     """Return a finding if a ReplicaSet cannot create pods, or its pods fail."""
-    subject, status = (
-        DiagnosedObjectRef.from_object(kinds.REPLICA_SETS, replica_set),
-        replica_set.get("status", {}),
-    )
+    subject = DiagnosedObjectRef.from_object(kinds.REPLICA_SETS, replica_set)
+    status = replica_set.get("status", {})
     failure = find_condition(status.get("conditions"), "ReplicaFailure")
     if failure.get("status") == "True":
         return _failed_create_finding(subject, failure.get("message", ""))
@@ -103,10 +103,8 @@ def diagnose_stateful_set(view: UserScopedLister, stateful_set: api.StatefulSet)
 
 def diagnose_daemon_set(view: UserScopedLister, daemon_set: api.DaemonSet) -> Finding | None:
     """Return a finding if a DaemonSet cannot create pods, or its pods fail."""
-    subject, status = (
-        DiagnosedObjectRef.from_object(kinds.DAEMON_SETS, daemon_set),
-        daemon_set["status"],
-    )
+    subject = DiagnosedObjectRef.from_object(kinds.DAEMON_SETS, daemon_set)
+    status = daemon_set["status"]
     ready, desired = status.get("numberReady", 0), status.get("desiredNumberScheduled", 0)
     return _diagnose_unready_replicas(view, subject, daemon_set, ready, desired) or (
         _diagnose_failed_create_event(view, subject, daemon_set)
@@ -118,13 +116,13 @@ def diagnose_daemon_set(view: UserScopedLister, daemon_set: api.DaemonSet) -> Fi
 def diagnose_job(view: UserScopedLister, job: api.Job) -> Finding | None:
     """Return a finding if a Job has failed or is stuck. Retries within `backoffLimit` are fine."""
     subject, status = DiagnosedObjectRef.from_object(kinds.JOBS, job), job.get("status", {})
-    if is_condition_true(status.get("conditions"), "Complete") or job["spec"].get("suspend"):
+    ended = job_finished_condition(job)
+    if ended.get("type") == JOB_COMPLETE or job["spec"].get("suspend"):
         return None
-    failed = find_condition(status.get("conditions"), "Failed")
-    if failed.get("status") == "True":
-        message, step = f"has failed: {failed.get('message')}", f"read `decube logs {subject}`"
-        since = failed.get("lastTransitionTime") or ""
-        finding = Finding(subject, failed.get("reason", "Failed"), message, step, since=since)
+    if ended:
+        message, step = f"has failed: {ended.get('message')}", f"read `decube logs {subject}`"
+        since = ended.get("lastTransitionTime") or ""
+        finding = Finding(subject, ended.get("reason", "Failed"), message, step, since=since)
         return finding.with_cause(
             lambda: diagnose_first_failing_pod(view, view.list_owned_objects(kinds.PODS, job))
         )
