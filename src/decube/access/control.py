@@ -1,8 +1,9 @@
 """The access control of one server: watches whether it is on, and runs what it then needs.
 
-While it is off, there are neither caches nor an audit log, and their modules are not imported. When
-it is turned on, and after a start, requests with credentials wait a few seconds for the tokens and
-roles. Until these are loaded, no request is allowed.
+While it is off, there are neither caches nor an audit log, and their modules are not imported. Only
+requests about roles start a temporary authorizer, which they share until it is idle. When access
+control is turned on, and after a start, requests with credentials wait a few seconds for the tokens
+and roles. Until these are loaded, no request is allowed.
 """
 
 from __future__ import annotations
@@ -197,7 +198,9 @@ class AccessControl:
             return self.authorizer
         if (authorizer := self._temporary) is None:
             authorizer = self._temporary = self._make_authorizer()
-            self._temporary_task = asyncio.create_task(self._run_while_used(authorizer))
+            self._temporary_task = asyncio.create_task(
+                self._run_while_used(authorizer), name="temporary-authorization"
+            )
         self._is_temporary_used = True
         try:
             async with asyncio.timeout(_READY_S_MAX):
@@ -205,6 +208,7 @@ class AccessControl:
         except TimeoutError as error:
             raise Unavailable("the roles cannot be read in time") from error
         await authorizer.compare()
+        authorizer.check_freshness()
         return authorizer
 
     async def _run_while_used(self, temporary: Authorizer) -> None:

@@ -7,10 +7,12 @@ from tests.support.access.policies import access_over, action, bind, meta, rule,
 from tests.support.cost import calls_on_loop
 from tests.support.store.backends import embedded
 
-from decube.access.authorization.types import ClusterRole
+from decube.access.authorization.types import ClusterRole, Subject
 from decube.access.control import AccessControl
 from decube.config.sections.access import AccessSettings
+from decube.kit.errors import Unavailable
 from decube.objects.codec import UnreadableRows
+from decube.parts.access.policies import Policies
 from decube.parts.access.reviews import AccessReviews
 
 
@@ -28,6 +30,24 @@ async def test_requests_share_current_roles_while_access_control_is_off() -> Non
         await other_server.create(bind("view", "ada"))
         assert await may_read()
         await control.close()
+
+
+async def test_shared_roles_are_not_used_while_they_are_stale(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """A revocation by an administrator found no binding, and left the permission in place."""
+    monkeypatch.setattr("decube.access.freshness._CATCH_UP_S_MAX", 0)
+    async with embedded() as store, access_over(store) as other_server:
+        control = AccessControl(store, store, UnreadableRows(), AccessSettings(), pytest.fail)
+        try:
+            bindings = (await control.authorization()).policies.cluster_bindings
+            monkeypatch.setattr(bindings, "_apply_events", lambda _: None)  # a silent watch
+            await other_server.create(bind("view", "ada"))
+            policies = Policies(store, UnreadableRows(), control)
+            with pytest.raises(Unavailable, match="is old"):
+                await policies.revoke("view", Subject("User", "ada"), "")
+        finally:
+            await control.close()
 
 
 async def test_a_role_with_many_bindings_is_evaluated_once() -> None:

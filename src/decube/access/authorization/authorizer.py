@@ -79,6 +79,10 @@ class Authorizer:
         """Wait until the cached roles and bindings have caught up with the store."""
         await self._freshness.compare()
 
+    def check_freshness(self) -> None:
+        """Raise `Unavailable` while the cached roles and bindings are unknown or too old."""
+        self._freshness.check()
+
     async def wait_until_ready(self) -> None:
         """Wait until the caches have synced and the built-in policies are stored."""
         await self.policies.wait_until_loaded()
