@@ -66,8 +66,11 @@ class RunAssigner:
             raise session_over(executor.metadata.name) from error
         finally:
             for claim, result in zip(claims, results, strict=True):
-                if not isinstance(result, Run) or result.status.state != "ASSIGNED":
+                if not _is_assigned(result):
                     self._queue.release(claim, is_blocked=isinstance(result, SlotTaken))
+        if not all(_is_assigned(result) or isinstance(result, SlotTaken) for result in results):
+            # A run that has ended meanwhile is not requeued, and leaves its room to another one.
+            self._queue.wake_for_queued_runs()
         return [
             self._build_assignment(run, environments[run.metadata.name])
             for run in results
@@ -155,3 +158,7 @@ class RunAssigner:
         finished = [key for key in self._sent_at if self._runs.get(run_key(key.split()[0])) is None]
         for key in finished:
             del self._sent_at[key]
+
+
+def _is_assigned(result: Run | DecubeError | None) -> bool:
+    return isinstance(result, Run) and result.status.state == "ASSIGNED"

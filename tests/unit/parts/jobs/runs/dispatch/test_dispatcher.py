@@ -22,6 +22,7 @@ from decube.store.embedded import EmbeddedOptions, EmbeddedStore
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
+    from decube.parts.jobs.runs.types import Run
     from decube.store.types import Txn
 
 COMPETED_RUNS = 5000
@@ -228,3 +229,22 @@ async def test_only_executors_with_the_labels_get_a_run(store: EmbeddedStore) ->
         await queue(store, task=Task(command=("true",), requires={"gpu": "yes"}))
         assert len((await works[1]).assignments) == 1
         assert (await works[0]).assignments == ()
+
+
+async def test_a_run_that_is_cancelled_during_its_assignment_delays_no_other(
+    store: EmbeddedStore,
+) -> None:
+    """The executor slept until the end of its poll, although the next run was waiting."""
+    first, second = await queue(store, 2, limits={"job/a": 1})
+
+    async def cancel_first(run: Run) -> dict[str, str]:
+        if run.metadata.name == first:
+            update = RunUpdate(first, lambda run: cancel(run, "ada", SystemClock().now()))
+            await RunStorage(store, UnreadableRows()).update(update)
+            await dispatcher.queue.wait_until_finished(first)
+        return {}
+
+    async with dispatching(store, cancel_first) as dispatcher, asyncio.timeout(5):
+        executor = await FakeExecutor.connect(dispatcher)
+        (assignment,) = (await executor.work(wait_s=20)).assignments
+        assert assignment.run == second
