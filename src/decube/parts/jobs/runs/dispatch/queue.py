@@ -2,9 +2,9 @@
 
 `RunQueue` tracks pending runs, backoff delays and taken concurrency slots, and wakes the long polls
 of executors. `FairQueue` orders the runs: higher priority first, then the user who was served
-least, then each user's runs by age. Runs with the same constraints share a *lane*, so a full limit
-or a missing executor blocks no other runs, and a poll visits each lane at most once, however many
-runs wait or are taken.
+least, then each user's runs by age. A user's runs with the same priority and constraints share a
+*lane*, so a full limit or a missing executor blocks no other runs, and a poll visits each lane at
+most once, however many runs wait or are taken.
 
 To save memory and CPU, the cache decodes only a `RunSummary` of each run.
 """
@@ -15,7 +15,6 @@ import asyncio
 import heapq
 from collections import Counter, OrderedDict
 from datetime import datetime, timedelta
-from itertools import chain
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
@@ -160,6 +159,7 @@ class RunQueue:
                     self._short_since = rfc3339_micro(self._clock.now() - _SHORT_RUN)
                     for change in changes:
                         self._apply_change(change.before, change.after)
+                    # One executor is enough for many freed slots: `leave` wakes the next.
                     if any(change.before and change.before.view.status.slots for change in changes):
                         self.wake_for_queued_runs()
             except Compacted:
@@ -245,8 +245,10 @@ class RunQueue:
 
     def _stop_skipping(self, slot: str) -> None:
         limit, _, index = slot.rpartition("/")
-        if (skipped := self._skipped.pop(limit, 0)) and (skipped := skipped & ~(1 << int(index))):
-            self._skipped[limit] = skipped
+        if limit in self._skipped:
+            self._skipped[limit] &= ~(1 << int(index))
+            if not self._skipped[limit]:
+                del self._skipped[limit]
 
     async def _requeue_delayed_runs(self) -> None:
         """Requeue delayed runs when their time has come."""
@@ -307,6 +309,7 @@ class FairQueue:
         # The lanes of each negated priority and user, and a heap with the turn of each such pair.
         self._lanes: dict[tuple[int, str], dict[RunConstraints, OrderedDict[str, None]]] = {}
         self._turns: list[tuple[int, float, str]] = []
+        self._lane_counts: Counter[RunConstraints] = Counter()
         self._virtual_times: dict[str, float] = {}
         self._floor = 0.0
 
@@ -314,7 +317,7 @@ class FairQueue:
         return len(self._positions)
 
     def add(self, run_id: str, position: QueuePosition, *, is_first: bool = False) -> None:
-        """Queue a run. `is_first` puts a retried run ahead of its user's other runs."""
+        """Queue a run. `is_first` puts a retried run ahead of the others in its lane."""
         if run_id in self._positions:
             if self._positions[run_id] == position:
                 return
@@ -326,6 +329,7 @@ class FairQueue:
             heapq.heappush(self._turns, (-priority, self._virtual_time(user), user))
         if (lane := lanes.get(constraints)) is None:
             lane = lanes[constraints] = OrderedDict()
+            self._lane_counts[constraints] += 1
         lane[run_id] = None
         if is_first:
             lane.move_to_end(run_id, last=False)
@@ -334,15 +338,19 @@ class FairQueue:
         """Dequeue a run and return its position, or None if it was not queued."""
         position = self._positions.pop(run_id, None)
         if position is not None:
-            lanes = self._lanes[-position.priority, position.user]
-            del lanes[position.constraints][run_id]
-            if not lanes[position.constraints]:
-                del lanes[position.constraints]
+            constraints, priority, user = position
+            lanes = self._lanes[-priority, user]
+            del lanes[constraints][run_id]
+            if not lanes[constraints]:
+                del lanes[constraints]
+                self._lane_counts[constraints] -= 1
+                if not self._lane_counts[constraints]:
+                    del self._lane_counts[constraints]
         return position
 
     def constraints(self) -> list[RunConstraints]:
         """Return the distinct constraints of all queued runs."""
-        return list(dict.fromkeys(chain.from_iterable(self._lanes.values())))
+        return list(self._lane_counts)
 
     def take(
         self, labels: Mapping[str, str], count: int, has_room: Callable[[RunConstraints], bool]
@@ -351,30 +359,39 @@ class FairQueue:
 
         `has_room` is called before each run, to check its concurrency limits.
         """
-        # For each priority and user, a heap with the first run of each matching lane.
+        servable = {
+            constraints
+            for constraints in self._lane_counts
+            if all(labels.get(name) == value for name, value in constraints.labels)
+        }
+        # For each priority and user, a heap with the first run of each servable lane.
         heads_of: dict[tuple[int, str], list[tuple[str, RunConstraints]]] = {}
-        passed: list[tuple[int, float, str]] = []
+        passed: list[tuple[int, float, str]] = []  # the turns without any, set aside until the end
         try:
-            while count > 0 and (turn := self._next_turn()):
+            while count > 0 and servable and (turn := self._next_turn()):
                 priority, virtual_time, user = turn
                 lanes = self._lanes[priority, user]
                 if (heads := heads_of.get((priority, user))) is None:
                     heads = heads_of[priority, user] = sorted(
                         (next(iter(lane)), constraints)
                         for constraints, lane in lanes.items()
-                        if all(labels.get(name) == value for name, value in constraints.labels)
+                        if constraints in servable
                     )
                 if not heads:
                     passed.append(heapq.heappop(self._turns))
                     continue
                 run_id, constraints = heapq.heappop(heads)
-                if has_room(constraints) and (position := self.remove(run_id)):
-                    if lane := lanes.get(constraints):
-                        heapq.heappush(heads, (next(iter(lane)), constraints))
-                    self._floor = max(self._floor, virtual_time)
-                    self._virtual_times[user] = virtual_time + 1
-                    count -= 1
-                    yield run_id, position
+                if not has_room(constraints):
+                    servable.discard(constraints)
+                    continue
+                position = self._positions[run_id]
+                self.remove(run_id)
+                if lane := lanes.get(constraints):
+                    heapq.heappush(heads, (next(iter(lane)), constraints))
+                self._floor = max(self._floor, virtual_time)
+                self._virtual_times[user] = virtual_time + 1
+                count -= 1
+                yield run_id, position
         finally:
             for turn in passed:
                 heapq.heappush(self._turns, turn)

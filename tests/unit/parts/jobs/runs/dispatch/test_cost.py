@@ -12,6 +12,7 @@ from tests.support.store.backends import embedded
 
 from decube.objects.codec import UnreadableRows
 from decube.parts.jobs.runs.dispatch.long_poll import LongPoll, LongPolls
+from decube.parts.jobs.runs.dispatch.queue import FairQueue, QueuePosition, RunConstraints
 from decube.parts.jobs.runs.storage import RunStorage, RunUpdate
 from decube.parts.jobs.runs.transactions import BATCH_MAX
 from decube.parts.jobs.runs.types import Run, RunSpec
@@ -40,6 +41,19 @@ async def test_a_poll_is_linear_in_its_runs(limits_of: Callable[[int], dict[str,
             return await calls_on_loop(poll)
 
     assert await calls(100) < 6 * await calls(20)
+
+
+@pytest.mark.parametrize("labels", [{}, {"gpu": "yes"}])
+async def test_a_poll_ignores_how_many_users_wait_for_the_same(labels: dict[str, str]) -> None:
+    """Each poll visited every user who waited for a missing executor or a full limit."""
+    runs, constraints = FairQueue(), RunConstraints((("gpu", "yes"),), (("job/a", 1),))
+    for number in range(500):
+        runs.add(str(number), QueuePosition(constraints, 50, f"u{number}"))
+
+    async def poll() -> None:
+        assert not list(runs.take(labels, 1, lambda _: False))
+
+    assert await calls_on_loop(poll) < 100
 
 
 async def test_a_run_looks_only_at_the_idle_executors_with_its_labels() -> None:
