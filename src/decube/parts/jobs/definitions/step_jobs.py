@@ -94,10 +94,10 @@ def _validate_uses(spec: JobSpec, jobs: Mapping[str, StepJob], validated: set[st
     """Validate how steps use jobs and each other, also in nested workflows not yet `validated`."""
     for step in spec.steps:
         with errors_of_step(step.name):
-            if step.job and step.job not in validated:
-                validated.add(step.job)
-                _validate_uses(jobs[step.job].spec, jobs, validated)
             if step.job:
+                if step.job not in validated:
+                    validated.add(step.job)
+                    _validate_uses(jobs[step.job].spec, jobs, validated)
                 _validate_call(step, spec, jobs)
             _validate_products(step, spec, jobs)
             _validate_runtime_of(step, spec, jobs)

@@ -177,12 +177,14 @@ class RunStorage:
         Each update comes with the run's cached row, or None. An update that leaves a finished run
         unchanged returns that run. Raises `ConditionFailed` if `condition` does not hold.
         """
-        if len(updates) > BATCH_MAX:  # other tasks run while each batch is committed
-            return [
-                result
-                for start in range(0, len(updates), BATCH_MAX)
-                for result in await self.update_all(updates[start : start + BATCH_MAX], condition)
-            ]
+        results: list[Run | DecubeError] = []
+        for start in range(0, len(updates), BATCH_MAX):  # other tasks run during each commit
+            results += await self._update_batch(updates[start : start + BATCH_MAX], condition)
+        return results
+
+    async def _update_batch(
+        self, updates: Sequence[tuple[RunUpdate, KeyValue | None]], condition: Compare | None
+    ) -> list[Run | DecubeError]:
         results: list[Run | DecubeError | None] = [None] * len(updates)
         rows = {index: cached for index, (_, cached) in enumerate(updates)}
         for _ in range(_CONFLICT_RETRIES_MAX):

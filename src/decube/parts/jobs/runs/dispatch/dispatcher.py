@@ -71,6 +71,7 @@ _LONG_POLL_LEASE_FRACTION: Final = 0.6
 """A long poll is also the heartbeat, so it waits at most this fraction of the lease."""
 _CACHE_SYNC_S_MAX: Final = 5.0
 _ASSIGNMENTS_PER_POLL_MAX: Final = 1000
+"""Of new assignments. An executor with more capacity polls again at once."""
 _log = structlog.get_logger("decube.jobs")
 
 
