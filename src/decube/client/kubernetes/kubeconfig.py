@@ -1,7 +1,7 @@
 """Loads a kubeconfig: the server, its CA, and the user's credentials.
 
 `exec` and `auth-provider` credential plugins are not supported, apart from DeCube's own for
-failover, whose servers and credentials are used directly.
+failover, whose servers and credentials are used directly. Nor are impersonation and `proxy-url`.
 """
 
 from __future__ import annotations
@@ -134,6 +134,8 @@ class _MergedKubeconfig:
     def _build_client_config(self, context: Mapping[str, Any]) -> ClientConfig:
         cluster = self._entry("cluster", context.get("cluster", ""))
         user = self._current_user(context)
+        if user.fields.get("as"):  # Ignoring it would act with more permissions than intended.
+            raise self._invalid("its user impersonates another one with `as`: use kubectl")
         failover = None
         if user.fields.get("exec") and (relay := find_relay_config(user.fields)):
             servers = map(parse_address, relay.servers)

@@ -53,6 +53,7 @@ def test_a_token_file_is_relative_to_the_kubeconfig(tmp_path: Path) -> None:
         (yaml.safe_dump(config()), "z", 'no context "z"'),
         (yaml.safe_dump(config()), "b", 'no cluster "missing"'),
         (yaml.safe_dump(config(exec={"command": "aws"})), "", "use kubectl"),
+        (yaml.safe_dump(config(**{"as": "viewer"})), "", "impersonates another one"),
         (yaml.safe_dump(config()).replace("http:", "ftp:"), "", "is not a URL"),
     ],
 )
