@@ -61,6 +61,7 @@ if TYPE_CHECKING:
 _BOOKMARK_INTERVAL_S: Final = 60.0
 _DEFAULT_WATCH_TIMEOUT_S: Final = 1800
 _CHUNK_BYTES: Final = 256 * 1024
+_AWAITED_REVISIONS_MAX: Final = 1_000_000
 
 
 class ReadHandler:
@@ -168,6 +169,7 @@ class ReadHandler:
         revision, initial = await self._start_revision_and_initial_events(target, query, encoder)
         try:
             await self._reject_stale_initial_events(watch_cache, query, revision)
+            await self._reject_revision_of_another_store(watch_cache, revision)
             subscription = await watch_cache.subscribe(
                 target.namespace, encoder.selection, revision
             )
@@ -224,6 +226,22 @@ class ReadHandler:
         """Raise `StatusError` if a watch would start before the `resourceVersion` it asks for."""
         if (revision_min := _parse_min_resource_version(query) or 0) > start_revision:
             await self._reject_too_large_resource_version(watch_cache, revision_min)
+
+    async def _reject_revision_of_another_store(
+        self, watch_cache: WatchCache, start_revision: int
+    ) -> None:
+        """Raise a 410 `StatusError` if a watch would wait for a revision far in the future.
+
+        Its client has watched a restored copy of this store, and would never get an event again.
+        """
+        reachable = start_revision - _AWAITED_REVISIONS_MAX
+        if reachable > watch_cache.revision and reachable > await read_current_revision(
+            self._store
+        ):
+            message = (
+                f"resource version {start_revision} is not of this cluster's store: list again"
+            )
+            raise StatusError("Expired", message)
 
     def _is_definition_outdated(self, kind: ResourceKind, *, has_events: bool) -> bool:
         """Return whether a watch of custom resources must end, so that its client starts anew.

@@ -128,6 +128,13 @@ async def test_a_future_version_is_rejected(api: OwnApi) -> None:
     assert (await read(api, f"{MAPS}?resourceVersion=1000000"))["reason"] == "Timeout"
 
 
+async def test_a_watch_from_a_restored_copy_of_the_store_expires(api: OwnApi) -> None:
+    """After a return to the original, nodes stayed ready but saw no new pods."""
+    events = await api.watch(MAPS, "watch=1&timeoutSeconds=1&resourceVersion=1000000700")
+    assert b'"code":410' in await anext(events, b"")
+    await events.aclose()
+
+
 async def test_a_consistent_list_waits_for_the_cache(api: OwnApi, link: Link) -> None:
     link.delivers.clear()
     await create(api, "new")
