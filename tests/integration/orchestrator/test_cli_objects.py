@@ -200,6 +200,17 @@ def test_errors_name_the_next_step(
     assert (done.returncode, message in done.stderr) == (code, True), done.stderr
 
 
+def test_the_hint_for_a_stopped_server_of_a_kubeconfig_names_the_orchestrator(
+    cli: InnerCli, tmp_path: Path
+) -> None:
+    (tmp_path / "config").write_text(
+        "current-context: a\ncontexts: [{name: a, context: {cluster: a}}]\n"
+        "clusters: [{name: a, cluster: {server: 'http://127.0.0.1:1'}}]"
+    )
+    done = cli("get", "pods", "--kubeconfig", str(tmp_path / "config"))
+    assert "`decube up --orchestrator`" in done.stderr
+
+
 def test_the_hint_for_a_missing_namespace_is_to_create_it(cli: InnerCli) -> None:
     manifest = "{apiVersion: v1, kind: ConfigMap, metadata: {name: a, namespace: absent}}"
     assert "create the namespace first" in cli("apply", "-f", "-", typed=manifest).stderr

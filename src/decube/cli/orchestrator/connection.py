@@ -31,6 +31,7 @@ if TYPE_CHECKING:
 
 MOUNT: Final = "/kubernetes"
 """The path prefix of the Kubernetes API on the REST port."""
+NO_ORCHESTRATOR_HINT: Final = NO_SERVER_HINT.format("decube up --orchestrator")
 _ADMIN_KUBECONFIG: Final = Path("kubernetes") / "kubeconfig"
 _START_HINT: Final = "start it with `decube up --orchestrator`, and wait until it logs `ready`"
 _LOGIN_HINT: Final = "`decube login` stores your token; an administrator creates one for you"
@@ -170,7 +171,7 @@ def _discover_kubernetes_api(client: "RestClient") -> tuple[Connection, Path | N
     except Unimplemented as error:
         raise NotFound(f"{client.address} has no Kubernetes API", hint=_START_HINT) from error
     except Unavailable as error:
-        error.details = error.details or {"hint": NO_SERVER_HINT.format("decube up --orchestrator")}
+        error.details = error.details or {"hint": NO_ORCHESTRATOR_HINT}
         raise
     servers: dict[str, str] = {}
     for entry in details.get("servers", ()):

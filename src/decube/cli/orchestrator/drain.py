@@ -19,6 +19,7 @@ from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import print_line, print_object
 from decube.kit.errors import Conflict, Exhausted, Invalid, NotFound, Unavailable
+from decube.kit.text import count_of
 
 if TYPE_CHECKING:
     from decube.client.kubernetes.discovery import ApiResource
@@ -134,7 +135,7 @@ async def _evict_pods(
                 await asyncio.sleep(_RETRY_S)
     except TimeoutError as error:
         raise Unavailable(
-            f"{len(pending)} pods could not be evicted in {timeout_s:g} s",
+            f"{count_of(len(pending), 'pod')} could not be evicted in {timeout_s:g} s",
             hint="`decube get pdb -A` shows the disruption budgets; --timeout waits longer",
         ) from error
     return waits

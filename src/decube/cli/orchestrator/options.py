@@ -10,10 +10,10 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Literal, NamedTuple, TypeVar
 
 from decube.cli.options import OUTPUT, TIMEOUT_DEFAULT, Address, Credentials, Server, Timeout
-from decube.cli.orchestrator.connection import find_client_config
+from decube.cli.orchestrator.connection import NO_ORCHESTRATOR_HINT, find_client_config
 from decube.cli.parsing.declarations import Parameter
 from decube.client.rest import DEFAULT_ADDRESS
-from decube.kit.errors import Invalid
+from decube.kit.errors import Invalid, Unavailable
 
 if TYPE_CHECKING:
     from decube.client.kubernetes.client import KubernetesClient
@@ -98,6 +98,9 @@ class _ClusterOptions(Credentials):
             try:
                 await api.select_ready_server()
                 return await work(Session(api, self.namespace or config.namespace))
+            except Unavailable as error:
+                error.details = error.details or {"hint": NO_ORCHESTRATOR_HINT}
+                raise
             finally:
                 api.close()
 
