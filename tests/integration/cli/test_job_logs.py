@@ -108,15 +108,17 @@ async def test_following_continues_with_the_next_attempt(decube: Cli, executor: 
         assert "decube: attempt 2:\n" in errors
 
 
-async def test_a_last_attempt_that_was_short_is_printed(executor: Executor) -> None:
-    """The run was over before the client looked for another attempt."""
+async def test_all_attempts_that_a_slow_reader_missed_are_printed(executor: Executor) -> None:
+    """The client went to the latest attempt, or to none if the run was over."""
     executor.append(1, 0, b"failed\n", end=True)
     await store_run(executor.node, attempt=2)
-    executor.append(2, 0, b"worked\n", end=True)
-    await store_run(executor.node, attempt=2, state="SUCCEEDED", finished_at="2026-01-31T12:00:00Z")
+    executor.append(2, 0, b"failed again\n", end=True)
+    await store_run(executor.node, attempt=4)
+    executor.append(4, 0, b"worked\n", end=True)
+    await store_run(executor.node, attempt=4, state="SUCCEEDED", finished_at="2026-01-31T12:00:00Z")
     client = RestClient(executor.node.rest_address, 30)
     client.token = (executor.node.directory / "data" / "local-token").read_text().strip()
     output = io.TextIOWrapper(io.BytesIO())
     follow_to_end(client, ID, output, {"attempt": "1", "offset": "7"})
     output.seek(0)
-    assert output.read() == "worked\n"
+    assert output.read() == "failed again\nworked\n"

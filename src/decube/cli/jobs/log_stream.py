@@ -86,7 +86,7 @@ class LogStream:
                 if is_complete and self._is_one_attempt:
                     return
                 # A short last attempt can be over before it was looked for.
-                if is_complete and not self._switch_to_latest_attempt() and self._is_over:
+                if is_complete and not self._switch_to_next_attempt() and self._is_over:
                     return
             except (Unavailable, NotLeader, Exhausted) as error:
                 if not has_begun and self.query == previous_query:
@@ -110,14 +110,15 @@ class LogStream:
         except DecubeError:
             return False
 
-    def _switch_to_latest_attempt(self) -> bool:
-        """Switch to the run's latest attempt, and return whether that is a new one."""
+    def _switch_to_next_attempt(self) -> bool:
+        """Switch to the run's next attempt, and return whether there is one."""
         with self._client.read(
             self._path, {"limit": "0"}, idle_timeout_s=_SILENCE_S_MAX
         ) as response:
-            latest = response[0]["decube-log-attempt"]
-        if latest == self.query["attempt"]:
+            latest, current = int(response[0]["decube-log-attempt"]), int(self.query["attempt"])
+        if latest == current:
             return False
-        self._notify(f"attempt {latest}:")
-        self.query = {"attempt": latest}
+        attempt = min(current + 1, latest)  # a restore can lower the latest
+        self._notify(f"attempt {attempt}:")
+        self.query = {"attempt": str(attempt)}
         return True
