@@ -190,3 +190,9 @@ def test_failures_print_a_message_and_set_the_exit_code(
     assert done.returncode == code, done.stderr
     assert message in done.stderr
     assert "Traceback" not in done.stderr
+
+
+def test_the_keys_of_a_lease_cannot_control_the_terminal(cli: InnerCli) -> None:
+    lease = json.loads(cli("kv", "lease", "grant", "60", "-o", "json").stdout)["lease"]
+    cli("kv", "put", "leased\x1b[2J\n", "1", "--lease", lease)
+    assert r"attached keys(leased\x1b[2J\n)" in cli("kv", "lease", "ttl", lease, "--keys").stdout

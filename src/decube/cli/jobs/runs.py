@@ -12,7 +12,7 @@ from decube.cli.other_meanings import join_hints, pointer_for_command
 from decube.cli.parsing.declarations import Parameter
 from decube.cli.resources import Object, RestResource, read_all_pages
 from decube.cli.terminal.errors import report, report_error
-from decube.cli.terminal.output import format_size, print_line
+from decube.cli.terminal.output import format_size, print_line, print_separator
 from decube.cli.terminal.table import Columns, escape_controls
 from decube.client.rest import RestClient
 from decube.client.routes import RUNS, USER
@@ -183,6 +183,7 @@ def cancel(
         done = "is cancelled" if cancelled["finished_at"] else "is being stopped"
         if cancelled["finished_at"] and cancelled["state"] != "CANCELLED":
             done = f"has already ended as {cancelled['state']}"
+        print_separator(output, len(identities))
         RUN.print_done(cancelled, done, output)
     return codes[0] if codes else 0
 
@@ -220,6 +221,7 @@ def retry(
         if output == "table":
             print_line(queued["id"])
         else:
+            print_separator(output, len(identities))
             RUN.print_item(queued, output)
     return codes[0] if codes else 0
 

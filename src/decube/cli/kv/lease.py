@@ -3,13 +3,13 @@
 import asyncio
 from typing import Annotated, Final
 
-from decube.cli.arguments import parse_ttl_seconds
+from decube.cli.arguments import parse_ttl_seconds, to_printable_line
 from decube.cli.kv.output import KvOutput
 from decube.cli.kv.target import EtcdTarget, parse_lease_id, run_with_store
 from decube.cli.other_meanings import report_empty_list
 from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.errors import report
-from decube.cli.terminal.output import as_json, as_yaml, print_line, print_object
+from decube.cli.terminal.output import print_line, print_object, print_stream_item
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Unavailable
 from decube.store.protocol import Store
@@ -104,10 +104,7 @@ def keep_alive(
             if output == "simple":
                 print_line(f"lease {format_lease_id(id_)} keepalived with TTL({ttl_s})")
             else:
-                renewed = {"lease": format_lease_id(id_), "ttl_s": ttl_s}
-                print_line(
-                    as_json(renewed) if output == "json" else f"---\n{as_yaml(renewed)[:-1]}"
-                )
+                print_stream_item({"lease": format_lease_id(id_), "ttl_s": ttl_s}, output)
             if once:
                 return
             await _CLOCK.sleep(ttl_s / _KEEP_ALIVES_PER_TTL)
@@ -152,12 +149,13 @@ def ttl(
     info = asyncio.run(
         run_with_store(target, lambda store: store.lease_status(id_, with_keys=keys))
     )
-    attached = [key.decode(errors="backslashreplace") for key in info.keys]
     if output == "simple":
         text = f"lease {format_lease_id(id_)} granted with TTL({info.granted_ttl_s}s)"
         text += f", remaining({info.remaining_ttl_s}s)"
-        print_line(text + (f", attached keys({' '.join(attached)})" if keys else ""))
+        shown = " ".join(map(to_printable_line, info.keys))
+        print_line(text + (f", attached keys({shown})" if keys else ""))
         return
+    attached = [key.decode(errors="backslashreplace") for key in info.keys]
     status = {
         "lease": format_lease_id(id_),
         "granted_ttl_s": info.granted_ttl_s,

@@ -6,7 +6,7 @@ from typing import Annotated, Any, Literal
 
 from decube.cli.arguments import to_printable_line
 from decube.cli.options import OUTPUT
-from decube.cli.terminal.output import as_json, print_line, print_object, write_bytes
+from decube.cli.terminal.output import print_line, print_object, print_stream_item, write_bytes
 from decube.cli.terminal.table import print_table
 from decube.store.types import Event, KeyValue, Revision, format_lease_id
 
@@ -66,7 +66,7 @@ def print_events(events: Sequence[Event], output: str) -> None:
     for event in events:
         verb = "DELETE" if event.deleted else "PUT"
         if output in ("json", "yaml"):
-            print_line(as_json(_event_to_json(verb, event)))
+            print_stream_item(_event_to_json(verb, event), output)
         elif output == "table":
             print_line(
                 _format_event_line(

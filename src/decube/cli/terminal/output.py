@@ -41,6 +41,17 @@ def print_object(value: Any, output: str) -> None:  # noqa: ANN401 - what JSON h
     sys.stdout.flush()
 
 
+def print_stream_item(value: Any, output: str) -> None:  # noqa: ANN401 - what JSON holds
+    """Print one of several objects, as a line of JSON or a YAML document."""
+    print_line(f"---\n{as_yaml(value)[:-1]}" if output == "yaml" else as_json(value))
+
+
+def print_separator(output: str, count: int) -> None:
+    """Start the next of `count` objects, if they are several YAML documents."""
+    if output == "yaml" and count > 1:
+        print_line("---")
+
+
 def format_size(size_bytes: int) -> str:
     """Format a size with a binary unit: `1.5 MiB`."""
     size, unit = float(size_bytes), "B"

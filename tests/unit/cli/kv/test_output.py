@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 import pytest
+import yaml
 
 from decube.cli.kv.output import print_event_header, print_events, print_key_values
 from decube.store.types import Event, KeyValue, Revision
@@ -40,3 +41,11 @@ def test_the_header_of_a_table_of_events_is_aligned_with_its_columns(
     assert head.split() == ["EVENT", "REVISION", "KEY"]
     assert (put.split(), delete.split()) == (["PUT", "12", "key"], ["DELETE", "12", "key"])
     assert len({line.index(word) for line, word in ((head, "KEY"), (put, "key"))}) == 1
+
+
+def test_each_event_is_a_yaml_document(capsys: pytest.CaptureFixture[str]) -> None:
+    """`kv watch -o yaml` printed lines of JSON, which together are not YAML."""
+    kv = KeyValue(b"key", b"value\n\n", Revision(1), Revision(12), 1)
+    print_events([Event(kv), Event(kv, deleted=True)], "yaml")
+    put, delete = yaml.safe_load_all(capsys.readouterr().out)
+    assert (put["kv"]["value"], delete["type"]) == ("value\n\n", "DELETE")
