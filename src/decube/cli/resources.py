@@ -160,6 +160,10 @@ class RestResource:
         else:
             self.print_item(obj, output)
 
+    def delete(self, client: RestClient, argument: str) -> bool:
+        """Delete one object, and return whether it existed."""
+        return bool(client.call("DELETE", self.path(argument))["deleted"])
+
     def delete_each(
         self,
         identities: Iterable[str],

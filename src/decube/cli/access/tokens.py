@@ -3,6 +3,7 @@
 import shlex
 from collections.abc import Sequence
 from contextlib import suppress
+from functools import partial
 from typing import Annotated, Any, Final, NamedTuple
 
 from decube.cli.access.control import ADMINISTRATORS, print_token
@@ -229,10 +230,7 @@ def revoke(
     ids = _token_ids_of_user(client, user) if user else TOKEN.parse_all(tokens)
     if user and not ids and not ignore_not_found:
         raise NotFound(f"{user} has no tokens", hint=_LIST_HINT)
-
-    def delete(token: str) -> bool:
-        return bool(client.call("DELETE", TOKEN.path(token))["deleted"])
-
+    delete = partial(TOKEN.delete, client)
     try:
         TOKEN.delete_each(ids, delete, ignore_not_found=ignore_not_found, output=output)
     except NotFound as error:

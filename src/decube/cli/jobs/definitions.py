@@ -16,7 +16,7 @@ from decube.cli.other_meanings import report_empty_list
 from decube.cli.parsing.declarations import Parameter
 from decube.cli.resources import Object, read_all_pages
 from decube.cli.terminal.errors import exit_code_for_error, report, report_error
-from decube.cli.terminal.output import OutputFormat, print_line
+from decube.cli.terminal.output import OutputFormat, print_line, print_separator
 from decube.cli.terminal.table import Columns, escape_controls, print_table
 from decube.client.rest import RestClient
 from decube.client.routes import JOBS, SCHEDULES, TRIGGERS
@@ -89,8 +89,7 @@ def _create_or_update_jobs(
         if output == "table":
             print_line(f"{stored['name']} job {verb}")
         else:
-            if output == "yaml" and len(jobs) > 1:
-                print_line("---")
+            print_separator(output, len(jobs))
             JOB.print_item(stored, output)
     return codes[0] if codes else 0
 
@@ -146,7 +145,7 @@ def delete(
 
 def delete_job(client: RestClient, name: str) -> bool:
     """Delete a job, and warn about its schedules and triggers. Return whether it existed."""
-    if not client.call("DELETE", JOB.path(name))["deleted"]:
+    if not JOB.delete(client, name):
         return False
     for plural, command, path in (
         ("schedules", "schedule", SCHEDULES),

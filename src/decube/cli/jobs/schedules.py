@@ -1,6 +1,7 @@
 """`decube jobs schedule`: the commands that manage cron and one-time schedules."""
 
 from collections.abc import Iterator
+from functools import partial
 from typing import Annotated, Any, Final, Literal
 
 from decube.cli.arguments import parse_ttl_seconds
@@ -254,11 +255,7 @@ def remove(
 
         decube jobs schedule remove nightly
     """
-    client = job_client(server)
-
-    def remove_one(schedule: str) -> bool:
-        return bool(client.call("DELETE", SCHEDULE.path(schedule))["deleted"])
-
+    remove_one = partial(SCHEDULE.delete, job_client(server))
     names = SCHEDULE.parse_all(schedules)
     SCHEDULE.delete_each(names, remove_one, ignore_not_found=ignore_not_found, output=output)
 

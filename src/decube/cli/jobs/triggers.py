@@ -1,6 +1,7 @@
 """`decube jobs triggers`: the commands that manage webhooks which start runs."""
 
 from collections.abc import Iterable
+from functools import partial
 from pathlib import Path
 from typing import Annotated, Final, Literal
 
@@ -257,11 +258,7 @@ def remove(
 
         decube jobs triggers remove on-push
     """
-    client = job_client(server)
-
-    def remove_one(trigger: str) -> bool:
-        return bool(client.call("DELETE", TRIGGER.path(trigger))["deleted"])
-
+    remove_one = partial(TRIGGER.delete, job_client(server))
     names = TRIGGER.parse_all(triggers)
     TRIGGER.delete_each(names, remove_one, ignore_not_found=ignore_not_found, output=output)
 

@@ -1,5 +1,6 @@
 """`decube leases`: named leases over the REST API, and commands that run under one."""
 
+from functools import partial
 from typing import Annotated, Final
 
 from decube.cli.arguments import parse_lease_ttl_seconds
@@ -134,10 +135,7 @@ def delete(
     """
     client = server.client()
     ids, missing = LEASE.find_ids(client, leases)
-
-    def delete_one(lease: str) -> bool:
-        return bool(client.call("DELETE", LEASE.path(lease))["deleted"])
-
+    delete_one = partial(LEASE.delete, client)
     # The server can also delete the key of a lease that it cannot read, and so does not list.
     LEASE.delete_each(
         [*ids, *missing], delete_one, ignore_not_found=ignore_not_found, output=output

@@ -1,5 +1,6 @@
 """`decube snapshots`: snapshots over the REST API, and restoring without a server."""
 
+from functools import partial
 from typing import Annotated
 
 from decube.cli.options import Metadata, Output, Server, parse_metadata_options
@@ -166,10 +167,7 @@ def delete(
     if ids:
         shown = ", ".join(f"{id_} ({name})" if name else id_ for id_, name in ids.items())
         confirm(f"delete {shown} at {client.address}", yes=yes)
-
-    def delete_one(snapshot: str) -> bool:
-        return bool(client.call("DELETE", SNAPSHOT.path(snapshot))["deleted"])
-
+    delete_one = partial(SNAPSHOT.delete, client)
     SNAPSHOT.delete_each(
         ids, delete_one, ignore_not_found=ignore_not_found, output=output, missing=missing
     )
