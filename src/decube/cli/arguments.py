@@ -44,14 +44,12 @@ def parse_ttl_seconds(text: str) -> int:
     if len(text) > _DIGITS_MAX:
         raise Invalid(f'"{text}" is too long for a TTL', field="ttl")
     try:
-        seconds = (
-            int(text) if _PLAIN_SECONDS.fullmatch(text) else round(parse_duration(text).seconds)
-        )
+        seconds = int(text) if _PLAIN_SECONDS.fullmatch(text) else parse_duration(text).seconds
     except ValueError as error:
         raise Invalid(str(error), field="ttl") from error
     if seconds < 0:
         raise Invalid(f'"{text}" is negative: a TTL is a number of seconds', field="ttl")
-    return seconds
+    return round(seconds) or int(seconds > 0)  # 0 can mean no limit
 
 
 def parse_lease_ttl_seconds(text: str) -> int:

@@ -26,6 +26,7 @@ from decube.client.tls import ClientTls, handshake_error
 from decube.kit.errors import DecubeError, Invalid, Unavailable
 from decube.kit.http.connections import new_connection
 from decube.kit.net.addresses import Address
+from decube.kit.text import expand_home
 
 if TYPE_CHECKING:
     import socket
@@ -77,7 +78,7 @@ class RestClient:
         self._context: ssl.SSLContext | None = None
         self._socket: Path | None = None
         if address.startswith(_UNIX):
-            self._socket = Path(address.removeprefix(_UNIX)).expanduser()
+            self._socket = expand_home(Path(address.removeprefix(_UNIX)))
             self.address = f"{_UNIX}{self._socket}"
             self._host, self._port, self._base = "localhost", None, ""
             return
@@ -371,7 +372,8 @@ def _parse_url(address: str, requires_tls: bool) -> SplitResult:  # noqa: FBT001
     scheme = "https" if requires_tls else "http"
     try:
         url = urlsplit(address if "://" in address else f"{scheme}://{address}")
-        _ = url.port  # validates it
+        # Each raises for what a request cannot contain.
+        _ = url.port, (url.hostname or "").encode("idna"), url.path.encode("ascii")
     except ValueError:
         url = urlsplit("")
     if url.scheme not in _DEFAULT_PORTS or not url.hostname:

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from decube.kit.errors import Invalid, system_reason
-from decube.kit.text import read_text
+from decube.kit.text import expand_home, read_text
 
 if TYPE_CHECKING:
     from decube.client.rest import RestClient
@@ -31,7 +31,7 @@ def with_token(client: RestClient, token_file: Path | None = None, login: str = 
     client.is_token_given = is_token_given(token_file)
     if token_file is not None:
         try:
-            token = read_text(token_file.expanduser())
+            token = read_text(expand_home(token_file))
         except (OSError, ValueError) as error:
             reason = system_reason(error) if isinstance(error, OSError) else "it is not text"
             raise Invalid(f"cannot read {token_file}: {reason}", field="token_file") from error

@@ -5,6 +5,7 @@ from __future__ import annotations
 import codecs
 import io
 import json
+import os
 import re
 import sys
 from typing import TYPE_CHECKING, Final
@@ -17,6 +18,11 @@ if TYPE_CHECKING:
 
 _NAME: Final = "decube-output"
 _ESCAPE: Final = re.compile(rb"\\(?:x(?P<byte>[0-9a-fA-F]{2}))?")
+
+
+def expand_home(path: Path) -> Path:
+    """Expand a leading `~` as a shell does: without such a user, it is part of the name."""
+    return type(path)(os.path.expanduser(path))  # noqa: PTH111 - `Path.expanduser` raises
 
 
 def read_text(path: Path) -> str:

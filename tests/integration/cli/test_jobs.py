@@ -213,6 +213,46 @@ def test_one_absent_run_does_not_keep_others_from_being_cancelled(
     assert "1851234567890123456 not found" in done.stderr
 
 
+def test_several_runs_are_separate_yaml_documents(decube: InnerCli, metadata: Path) -> None:
+    """They were one mapping with each key twice, of which parsers kept the last run."""
+    decube("jobs", "create", "-f", str(metadata))
+    runs = [decube("jobs", "run", "hello-friend", "name=Ann").stdout.strip() for _ in range(2)]
+    for command in ("cancel", "retry"):
+        printed = yaml.safe_load_all(decube("jobs", command, *runs, "-o", "yaml").stdout)
+        assert len({run["id"] for run in printed}) == 2
+
+
+@pytest.mark.parametrize(
+    ("command", "typed", "code", "message"),
+    [
+        ("jobs run hello-friend --upload f=~no-user.csv", "", 2, "cannot read ~no-user.csv"),
+        ("jobs secrets set hello-friend KEY --file ~no-user", "", 2, "cannot read ~no-user"),
+        ("jobs list --token-file ~no-user", "", 2, "cannot read ~no-user"),
+        ("jobs list --address unix:~no-user/rest.sock", "", 7, "cannot reach unix:~no-user"),
+        ("jobs list --address 127.0.0..1:1", "", 2, "is not an address"),
+        ("jobs list --address 127.0.0.1:1/ü", "", 2, "is not an address"),
+        ("jobs config --cp-host 127.0.0.1:1 --time-out 100000", "", 2, "from 0 to 86400"),
+        ("access apply -f -", "kind: [Role]", 2, "kind has to be one of"),
+        ("access apply -f -", "{kind: Role, metadata: {name: ''}}", 2, "name is required"),
+    ],
+)
+def test_odd_input_is_explained(
+    decube: InnerCli, command: str, typed: str, code: int, message: str
+) -> None:
+    """Most ended with a traceback, and the timeout was stored and then failed each command."""
+    job = "{name: hello-friend, command: [a], env_vars: {args: [{name: f, type: file}]}}"
+    decube("jobs", "create", "-f", "-", typed=job)
+    done = decube(*command.split(), typed=typed)
+    assert (done.returncode, message in done.stderr) == (code, True), done.stderr
+
+
+def test_a_token_for_less_than_a_second_expires(decube: InnerCli) -> None:
+    """The time was rounded to 0, which means never."""
+    create = ("access", "tokens", "create", "ada", "-o", "json")
+    assert json.loads(decube(*create, "--expires=400ms").stdout)["expires_at"]
+    assert decube(*create, "--expires=-400ms").returncode == 2
+
+
 def test_values_of_others_cannot_control_the_terminal(decube: InnerCli, tmp_path: Path) -> None:
     """The argument of a run could clear the screen of an administrator, or add a false line."""
     file = tmp_path / "job.json"
@@ -283,6 +323,8 @@ def test_a_given_token_is_the_one_that_is_sent(
     )
     del octavius.environment["DECUBE_ADDRESS"]
     assert octavius("jobs", "list").returncode == 10
+    octavius.environment |= {"ACCESS_TOKEN": "two\nlines"}
+    assert "ACCESS_TOKEN has no token, or more than one" in octavius("jobs", "list").stderr
     octavius.environment["ACCESS_TOKEN"] = (running.directory / "data/local-token").read_text()
     assert octavius("jobs", "list").returncode == 0
 

@@ -1,12 +1,13 @@
 """`decube login`, `logout` and `whoami`: the user's saved token and identity."""
 
 import sys
+from pathlib import Path
 from typing import Annotated, Any
 
 from decube.cli.options import CaFingerprint, Output, Server
 from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.errors import report
-from decube.cli.terminal.inputs import prompt_hidden
+from decube.cli.terminal.inputs import InputFile, prompt_hidden
 from decube.cli.terminal.output import print_line, print_object
 from decube.cli.terminal.table import print_table
 from decube.client import servers, tokens
@@ -199,4 +200,4 @@ def _print_sign_in_code(server: Server, output: Output) -> None:
 def _read_token(address: str) -> str:
     if sys.stdin is not None and sys.stdin.isatty():
         return prompt_hidden(f"Token for {address}: ")
-    return sys.stdin.read() if sys.stdin is not None else ""
+    return InputFile.read(Path("-")).text

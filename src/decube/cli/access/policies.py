@@ -140,11 +140,12 @@ def _flatten_list_document(document: Any) -> list[Any]:  # noqa: ANN401 - what Y
 
 def _validate_rbac_object(obj: Any, source: str) -> None:  # noqa: ANN401 - what YAML holds
     """Raise `Invalid` unless an object has an RBAC kind and a name, which its route needs."""
-    if not isinstance(obj, dict) or obj.get("kind") not in _ROUTES:
+    if not isinstance(obj, dict) or str(obj.get("kind")) not in _ROUTES:
         kinds = ", ".join(_ROUTES)
         raise Invalid(f"{source}: kind has to be one of {kinds}", field="kind")
     metadata = obj.get("metadata")
-    if not isinstance(metadata, dict) or not isinstance(metadata.get("name"), str):
+    name = metadata.get("name") if isinstance(metadata, dict) else None
+    if not name or not isinstance(name, str):
         raise Invalid(f"{source}: metadata.name is required", field="metadata.name")
 
 

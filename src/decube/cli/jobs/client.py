@@ -22,7 +22,7 @@ from decube.cli.options import TIMEOUT_DEFAULT, Server
 from decube.cli.terminal.errors import report
 from decube.client.local_token import with_local_token
 from decube.client.rest import DEFAULT_ADDRESS, RestClient
-from decube.client.tokens import is_token_given, user_token_file
+from decube.client.tokens import is_token_given, user_token_file, validate_token
 from decube.kit.durations import Duration
 from decube.kit.errors import Invalid
 
@@ -40,7 +40,7 @@ def job_client(server: Server, timeout_s: float = 0.0) -> RestClient:
         server, token = replace(server, address=octavius.address, timeout=timeout), octavius.token
     client = server.client(timeout_s)
     if token and not client.token:
-        client.token = token
+        client.token = validate_token(token, TOKEN)
         return client
     return client if is_token_given(server.token_file) else with_local_token(client)
 
@@ -75,7 +75,7 @@ def client_settings() -> OctaviusSettings | None:
     if not values[HOST]:
         raise Invalid(f"mandatory config {HOST} is missing in {file}", field=HOST)
     return OctaviusSettings(
-        str(values[HOST]), str(values[TOKEN] or "").strip(), _parse_timeout(values[TIMEOUT])
+        str(values[HOST]), str(values[TOKEN] or "").strip(), parse_timeout(values[TIMEOUT])
     )
 
 
@@ -96,9 +96,10 @@ def _read_settings(file: Path) -> dict[str, Any]:
     return {str(key).upper(): value for key, value in documents[0].items()}
 
 
-def _parse_timeout(value: object) -> Duration:
+def parse_timeout(value: object, name: str = TIMEOUT) -> Duration:
     """Parse a timeout in seconds. As in Octavius, 0 means the default."""
     text = str(value or 0).strip()
     if not text.isdecimal() or int(text) > _SECONDS_MAX:
-        raise Invalid(f'{TIMEOUT} "{text}" is not a number of seconds', field=TIMEOUT)
+        message = f'{name} "{text}" is not a number of seconds from 0 to {_SECONDS_MAX}'
+        raise Invalid(message, field=name)
     return Duration.of_seconds(int(text)) if int(text) else TIMEOUT_DEFAULT

@@ -3,7 +3,7 @@
 import sys
 from typing import Annotated
 
-from decube.cli.jobs.client import EMAIL, HOST, TIMEOUT, TOKEN, user_config_file
+from decube.cli.jobs.client import EMAIL, HOST, TIMEOUT, TOKEN, parse_timeout, user_config_file
 from decube.cli.options import Output
 from decube.cli.parsing.declarations import Parameter
 from decube.cli.terminal.confirmation import Yes
@@ -31,8 +31,7 @@ def config(
 
         decube jobs config --cp-host decube.example:8080 --time-out 10
     """
-    if time_out < 0:
-        raise Invalid("--time-out must not be negative", field="time_out")
+    parse_timeout(time_out, "--time-out")
     RestClient(cp_host, 1.0)  # raises an error for what is not an address
     file = user_config_file()
     if file.exists() and not yes:

@@ -19,6 +19,7 @@ from decube.cli.terminal.output import format_size, print_line, print_object, wr
 from decube.cli.terminal.table import print_table
 from decube.client.rest import RestClient, Upload
 from decube.kit.errors import AlreadyExists, Corrupt, Invalid, NotFound, system_reason
+from decube.kit.text import expand_home
 
 _CHUNK_BYTES: Final = 1 << 20
 
@@ -151,7 +152,7 @@ def upload_files(client: RestClient, job: str, words: Sequence[str]) -> dict[str
     for name, path in paths.items():
         try:
             # A shell does not expand `~` after `--upload=NAME=`.
-            with Path(path).expanduser().open("rb") as file:
+            with expand_home(Path(path)).open("rb") as file:
                 arguments[name] = _upload_file(client, file)
         except OSError as error:
             raise Invalid(f"cannot read {path}: {system_reason(error)}", field=name) from error

@@ -16,7 +16,7 @@ from decube.cli.terminal.output import print_line, print_object
 from decube.cli.terminal.table import print_table
 from decube.client.routes import JOB_SECRETS
 from decube.kit.errors import Invalid, NotFound, system_reason
-from decube.kit.text import decode
+from decube.kit.text import decode, expand_home
 
 _ROTATION_S_MAX: Final = 3600.0
 
@@ -126,7 +126,7 @@ def _read_secret_value(file: Path | None, name: str) -> str:
     if file is None and sys.stdin is not None and sys.stdin.isatty():
         return prompt_hidden(f"Value of {name}: ")
     try:
-        content = read_input() if file is None else file.expanduser().read_bytes()
+        content = read_input() if file is None else expand_home(file).read_bytes()
     except OSError as error:
         raise Invalid(f"cannot read {file}: {system_reason(error)}", field="file") from error
     return secret_value_of(content, is_file=file is not None)
