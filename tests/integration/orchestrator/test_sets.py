@@ -80,7 +80,7 @@ async def test_a_daemon_set_follows_the_nodes(running: Cluster) -> None:
         await running.registry.create(NODES, node, WriteOptions())
 
     def nodes() -> list[str]:
-        return sorted(PodSummary.of(pod).target_node_name for pod in running.all(PODS))
+        return sorted(PodSummary.from_pod(pod).target_node_name for pod in running.all(PODS))
 
     await add("a")
     await add("tainted", taints=[{"key": "gpu", "effect": "NoSchedule"}])

@@ -77,7 +77,7 @@ def test_pods_outside_of_the_pod_cidr_keep_their_address(cluster: Cluster) -> No
     made = service(type="NodePort", ports=ports, externalTrafficPolicy="Local")
     cluster.apply(made, slices=(part,))
     assert ask(client, ADDRESS, 80) == (server.address, first.address)
-    desired.detect_pods_by_cluster_network(ClusterNetworks(service_network="10.96.0.0/16"))
+    desired.detect_local_traffic_by_cluster_cidr(ClusterNetworks(service_network="10.96.0.0/16"))
     cluster.apply()
     assert ask(client, ADDRESS, 80) == (server.address, client.address)
     for pod in (client, cluster.pods[3]):

@@ -24,7 +24,7 @@ from decube.parts.orchestrator.agent.host_stats import (
     count_inodes,
     disk_usage_bytes,
     has_disk_pressure,
-    lacks_inodes,
+    has_inode_pressure,
     read_host_memory_usage,
     read_host_pid_usage,
 )
@@ -91,7 +91,7 @@ class NodePressureTracker:
         self._clock = clock
         self._last_observed_s: dict[str, float] = {}
 
-    def observe(self) -> set[str]:
+    def check_eviction_thresholds(self) -> set[str]:
         """Return the conditions whose threshold is met now."""
         conditions = set()
         if read_host_memory_usage().available_bytes < _AVAILABLE_MEMORY_BYTES_MIN:
@@ -109,7 +109,7 @@ class NodePressureTracker:
 
         Otherwise the replacement of an evicted pod would come straight back.
         """
-        self.observe()
+        self.check_eviction_thresholds()
         since_s = self._clock.monotonic_s() - _PRESSURE_TRANSITION_PERIOD_S
         return frozenset(name for name, at_s in self._last_observed_s.items() if at_s > since_s)
 
@@ -128,15 +128,15 @@ async def evict_pods_under_node_pressure(
             is_disk = condition == DISK_PRESSURE
             # Like `reclaimNodeLevelResources`. Removed containers leave more images unused.
             for reclaim in (remove_images, remove_containers, remove_images) if is_disk else ():
-                if condition not in pressure.observe():
+                if condition not in pressure.check_eviction_thresholds():
                     break
                 try:
                     await reclaim()
                 except DecubeError as error:
                     _log.warning("cannot reclaim disk space", error=error.message)
-            if condition not in pressure.observe():
+            if condition not in pressure.check_eviction_thresholds():
                 continue
-            starved = "inodes" if is_disk and lacks_inodes(pressure.directory) else resource
+            starved = "inodes" if is_disk and has_inode_pressure(pressure.directory) else resource
             try:
                 await _evict_pod_to_relieve_pressure(node, starved, manager)
             except DecubeError as error:
@@ -163,11 +163,11 @@ async def _evict_pod_to_relieve_pressure(
     # A stopped pod has nothing more to free, but keeps its phase while the API server is down.
     workers = {
         uid_of(worker.pod): worker
-        for worker in manager.workers()
+        for worker in manager.list_pod_workers()
         if not worker.has_stopped.is_set()
     }
     pods = [pod for pod in manager.list_non_static_pods() if uid_of(pod) in workers]
-    pod = first_pod_to_evict(pods, await _measure_usage(node, pods, resource), resource)
+    pod = first_pod_to_evict(pods, await _measure_usage_by_pod(node, pods, resource), resource)
     if pod is not None:
         message = f"The node was low on resource: {resource}."
         manager.kill_pod(pod, _EVICTION._replace(message=message, is_disruption=True))
@@ -176,12 +176,12 @@ async def _evict_pod_to_relieve_pressure(
         await wait_until_pods_stop([workers[uid_of(pod)]], _CLEANUP_WAIT_S_MAX)
 
 
-async def _measure_usage(
+async def _measure_usage_by_pod(
     node: PodWorkerDependencies, pods: list[Pod], resource: str
 ) -> Mapping[str, int]:
     """Return the usage of a resource by pod uid."""
     if resource == "pids":
-        return {uid: _count_threads(uid) for uid in map(uid_of, pods)}
+        return {uid: _count_pod_threads(uid) for uid in map(uid_of, pods)}
     used: Counter[str] = Counter()
     for stats in await node.runtime.list_stats():
         amounts = {"memory": stats.memory_bytes, "inodes": stats.inodes}
@@ -195,7 +195,7 @@ async def _measure_usage(
     return used
 
 
-def _count_threads(pod_uid: str) -> int:
+def _count_pod_threads(pod_uid: str) -> int:
     by_driver = (CgroupReader(path).read_stats() for path in PodCgroup(pod_uid).paths())
     return sum(stats.threads or 0 for stats in by_driver if stats is not None)
 

@@ -36,7 +36,7 @@ def apply_fs_group(volume: Path, pod: Pod) -> None:
     if policy == "OnRootMismatch" and root_matches:
         return
     last_error = ""
-    for name, parent in _walk_bottom_up(volume.resolve()):
+    for name, parent in _walk_directory_bottom_up(volume.resolve()):
         try:
             with suppress(FileNotFoundError):
                 _set_file_group_and_mode(name, parent, group)
@@ -46,7 +46,7 @@ def apply_fs_group(volume: Path, pod: Pod) -> None:
         _log.warning("cannot apply fsGroup to all files", volume=str(volume), error=last_error)
 
 
-def _walk_bottom_up(root: Path) -> Iterator[tuple[str, int | None]]:
+def _walk_directory_bottom_up(root: Path) -> Iterator[tuple[str, int | None]]:
     # By descriptors: a running pod that shares the volume can swap in links to the host's files.
     for _, directories, files, parent in os.fwalk(root, topdown=False):
         yield from ((name, parent) for name in (*files, *directories))

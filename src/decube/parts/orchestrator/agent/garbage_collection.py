@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 import structlog
 
 from decube.kit.errors import DecubeError
-from decube.parts.orchestrator.agent.host_stats import image_gc_bytes_to_free, lacks_inodes
+from decube.parts.orchestrator.agent.host_stats import has_inode_pressure, image_gc_bytes_to_free
 from decube.parts.orchestrator.agent.runtime.cri_config import POD_UID_LABEL, NodeConfig
 from decube.parts.orchestrator.agent.runtime.logs import remove_dangling_log_links
 
@@ -116,7 +116,9 @@ class ImageAndLogGarbageCollector:
         """Remove unused images under disk pressure, before any eviction. Raises `DecubeError`."""
         directory = await self._runtime.images.directory()
         # The runtime does not report the inodes of an image, so all unused ones go.
-        missing = sys.maxsize if lacks_inodes(directory) else image_gc_bytes_to_free(directory)
+        missing = (
+            sys.maxsize if has_inode_pressure(directory) else image_gc_bytes_to_free(directory)
+        )
         await self.remove_unused_images(missing, is_urgent=True)
 
     async def remove_unused_images(self, bytes_to_free: int, *, is_urgent: bool = False) -> int:

@@ -32,10 +32,10 @@ def has_disk_pressure(directory: Path) -> bool:
     """Return whether a filesystem is below the eviction threshold for space or inodes."""
     disk = os.statvfs(directory)
     lacks_space = _free_disk_bytes(disk) < _free_space_threshold_bytes(disk, _EVICTION_THRESHOLD)
-    return lacks_space or lacks_inodes(directory)
+    return lacks_space or has_inode_pressure(directory)
 
 
-def lacks_inodes(directory: Path) -> bool:
+def has_inode_pressure(directory: Path) -> bool:
     """Return whether a filesystem is below the eviction threshold for inodes."""
     disk = os.statvfs(directory if directory.exists() else "/")
     return disk.f_favail < _FREE_INODES_FRACTION_MIN * disk.f_files
@@ -54,15 +54,15 @@ def image_gc_bytes_to_free(directory: Path) -> int:
 
 def disk_usage_bytes(*directories: Path) -> int:
     """Return the disk usage of directories, like `du`. Symbolic links are not followed."""
-    return sum(stat.st_blocks for stat in _walk_inodes(directories)) * _BLOCK_BYTES
+    return sum(stat.st_blocks for stat in _stat_files_recursively(directories)) * _BLOCK_BYTES
 
 
 def count_inodes(*directories: Path) -> int:
     """Return the number of inodes in directories, like `du --inodes`."""
-    return sum(1 for _ in _walk_inodes(directories))
+    return sum(1 for _ in _stat_files_recursively(directories))
 
 
-def _walk_inodes(directories: Iterable[Path]) -> Iterator[os.stat_result]:
+def _stat_files_recursively(directories: Iterable[Path]) -> Iterator[os.stat_result]:
     pending = [str(directory) for directory in directories]
     hard_linked: set[tuple[int, int]] = set()
     while pending:

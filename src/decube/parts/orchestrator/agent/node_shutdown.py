@@ -122,7 +122,7 @@ class NodeShutdownManager:
         """Stop the ordinary pods, and then the critical ones."""
         self._set_shutting_down(is_shutting_down=True)
         self._events.record_node_event("Shutdown", "Shutdown manager detected shutdown event")
-        workers = [worker for worker in self._pods.workers() if worker.is_active]
+        workers = [worker for worker in self._pods.list_pod_workers() if worker.is_active]
         critical = list(filter(_is_critical_pod, workers))
         critical_s = grace_period_s * _CRITICAL_PODS_SHARE
         ordinary = [worker for worker in workers if not _is_critical_pod(worker)]
@@ -144,7 +144,7 @@ class NodeShutdownManager:
         self._events.record_node_event(
             "Shutdown", "Shutdown manager detected shutdown cancellation"
         )
-        for worker in self._pods.workers():
+        for worker in self._pods.list_pod_workers():
             worker.cancel_temporary_kill()
 
     def _set_shutting_down(self, *, is_shutting_down: bool) -> None:

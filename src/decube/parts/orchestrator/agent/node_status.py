@@ -128,7 +128,7 @@ class NodeStatusUpdater:
                 message = f"Node {host.name} has been rebooted, boot id: {boot_id}"
                 self._events.record_node_event("Rebooted", message, is_warning=True)
         else:
-            self._written_readiness = _readiness_of(status)
+            self._written_readiness = _ready_condition_status(status)
             self._events.record_node_event("Registered", "the agent has registered this node")
             self.on_node_created()
         self._is_registered = True
@@ -142,11 +142,11 @@ class NodeStatusUpdater:
         """Update the Node's Lease and status until cancelled. Call `ready` when first Ready."""
         await run_all(
             self._heartbeat_loop(ready),
-            self._follow_node_changes(),
+            self._watch_own_node(),
             self._update_status_on_address_change(),
         )
 
-    async def _follow_node_changes(self) -> None:
+    async def _watch_own_node(self) -> None:
         """React when the Node is deleted or cordoned, or its extended resources change."""
         async for _ in self._nodes.changes():
             if not (node := self._cached_node()):
@@ -177,7 +177,7 @@ class NodeStatusUpdater:
                 if not self._is_registered:
                     await self.register()
                 await self._renew_lease()
-                await self._report_status()
+                await self._sync_node_status()
                 if self._is_ready and not self._was_ready:
                     self._was_ready = True
                     ready()
@@ -215,7 +215,7 @@ class NodeStatusUpdater:
             lease["metadata"]["ownerReferences"] = [node_owner_reference(node)]
         self._lease = await renew_lease(self._api, lease, now)
 
-    async def _report_status(self) -> None:
+    async def _sync_node_status(self) -> None:
         """Write the Node's status if it differs, or every five minutes.
 
         Also corrects a status that the node lifecycle controller or a restore has overwritten.
@@ -325,13 +325,13 @@ class NodeStatusUpdater:
         path = NODES.path(name=self._host.name, subresource="status")
         media_type = "application/strategic-merge-patch+json"
         await self._api.call("PATCH", path, {"status": patch}, media_type=media_type)
-        old = _readiness_of(node.get("status", {})) or self._written_readiness
-        new = self._written_readiness = _readiness_of(status)
+        old = _ready_condition_status(node.get("status", {})) or self._written_readiness
+        new = self._written_readiness = _ready_condition_status(status)
         if old not in (None, new):
             self._record_status_event("NodeReady" if new == "True" else "NodeNotReady")
 
 
-def _readiness_of(status: NodeStatus) -> str | None:
+def _ready_condition_status(status: NodeStatus) -> str | None:
     return find_condition(status.get("conditions"), "Ready").get("status")
 
 

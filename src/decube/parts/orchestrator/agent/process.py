@@ -139,7 +139,7 @@ async def _run_agent_components(
     listener = KubeletPortListener(components.kubelet_api, health, api, components.node)
     loops["kubelet-port"] = partial(listener.run, *options.health)
     loops["cluster-networks"] = partial(cluster.verify_config_matches_api_server, clock)
-    loops |= _containerd_and_mube_heartbeat_tasks(options, health_status, containerd, clock)
+    loops |= _containerd_and_legacy_heartbeat_tasks(options, health_status, containerd, clock)
     try:
         await _run_tasks_with_restart(loops, components.node.events)
     finally:
@@ -254,7 +254,7 @@ class _NodeAgent:
             events=node.events,
             images=lambda: self._collector.status_images,
         )
-        self.node_status.on_node_created = self._csi.node_writer.force_next_write
+        self.node_status.on_node_created = self._csi.node_writer.invalidate_last_written_state
 
     def _images_exempt_from_gc(self) -> set[str]:
         return {
@@ -343,7 +343,7 @@ def _create_own_node_informer(api: KubernetesClient, name: str) -> SharedInforme
     return SharedInformer(Informer(api, NODES, selector))
 
 
-def _containerd_and_mube_heartbeat_tasks(
+def _containerd_and_legacy_heartbeat_tasks(
     options: AgentOptions,
     health_status: dict[str, Any],
     containerd: ManagedContainerd,

@@ -25,7 +25,7 @@ from decube.parts.orchestrator.apiserver.http.responses import (
     encode_watch_error_event,
     error_response,
     warning_headers,
-    with_warnings,
+    with_warning_headers,
 )
 from decube.parts.orchestrator.apiserver.http.websockets import wrap_send_for_websocket_watch
 from decube.parts.orchestrator.apiserver.request_metrics import RequestMetrics
@@ -96,7 +96,7 @@ class KubernetesApi:
             except Exception as error:  # noqa: BLE001 - the root of all requests
                 response = _exception_to_status_response(request, error)
             if warnings := request.warnings:
-                response = with_warnings(response, warnings)
+                response = with_warning_headers(response, warnings)
             if not isinstance(response, Response):
                 await self._stream_with_audit_and_metrics(request, response, audit, send, started_s)
                 if is_disconnected(cast("RestScope", scope)):

@@ -230,7 +230,7 @@ class CrdAPIServiceRegistrationController(CustomQueueController[str]):
         return _REGISTRATION_RESYNC_S if served or existing else None
 
 
-def _map_auth_config_map_to_queue_key(
+def _map_auth_config_map_to_kube_system(
     changed: CachedObject[ConfigMap], _: CacheSnapshot
 ) -> list[ObjectKey]:
     """Return the queue key of `kube-system` if `extension-apiserver-authentication` changed."""
@@ -247,7 +247,7 @@ class ClusterAuthenticationTrustController(ObjectController[Namespace]):
     name = "cluster-authentication-trust-controller"
     field_manager = "kube-apiserver"
     kind = NAMESPACES
-    watches = (Watch(CONFIG_MAPS, _map_auth_config_map_to_queue_key),)
+    watches = (Watch(CONFIG_MAPS, _map_auth_config_map_to_kube_system),)
 
     def __init__(self, ca_certificate: str, aggregator: Aggregator) -> None:
         self._ca_certificate = ca_certificate

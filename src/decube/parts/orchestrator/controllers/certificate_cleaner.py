@@ -32,7 +32,7 @@ class CertificateCleanerController(Controller[CertificateSigningRequest]):
     def plan(self, request: CertificateSigningRequest, snapshot: CacheSnapshot) -> ReconcilePlan:
         remaining_s = [
             age_s_max - (snapshot.now - datetime.fromisoformat(start)).total_seconds()
-            for start, age_s_max in _retention_periods(request)
+            for start, age_s_max in _csr_retention_periods(request)
         ]
         if not remaining_s or is_terminating(request):
             return ReconcilePlan()
@@ -41,7 +41,7 @@ class CertificateCleanerController(Controller[CertificateSigningRequest]):
         return ReconcilePlan([plan_delete(request)])
 
 
-def _retention_periods(request: CertificateSigningRequest) -> Iterator[tuple[str, int]]:
+def _csr_retention_periods(request: CertificateSigningRequest) -> Iterator[tuple[str, int]]:
     """Yield the start and the seconds of each period at whose end a CSR is deleted."""
     status = request.get("status", {})
     if not status.get("conditions"):
@@ -53,12 +53,12 @@ def _retention_periods(request: CertificateSigningRequest) -> Iterator[tuple[str
         if condition["type"] in ("Denied", "Failed"):
             yield start, _FINISHED_S_MAX
         elif condition["type"] == "Approved" and status.get("certificate"):
-            yield _issue_time(request) or start, _FINISHED_S_MAX
+            yield _certificate_issue_time(request) or start, _FINISHED_S_MAX
         elif condition["type"] == "Approved":
             yield start, _WAITING_S_MAX
 
 
-def _issue_time(request: CertificateSigningRequest) -> str | None:
+def _certificate_issue_time(request: CertificateSigningRequest) -> str | None:
     """Return when the certificate was written, which can be long after the approval."""
     for entry in request["metadata"].get("managedFields", ()):
         if "f:certificate" in cast(Object, entry.get("fieldsV1", {})).get("f:status", {}):

@@ -18,7 +18,7 @@ from decube.parts.orchestrator.controllers.runtime.snapshot import new_partial_o
 from decube.parts.orchestrator.controllers.runtime.watches import Watch
 from decube.parts.orchestrator.model.api import ClusterRole
 from decube.parts.orchestrator.model.kinds import CLUSTER_ROLES
-from decube.parts.orchestrator.registry.aggregated_roles import aggregated_rules
+from decube.parts.orchestrator.registry.aggregated_roles import aggregate_cluster_role_rules
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, CacheSnapshot
@@ -54,7 +54,9 @@ class ClusterRoleAggregationController(Controller[ClusterRole]):
     def plan(self, role: ClusterRole, snapshot: CacheSnapshot) -> ReconcilePlan:
         if "aggregationRule" not in role:
             return ReconcilePlan()
-        rules = aggregated_rules(role, partial(snapshot.list_by_selector, CLUSTER_ROLES, ""))
+        rules = aggregate_cluster_role_rules(
+            role, partial(snapshot.list_by_selector, CLUSTER_ROLES, "")
+        )
         if rules == (role.get("rules") or []):
             return ReconcilePlan()
 

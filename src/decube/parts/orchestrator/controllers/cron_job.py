@@ -69,7 +69,7 @@ _TOO_MANY_MISSED: Final = warning_event(
 _MISSED_TIMES_MAX: Final = 100
 
 
-class _ObservedSchedule(NamedTuple):
+class _ScheduleWithChangeTime(NamedTuple):
     expression_and_zone: tuple[str, str]
     since: datetime
 
@@ -82,7 +82,7 @@ class CronJobController(Controller[CronJob]):
     owns = (JOBS,)
 
     def __init__(self) -> None:
-        self._schedules: dict[ObjectKey, _ObservedSchedule] = {}
+        self._schedules: dict[ObjectKey, _ScheduleWithChangeTime] = {}
 
     @override
     def drop_state_of_deleted_object(self, key: ObjectKey) -> None:
@@ -91,7 +91,7 @@ class CronJobController(Controller[CronJob]):
     @override
     def plan(self, cron_job: CronJob, snapshot: CacheSnapshot) -> ReconcilePlan:
         spec, now = cron_job["spec"], snapshot.now
-        observed = self._observe_schedule(cron_job, now)
+        observed = self._track_schedule_change(cron_job, now)
         jobs = snapshot.list_owned_objects(JOBS, cron_job)
         status = _new_cron_job_status(cron_job, jobs)
         if status != cron_job.get("status", {}):
@@ -104,7 +104,7 @@ class CronJobController(Controller[CronJob]):
             *_plan_job_history_cleanup(jobs, JOB_COMPLETE, spec.get("successfulJobsHistoryLimit")),
             *_plan_job_history_cleanup(jobs, JOB_FAILED, spec.get("failedJobsHistoryLimit")),
         ]
-        events = list(_manual_job_events(jobs))
+        events = list(_unexpected_job_events(jobs))
         if spec.get("suspend"):
             return ReconcilePlan(steps, events=events)
         schedule = CronJobSchedule(*observed.expression_and_zone)
@@ -116,7 +116,7 @@ class CronJobController(Controller[CronJob]):
         if deadline_s is not None and deadline_s < (now - window_start).total_seconds():
             window_start = now - timedelta(seconds=deadline_s)
         if (scheduled_time := schedule.most_recent_schedule_time(window_start, now)) is not None:
-            if _has_missed_too_many_times(schedule, window_start, now):
+            if _has_too_many_missed_schedules(schedule, window_start, now):
                 events.append(_TOO_MANY_MISSED)
             if spec.get("concurrencyPolicy") == "Forbid" and status.get("active"):
                 events.append(_ALREADY_ACTIVE)
@@ -127,14 +127,16 @@ class CronJobController(Controller[CronJob]):
             steps, None if next_time is None else (next_time - now).total_seconds(), events
         )
 
-    def _observe_schedule(self, cron_job: CronJob, now: datetime) -> _ObservedSchedule:
+    def _track_schedule_change(self, cron_job: CronJob, now: datetime) -> _ScheduleWithChangeTime:
         """Return a CronJob's schedule, and when this controller saw it change."""
         key, spec = key_of(cron_job), cron_job["spec"]
         current = spec["schedule"], spec.get("timeZone", "")
         if key not in self._schedules:
-            self._schedules[key] = _ObservedSchedule(current, datetime.min.replace(tzinfo=UTC))
+            self._schedules[key] = _ScheduleWithChangeTime(
+                current, datetime.min.replace(tzinfo=UTC)
+            )
         elif self._schedules[key].expression_and_zone != current:
-            self._schedules[key] = _ObservedSchedule(current, now)
+            self._schedules[key] = _ScheduleWithChangeTime(current, now)
         return self._schedules[key]
 
 
@@ -147,14 +149,16 @@ def _active_scheduled_jobs(jobs: list[Job]) -> list[Job]:
     return [job for job in _jobs_created_by_schedule(jobs) if not job_finished_condition(job)]
 
 
-def _manual_job_events(jobs: list[Job]) -> Iterator[EventToRecord]:
+def _unexpected_job_events(jobs: list[Job]) -> Iterator[EventToRecord]:
     for job in jobs:
         if SCHEDULED_TIMESTAMP not in annotations_of(job) and not job_finished_condition(job):
             message = f"Saw a job that the controller did not create or forgot: {name_of(job)}"
             yield warning_event("UnexpectedJob", message)
 
 
-def _has_missed_too_many_times(schedule: CronJobSchedule, after: datetime, now: datetime) -> bool:
+def _has_too_many_missed_schedules(
+    schedule: CronJobSchedule, after: datetime, now: datetime
+) -> bool:
     """Estimate the number of missed times from the first interval, as upstream does."""
     first = schedule.next_schedule_time(after, after)
     second = first and schedule.next_schedule_time(after, first)

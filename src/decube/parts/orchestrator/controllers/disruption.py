@@ -63,7 +63,7 @@ from decube.parts.orchestrator.model.metadata import (
     uid_of,
 )
 from decube.parts.orchestrator.model.pods import has_no_containers
-from decube.parts.orchestrator.registry.scale import scale_of
+from decube.parts.orchestrator.registry.scale import to_scale_subresource
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -85,17 +85,15 @@ _DELETION_TIMEOUT: Final = timedelta(minutes=2)
 _BUDGETS: Final = SelectorOwnerIndex(POD_DISRUPTION_BUDGETS, label_selector_of)
 
 
-def _map_workload_to_budgets_of_pods(
-    workload: CachedObject, snapshot: CacheSnapshot
-) -> Iterator[ObjectKey]:
+def _map_workload_to_pdbs(workload: CachedObject, snapshot: CacheSnapshot) -> Iterator[ObjectKey]:
     """Map a workload to the budgets whose `expectedPods` can depend on its `replicas`."""
     uid = uid_of(workload.decode())
     if workload.kind is DEPLOYMENTS:
         for replica_set in snapshot.list_by_index(REPLICA_SETS, "owner", uid):
-            yield from _map_workload_to_budgets_of_pods(replica_set, snapshot)
+            yield from _map_workload_to_pdbs(replica_set, snapshot)
     pods = snapshot.list_by_index(PODS, "owner", uid)
     for pod in {tuple(pod.labels.items()): pod for pod in pods}.values():
-        yield from _BUDGETS.keys_selecting(pod, snapshot)
+        yield from _BUDGETS.find_keys_by_matching_selector(pod, snapshot)
 
 
 class DisruptionController(Controller[PodDisruptionBudget]):
@@ -105,9 +103,9 @@ class DisruptionController(Controller[PodDisruptionBudget]):
     event_source = "controllermanager"
     kind = POD_DISRUPTION_BUDGETS
     watches = (
-        Watch(PODS, _BUDGETS.keys_selecting),
+        Watch(PODS, _BUDGETS.find_keys_by_matching_selector),
         *(
-            Watch(workload, _map_workload_to_budgets_of_pods, spec_labels_or_owners_changed)
+            Watch(workload, _map_workload_to_pdbs, spec_labels_or_owners_changed)
             for workload in (DEPLOYMENTS, *_SCALABLE_KINDS.values())
         ),
     )
@@ -124,7 +122,7 @@ class DisruptionController(Controller[PodDisruptionBudget]):
             selected = snapshot.list_undecoded_by_selector(
                 PODS, namespace_of(budget), read_selector(selector)
             )
-        summaries = snapshot.summarize(_summarize_pod_with_containers, selected)
+        summaries = snapshot.get_or_compute_summaries(_summarize_pod_unless_containerless, selected)
         pods = list(filter(None, summaries))
         by_owner = {cached.controller_reference: cached for cached in compress(selected, summaries)}
         one_per_owner = [snapshot.decode_full_object(cached) for cached in by_owner.values()]
@@ -154,7 +152,7 @@ class DisruptionController(Controller[PodDisruptionBudget]):
         is_custom = any("." in owner["apiVersion"] for owner in owners)
         poll_s = _CUSTOM_SCALE_POLL_S if is_custom else None
         plan = ReconcilePlan([], shortest_requeue_delay_s([expiry_s, poll_s]))
-        plan.events += _budget_events(budget["spec"], one_per_owner, error)
+        plan.events += _pdb_status_events(budget["spec"], one_per_owner, error)
         if status != budget.get("status"):
             # A concurrent eviction may have decremented `disruptionsAllowed`.
             plan.steps.append(plan_status_update_unless_stale(budget, status))
@@ -167,19 +165,19 @@ class DisruptionController(Controller[PodDisruptionBudget]):
 
         If one has no scale, like a Job, returns 0 and an error, so that no disruption is allowed.
         """
-        if not _depends_on_scale(spec):
+        if not _pdb_needs_workload_replica_count(spec):
             return 0, ""
         replicas_by_uid: dict[str, int] = {}
         for pod in pods:
             if (owner := controller_of(pod)) is None:
                 continue
-            if (scale := self._workload_scale(owner, namespace_of(pod), snapshot)) is None:
+            if (scale := self._owner_uid_and_replicas(owner, namespace_of(pod), snapshot)) is None:
                 return 0, f'found no controller with a scale for pod "{name_of(pod)}"'
             uid, replicas = scale
             replicas_by_uid[uid] = replicas
         return sum(replicas_by_uid.values()), ""
 
-    def _workload_scale(
+    def _owner_uid_and_replicas(
         self, owner: OwnerReference, namespace: str, snapshot: CacheSnapshot
     ) -> tuple[str, int] | None:
         """Return the uid and the desired replicas of a pod's owner, or of its Deployment."""
@@ -189,7 +187,7 @@ class DisruptionController(Controller[PodDisruptionBudget]):
             obj = snapshot.get(kind, namespace, owner["name"]) if kind.custom.scale else None
             if obj is None:
                 return None
-            return uid_of(obj), scale_of(obj, kind.custom)["spec"]["replicas"]
+            return uid_of(obj), to_scale_subresource(obj, kind.custom)["spec"]["replicas"]
         if owner["kind"] not in _SCALABLE_KINDS:
             return None
         workload: Deployment | ReplicaSet | StatefulSet | ReplicationController | None
@@ -202,11 +200,11 @@ class DisruptionController(Controller[PodDisruptionBudget]):
         return uid_of(workload), workload["spec"].get("replicas", 1)
 
 
-def _depends_on_scale(spec: PodDisruptionBudgetSpec) -> bool:
+def _pdb_needs_workload_replica_count(spec: PodDisruptionBudgetSpec) -> bool:
     return spec.get("maxUnavailable") is not None or isinstance(spec.get("minAvailable"), str)
 
 
-def _budget_events(
+def _pdb_status_events(
     spec: PodDisruptionBudgetSpec, pods: list[Pod], error: str
 ) -> Iterator[EventToRecord]:
     if not pods:
@@ -214,7 +212,7 @@ def _budget_events(
     elif error:
         message = f"Failed to calculate the number of expected pods: {error}"
         yield warning_event("CalculateExpectedPodCountFailed", message)
-    elif _depends_on_scale(spec) and not all(map(controller_of, pods)):
+    elif _pdb_needs_workload_replica_count(spec) and not all(map(controller_of, pods)):
         yield warning_event(
             "UnmanagedPods",
             "Pods selected by this PodDisruptionBudget were found to be unmanaged, so its status "
@@ -222,9 +220,9 @@ def _budget_events(
         )
 
 
-def _summarize_pod_with_containers(cached: CachedObject[Pod]) -> PodSummary | None:
+def _summarize_pod_unless_containerless(cached: CachedObject[Pod]) -> PodSummary | None:
     pod = decode_partial_pod(cached)
-    return None if has_no_containers(pod) else PodSummary.of(pod)
+    return None if has_no_containers(pod) else PodSummary.from_pod(pod)
 
 
 def _expected_and_desired_healthy_counts(

@@ -91,7 +91,7 @@ def _map_to_load_balancer_services(
     return _SERVICES_BY_TYPE.find_keys(snapshot, "LoadBalancer")
 
 
-def _ports_on_nodes(service: Service) -> list[str]:
+def _load_balancer_ports_of_service(service: Service) -> list[str]:
     """Return the ports that a LoadBalancer Service takes on all nodes, such as `80/TCP (IPv4)`."""
     spec = service["spec"]
     if spec.get("loadBalancerClass"):
@@ -103,18 +103,18 @@ def _ports_on_nodes(service: Service) -> list[str]:
     ]
 
 
-def _ports_if_load_balancer(cached: CachedObject[Service]) -> list[str]:
+def _index_by_load_balancer_port(cached: CachedObject[Service]) -> list[str]:
     is_load_balancer = cached.decode_selected_fields(_SERVICE_TYPE).spec.type == "LoadBalancer"
-    return _ports_on_nodes(cached.decode()) if is_load_balancer else []
+    return _load_balancer_ports_of_service(cached.decode()) if is_load_balancer else []
 
 
-_SERVICES_BY_PORT: Final = ObjectIndex(SERVICES, _ports_if_load_balancer)
+_SERVICES_BY_PORT: Final = ObjectIndex(SERVICES, _index_by_load_balancer_port)
 
 
 def _map_to_services_with_same_port(
     changed: CachedObject[Service], snapshot: CacheSnapshot
 ) -> list[ObjectKey]:
-    ports = _ports_if_load_balancer(changed)
+    ports = _index_by_load_balancer_port(changed)
     return [key for port in ports for key in _SERVICES_BY_PORT.find_keys(snapshot, port)]
 
 
@@ -141,7 +141,7 @@ class NodeIpLoadBalancerController(Controller[Service]):
             message = f"{'; '.join(conflicts)}: use another port, or an Ingress"
             plan.events.append(warning_event("SyncLoadBalancerFailed", message))
             plan.requeue_after_s = _PORT_CONFLICT_POLL_S
-            if len(conflicts) == len(_ports_on_nodes(service)):
+            if len(conflicts) == len(_load_balancer_ports_of_service(service)):
                 addresses = []
         stored = service["status"]["loadBalancer"].get("ingress") or ()
         if [ingress.get("ip", "") for ingress in stored] == addresses:
@@ -168,7 +168,7 @@ def _port_conflicts(service: Service, snapshot: CacheSnapshot) -> list[str]:
         return item["metadata"].get("creationTimestamp") or "", key_of(item)
 
     conflicts = []
-    for port in _ports_on_nodes(service):
+    for port in _load_balancer_ports_of_service(service):
         for other in _SERVICES_BY_PORT.find(snapshot, port):
             if creation_order(other.decode()) < creation_order(service):
                 conflicts.append(f"the older Service {'/'.join(other.key)} has port {port}")

@@ -52,7 +52,7 @@ from decube.parts.orchestrator.controllers.service_account import (
     DefaultServiceAccountController,
     RootCaPublisherController,
     ServiceAccountTokenController,
-    TokenReferenceController,
+    TokenSecretReferenceCleanupController,
 )
 from decube.parts.orchestrator.controllers.service_cidr import ServiceCIDRController
 from decube.parts.orchestrator.controllers.stateful_set.controller import StatefulSetController
@@ -117,7 +117,7 @@ def new_controllers(caches: WatchCacheManager, config: ControllerConfig) -> list
         RootCaPublisherController(config.service_account_ca_bundle),
         DefaultServiceAccountController(),
         ServiceAccountTokenController(config.token_key, config.ca_certificate),
-        TokenReferenceController(),
+        TokenSecretReferenceCleanupController(),
         ServiceCIDRController(),
         StatefulSetController(),
         VolumeProtectionController(),

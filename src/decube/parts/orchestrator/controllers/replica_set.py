@@ -84,7 +84,7 @@ def _plan_replica_set_sync(replica_set: ReplicaSet, snapshot: CacheSnapshot) -> 
     """Plan scaling a ReplicaSet's pods and updating its status, like `syncReplicaSet`."""
     spec = replica_set["spec"]
     owned, steps = plan_adoption_and_release(replica_set, PODS, snapshot)
-    pods = snapshot.summarize(summarize_pod, owned)
+    pods = snapshot.get_or_compute_summaries(summarize_pod, owned)
     active = [pod for pod in pods if pod.is_active]
     missing = spec["replicas"] - len(active)
     if not is_terminating(replica_set):
@@ -142,12 +142,14 @@ def _plan_pod_creates_or_deletes(
             plan_pod_creates(pod_from_template(replica_set, replica_set["spec"]["template"]), count)
         ]
     if missing < 0:
-        ordered = sort_for_scale_down(active, _related_pods(replica_set, snapshot))
-        return [plan_pod_delete(pod.reference) for pod in ordered[:count]]
+        ordered = sort_for_scale_down(active, _indirectly_related_pods(replica_set, snapshot))
+        return [plan_pod_delete(pod.object_reference) for pod in ordered[:count]]
     return []
 
 
-def _related_pods(replica_set: ReplicaSet, snapshot: CacheSnapshot) -> tuple[PodSummary, ...]:
+def _indirectly_related_pods(
+    replica_set: ReplicaSet, snapshot: CacheSnapshot
+) -> tuple[PodSummary, ...]:
     """Return the pods of the owner's other ReplicaSets, like `getIndirectlyRelatedPods`."""
     pods = (
         pod
@@ -157,7 +159,7 @@ def _related_pods(replica_set: ReplicaSet, snapshot: CacheSnapshot) -> tuple[Pod
         if uid_of(other) != uid_of(replica_set)
         for pod in snapshot.list_owned_undecoded_objects(PODS, uid_of(other))
     )
-    return tuple(snapshot.summarize(_SUMMARIZE_RELATED_POD, pods))
+    return tuple(snapshot.get_or_compute_summaries(_SUMMARIZE_RELATED_POD, pods))
 
 
 def _replica_set_conditions(

@@ -64,36 +64,42 @@ _INTERVAL_TO_PAUSE: Final = 10
 _ANY_TIME: Final = datetime.fromtimestamp(0, UTC)
 
 
-class _QuotaCharge(NamedTuple):
+class _QuotaUsageAndScopes(NamedTuple):
     """What an object adds to the quotas of its scopes. Replicas have equal charges."""
 
     usage: tuple[tuple[str, Quantity], ...]
     scopes: ObjectScopes
 
 
-def _charge_of_object(kind: ResourceKind, obj: AnyObject, now: datetime) -> _QuotaCharge:
+def _quota_usage_and_scopes(
+    kind: ResourceKind, obj: AnyObject, now: datetime
+) -> _QuotaUsageAndScopes:
     usage = quota_usage_of_object(kind, obj, now)
-    return _QuotaCharge(tuple(usage.items()), quota_scopes_of_object(kind, obj) if usage else ())
+    return _QuotaUsageAndScopes(
+        tuple(usage.items()), quota_scopes_of_object(kind, obj) if usage else ()
+    )
 
 
-def _charge_unless_terminating(cached: CachedObject) -> list[_QuotaCharge | None]:
+def _index_by_quota_usage(cached: CachedObject) -> list[_QuotaUsageAndScopes | None]:
     """Return None for a terminating object, whose charge depends on the time."""
     obj = cached.decode()
-    return [None if is_terminating(obj) else _charge_of_object(cached.kind, obj, _ANY_TIME)]
+    return [None if is_terminating(obj) else _quota_usage_and_scopes(cached.kind, obj, _ANY_TIME)]
 
 
-_OBJECTS_BY_CHARGE: Final = [
-    ObjectIndex(kind, _charge_unless_terminating) for kind in EVALUATED_KINDS
-]
+_OBJECTS_BY_CHARGE: Final = [ObjectIndex(kind, _index_by_quota_usage) for kind in EVALUATED_KINDS]
 
 
-def _count_charges(namespace: str, snapshot: CacheSnapshot) -> Counter[_QuotaCharge]:
-    charges: Counter[_QuotaCharge] = Counter()
+def _count_objects_by_quota_usage(
+    namespace: str, snapshot: CacheSnapshot
+) -> Counter[_QuotaUsageAndScopes]:
+    charges: Counter[_QuotaUsageAndScopes] = Counter()
     for index in _OBJECTS_BY_CHARGE:
         counts = index.count_by_value(snapshot, namespace)
         charges.update({charge: count for charge, count in counts.items() if charge is not None})
         terminating = map(snapshot.decode_full_object, index.find(snapshot, None, namespace))
-        charges.update(_charge_of_object(index.kind, obj, snapshot.now) for obj in terminating)
+        charges.update(
+            _quota_usage_and_scopes(index.kind, obj, snapshot.now) for obj in terminating
+        )
     return charges
 
 
@@ -127,19 +133,19 @@ class ResourceQuotaController(Controller[ResourceQuota]):
     ) -> ReconcilePlan:
         if not (plan := self.plan(quota, snapshot)).steps:
             return plan
-        recount = partial(self._recount, quota, snapshot, context)
+        recount = partial(self._recalculate_quota_usage, quota, snapshot, context)
         return ReconcilePlan(requeue_after_s=_RECOUNT_S, replan=recount)
 
     @asynccontextmanager
-    async def _recount(
+    async def _recalculate_quota_usage(
         self, quota: ResourceQuota, snapshot: CacheSnapshot, context: ControllerContext
     ) -> AsyncIterator[list[Step]]:
-        async with self._charges_paused_if_due(namespace_of(quota), context):
+        async with self._pause_quota_admission_rate_limited(namespace_of(quota), context):
             current = await self._read_quota_and_sync_caches(context.registry, key_of(quota))
             yield self.plan(current, snapshot).steps if current else []
 
     @asynccontextmanager
-    async def _charges_paused_if_due(
+    async def _pause_quota_admission_rate_limited(
         self, namespace: str, context: ControllerContext
     ) -> AsyncIterator[None]:
         """Pause a namespace's charges, but only for a small share of the time."""
@@ -148,7 +154,7 @@ class ResourceQuotaController(Controller[ResourceQuota]):
             yield
             return
         try:
-            async with context.registry.quotas.paused(namespace):
+            async with context.registry.quotas.pause_quota_updates(namespace):
                 yield
         finally:
             now_s = context.clock.monotonic_s()
@@ -178,7 +184,7 @@ class ResourceQuotaController(Controller[ResourceQuota]):
         spec, namespace = quota["spec"], namespace_of(quota)
         hard = spec.get("hard", {})
         used: ResourceList = {name: Quantity(0) for name in hard}
-        charges = _count_charges(namespace, snapshot)
+        charges = _count_objects_by_quota_usage(namespace, snapshot)
         # Sorted, because a sum has the format of its first term.
         for charge, count in sorted(charges.items(), key=lambda item: item[0].usage):
             if matches_scopes(quota, charge.scopes):

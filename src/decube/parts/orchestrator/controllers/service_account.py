@@ -140,7 +140,9 @@ class _PartialSecret(msgspec.Struct):
 _SECRET_TYPE: Final = new_partial_object_decoder(_PartialSecret)
 
 
-def _key_if_token_secret(secret: CachedObject[Secret], _: CacheSnapshot) -> Iterator[ObjectKey]:
+def _map_token_secret_to_own_key(
+    secret: CachedObject[Secret], _: CacheSnapshot
+) -> Iterator[ObjectKey]:
     if secret.decode_selected_fields(_SECRET_TYPE).type == TOKEN_SECRET_TYPE:
         yield secret.key
 
@@ -168,7 +170,7 @@ class ServiceAccountTokenController(Controller[Secret]):
     name = "serviceaccount-token-controller"
     kind = SECRETS
     watches = (
-        Watch(SECRETS, _key_if_token_secret),
+        Watch(SECRETS, _map_token_secret_to_own_key),
         Watch(SERVICE_ACCOUNTS, _map_account_to_token_secrets),
     )
 
@@ -205,14 +207,14 @@ class ServiceAccountTokenController(Controller[Secret]):
         return ReconcilePlan([plan_update(secret, mutate)])
 
 
-class _DeletedToken(NamedTuple):
+class _DeletedTokenSecret(NamedTuple):
     namespace: str
     name: str
     account_name: str
     account_uid: str
 
 
-class TokenReferenceController(CustomQueueController[_DeletedToken]):
+class TokenSecretReferenceCleanupController(CustomQueueController[_DeletedTokenSecret]):
     """Removes a deleted token Secret from its account's `secrets`, like `removeSecretReference`.
 
     It acts on the deletion, not on the absence: an account may name a Secret that is created later.
@@ -223,7 +225,7 @@ class TokenReferenceController(CustomQueueController[_DeletedToken]):
 
     @override
     async def feed_work_queue(
-        self, context: ControllerContext, queue: WorkQueue[_DeletedToken]
+        self, context: ControllerContext, queue: WorkQueue[_DeletedTokenSecret]
     ) -> None:
         def enqueue(changes: Iterable[EntryChange[IndexedObjectFields]]) -> None:
             for old, new in changes:
@@ -233,12 +235,12 @@ class TokenReferenceController(CustomQueueController[_DeletedToken]):
                 annotations = annotations_of(secret)
                 name = annotations.get(ACCOUNT_NAME_ANNOTATION, "")
                 uid = annotations.get(ACCOUNT_UID_ANNOTATION, "")
-                queue.add(_DeletedToken(*key_of(secret), name, uid))
+                queue.add(_DeletedTokenSecret(*key_of(secret), name, uid))
 
         await list_and_watch(context.watch_cache_of_kind(SECRETS), enqueue)
 
     @override
-    async def reconcile(self, token: _DeletedToken, context: ControllerContext) -> None:
+    async def reconcile(self, token: _DeletedTokenSecret, context: ControllerContext) -> None:
         def mutate(account: ServiceAccount) -> ServiceAccount:
             references = account.get("secrets") or []
             kept = [reference for reference in references if reference.get("name") != token.name]

@@ -118,7 +118,7 @@ def plan_post_restore_auth_cleanup(rollback: Rollback, plan: RecoveryPlan) -> No
             plan.report("join-token", key_suffix(key, _JOIN_TOKENS), "revoked", message)
     if is_related:
         _plan_keeping_nodes_deleted(restored, later, plan)
-        _plan_revoking_revived_tokens(rollback, later, plan)
+        _plan_revoking_tokens_revived_by_restore(rollback, later, plan)
     if rollback.is_complete:
         _plan_orphaned_rbac_removal(restored, later, plan)
         return
@@ -175,7 +175,7 @@ def _plan_keeping_nodes_deleted(
         plan.report("node", key_suffix(key, _NODES), "removed", message)
 
 
-def _plan_revoking_revived_tokens(
+def _plan_revoking_tokens_revived_by_restore(
     rollback: Rollback, later: Mapping[bytes, bytes], plan: RecoveryPlan
 ) -> None:
     for prefix in (_ACCOUNTS, _SECRETS, PODS, _NODES):

@@ -35,7 +35,7 @@ class CompletionIndexes:
         )
 
     @classmethod
-    def of(cls, indexes: Iterable[int]) -> CompletionIndexes:
+    def from_indexes(cls, indexes: Iterable[int]) -> CompletionIndexes:
         """Return the set of single indexes."""
         return cls(range(index, index + 1) for index in indexes)
 
@@ -52,11 +52,11 @@ class CompletionIndexes:
     def __or__(self, other: CompletionIndexes) -> CompletionIndexes:
         return CompletionIndexes(self.intervals + other.intervals)
 
-    def count_common(self, other: CompletionIndexes) -> int:
+    def intersection_size(self, other: CompletionIndexes) -> int:
         """Return the number of indexes that are in both sets."""
         return len(self) + len(other) - len(self | other)
 
-    def missing(self, completions: int) -> Iterator[int]:
+    def missing_indexes(self, completions: int) -> Iterator[int]:
         """Yield the indexes below `completions` that are not in the set, in ascending order."""
         start = 0
         for interval in self.intervals:

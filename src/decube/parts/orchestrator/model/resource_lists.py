@@ -57,10 +57,10 @@ def huge_page_bytes_by_page_size(resources: ResourceList) -> dict[int, int]:
 
 def add_resources(left: ResourceList, right: ResourceList) -> ResourceList:
     """Add two resource lists. Each sum has the suffix format of its first non-zero operand."""
-    return left | _sums_of_right_names(left, right)
+    return left | _sum_resources_in_right_list(left, right)
 
 
-def _sums_of_right_names(left: ResourceList, right: ResourceList) -> ResourceList:
+def _sum_resources_in_right_list(left: ResourceList, right: ResourceList) -> ResourceList:
     """Add two resource lists, omitting the resources that only `left` has."""
     sums = {}
     for name, quantity in right.items():
@@ -83,11 +83,11 @@ def positive_resource_difference(left: ResourceList, right: ResourceList) -> Res
 def max_resource_list(left: ResourceList, right: ResourceList) -> ResourceList:
     """Return the larger quantity of each resource in two lists."""
     maxima = dict(left)
-    _raise_to_at_least(maxima, right)
+    _max_resource_list_in_place(maxima, right)
     return maxima
 
 
-def _raise_to_at_least(resources: ResourceList, minima: ResourceList) -> None:
+def _max_resource_list_in_place(resources: ResourceList, minima: ResourceList) -> None:
     for name, quantity in minima.items():
         if name not in resources or resources[name].nano < quantity.nano:
             resources[name] = quantity
@@ -172,12 +172,12 @@ def _peak_total_container_resources(
     running: ResourceList = {}
     init_peak: ResourceList = {}
     for container in spec.get("initContainers", ()):
-        with_container = _sums_of_right_names(running, resources_of(container))
+        with_container = _sum_resources_in_right_list(running, resources_of(container))
         if is_sidecar(container):
             running |= with_container
-        _raise_to_at_least(init_peak, with_container)
+        _max_resource_list_in_place(init_peak, with_container)
     for container in spec.get("containers") or ():
-        running |= _sums_of_right_names(running, resources_of(container))
+        running |= _sum_resources_in_right_list(running, resources_of(container))
     return max_resource_list(running, init_peak)
 
 

@@ -22,7 +22,7 @@ JOB_COMPLETE: Final = "Complete"
 JOB_FAILED: Final = "Failed"
 
 
-def true_job_conditions(status: JobStatus) -> dict[str, JobCondition]:
+def true_job_conditions_by_type(status: JobStatus) -> dict[str, JobCondition]:
     """Return the conditions of a Job that have the status "True", by type."""
     conditions = status.get("conditions") or ()
     return {item["type"]: item for item in conditions if item["status"] == "True"}
@@ -30,5 +30,5 @@ def true_job_conditions(status: JobStatus) -> dict[str, JobCondition]:
 
 def job_finished_condition(job: Job) -> JobCondition:
     """Return the true `Complete` or `Failed` condition of a Job, or {} if it is not finished."""
-    conditions = true_job_conditions(job.get("status", {}))
+    conditions = true_job_conditions_by_type(job.get("status", {}))
     return conditions.get(JOB_COMPLETE) or conditions.get(JOB_FAILED, {})

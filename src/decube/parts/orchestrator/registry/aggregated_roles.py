@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 AGGREGATION_RULE: Final = "aggregationRule"
 
 
-def aggregated_rules(
+def aggregate_cluster_role_rules(
     role: ClusterRole, select_roles: Callable[[Selector], Iterable[ClusterRole]]
 ) -> list[PolicyRule]:
     """Return the distinct rules of the ClusterRoles that `aggregationRule` selects, recursively."""

@@ -27,7 +27,7 @@ from decube.parts.orchestrator.registry.patches.managed.apply import (
 )
 from decube.parts.orchestrator.registry.patches.managed.entries import UPDATE, ManagedEntry
 from decube.parts.orchestrator.registry.patches.managed.field_sets import format_paths
-from decube.parts.orchestrator.registry.scale import scale_of, with_replicas
+from decube.parts.orchestrator.registry.scale import to_scale_subresource, with_replicas
 from decube.parts.orchestrator.registry.strategies.core.nodes import with_not_ready_taint
 
 if TYPE_CHECKING:
@@ -125,7 +125,9 @@ def _merge_into_live_object(
     item = {**result.item, "metadata": {**result.item["metadata"], "managedFields": result.entries}}
     if options.subresource == _SCALE:
         # A Scale without `replicas` means 0, whereas a Deployment would default to 1.
-        return with_replicas(item, scale_of(item, kind.custom)["spec"]["replicas"], kind.custom)
+        return with_replicas(
+            item, to_scale_subresource(item, kind.custom)["spec"]["replicas"], kind.custom
+        )
     return item
 
 

@@ -16,7 +16,7 @@ from decube.parts.orchestrator.model.schema.json_values import deep_copy, json_e
 from decube.parts.orchestrator.registry.field_manager import (
     record_managed_fields_of_update,
 )
-from decube.parts.orchestrator.registry.strategies.lookup import strategy_of
+from decube.parts.orchestrator.registry.strategies.lookup import strategy_for_kind
 from decube.parts.orchestrator.validation.metadata import (
     preserve_system_fields,
     validate_object_meta_update,
@@ -31,7 +31,11 @@ if TYPE_CHECKING:
 
 def set_defaults_and_managed_fields(attributes: AdmissionAttributes, now: str) -> None:
     """Default the updated object and track its managed fields, before mutating admission."""
-    new, old, strategy = attributes.new or {}, attributes.old or {}, strategy_of(attributes.kind)
+    new, old, strategy = (
+        attributes.new or {},
+        attributes.old or {},
+        strategy_for_kind(attributes.kind),
+    )
     preserve_system_fields(new["metadata"], old["metadata"])
     strategy.set_defaults(new)
     if attributes.options.subresource == "status":
@@ -47,7 +51,11 @@ def prepare_and_validate_update(
 
     Returns the field errors. Raises `StatusError` if a Service's IP families are invalid.
     """
-    new, old, strategy = attributes.new or {}, attributes.old or {}, strategy_of(attributes.kind)
+    new, old, strategy = (
+        attributes.new or {},
+        attributes.old or {},
+        strategy_for_kind(attributes.kind),
+    )
     subresource = attributes.options.subresource
     if subresource != "status":
         if subresource:
@@ -68,7 +76,7 @@ def prepare_and_validate_update(
 
 
 def _validate_update(attributes: AdmissionAttributes, new: Object, old: Object) -> FieldErrorList:
-    strategy, errors = strategy_of(attributes.kind), FieldErrorList()
+    strategy, errors = strategy_for_kind(attributes.kind), FieldErrorList()
     subresource, user = attributes.options.subresource, attributes.options.user
     validate_object_meta_update(new["metadata"], old["metadata"], errors)
     if subresource == "status":
@@ -94,7 +102,7 @@ def _drop_preexisting_errors(
     if kind.custom is not None or kind is CUSTOM_RESOURCE_DEFINITIONS or errors.is_truncated:
         return errors
     stored = deep_copy(attributes.old or {})
-    strategy_of(kind).set_defaults(stored)
+    strategy_for_kind(kind).set_defaults(stored)
     # Both are compared with the defaulted object. Otherwise a default that it lacks would look
     # like a change of an immutable field, and the same error would hide a real change.
     lacked_defaults = stored != attributes.old
@@ -119,7 +127,7 @@ def _error_key_for_ratcheting(error: FieldError) -> tuple[str, str]:
 
 
 def _should_increment_generation(kind: ResourceKind, new: Object, old: Object) -> bool:
-    strategy, equal = strategy_of(kind), operator.eq if kind.custom is None else json_equal
+    strategy, equal = strategy_for_kind(kind), operator.eq if kind.custom is None else json_equal
     ignored = ("metadata",) if strategy.status_bumps_generation else ("metadata", "status")
     return strategy.has_generation and any(
         not equal(new.get(name), old.get(name))

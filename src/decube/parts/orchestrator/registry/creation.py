@@ -56,7 +56,7 @@ from decube.parts.orchestrator.registry.storage.versioned_store import (
     convert_written_object_for_response,
     store_with_version_conversion,
 )
-from decube.parts.orchestrator.registry.strategies.lookup import strategy_of
+from decube.parts.orchestrator.registry.strategies.lookup import strategy_for_kind
 from decube.parts.orchestrator.validation.metadata import (
     generate_name,
     init_system_metadata,
@@ -144,7 +144,7 @@ class ObjectCreator:
                 failure=(RangeRequest(range=KeyRange(key)),),
             )
             await next_stage()
-            result = await self._quotas.commit(store, txn, kind, allocated)
+            result = await self._quotas.commit_with_quota_usage(store, txn, kind, allocated)
             if self._listers is not None:
                 self._listers.record_write_revision(kind, result.revision)
             if result.succeeded:
@@ -165,13 +165,13 @@ class ObjectCreator:
             namespace_conditions = await self._namespaces.active_namespace_preconditions(
                 kind, metadata
             )
-        raise _contention_error(kind)
+        raise _create_retries_exhausted_error(kind)
 
     async def _finish_dry_run(
         self, store: Store, kind: ResourceKind, key: bytes, item: Object
     ) -> Object:
         """Check what the transaction would, and return the response. Raises `StatusError`."""
-        await self._quotas.check(kind, item)
+        await self._quotas.check_dry_run_against_quotas(kind, item)
         if rows := (await self._store.range(RangeRequest(range=KeyRange(key)))).kvs:
             raise _name_in_use_error(kind, rows[0])
         unwritten = await convert_dry_run_object_for_response(store, item)
@@ -304,7 +304,7 @@ class ObjectCreator:
             await self._namespaces.active_namespace_preconditions(kind, metadata)
 
 
-def _contention_error(kind: ResourceKind) -> StatusError:
+def _create_retries_exhausted_error(kind: ResourceKind) -> StatusError:
     contended = "free cluster IPs or node ports" if kind is SERVICES else "namespace or its quotas"
     message = f"other requests kept changing the {contended}: try again"
     return StatusError("ServiceUnavailable", message)
@@ -327,7 +327,7 @@ def _decode_and_default(
     item = decode_request_object(kind, body, options)
     wipe_system_metadata(item["metadata"])
     _reject_oversized_object(item, weight)
-    strategy_of(kind).set_defaults(item)
+    strategy_for_kind(kind).set_defaults(item)
     _reject_oversized_object(item, weight)
     record_managed_fields_of_create(kind, item, options, now)
     return item
@@ -343,7 +343,7 @@ def _prepare_and_validate_new_object(
     kind: ResourceKind, item: Object, options: WriteOptions, networks: ClusterNetworks
 ) -> FieldErrorList:
     """Prepare a new object after mutating admission, and return its validation errors."""
-    strategy, metadata = strategy_of(kind), item["metadata"]
+    strategy, metadata = strategy_for_kind(kind), item["metadata"]
     strategy.prepare_for_create(item)
     if options.user is not None:
         strategy.set_requester_identity(item, options.user)

@@ -25,7 +25,7 @@ from decube.parts.orchestrator.model.metadata import Object, ObjectKey
 from decube.parts.orchestrator.registry.full_store import is_store_full_error
 from decube.parts.orchestrator.registry.options import DeleteOptions
 from decube.parts.orchestrator.registry.reservations import (
-    plan_release,
+    plan_ip_and_port_release,
     plan_release_for_unreadable_object,
 )
 from decube.parts.orchestrator.registry.storage.rows import (
@@ -42,7 +42,7 @@ from decube.parts.orchestrator.registry.storage.unreadable import (
     unreadable_reason,
 )
 from decube.parts.orchestrator.registry.storage.versioned_store import store_with_version_conversion
-from decube.parts.orchestrator.registry.strategies.lookup import strategy_of
+from decube.parts.orchestrator.registry.strategies.lookup import strategy_for_kind
 from decube.store.types import Delete, KeyRange, KeyValue, Operation, Put, Revision
 
 if TYPE_CHECKING:
@@ -127,7 +127,7 @@ class ObjectDeleter:
                 return await self._remove_unreadable_object(store, request, row, reason)
             return await self._try_delete_object_once(store, request, row)
 
-        return await self._retrier.write(store, kind, row, attempt)
+        return await self._retrier.write_with_retry_on_conflict(store, kind, row, attempt)
 
     async def _try_delete_object_once(
         self, store: Store, request: DeleteRequest, row: KeyValue
@@ -151,7 +151,7 @@ class ObjectDeleter:
             if request.prepare_removal is None or not is_store_full_error(error):
                 raise
             await request.prepare_removal(item)
-            extra = await plan_release(self._store, kind, item)
+            extra = await plan_ip_and_port_release(self._store, kind, item)
             result = await compare_and_swap(store, row, Delete(KeyRange(row.key)), extra)
             return _delete_outcome_or_conflict(result, item, is_gone=True)
         return _delete_outcome_or_conflict(result, item, write.value, is_gone=False)
@@ -163,7 +163,10 @@ class ObjectDeleter:
         if item["metadata"].get("deletionGracePeriodSeconds"):
             marked = await self._persist_zero_grace_period(store, kind, row, item)
             stored_json = b"" if marked is None else marked.value
-        write, extra = Delete(KeyRange(row.key)), await plan_release(self._store, kind, item)
+        write, extra = (
+            Delete(KeyRange(row.key)),
+            await plan_ip_and_port_release(self._store, kind, item),
+        )
         result = await compare_and_swap(store, marked or row, write, extra, frees_space=True)
         if result is None and marked is not None:
             # An update has removed it as soon as its grace period was over.
@@ -209,7 +212,7 @@ class ObjectDeleter:
         finalizers = _finalizers_for_deletion(kind, metadata, options)
         old_grace_s = metadata.get("deletionGracePeriodSeconds")
         requested_s = options.grace_period_seconds
-        grace_s = strategy_of(kind).deletion_grace_period_s(
+        grace_s = strategy_for_kind(kind).deletion_grace_period_s(
             item, old_grace_s if requested_s is None else requested_s
         )
         if old_grace_s is not None:
@@ -288,7 +291,7 @@ def _finalizers_for_deletion(
 ) -> list[str]:
     """Return an object's finalizers, adjusted to the deletion's `propagationPolicy`."""
     present, policy = list(metadata.get("finalizers", ())), options.propagation_policy
-    strategy = strategy_of(kind)
+    strategy = strategy_for_kind(kind)
     if "deletionTimestamp" not in metadata and strategy.finalizer not in ("", *present):
         present.append(strategy.finalizer)
     others = [name for name in present if name not in (ORPHAN, FOREGROUND)]

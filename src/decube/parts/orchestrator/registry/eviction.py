@@ -75,7 +75,7 @@ async def evict(
 
     def add_disruption_target_condition(current: Pod) -> Pod:
         check_preconditions(PODS, current, options)
-        if not is_charged and _is_healthy(current) and not _is_healthy(pod):
+        if not is_charged and _is_pod_healthy(current) and not _is_pod_healthy(pod):
             # A budget may count on it by now. Clients retry after this status.
             message = "Cannot evict pod as it became ready during the eviction."
             raise StatusError("TooManyRequests", message, retryAfterSeconds=1)
@@ -95,7 +95,7 @@ def _can_ignore_pdb(pod: Pod) -> bool:
     return pod.get("status", {}).get("phase") in _NOT_RUNNING or is_terminating(pod)
 
 
-def _is_healthy(pod: Pod) -> bool:
+def _is_pod_healthy(pod: Pod) -> bool:
     return is_ready(pod) and not _can_ignore_pdb(pod)
 
 

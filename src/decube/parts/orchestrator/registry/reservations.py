@@ -79,7 +79,9 @@ async def plan_ip_and_port_reservations(  # noqa: PLR0913 - a write, and where i
     if kind is not SERVICES:
         return item, NO_EXTRA_OPERATIONS
     service = cast("Service", item)
-    held = await _held_reservations(store, cast("Service", old_item)) if old_item else set()
+    held = (
+        await _reservations_held_by_service(store, cast("Service", old_item)) if old_item else set()
+    )
     taken = await _read_reserved_ips_and_ports(store) if read_all else set()
     ranges = ClusterIpRanges(networks)
     if read_all or not ranges.contains_all_addresses(_newly_requested_cluster_ips(service, held)):
@@ -88,7 +90,7 @@ async def plan_ip_and_port_reservations(  # noqa: PLR0913 - a write, and where i
     allocator.allocate(is_new=old_item is None)
     added, removed = (
         sorted(allocator.reserved),
-        sorted(held - _ip_and_port_reservations_of(allocator.service)),
+        sorted(held - _cluster_ips_and_node_ports_in_spec(allocator.service)),
     )
     _reject_too_many_node_ports(len(added) + len(removed))
     holder = "{namespace}/{name}".format_map(item["metadata"]).encode()
@@ -106,7 +108,7 @@ async def plan_ip_and_port_reservations(  # noqa: PLR0913 - a write, and where i
 
 def _newly_requested_cluster_ips(service: Service, held: set[str]) -> list[str]:
     """Return the cluster IPs in a Service's spec that are not yet reserved for it."""
-    return _cluster_ips_of_reservations(sorted(_ip_and_port_reservations_of(service) - held))
+    return _cluster_ips_of_reservations(sorted(_cluster_ips_and_node_ports_in_spec(service) - held))
 
 
 def _reject_too_many_node_ports(count: int) -> None:
@@ -116,13 +118,15 @@ def _reject_too_many_node_ports(count: int) -> None:
         )
 
 
-async def plan_release(store: Store, kind: ResourceKind, item: Object) -> ExtraTxnOperations:
+async def plan_ip_and_port_release(
+    store: Store, kind: ResourceKind, item: Object
+) -> ExtraTxnOperations:
     """Return the writes that free the IPs, ports or pod CIDR of a deleted Service or node."""
     if kind is NODES:
         keys = _pod_cidr_reservation_keys(cast("Node", item))
         return ExtraTxnOperations((), tuple(Delete(KeyRange(key)) for key in keys))
     if kind is SERVICES:
-        names = sorted(await _held_reservations(store, cast("Service", item)))
+        names = sorted(await _reservations_held_by_service(store, cast("Service", item)))
         return ExtraTxnOperations((), _operations_to_delete_reservations(names))
     return NO_EXTRA_OPERATIONS
 
@@ -137,14 +141,14 @@ async def plan_release_for_unreadable_object(
     return ExtraTxnOperations((), _operations_to_delete_reservations(names))
 
 
-async def _held_reservations(store: Store, service: Service) -> set[str]:
+async def _reservations_held_by_service(store: Store, service: Service) -> set[str]:
     """Return the reservations of a stored Service."""
     spec = service["spec"]
     names_node_ports = any("nodePort" in port for port in spec.get("ports", ()))
     if spec.get("type") == "ExternalName" and names_node_ports:
         # Earlier releases kept these reserved if the Service had another type before.
         return set(await _read_reservations_by_holder(store, key_of(service)))
-    return _ip_and_port_reservations_of(service)
+    return _cluster_ips_and_node_ports_in_spec(service)
 
 
 async def _read_reservations_by_holder(store: Store, key: ObjectKey) -> list[str]:
@@ -164,7 +168,7 @@ async def find_orphaned_reservations(store: Store, deleted: Container[bytes]) ->
             if row.key not in deleted:
                 holders.add(row.key.removeprefix(kind.key_prefix.encode()))
                 # A damaged reservation no longer names its holder.
-                for key in _reservation_keys_of_row(kind, row):
+                for key in _reservation_keys_of_stored_object(kind, row):
                     orphans.pop(key, None)
     found: list[KeyValue] = []
     for key, row in orphans.items():
@@ -179,13 +183,13 @@ async def find_orphaned_reservations(store: Store, deleted: Container[bytes]) ->
     return [row for row in found if row.key not in deleted]
 
 
-def _reservation_keys_of_row(kind: ResourceKind, row: KeyValue) -> list[bytes]:
+def _reservation_keys_of_stored_object(kind: ResourceKind, row: KeyValue) -> list[bytes]:
     """Return the keys that a stored Service or node needs; none if it is unreadable."""
     try:
         item = msgspec.json.decode(row.value)
         if kind is NODES:
             return _pod_cidr_reservation_keys(item)
-        return list(map(_ip_or_port_reservation_key, _ip_and_port_reservations_of(item)))
+        return list(map(_ip_or_port_reservation_key, _cluster_ips_and_node_ports_in_spec(item)))
     except (ValueError, LookupError, TypeError, AttributeError, msgspec.DecodeError):
         return []
 
@@ -245,7 +249,7 @@ async def _read_reserved_ips_and_ports(store: Store) -> set[str]:
     }
 
 
-def _ip_and_port_reservations_of(service: Service) -> set[str]:
+def _cluster_ips_and_node_ports_in_spec(service: Service) -> set[str]:
     """Return a Service's cluster IPs and node ports, as `cluster-ips/IP` and `node-ports/PORT`."""
     spec = service["spec"]
     if spec.get("type") == "ExternalName":
@@ -312,7 +316,7 @@ class _ServiceIpAndPortAllocator:
                 continue
             address = _canonical_ip(addresses[index])
             pool = next((pool for pool in pools if pool.contains(address)), pools[0])
-            if problem := self._reserve_or_return_error(pool, address):
+            if problem := self._reserve_requested_ip_or_port(pool, address):
                 message = f"failed to allocate IP {addresses[index]}: {problem}"
                 self._raise_invalid_field("spec.clusterIPs", addresses, message)
         spec["clusterIP"], spec["clusterIPs"] = addresses[0], addresses
@@ -323,7 +327,7 @@ class _ServiceIpAndPortAllocator:
         for index, port in enumerate(ports):
             if not (node_port := port.get("nodePort")):
                 continue
-            problem = self._reserve_or_return_error(NODE_PORTS, node_port)
+            problem = self._reserve_requested_ip_or_port(NODE_PORTS, node_port)
             if is_new and port_by_node_port.setdefault(node_port, port["port"]) != port["port"]:
                 problem = _already_allocated_message(NODE_PORTS)
             if problem:
@@ -355,13 +359,15 @@ class _ServiceIpAndPortAllocator:
         problem = (
             _already_allocated_message(NODE_PORTS)
             if is_used
-            else self._reserve_or_return_error(NODE_PORTS, port)
+            else self._reserve_requested_ip_or_port(NODE_PORTS, port)
         )
         if problem:
             message = f"failed to allocate requested HealthCheck NodePort {port}: {problem}"
             raise internal_error(message)
 
-    def _reserve_or_return_error(self, pool: ClusterIpOrNodePortRange, value: str | int) -> str:
+    def _reserve_requested_ip_or_port(
+        self, pool: ClusterIpOrNodePortRange, value: str | int
+    ) -> str:
         """Reserve a specific IP or port. Return "" on success, else the reason for the failure."""
         name = pool.allocation_key(value)
         if name in self._held or name in self.reserved:

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 _METADATA_FIELDS: Final = ("name", "namespace", "uid", "resourceVersion", "creationTimestamp")
 
 
-def scale_of(item: Object, custom: CustomResourceVersion | None = None) -> Object:
+def to_scale_subresource(item: Object, custom: CustomResourceVersion | None = None) -> Object:
     """Return the `autoscaling/v1` Scale of a built-in workload or of a custom resource."""
     if custom is None or custom.scale is None:
         replicas, status = _workload_replicas_and_scale_status(item)

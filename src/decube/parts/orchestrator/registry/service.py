@@ -58,7 +58,7 @@ from decube.parts.orchestrator.registry.storage.transactions import (
 from decube.parts.orchestrator.registry.storage.versioned_store import (
     store_with_version_conversion,
 )
-from decube.parts.orchestrator.registry.strategies.lookup import strategy_of
+from decube.parts.orchestrator.registry.strategies.lookup import strategy_for_kind
 from decube.parts.orchestrator.registry.strategies.scheduling import SYSTEM_PRIORITIES
 from decube.parts.orchestrator.registry.updating import (
     ObjectUpdater,
@@ -205,7 +205,7 @@ class Registry:
         """
         # For the status, the quota controller decides about a pause.
         is_quota = kind is RESOURCE_QUOTAS and not options.subresource
-        async with self.quotas.paused(key[0]) if is_quota else nullcontext():
+        async with self.quotas.pause_quota_updates(key[0]) if is_quota else nullcontext():
             return cast("ObjectT", await self._updater.update(kind, key, change, options))
 
     async def delete(
@@ -240,7 +240,7 @@ class Registry:
                 await admit_node_restriction(attributes, self._listers)
                 return
             if kind is PODS and not is_terminating(item):  # `CheckGracefulDelete` sets this option.
-                grace_s = strategy_of(kind).deletion_grace_period_s(
+                grace_s = strategy_for_kind(kind).deletion_grace_period_s(
                     item, options.grace_period_seconds
                 )
                 attributes.delete_options["gracePeriodSeconds"] = grace_s
@@ -262,7 +262,9 @@ class Registry:
         cached = None
         if self._listers is not None and not is_observed:
             cached = self._listers.get_raw_from_cache(kind, request.key)
-        async with self.quotas.paused(namespace) if kind is RESOURCE_QUOTAS else nullcontext():
+        async with (
+            self.quotas.pause_quota_updates(namespace) if kind is RESOURCE_QUOTAS else nullcontext()
+        ):
             deleted, is_gone, client.stored_json = await self._deleter.delete(request, cached)
         return cast("ObjectT", deleted), is_gone
 

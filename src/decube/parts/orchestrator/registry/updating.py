@@ -35,8 +35,8 @@ from decube.parts.orchestrator.registry.full_store import (
     update_unblocks_deletion,
 )
 from decube.parts.orchestrator.registry.reservations import (
+    plan_ip_and_port_release,
     plan_ip_and_port_reservations,
-    plan_release,
 )
 from decube.parts.orchestrator.registry.storage.rows import (
     decode_stored_object,
@@ -217,14 +217,14 @@ class ObjectUpdater:
                 return old
             value = require_size_within_limit(encode_update_for_storage(kind, new, row, now))
             if options.is_dry_run:
-                await self._quotas.check(kind, new, old)
+                await self._quotas.check_dry_run_against_quotas(kind, new, old)
                 return await convert_dry_run_object_for_response(store, new)
             lease = await self._event_leases.get_or_grant_lease_if_event(kind) or row.lease
             write: Operation = Put(row.key, value, lease)
             if should_delete_during_update(new):
                 write, extra = (
                     Delete(KeyRange(row.key)),
-                    await plan_release(self._store, kind, old),
+                    await plan_ip_and_port_release(self._store, kind, old),
                 )
             outcome = await self._commit_update(store, row, write, extra, attributes)
             if not isinstance(outcome, int):
@@ -234,7 +234,7 @@ class ObjectUpdater:
                 return new
             return await convert_written_object_for_response(store, new)
 
-        return self._retrier.write(store, kind, row, attempt)
+        return self._retrier.write_with_retry_on_conflict(store, kind, row, attempt)
 
     async def _commit_update(
         self,
@@ -252,7 +252,9 @@ class ObjectUpdater:
         )
         txn = compare_and_swap_txn(row, write, extra, frees_space=frees_space)
         await next_stage()
-        result = await self._quotas.commit(store, txn, kind, attributes.new or {}, attributes.old)
+        result = await self._quotas.commit_with_quota_usage(
+            store, txn, kind, attributes.new or {}, attributes.old
+        )
         if not result.succeeded:
             current = stored_object_after_conflict(result.results)
             is_conditional = attributes.options.replaced_version == str(row.mod_revision)

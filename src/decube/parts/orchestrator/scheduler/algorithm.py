@@ -157,7 +157,7 @@ class SchedulingAlgorithm:
         if pod.info.spec.preemption_policy == "Never":
             return SchedulingFailure(pod, f"{message} {_POLICY_NEVER}")
         if not pod.preemption_start_row:
-            pod.preemption_capacity_version = cache.capacity_version
+            pod.preemption_capacity_version = cache.free_capacity_generation
         preemption = find_best_preemption_candidate(
             self._framework, pod.info, diagnosis, pod.preemption_start_row
         )
@@ -165,7 +165,7 @@ class SchedulingAlgorithm:
         message = f"{message} {preemption.message(node_count)}"
         if not preemption.node:
             # A node that has changed since an earlier attempt of this search counts as untried.
-            is_outdated = pod.preemption_capacity_version != cache.capacity_version
+            is_outdated = pod.preemption_capacity_version != cache.free_capacity_generation
             has_untried_nodes = bool(preemption.next_row) or is_outdated
             return SchedulingFailure(pod, message, has_untried_nodes=has_untried_nodes)
         cache.add_pod(pod.key, AssignedPod(pod.info, preemption.node, pod.uid, is_nominated=True))

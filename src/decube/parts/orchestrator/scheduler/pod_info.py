@@ -164,7 +164,7 @@ class PodInfoCache:
                 metadata.namespace,
                 metadata.labels,
                 bool(metadata.deletion_timestamp),
-                _is_replica(pod),
+                _is_owned_by_replicated_workload(pod),
                 _pod_volume_claim_names(pod),
                 spec,
             )
@@ -256,7 +256,7 @@ def _pod_volume_claim_names(pod: Pod) -> tuple[list[str], list[tuple[str, str]]]
     return names, ephemeral
 
 
-def _is_replica(pod: Pod) -> bool:
+def _is_owned_by_replicated_workload(pod: Pod) -> bool:
     """Return whether a ReplicaSet, ReplicationController or StatefulSet controls a pod."""
     owners = pod.metadata.owner_references
     return bool(owners) and any(
@@ -285,7 +285,7 @@ def _spread_constraints_or_defaults(pod: Pod) -> list[SpreadConstraint]:
         namespaces = frozenset((pod.metadata.namespace,))
         return SpreadConstraint(PodSelector(labels, namespaces, includes_terminating=False), spec)
 
-    if not pod.spec.topology_spread_constraints and _is_replica(pod):
+    if not pod.spec.topology_spread_constraints and _is_owned_by_replicated_workload(pod):
         # Kubernetes uses the selectors of the owner and of Services. Replicas share these labels.
         labels = Selector.equal_to(
             {

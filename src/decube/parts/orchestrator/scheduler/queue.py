@@ -54,10 +54,10 @@ class QueuedPod:
     preemption_start_row: int = 0
     """The node at which an unfinished search for preemption victims continues, or 0."""
     preemption_capacity_version: int = 0
-    """The cache's `capacity_version` when that search began."""
+    """The cache's `free_capacity_generation` when that search began."""
 
 
-class _EarlyRetryPacer:
+class _EarlyRetryRateLimiter:
     """Spaces the rounds of early retries, by a multiple of the last one's duration."""
 
     def __init__(self) -> None:
@@ -69,16 +69,16 @@ class _EarlyRetryPacer:
         self._pause_s = 0.0
 
     @property
-    def next_round_s(self) -> float:
+    def next_retry_round_time_s(self) -> float:
         if not self.has_pods:
             return math.inf
-        return self._ended_s + _doubled(self._pause_s, self.futile_rounds)
+        return self._ended_s + _exponential_backoff_s(self._pause_s, self.futile_rounds)
 
-    def start_round(self, now: float) -> None:
+    def start_retry_round(self, now: float) -> None:
         self.has_pods, self._started_s = False, now
         self.futile_rounds += 1
 
-    def end_round(self, now: float) -> None:
+    def end_retry_round(self, now: float) -> None:
         if self._started_s is not None:
             self._pause_s = _PAUSE_TO_ROUND * max(now - self._started_s, _ROUND_S_MIN)
             self._started_s, self._ended_s = None, now
@@ -95,7 +95,7 @@ class SchedulingQueue:
         self._backoff: list[tuple[float, int, QueuedPod]] = []
         self._unschedulable: dict[ObjectKey, QueuedPod] = {}
         self._sequence = itertools.count()
-        self._early_retries = _EarlyRetryPacer()
+        self._early_retries = _EarlyRetryRateLimiter()
         self._flushed_s = clock.monotonic_s()
 
     def __len__(self) -> int:
@@ -139,10 +139,10 @@ class SchedulingQueue:
             if self.is_queued_and_unchanged(pod):
                 self._push_to_active_queue(pod)
         if not self._active:
-            self._early_retries.end_round(now)
-            if now >= self._early_retries.next_round_s:
-                self._early_retries.start_round(now)
-                self._activate_early_retries()
+            self._early_retries.end_retry_round(now)
+            if now >= self._early_retries.next_retry_round_time_s:
+                self._early_retries.start_retry_round(now)
+                self._move_backoff_pods_to_active_queue()
         pods: list[QueuedPod] = []
         while self._active and len(pods) < count:
             pod = heapq.heappop(self._active)[-1]
@@ -202,10 +202,10 @@ class SchedulingQueue:
         now = self._clock.monotonic_s()
         due = (self._flushed_s if self._unschedulable else now) + _UNSCHEDULABLE_S_MAX
         if self._backoff:
-            due = min(due, self._backoff[0][0], self._early_retries.next_round_s)
+            due = min(due, self._backoff[0][0], self._early_retries.next_retry_round_time_s)
         return max(0.0, due - now)
 
-    def _activate_early_retries(self) -> None:
+    def _move_backoff_pods_to_active_queue(self) -> None:
         """Move them all at once, so that they compete by priority."""
         waiting = [
             entry for entry in sorted(self._backoff) if self.is_queued_and_unchanged(entry[-1])
@@ -220,7 +220,7 @@ class SchedulingQueue:
             else:
                 self._backoff.append(entry)
         if not self._active:
-            self._early_retries.end_round(self._clock.monotonic_s())
+            self._early_retries.end_retry_round(self._clock.monotonic_s())
 
     def _push_to_active_queue(self, pod: QueuedPod) -> None:
         order = (-pod.info.priority, pod.creation_timestamp, next(self._sequence))
@@ -231,10 +231,10 @@ class SchedulingQueue:
         self._early_retries.has_pods |= pod.may_retry_early
 
     def _start_pod_backoff(self, pod: QueuedPod) -> None:
-        backoff_s = min(_doubled(_INITIAL_BACKOFF_S, pod.attempts), _BACKOFF_S_MAX)
+        backoff_s = min(_exponential_backoff_s(_INITIAL_BACKOFF_S, pod.attempts), _BACKOFF_S_MAX)
         pod.attempts += 1
         pod.backoff_until_s = self._clock.monotonic_s() + backoff_s
 
 
-def _doubled(delay_s: float, times: int) -> float:
+def _exponential_backoff_s(delay_s: float, times: int) -> float:
     return delay_s * 2.0 ** min(times, _DOUBLINGS_MAX)

@@ -113,11 +113,14 @@ class Scheduler:
     def _requeue_unschedulable_pods(self) -> None:
         """Requeue the unschedulable pods that recent cluster events may have made schedulable."""
         cache = self._cache
-        if cache.capacity_version != self._capacity_version:
+        if cache.free_capacity_generation != self._capacity_version:
             self._queue.requeue_unschedulable()
         elif cache.pods_version != self._pods_version:
             self._queue.requeue_unschedulable(only_pod_dependent=True)
-        self._capacity_version, self._pods_version = cache.capacity_version, cache.pods_version
+        self._capacity_version, self._pods_version = (
+            cache.free_capacity_generation,
+            cache.pods_version,
+        )
 
     async def _schedule_pod_batch(self, pods: list[QueuedPod]) -> None:
         """Schedule a batch of pods and write their bindings, separately for each gang of pods."""
@@ -182,7 +185,9 @@ class Scheduler:
                 self._queue.add_unschedulable(binding.pod)
         # Early retries would flood a pod with Events.
         reported = [
-            failure for failure in plan.failures if not self._is_futile_early_retry(failure)
+            failure
+            for failure in plan.failures
+            if not self._is_repeated_failure_during_backoff(failure)
         ]
         to_retry = await self._binder.handle_scheduling_failures(reported) if reported else set()
         for failure in plan.failures:
@@ -192,6 +197,6 @@ class Scheduler:
             # Until the cache shows its victims as terminating, a pod could preempt further ones.
             self._queue.add_unschedulable(failure.pod, may_retry_early=not failure.victims)
 
-    def _is_futile_early_retry(self, failure: SchedulingFailure) -> bool:
+    def _is_repeated_failure_during_backoff(self, failure: SchedulingFailure) -> bool:
         is_unchanged = failure.message == failure.pod.message and not failure.victims
         return is_unchanged and self._queue.is_backing_off(failure.pod)

@@ -61,7 +61,7 @@ class DesiredProxyState:
         """The Services that claim an address which an older Service owns."""
         self._dirty: dict[ObjectKey, None] = {}
 
-    def detect_pods_by_cluster_network(self, networks: ClusterNetworks) -> None:
+    def detect_local_traffic_by_cluster_cidr(self, networks: ClusterNetworks) -> None:
         """Treat all clients in the pod network as pods, like kube-proxy's mode `ClusterCIDR`."""
         self.node = self.node._replace(
             pod_network=(networks.pod_cidr_of(self.family),),

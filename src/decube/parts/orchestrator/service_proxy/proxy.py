@@ -79,7 +79,7 @@ class ServiceProxy:
         self._proxies = [_SingleStackProxy(node, family, self._health) for family in families]
         if not problems.owns_network:
             for proxy in self._proxies:
-                proxy.desired.detect_pods_by_cluster_network(networks)
+                proxy.desired.detect_local_traffic_by_cluster_cidr(networks)
         self._unsynced: set[object] = {nodes, informers.services, informers.slices}
         self._has_synced = asyncio.Event()
         self._saved = NftablesRulesFile(data_directory, TABLE_NAME, problems, clock)
@@ -124,7 +124,7 @@ class ServiceProxy:
     ) -> None:
         async for changes in informer.changes():
             for proxy in self._proxies:
-                update(proxy.desired, map(_as_deletion_if_for_other_proxy, changes))
+                update(proxy.desired, map(_filter_by_service_proxy_name, changes))
             self._unsynced.discard(informer)
             self._request_sync()
 
@@ -255,7 +255,7 @@ class _SingleStackProxy:
         return errors | desired.invalid
 
 
-def _as_deletion_if_for_other_proxy(change: Change[ObjectT]) -> Change[ObjectT]:
+def _filter_by_service_proxy_name(change: Change[ObjectT]) -> Change[ObjectT]:
     """Turn a watch event into a deletion if the `service-proxy-name` label names another proxy."""
     if change.object is not None and _SERVICE_PROXY_NAME in labels_of(change.object):
         return Change(change.key, None)

@@ -136,10 +136,10 @@ async def test_a_condition_outlasts_its_cause_by_five_minutes(tmp_path: Path) ->
     clock = ManualClock()
     pressure = NodePressureTracker(tmp_path, clock)
     with patch("os.statvfs", return_value=disk(free_blocks=1)):
-        pressure.observe()
+        pressure.check_eviction_thresholds()
     with patch("os.statvfs", return_value=disk()):
         await clock.advance(299)
-        assert "DiskPressure" in pressure.node_conditions() - pressure.observe()
+        assert "DiskPressure" in pressure.node_conditions() - pressure.check_eviction_thresholds()
         await clock.advance(2)
         assert "DiskPressure" not in pressure.node_conditions()
 

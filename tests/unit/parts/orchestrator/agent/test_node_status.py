@@ -60,7 +60,7 @@ class Lab:
             yield
 
         self.nodes.changes = one_change
-        await self.updater._follow_node_changes()
+        await self.updater._watch_own_node()
         with (
             patch.object(self.updater, "_renew_lease", self.renew_lease),
             patch.object(self.updater, "_wait_for_next_status_update", side_effect=EOFError),
@@ -78,7 +78,7 @@ async def test_each_change_of_the_images_is_one_write(lab: Lab) -> None:
     some: list[ContainerImage] = [{"names": ["a:1"], "sizeBytes": 1}]
     for images in (None, None, some, [*some], some[:0], some[:0]):
         lab.images = images
-        await lab.updater._report_status()
+        await lab.updater._sync_node_status()
     assert [status.get("images", "kept") for status in lab.written()] == ["kept", some, []]
 
 
@@ -86,11 +86,11 @@ async def test_changes_of_readiness_are_events(lab: Lab) -> None:
     await lab.updater.register()
     for failed in ({}, {"RuntimeReady": "a"}, {"RuntimeReady": "b"}, dict[str, str]()):
         lab.runtime.failed_conditions.return_value = failed
-        await lab.updater._report_status()
+        await lab.updater._sync_node_status()
     lab.nodes.objects["", "one"] = {
         "status": {"conditions": [{"type": "Ready", "status": "Unknown"}]}
     }
-    await lab.updater._report_status()
+    await lab.updater._sync_node_status()
     assert lab.reasons() == ["Starting", "Registered", "NodeNotReady", "NodeReady", "NodeReady"]
 
 

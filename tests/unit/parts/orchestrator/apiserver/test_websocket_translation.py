@@ -65,7 +65,7 @@ async def command() -> AsyncIterator[tuple[Peer, Peer, AgentConnection]]:
     client, agent = Peer(), Peer()
     link = AgentConnection(agent.scope, agent.send)
     agent.input.put_nowait(b"[101,[]]\n")
-    serve = partial(websocket_translation._translate_command, [STDOUT, ERROR, STDIN])
+    serve = partial(websocket_translation._translate_websocket_exec_to_spdy, [STDOUT, ERROR, STDIN])
     relay = asyncio.create_task(
         relay_agent_response_to_client(link, client.scope, client.send, on_upgrade=serve)
     )

@@ -160,7 +160,7 @@ def test_an_update_of_daemons_has_limits(
     pods = [pod(name, ready=number < ready) for number, name in enumerate(names)]
     fits = {name: NodeEligibility(should_run=True, should_continue_running=True) for name in names}
     item = {"spec": {"updateStrategy": {"rollingUpdate": rolling}}}
-    daemons = DaemonSetRolloutPlanner(item, [*map(PodSummary.of, pods)], fits, "new", NOW)
+    daemons = DaemonSetRolloutPlanner(item, [*map(PodSummary.from_pod, pods)], fits, "new", NOW)
     daemons.plan_rolling_update()
     assert (len(daemons.nodes_needing_pods), len(daemons.pods_to_delete)) == (
         created_count,
@@ -247,7 +247,7 @@ def test_a_surge_removes_the_old_daemon_of_a_tainted_node(
     *, ready: bool, deleted: list[str]
 ) -> None:
     """The old version ran there forever."""
-    pods = [PodSummary.of(pod("a", mark="new", ready=ready)), PodSummary.of(pod("b"))]
+    pods = [PodSummary.from_pod(pod("a", mark="new", ready=ready)), PodSummary.from_pod(pod("b"))]
     fits = {name: NodeEligibility(name == "a", should_continue_running=True) for name in "ab"}
     item: Json = {"spec": {"updateStrategy": {"rollingUpdate": {"maxSurge": 1}}}}
     daemons = DaemonSetRolloutPlanner(item, pods, fits, "new", NOW)

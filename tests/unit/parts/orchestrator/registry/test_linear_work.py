@@ -25,7 +25,7 @@ from decube.parts.orchestrator.registry.patches.managed.entries import (
     revoke_ownership_of_changed_fields,
 )
 from decube.parts.orchestrator.registry.quotas.evaluator import quota_usage_of_object
-from decube.parts.orchestrator.registry.strategies.lookup import strategy_of
+from decube.parts.orchestrator.registry.strategies.lookup import strategy_for_kind
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -71,7 +71,7 @@ def container(name: str = "c", **fields: object) -> dict[str, Any]:
 def validate(kind: ResourceKind, **spec: object) -> None:
     type_meta = {"apiVersion": kind.api_version, "kind": kind.kind}
     item = {**type_meta, "metadata": {"name": "a"}, "spec": spec, "status": {}}
-    strategy, errors = strategy_of(kind), FieldErrorList()
+    strategy, errors = strategy_for_kind(kind), FieldErrorList()
     strategy.set_defaults(item)
     strategy.prepare_for_create(item)
     strategy.validate_create(item, errors)

@@ -122,7 +122,7 @@ async def probe_temporary_pod_network(
                     probes.probe_pod_to_pod_connection(client, server),
                     _set_up_and_probe_service_proxy(client, server, networks),
                     _probe_temporary_dns_server(client, networks),
-                    _probe_stub_at_api_cluster_ip(client, networks),
+                    _probe_kubernetes_service_ip(client, networks),
                 )
                 return await asyncio.gather(*map(probes.run_connectivity_probe, attempts))
 
@@ -216,7 +216,7 @@ async def _probe_temporary_dns_server(
             await asyncio.wait([serving])
 
 
-async def _probe_stub_at_api_cluster_ip(
+async def _probe_kubernetes_service_ip(
     client: ConnectivityTestPod, networks: ClusterNetworks
 ) -> str:
     address = networks.api_address

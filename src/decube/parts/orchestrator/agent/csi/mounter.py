@@ -166,7 +166,7 @@ class CsiMounter:
             try:
                 await driver.node_publish_volume(request)
             except DecubeError as error:
-                if saved.is_unpublished and _has_left_nothing_to_undo(error, target_path):
+                if saved.is_unpublished and _has_mount_definitely_failed(error, target_path):
                     self._paths.write_volume_data_file(uid, saved)
                 raise
             if (
@@ -227,12 +227,12 @@ class CsiMounter:
             secrets=await self._references.get_decoded_secret_data(spec.stage_secret),
             volume_context=spec.source.get("volumeAttributes", {}),
         )
-        was_staged = self._may_be_staged(spec.record)
+        was_staged = self._may_volume_be_staged(spec.record)
         _create_staging_directories(staging_path)
         try:
             await driver.node_stage_volume(request)
         except DecubeError as error:
-            if not was_staged and _has_left_nothing_to_undo(error, staging_path):
+            if not was_staged and _has_mount_definitely_failed(error, staging_path):
                 _remove_staging_directories(staging_path)
             raise
         return staging_path
@@ -295,7 +295,7 @@ class CsiMounter:
                 (user_uid, used) != (uid, record) and self._paths.staging_path(used) == staging_path
                 for user_uid, used in self._paths.read_volume_data_files()
             )
-            if is_last and self._may_be_staged(record):
+            if is_last and self._may_volume_be_staged(record):
                 await self._unstage_volume(record)
             self._paths.remove_volume_data_file(uid, record)
             self._mounted_sizes.pop((uid, record.spec_vol_id), None)
@@ -315,7 +315,7 @@ class CsiMounter:
                 raise
         _remove_staging_directories(staging_path)
 
-    def _may_be_staged(self, record: CsiVolumeData) -> bool:
+    def _may_volume_be_staged(self, record: CsiVolumeData) -> bool:
         path = self._paths.staging_path(record)
         # Block volumes share the parent. `stat` of a dead network filesystem would hang.
         return path.parent.exists() and (not record.is_block or path in path.parent.iterdir())
@@ -338,7 +338,7 @@ class CsiMounter:
         return self._locks.setdefault(name, asyncio.Lock())
 
 
-def _has_left_nothing_to_undo(error: DecubeError, path: Path) -> bool:
+def _has_mount_definitely_failed(error: DecubeError, path: Path) -> bool:
     return is_final_error(error) and not is_mount_point(path)
 
 

@@ -169,7 +169,7 @@ class CsiNodeWriter:
         self._in_use: list[str] | None = None
         self._in_use_lock = asyncio.Lock()
 
-    def force_next_write(self) -> None:
+    def invalidate_last_written_state(self) -> None:
         """Force the next write of the CSINode and `volumesInUse`, as after a Node is recreated."""
         self._drivers = self._in_use = None
 

@@ -74,7 +74,7 @@ class KubeletApiHandler:
         return await self._routes[request.path](request)
 
     def _list_pods(self) -> list[Pod]:
-        return [worker.pod for worker in self._pods.workers() if not worker.is_gone]
+        return [worker.pod for worker in self._pods.list_pod_workers() if not worker.is_gone]
 
     async def _serve_healthz(self, _: Request) -> Response:
         return Response(HTTPStatus.OK, b"ok", _TEXT)
@@ -89,10 +89,10 @@ class KubeletApiHandler:
         return _metrics_response(page)
 
     async def _serve_cadvisor_metrics(self, _: Request) -> Response:
-        return _metrics_response(cadvisor_metrics_page(await self._usage.measure()))
+        return _metrics_response(cadvisor_metrics_page(await self._usage.measure_node_and_pods()))
 
     async def _serve_resource_metrics(self, _: Request) -> Response:
-        return _metrics_response(resource_metrics_page(await self._usage.measure()))
+        return _metrics_response(resource_metrics_page(await self._usage.measure_node_and_pods()))
 
     async def _serve_probe_metrics(self, _: Request) -> Response:
         return _metrics_response(probe_metrics_page(self._node.prober, self._list_pods()))
@@ -116,7 +116,7 @@ class KubeletApiHandler:
 
     def _list_allocated_pods(self) -> list[Pod]:
         """Return the admitted pods with the resources that the node has granted them."""
-        workers = (worker for worker in self._pods.workers() if worker.is_active)
+        workers = (worker for worker in self._pods.list_pod_workers() if worker.is_active)
         return [{**worker.allocated_pod, "status": {}} for worker in workers]
 
     async def _serve_running_pods(self, _: Request) -> Response:

@@ -80,11 +80,11 @@ class SummaryProvider:
     async def get(self, *, only_cpu_and_memory: bool) -> _Json:
         """Return the summary. Raises `DecubeError` if the runtime does not respond."""
         if not 0 <= self._node.now_ns() - self._baseline.time_ns <= _WINDOW_NS_MAX:
-            self._baseline = _extract_cpu_times_by_cgroup(await self._usage.measure())
+            self._baseline = _extract_cpu_times_by_cgroup(await self._usage.measure_node_and_pods())
         baseline = self._baseline
         wait_ns = baseline.time_ns + _WINDOW_NS_MIN - self._node.now_ns()
         await self._node.clock.sleep(max(0, min(wait_ns, _WINDOW_NS_MIN)) / _NANO)
-        usage = await self._usage.measure()
+        usage = await self._usage.measure_node_and_pods()
         if usage.time_ns - baseline.time_ns >= _WINDOW_NS:
             self._baseline = _extract_cpu_times_by_cgroup(usage)
         disks = None if only_cpu_and_memory else await self._measure_disk_usage(usage)

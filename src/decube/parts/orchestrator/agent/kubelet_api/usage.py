@@ -90,7 +90,7 @@ class UsageCollector:
         self._running: dict[str, ContainerInstance] = {}
         """By id. Their start times need one call each, and never change."""
 
-    async def measure(self) -> MeasuredNodeStats:
+    async def measure_node_and_pods(self) -> MeasuredNodeStats:
         """Return the current usage. Raises `DecubeError` if the runtime does not respond."""
         runtime, pods = self._node.runtime, {uid_of(pod): pod for pod in self._list_pods()}
         sandboxes = await runtime.list_sandboxes({})

@@ -97,11 +97,11 @@ def _plan_link_changes(
             if link.name in desired.owned_links:
                 yield NetworkChange("delete", current)
             yield NetworkChange("create", link)
-        elif not _is_link_as_desired(link, current):
+        elif not _is_link_up_to_date(link, current):
             yield NetworkChange("set", link)
 
 
-def _is_link_as_desired(link: Link, current: Link) -> bool:
+def _is_link_up_to_date(link: Link, current: Link) -> bool:
     return current == replace(
         link,
         mac=link.mac or current.mac,
@@ -147,20 +147,20 @@ def _plan_route_changes(
             yield NetworkChange("delete", route)
     for route in desired.routes:
         rivals = candidates[route.destination]
-        if rivals and _is_route_as_desired(route, rivals[0], protocol):
+        if rivals and _is_route_up_to_date(route, rivals[0], protocol):
             continue
         # Setting a route replaces only the first one with the same metric.
         metric = _IPV6_DEFAULT_METRIC if ip_family_of(route.destination) == IPV6 else 0
         yield from (NetworkChange("delete", rival) for rival in rivals if rival.metric < metric)
         same_metric = [rival for rival in rivals if rival.metric == metric]
-        if any(_is_route_as_desired(route, rival, protocol) for rival in same_metric):
-            if not _is_route_as_desired(route, same_metric[0], protocol):
+        if any(_is_route_up_to_date(route, rival, protocol) for rival in same_metric):
+            if not _is_route_up_to_date(route, same_metric[0], protocol):
                 yield NetworkChange("delete", same_metric[0])
         else:
             yield NetworkChange("set", replace(route, protocol=protocol))
 
 
-def _is_route_as_desired(route: Route, current: Route, protocol: int) -> bool:
+def _is_route_up_to_date(route: Route, current: Route, protocol: int) -> bool:
     return current.protocol in (protocol, KERNEL_ROUTE_PROTOCOL) and current == replace(
         route,
         link=route.link or current.link,

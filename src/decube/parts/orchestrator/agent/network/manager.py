@@ -150,11 +150,13 @@ class NetworkManager:
         async with asyncio.TaskGroup() as tasks:
             for crash, run in components.items():
                 task_name = "agent-" + crash.reason.removesuffix("Crashed").lower()
-                task = NamedTask(task_name, partial(self._run_and_clear_crash, crash, run))
+                task = NamedTask(
+                    task_name, partial(self._run_and_clear_crash_condition, crash, run)
+                )
                 report = partial(problems.report, crash)
                 tasks.create_task(run_supervised(task, clock, on_failure=report), name=task_name)
 
-    async def _run_and_clear_crash(self, crash: NodeProblemType, run: Runnable) -> None:
+    async def _run_and_clear_crash_condition(self, crash: NodeProblemType, run: Runnable) -> None:
         """Run a network component, and clear the Node condition of its crash once it is stable."""
         recovery = asyncio.get_running_loop().call_later(_RECOVERY_S, self._problems.clear, crash)
         try:

@@ -58,13 +58,13 @@ def list_host_subnets(observed: ObservedNetwork) -> list[HostSubnet]:
     found = [
         HostSubnet(str(ip_network(address.cidr, strict=False)), address.link)
         for address in observed.addresses
-        if _is_ordinary_non_agent_subnet(address.link, address.cidr)
+        if _is_host_subnet(address.link, address.cidr)
     ]
     attached = {network.cidr for network in found}
     found += [
         HostSubnet(route.destination, route.link, is_attached=False)
         for route in observed.routes
-        if _is_ordinary_non_agent_subnet(route.link, route.destination)
+        if _is_host_subnet(route.link, route.destination)
         and route.protocol not in (PEER_ROUTE_PROTOCOL, BRIDGE_ROUTE_PROTOCOL)
         and route.destination not in attached
     ]
@@ -123,7 +123,7 @@ class NetworkOverlapDetector:
         )
 
 
-def _is_ordinary_non_agent_subnet(link: str, cidr: str) -> bool:
+def _is_host_subnet(link: str, cidr: str) -> bool:
     """Return whether a subnet belongs to the host's own network, not to an agent's interface.
 
     Loopback, IPv6 link-local and catch-all CIDRs do not count.

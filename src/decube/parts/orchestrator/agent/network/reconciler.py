@@ -140,7 +140,7 @@ class HostNetworkReconciler:
         if errors:
             self._has_failed = True
             self._problems.report(
-                provider.problem, f"{provider.impact}: {_join_first_messages(errors)}"
+                provider.problem, f"{provider.impact}: {_join_errors_truncated(errors)}"
             )
         else:
             self._problems.clear(provider.problem)
@@ -176,7 +176,7 @@ async def reconcile_host_network_once(*planners: NetworkPlanner) -> None:
     """Reconcile the host's network once, outside the agent's loop. Raises `Unavailable`."""
     _, diffs = await _apply_changes_until_converged(planners, apply_network_changes)
     if errors := [error for diff in diffs for error in diff.errors]:
-        raise Unavailable(_join_first_messages(errors))
+        raise Unavailable(_join_errors_truncated(errors))
 
 
 async def read_host_network_state() -> ObservedNetwork:
@@ -196,7 +196,7 @@ async def apply_network_changes(changes: Iterable[NetworkChange]) -> dict[Networ
         with NetlinkClient(NETLINK_ROUTE) as kernel:
             for change in changes:
                 try:
-                    _apply_change(kernel, change)
+                    _apply_network_change(kernel, change)
                 except OSError as error:
                     errors[change] = f"cannot {change}: {system_reason(error)}"
         return errors
@@ -223,7 +223,7 @@ async def _apply_and_log_changes(changes: Sequence[NetworkChange]) -> dict[Netwo
         if change not in errors and not (isinstance(change.target, Link) and change.target.master)
     ]
     if applied:
-        _log.info("changed the host's network", changes=_join_first_messages(applied))
+        _log.info("changed the host's network", changes=_join_errors_truncated(applied))
     return errors
 
 
@@ -274,7 +274,7 @@ def _read_files(paths: Iterable[Path]) -> dict[Path, str]:
     return contents
 
 
-def _apply_change(kernel: NetlinkClient, change: NetworkChange) -> None:
+def _apply_network_change(kernel: NetlinkClient, change: NetworkChange) -> None:
     verb, target = change
     if isinstance(target, Sysctl):
         target.path.write_text(target.value)
@@ -289,6 +289,6 @@ def _apply_change(kernel: NetlinkClient, change: NetworkChange) -> None:
         rtnetlink.upsert_netlink_object(kernel, target)
 
 
-def _join_first_messages(messages: Sequence[str]) -> str:
+def _join_errors_truncated(messages: Sequence[str]) -> str:
     omitted = len(messages) - _ERRORS_LISTED_MAX
     return "; ".join(messages[:_ERRORS_LISTED_MAX]) + (f"; and {omitted} more" * (omitted > 0))

@@ -72,7 +72,7 @@ class _StandbyDnsAndApiProxy:
             asyncio.create_task(self._serve_inherited_socket(shared, resolver))
             for shared in self._sockets
         ]
-        tasks.append(asyncio.create_task(self._wait_until_no_longer_needed()))
+        tasks.append(asyncio.create_task(self._wait_for_new_agent_or_empty_node()))
         dismissal = asyncio.create_task(self._is_dismissed.wait())
         await asyncio.wait((*tasks, dismissal), return_when=asyncio.FIRST_COMPLETED)
         await cancel_and_wait(*tasks, dismissal)
@@ -115,7 +115,7 @@ class _StandbyDnsAndApiProxy:
                 connection.detach()  # It stays open, so that its end shows this process's exit.
                 self._is_dismissed.set()
 
-    async def _wait_until_no_longer_needed(self) -> None:
+    async def _wait_for_new_agent_or_empty_node(self) -> None:
         """Wait until the node has no pods, or a new agent runs without requesting a handover.
 
         In a handover, an agent inherits this process's DNS and API proxy sockets.

@@ -114,7 +114,7 @@ class PodManager:
         """Return the node's pods whose result the API server has stored."""
         return list(filter(is_terminal, self._informer.objects.values()))
 
-    def workers(self) -> list[PodWorker]:
+    def list_pod_workers(self) -> list[PodWorker]:
         """Return the workers of all pods on this node, including static pods."""
         return list(self._workers.values())
 
@@ -132,11 +132,16 @@ class PodManager:
             # A cached Node could lack a new label or resource. The lock keeps the pods in order.
             async with self._admission_lock:
                 stored = await self._api.get(NODES, "", self._node.name)
-            node, extended = stored if is_unscheduled else None, _extended_resources_of(stored)
+            node, extended = (
+                stored if is_unscheduled else None,
+                _allocatable_extended_resources(stored),
+            )
         if self.is_shutting_down:
             return PodAdmitResult(_NODE_SHUTDOWN)
         pod = worker.allocated_pod
-        others = [other for other in self.workers() if other.is_active and other is not worker]
+        others = [
+            other for other in self.list_pod_workers() if other.is_active and other is not worker
+        ]
         active_pods = [other.allocated_pod for other in others]
         if rejection := check_kubelet_admission(
             pod, active_pods, node, self._allowed_unsafe_sysctls
@@ -170,12 +175,12 @@ class PodManager:
         ]
         return resize_deferral_reason(pod, allocations, self._allocatable())
 
-    async def _require_released_claims(self, pod: Pod) -> None:
+    async def _require_no_orphan_pod_uses_pvcs(self, pod: Pod) -> None:
         """Raise `Unavailable` while a pod that is gone from the API may write to a pod's claims.
 
         After a restore or a forced deletion, no controller can wait for such a pod.
         """
-        if not (claims := _claim_names(pod)):
+        if not (claims := _pvc_names_of_pod(pod)):
             return
         await self._has_found_orphans.wait()
         for worker in self._workers.values():
@@ -183,7 +188,7 @@ class PodManager:
             if not worker.is_running_orphan or namespace_of(other) != namespace_of(pod):
                 continue
             is_spec_unknown = not other["spec"]["containers"]
-            if is_spec_unknown or claims & _claim_names(other):
+            if is_spec_unknown or claims & _pvc_names_of_pod(other):
                 raise Unavailable(f"waiting for the deleted pod {name_of(other)} to stop")
 
     def _wake_pod_worker(self, uid: str) -> None:
@@ -214,7 +219,7 @@ class PodManager:
             pod,
             self._admit_pod,
             self._reason_to_defer_resize,
-            self._require_released_claims,
+            self._require_no_orphan_pod_uses_pvcs,
             is_gone=is_gone,
         )
 
@@ -348,12 +353,12 @@ class PodManager:
         self._start_pod_worker(pod, is_gone=True)
 
 
-def _extended_resources_of(node: Node) -> dict[str, str]:
+def _allocatable_extended_resources(node: Node) -> dict[str, str]:
     allocatable = node.get("status", {}).get("allocatable", {})
     return {name: amount for name, amount in allocatable.items() if not is_native_resource(name)}
 
 
-def _claim_names(pod: Pod) -> set[str]:
+def _pvc_names_of_pod(pod: Pod) -> set[str]:
     volumes = pod["spec"].get("volumes", ())
     return {name for volume in volumes if (name := pvc_name_of_pod_volume(pod, volume))}
 

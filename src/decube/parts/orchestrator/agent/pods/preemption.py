@@ -26,14 +26,14 @@ def select_pods_to_preempt(
     """Return the pods to preempt so that a critical pod fits; empty if that is impossible."""
     amount_to_free = {shortage.resource: shortage.amount_to_free for shortage in shortages}
     remaining = [candidate for candidate in candidates if _may_preempt(pod, candidate)]
-    if _shortage_after_preempting(amount_to_free, remaining):
+    if _resource_shortage_after_preemption(amount_to_free, remaining):
         return []
     victims: list[Pod] = []
     for name in _QOS_CLASSES:
         of_class = [other for other in remaining if qos_class(other["spec"]) == name]
         remaining = [other for other in remaining if qos_class(other["spec"]) != name]
         victims += _select_victims_greedily(
-            _shortage_after_preempting(amount_to_free, victims + remaining), of_class
+            _resource_shortage_after_preemption(amount_to_free, victims + remaining), of_class
         )
     return victims
 
@@ -48,7 +48,7 @@ def _select_victims_greedily(amount_to_free: Mapping[str, int], pods: list[Pod])
 
     def sort_key(pod: Pod) -> tuple[float, int, int]:
         rest, requests = (
-            _shortage_after_preempting(amount_to_free, [pod]),
+            _resource_shortage_after_preemption(amount_to_free, [pod]),
             pod_requests_with_pod_count(pod),
         )
         distance = sum((amount / amount_to_free[name]) ** 2 for name, amount in rest.items())
@@ -58,11 +58,11 @@ def _select_victims_greedily(amount_to_free: Mapping[str, int], pods: list[Pod])
     while amount_to_free:
         best, *pods = sorted(pods, key=sort_key)
         selected.append(best)
-        amount_to_free = _shortage_after_preempting(amount_to_free, [best])
+        amount_to_free = _resource_shortage_after_preemption(amount_to_free, [best])
     return selected
 
 
-def _shortage_after_preempting(
+def _resource_shortage_after_preemption(
     amount_to_free: Mapping[str, int], pods: Iterable[Pod]
 ) -> dict[str, int]:
     """Return the resources that a critical pod still lacks after the given pods are preempted."""

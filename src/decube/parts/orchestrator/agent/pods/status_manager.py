@@ -96,25 +96,29 @@ class PodStatusManager:
             self._worker.pod, state, pod_ip, is_stopping=self._worker.is_stopping
         )
 
-    def report(self, state: PodRuntimeState, *, is_forced: bool = False) -> None:
+    def queue_status_update(self, state: PodRuntimeState, *, is_forced: bool = False) -> None:
         """Have the status for a runtime state written if it has changed, with retries."""
         self._pending = (state, is_forced)
         self._pending_changed.set()
         if self._writer is None or self._writer.done():
-            self._writer = asyncio.create_task(self._write_pending(), name="pod-status")
+            self._writer = asyncio.create_task(
+                self._write_queued_status_updates(), name="pod-status"
+            )
 
-    async def wait_for_write(self) -> None:
+    async def wait_for_status_update(self) -> None:
         """Wait briefly until the reported status is written."""
         if self._writer is not None and not self._writer.done():
             await asyncio.wait([self._writer], timeout=_WRITE_WAIT_S_MAX)
 
-    async def report_and_wait(self, state: PodRuntimeState, *, is_forced: bool = False) -> None:
+    async def update_status_and_wait(
+        self, state: PodRuntimeState, *, is_forced: bool = False
+    ) -> None:
         """Report a state with its IPs, and wait briefly for the write. Raises `DecubeError`."""
         await self.determine_pod_ips(state)
-        self.report(state, is_forced=is_forced)
-        await self.wait_for_write()
+        self.queue_status_update(state, is_forced=is_forced)
+        await self.wait_for_status_update()
 
-    def set_final_state(self, state: PodRuntimeState) -> None:
+    def set_final_runtime_state(self, state: PodRuntimeState) -> None:
         """Record the state for `write_final_status`, and end the writes in the background."""
         self.final_state, self._written_final_status, self._pending = state, None, None
         self._pending_changed.set()
@@ -132,20 +136,22 @@ class PodStatusManager:
             pod = self._worker.pod
             if failure is not None and not failure.is_temporary and not is_terminal(pod):
                 pod = failure.pod_with_failed_status(pod, rfc3339(self._node.clock.now()))
-            status = self._generate(pod, state, is_final=True)
-            await self._write(status, is_forced=True)
+            status = self._generate_pod_status(pod, state, is_final=True)
+            await self._patch_status_if_changed(status, is_forced=True)
             self._written_final_status = status
         elif not is_terminal(self._worker.pod):
             await self._node.patch_pod_status(self._worker.pod, self._written_final_status)
 
-    async def _write_pending(self) -> None:
+    async def _write_queued_status_updates(self) -> None:
         backoff, name = Backoff(_ERROR_BACKOFF), "/".join(key_of(self._worker.pod))
         last_error = ""
         while self._pending is not None:
             state, is_forced = self._pending
             self._pending_changed.clear()
             try:
-                await self._write(self._generate(self._worker.pod, state), is_forced=is_forced)
+                await self._patch_status_if_changed(
+                    self._generate_pod_status(self._worker.pod, state), is_forced=is_forced
+                )
             except DecubeError as error:
                 if error.message != last_error:
                     _log.warning(
@@ -160,7 +166,9 @@ class PodStatusManager:
                 continue
             await wait_at_most(self._pending_changed.wait(), backoff.next_delay_s())
 
-    def _generate(self, pod: Pod, state: PodRuntimeState, *, is_final: bool = False) -> PodStatus:
+    def _generate_pod_status(
+        self, pod: Pod, state: PodRuntimeState, *, is_final: bool = False
+    ) -> PodStatus:
         node, worker, old = self._node, self._worker, self._worker.pod.get("status", {})
         if is_terminal(worker.pod) and not state.sandboxes and "startTime" not in old:
             return old  # It was rejected.
@@ -180,7 +188,7 @@ class PodStatusManager:
         status = generate_pod_status(pod, state, inputs, node.clock.now())
         return self._resizer.add_resize_info_to_status(pod, status)
 
-    async def _write(self, status: PodStatus, *, is_forced: bool) -> None:
+    async def _patch_status_if_changed(self, status: PodStatus, *, is_forced: bool) -> None:
         worker = self._worker
         if not worker.is_gone and status != (pod := worker.pod).get("status"):
             written = await self._node.patch_pod_status(pod, status, is_forced=is_forced)

@@ -93,7 +93,7 @@ class PodSyncer:
         self._variables: dict[str, dict[str, str]] = {}
         """The last environment of each container, for restarts while the API server is down."""
 
-    async def execute_action(
+    async def execute_pod_action(
         self, pod: Pod, action: PodAction, state: PodRuntimeState, pod_ips: list[str]
     ) -> None:
         """Start or stop a sandbox or container. Raises `ContainerStartError` or `DecubeError`."""
@@ -121,13 +121,13 @@ class PodSyncer:
             await node.runtime.stop_sandbox(action.sandbox_id)
             PodCgroup(uid_of(pod)).remove()
 
-    def containers_to_prefetch(self, pod: Pod, state: PodRuntimeState) -> list[Container]:
+    def containers_with_uncached_config(self, pod: Pod, state: PodRuntimeState) -> list[Container]:
         """Return the containers of an earlier agent that cannot restart without the API server."""
         running = {instance.name for instance in state.containers if instance.state == "running"}
         names = running - self._variables.keys()
         return [item for item in init_and_regular_containers(pod["spec"]) if item["name"] in names]
 
-    async def prefetch_for_restarts(
+    async def prefetch_container_config(
         self, pod: Pod, containers: list[Container], pod_ips: list[str]
     ) -> None:
         """Cache what containers need from the API server to restart."""
@@ -208,14 +208,16 @@ class PodSyncer:
     async def _set_up_volumes(self, pod: Pod) -> None:
         """Mount a pod's volumes, or record `FailedMount` and raise `ContainerStartError`."""
         name = pod["spec"]["containers"][0]["name"]
-        self._raise_until_retry_is_due(pod, name)
+        self._raise_if_in_start_backoff(pod, name)
         try:
             await self._require_released_claims(pod)
             await self._node.volumes.set_up(pod)
         except DecubeError as error:
             message = f"MountVolume.SetUp failed: {error.message}"
             self._node.events.record_pod_event(pod, "FailedMount", message, is_warning=True)
-            raise self._delay_retry(pod, name, "ContainerCreating", error) from error
+            raise self._record_container_start_backoff(
+                pod, name, "ContainerCreating", error
+            ) from error
         self._waiting_reasons.pop(name, None)
 
     async def _start_container(
@@ -223,7 +225,7 @@ class PodSyncer:
     ) -> None:
         """Pull the image, then create and start a container, and run its `postStart` hook."""
         node, container, name = self._node, action.container, action.container["name"]
-        self._raise_until_retry_is_due(pod, name)
+        self._raise_if_in_start_backoff(pod, name)
         await asyncio.gather(
             node.images.ensure_image_exists(pod, container), node.apply_network_policies(pod)
         )
@@ -270,9 +272,9 @@ class PodSyncer:
     ) -> ContainerStartError:
         """Record a `Failed` event for a container, and return the error to raise."""
         self._node.events.record_pod_event(pod, "Failed", f"Error: {error.message}", container=name)
-        return self._delay_retry(pod, name, reason, error)
+        return self._record_container_start_backoff(pod, name, reason, error)
 
-    def _delay_retry(
+    def _record_container_start_backoff(
         self, pod: Pod, name: str, reason: str, error: DecubeError
     ) -> ContainerStartError:
         """Set the time of the next attempt to start a container, and return the error to raise."""
@@ -282,7 +284,7 @@ class PodSyncer:
         self._failed_starts[name] = (pod["spec"], failure.waiting, retry_at_s)
         return failure
 
-    def _raise_until_retry_is_due(self, pod: Pod, name: str) -> None:
+    def _raise_if_in_start_backoff(self, pod: Pod, name: str) -> None:
         """Raise the last `ContainerStartError` again, unless the pod's spec has changed.
 
         Anything wakes the worker, even the status that reports this error.

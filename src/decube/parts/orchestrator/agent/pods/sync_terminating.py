@@ -123,7 +123,7 @@ class TerminatingPodSyncer:
         """Free a stopped pod's resources, and report its terminal phase."""
         worker = self._worker
         if self._status.final_state is None:
-            await self._tear_down_and_set_final_state()
+            await self._clean_up_terminated_pod()
         is_evicted = worker.kill_request is not None and worker.kill_request.is_eviction
         if is_evicted:  # The API server may be on the same full disk.
             await self._remove_containers_and_logs(state)
@@ -133,16 +133,16 @@ class TerminatingPodSyncer:
         if worker.is_deleted and not is_evicted:
             await self._remove_containers_and_logs(state)
 
-    async def _tear_down_and_set_final_state(self) -> None:
+    async def _clean_up_terminated_pod(self) -> None:
         node, worker, request = self._node, self._worker, self._worker.kill_request
         state = await worker.read_runtime_state()
         # A CSI driver may take long, or fail.
-        await self._status.report_and_wait(state, is_forced=True)
+        await self._status.update_status_and_wait(state, is_forced=True)
         if request is not None and request.is_temporary and not worker.is_deleted:
             await node.volumes.unmount_volumes(worker.pod)
             return
         await node.volumes.tear_down(worker.pod)
-        self._status.set_final_state(state)
+        self._status.set_final_runtime_state(state)
 
     async def _remove_containers_and_logs(self, state: PodRuntimeState) -> None:
         for sandbox in state.sandboxes:

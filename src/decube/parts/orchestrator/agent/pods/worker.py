@@ -25,7 +25,7 @@ from decube.parts.orchestrator.agent.pods.termination import PodKillRequest, del
 from decube.parts.orchestrator.agent.runtime.logs import ensure_log_links
 from decube.parts.orchestrator.agent.runtime.plan import (
     PodAction,
-    never_restart_pod_lost_sandbox,
+    is_non_restartable_pod_missing_sandbox,
     plan_pod_sync,
 )
 from decube.parts.orchestrator.agent.runtime.reported_state import (
@@ -35,7 +35,10 @@ from decube.parts.orchestrator.agent.runtime.state import (
     ContainerStartError,
     PodRuntimeState,
 )
-from decube.parts.orchestrator.agent.runtime.status import attach_delay_s, crash_loop_backoff_reason
+from decube.parts.orchestrator.agent.runtime.status import (
+    crash_loop_backoff_reason,
+    status_delay_for_kubectl_attach_s,
+)
 from decube.parts.orchestrator.model.metadata import is_terminating, key_of, uid_of
 from decube.parts.orchestrator.model.pods import host_ports_of, is_scheduled, is_terminal
 
@@ -266,7 +269,7 @@ class PodWorker:
         self._terminating.reset()
         if not await self._admit_or_fail_pod(state):
             return _REJECTED_STATIC_POD_REQUEUE_S if self.is_static else None
-        if not self.is_static and never_restart_pod_lost_sandbox(self.pod, state):
+        if not self.is_static and is_non_restartable_pod_missing_sandbox(self.pod, state):
             self.kill(_LOST)
             return 0.0
         resize_after_s = (
@@ -296,31 +299,31 @@ class PodWorker:
         for instance in plan.backing_off:
             self._record_crash_loop_backoff(instance)
         if not plan.actions:
-            if delay_s := attach_delay_s(self.pod, state, node.now_ns()):
+            if delay_s := status_delay_for_kubectl_attach_s(self.pod, state, node.now_ns()):
                 return delay_s
-            await self._status.report_and_wait(state)
+            await self._status.update_status_and_wait(state)
             if is_terminal(self.pod) and not self.is_static:
                 await node.volumes.tear_down(self.pod)
-            return await self._prefetch_until_next_sync(state, plan.requeue_after_s)
+            return await self._prefetch_container_config_while_idle(state, plan.requeue_after_s)
         # Actions are slow, so the status that the previous sync produced is written meanwhile.
-        self._status.report(state)
+        self._status.queue_status_update(state)
         retry_after_s = await self._execute_sync_plan(plan.actions, state)
-        await self._status.wait_for_write()
+        await self._status.wait_for_status_update()
         if retry_after_s is None:
             return 0.0
-        await self._status.report_and_wait(await self.read_runtime_state())
+        await self._status.update_status_and_wait(await self.read_runtime_state())
         return min(retry_after_s, plan.requeue_after_s or retry_after_s)
 
-    async def _prefetch_until_next_sync(
+    async def _prefetch_container_config_while_idle(
         self, state: PodRuntimeState, requeue_after_s: float | None
     ) -> float | None:
         """Prefetch only while idle, since the API server may hang. Return the rest of the delay."""
-        if not (containers := self._syncer.containers_to_prefetch(self.pod, state)):
+        if not (containers := self._syncer.containers_with_uncached_config(self.pod, state)):
             return requeue_after_s
         clock = self._node.clock
         started_s = clock.monotonic_s()
         await wait_for_any(
-            self._syncer.prefetch_for_restarts(
+            self._syncer.prefetch_container_config(
                 self.allocated_pod, containers, self._status.pod_ips
             ),
             self._wait_for_next_sync(requeue_after_s),
@@ -369,7 +372,7 @@ class PodWorker:
             self._needs_sync.clear()
             retry_after_s = None
             try:
-                await self._status.report_and_wait(await self.read_runtime_state())
+                await self._status.update_status_and_wait(await self.read_runtime_state())
             except DecubeError:
                 retry_after_s = self._backoff.next_delay_s()
             await wait_at_most(self._needs_sync.wait(), retry_after_s)
@@ -393,7 +396,7 @@ class PodWorker:
         ips = await self._status.determine_pod_ips(state)
         for action in actions:
             try:
-                await self._syncer.execute_action(self.allocated_pod, action, state, ips)
+                await self._syncer.execute_pod_action(self.allocated_pod, action, state, ips)
             except ContainerStartError as error:
                 self._waiting_reasons[error.container] = error.waiting
                 retry_after_s = min(error.retry_after_s, retry_after_s or error.retry_after_s)

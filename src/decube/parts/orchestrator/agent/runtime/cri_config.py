@@ -152,7 +152,7 @@ def container_config(
             GRACE_PERIOD_ANNOTATION: str(termination_grace_period_s(pod)),
             IMAGE_ANNOTATION: container["image"],
             MESSAGE_POLICY_ANNOTATION: container.get("terminationMessagePolicy", "File"),
-            **_informational_annotations(container, attempt),
+            **_kubelet_container_annotations(container, attempt),
             **({RECURSIVE_READ_ONLY_ANNOTATION: "true"} if is_recursive else {}),
         },
         has_stdin=bool(container.get("stdin")),
@@ -166,7 +166,7 @@ def container_config(
     )
 
 
-def _informational_annotations(container: Container, attempt: int) -> dict[str, str]:
+def _kubelet_container_annotations(container: Container, attempt: int) -> dict[str, str]:
     """Return the kubelet's annotations that only other programs read, such as cAdvisor."""
     path = container.get("terminationMessagePath", "/dev/termination-log")
     annotations = {
@@ -198,11 +198,11 @@ def _expand_env_vars_in_args(
 
 def verify_container_features_supported(container: Container) -> None:
     """Raise `PodConfigError` if a container needs a feature that this node lacks."""
-    if features := ", ".join(dict.fromkeys(_unsupported_fields(container))):
+    if features := ", ".join(dict.fromkeys(_unsupported_container_fields(container))):
         raise PodConfigError(f"this node does not support {features}")
 
 
-def _unsupported_fields(container: Container) -> Iterator[str]:
+def _unsupported_container_fields(container: Container) -> Iterator[str]:
     if container.get("resources", {}).get("claims"):
         yield "resources.claims"
     for rule in container.get("restartPolicyRules", ()):

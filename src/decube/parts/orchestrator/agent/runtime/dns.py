@@ -72,13 +72,15 @@ def pod_dns_config(
 
     `host` is the host's resolver configuration, by default the current one.
     """
-    return _fit_resolver_limits(_unlimited_dns_config(pod, cluster_dns, domain, host))
+    return _truncate_dns_config_to_limits(
+        _untruncated_pod_dns_config(pod, cluster_dns, domain, host)
+    )
 
 
 def dns_limit_warnings(pod: Pod, cluster_dns: tuple[str, ...], domain: str) -> Iterator[str]:
     """Yield the kubelet's message for each limit of resolvers that a pod's settings exceed."""
-    desired = _unlimited_dns_config(pod, cluster_dns, domain, None)
-    applied = _fit_resolver_limits(desired)
+    desired = _untruncated_pod_dns_config(pod, cluster_dns, domain, None)
+    applied = _truncate_dns_config_to_limits(desired)
     if applied.servers != desired.servers:
         yield (
             "Nameserver limits were exceeded, some nameservers have been omitted, "
@@ -91,7 +93,7 @@ def dns_limit_warnings(pod: Pod, cluster_dns: tuple[str, ...], domain: str) -> I
         )
 
 
-def _unlimited_dns_config(
+def _untruncated_pod_dns_config(
     pod: Pod, cluster_dns: tuple[str, ...], domain: str, host: DnsConfig | None
 ) -> DnsConfig:
     spec = pod["spec"]
@@ -118,7 +120,7 @@ def _unlimited_dns_config(
     )
 
 
-def _fit_resolver_limits(config: DnsConfig) -> DnsConfig:
+def _truncate_dns_config_to_limits(config: DnsConfig) -> DnsConfig:
     """Omit what resolvers do not accept, like the kubelet's `formDNSConfigFitsLimits`."""
     first = config.searches[:_SEARCH_DOMAINS_MAX]
     searches = [domain for domain in first if len(domain) <= _DOMAIN_LENGTH_MAX]

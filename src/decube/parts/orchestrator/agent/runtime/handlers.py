@@ -107,7 +107,7 @@ def _resolve_container_port(port: int | str, container: Container) -> int:
     raise Invalid(f"the container has no port named {port}")
 
 
-async def _dial(
+async def _open_tcp_connection(
     address: Address, *, is_tls: bool = False
 ) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
     """Open a connection. A refusal has the kubelet's words, for which people search."""
@@ -122,7 +122,7 @@ async def _dial(
 async def _run_tcp_socket_action(action: TCPSocketAction, target: ProbeOrHookTarget) -> str:
     """Run a `tcpSocket` action: open a connection and close it."""
     host = action.get("host") or target.pod_ip
-    _, writer = await _dial(
+    _, writer = await _open_tcp_connection(
         Address(host, _resolve_container_port(action["port"], target.container))
     )
     writer.close()
@@ -174,7 +174,7 @@ async def _send_http_get(
     headers = [("-".join(map(str.capitalize, name.split("-"))), value) for name, value in headers]
     target = (url.path or "/") + (f"?{url.query}" if url.query else "")
     address = Address(url.hostname or "", url.port or _DEFAULT_PORTS[url.scheme])
-    reader, writer = await _dial(address, is_tls=url.scheme == "https")
+    reader, writer = await _open_tcp_connection(address, is_tls=url.scheme == "https")
     try:
         writer.write(encode_request_head("GET", quote(target, safe=_URL_CHARACTERS), headers))
         status, response_headers = await read_response_head(reader)

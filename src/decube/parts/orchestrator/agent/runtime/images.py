@@ -32,14 +32,14 @@ _BACKOFF_INITIAL_S, _BACKOFF_MAX_S = 10.0, 300.0
 _DOUBLINGS_MAX: Final = 5
 
 
-class _Repository(NamedTuple):
+class _ImageRepository(NamedTuple):
     """An image repository, or a pattern for some: a host with globs, and a prefix of the path."""
 
     host: str
     port: str
     path: str
 
-    def matches(self, other: _Repository) -> bool:
+    def matches(self, other: _ImageRepository) -> bool:
         """Return whether this pattern matches a repository, like `URLsMatch`."""
         patterns, labels = self.host.split("."), other.host.split(".")
         return (
@@ -184,7 +184,7 @@ class ImageManager:
         return list(cached.values())
 
 
-def _parse_pull_secret(data: Mapping[str, str]) -> list[tuple[_Repository, RegistryAuth]]:
+def _parse_pull_secret(data: Mapping[str, str]) -> list[tuple[_ImageRepository, RegistryAuth]]:
     """Return the credentials in the Docker configuration of a pull Secret, with their patterns."""
     try:
         if encoded := data.get(".dockerconfigjson"):
@@ -209,17 +209,17 @@ def _parse_pull_secret(data: Mapping[str, str]) -> list[tuple[_Repository, Regis
     ]
 
 
-def _parse_docker_config_key(key: str) -> _Repository:
+def _parse_docker_config_key(key: str) -> _ImageRepository:
     """Parse a key such as `https://index.docker.io/v1/`, whose API version is not its path."""
     pattern = _parse_repository(re.sub(r"^https?://", "", key))
     return pattern._replace(path=re.sub(r"^v[12](?:/|$)", "", pattern.path))
 
 
-def _parse_repository(name: str) -> _Repository:
+def _parse_repository(name: str) -> _ImageRepository:
     address, _, path = name.partition("/")
     host, colon, port = address.rpartition(":")
     if not colon or address.endswith("]"):
         host, port = address, ""
     if host.endswith(f".{DOCKER_HUB}"):
         host = DOCKER_HUB
-    return _Repository(host.strip("[]"), port, path)
+    return _ImageRepository(host.strip("[]"), port, path)

@@ -9,7 +9,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from decube.parts.orchestrator.agent.runtime.restart_rules import current_restart_all_round
+from decube.parts.orchestrator.agent.runtime.restart_rules import (
+    current_restart_all_containers_round,
+)
 from decube.parts.orchestrator.agent.runtime.state import (
     PodRuntimeState,
     containers_in_termination_order,
@@ -142,8 +144,8 @@ class _ContainerActionPlanner:
         self.backing_off: list[ContainerInstance] = []
         self._pod = pod
         self._state = state
-        self._round = current_restart_all_round(pod, state)
-        self._state_of_round = self._round.without_pre_restart_containers(state)
+        self._round = current_restart_all_containers_round(pod, state)
+        self._state_of_round = self._round.without_containers_of_earlier_rounds(state)
         self._sandbox_id = sandbox_id
         self._probe_result = probe_result
         self._now_ns = now_ns
@@ -210,7 +212,7 @@ class _ContainerActionPlanner:
             or instance.state == "created"
             or self._state.restart_reason_for_spec_change(container, instance)
             or (
-                _should_restart(container, policy, instance, self._state)
+                _should_restart_exited_container(container, policy, instance, self._state)
                 and not self._check_crash_backoff_and_requeue(instance)
             )
         ):
@@ -236,7 +238,7 @@ class _ContainerActionPlanner:
         )
 
 
-def _should_restart(
+def _should_restart_exited_container(
     container: Container, policy: str, exited: ContainerInstance, state: PodRuntimeState
 ) -> bool:
     """Apply the restart policy. A failed probe is a failure even if SIGTERM led to exit code 0."""
@@ -251,7 +253,7 @@ def _has_exited_permanently(container: Container, policy: str, state: PodRuntime
     if instance is None or instance.state != "exited":
         return False
     return not (
-        _should_restart(container, policy, instance, state)
+        _should_restart_exited_container(container, policy, instance, state)
         or state.restart_reason_for_spec_change(container, instance)
     )
 
@@ -261,7 +263,9 @@ def is_pod_finished(pod: Pod, state: PodRuntimeState) -> bool:
     if is_terminal(pod):
         return True  # A controller can set the phase while containers still run.
     spec = pod["spec"]
-    state = current_restart_all_round(pod, state).without_pre_restart_containers(state)
+    state = current_restart_all_containers_round(pod, state).without_containers_of_earlier_rounds(
+        state
+    )
     policy = spec.get("restartPolicy", "Always")
     for container in spec.get("initContainers", ()):
         instance = state.latest_container_instance(container["name"])
@@ -275,7 +279,9 @@ def is_pod_finished(pod: Pod, state: PodRuntimeState) -> bool:
 def finished_container_names(pod: Pod, state: PodRuntimeState) -> set[str]:
     """Return the regular containers that have exited and will not restart."""
     policy = pod["spec"].get("restartPolicy", "Always")
-    state = current_restart_all_round(pod, state).without_pre_restart_containers(state)
+    state = current_restart_all_containers_round(pod, state).without_containers_of_earlier_rounds(
+        state
+    )
     return {
         container["name"]
         for container in pod["spec"]["containers"]
@@ -292,7 +298,7 @@ def has_pod_succeeded(pod: Pod, state: PodRuntimeState) -> bool:
     )
 
 
-def never_restart_pod_lost_sandbox(pod: Pod, state: PodRuntimeState) -> bool:
+def is_non_restartable_pod_missing_sandbox(pod: Pod, state: PodRuntimeState) -> bool:
     """Return whether a started pod with `restartPolicy: Never` has no sandbox on this node.
 
     Detects a pod that has already finished, but whose older status was restored from a backup.

@@ -35,12 +35,14 @@ class RestartAllContainersRound(NamedTuple):
         """Return whether a container instance was started in this round."""
         return _restart_all_round_of_container(instance) == self.number
 
-    def without_pre_restart_containers(self, state: PodRuntimeState) -> PodRuntimeState:
+    def without_containers_of_earlier_rounds(self, state: PodRuntimeState) -> PodRuntimeState:
         """Return a pod's state without the containers from before `RestartAllContainers`."""
         return state._replace(containers=list(filter(self.includes_container, state.containers)))
 
 
-def current_restart_all_round(pod: Pod, state: PodRuntimeState) -> RestartAllContainersRound:
+def current_restart_all_containers_round(
+    pod: Pod, state: PodRuntimeState
+) -> RestartAllContainersRound:
     """Return how many times a pod has triggered the restart rule `RestartAllContainers`.
 
     Includes a restart that a container's exit has just made due, like `ShouldAllContainersRestart`.

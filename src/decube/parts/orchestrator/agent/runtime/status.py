@@ -7,7 +7,9 @@ from typing import TYPE_CHECKING, Final, NamedTuple, cast
 from decube.model.timestamps import rfc3339, rfc3339_of_unix_ns
 from decube.parts.orchestrator.agent.runtime.plan import finished_container_names, is_pod_finished
 from decube.parts.orchestrator.agent.runtime.reported_state import STATUS_UNKNOWN
-from decube.parts.orchestrator.agent.runtime.restart_rules import current_restart_all_round
+from decube.parts.orchestrator.agent.runtime.restart_rules import (
+    current_restart_all_containers_round,
+)
 from decube.parts.orchestrator.agent.runtime.state import (
     RECURSIVE_READ_ONLY_ANNOTATION,
     PodRuntimeState,
@@ -79,7 +81,7 @@ def generate_pod_status(
     spec, old = pod["spec"], pod.get("status", {})
     terminal_phase = _terminal_pod_phase_or_empty(pod, state, inputs)
     is_over = bool(terminal_phase) or inputs.is_stopping
-    restarting = [] if is_over else _containers_awaiting_restart_all(pod, state)
+    restarting = [] if is_over else _containers_pending_in_place_restart(pod, state)
     waiting_reasons = {**dict.fromkeys(restarting, _RESTARTING_ALL), **inputs.waiting_reasons}
     for name in finished_container_names(pod, state) if waiting_reasons else ():
         waiting_reasons.pop(name, None)  # Its start has failed, and is not retried.
@@ -126,7 +128,7 @@ def generate_pod_status(
     return status
 
 
-def attach_delay_s(pod: Pod, state: PodRuntimeState, now_ns: int) -> float:
+def status_delay_for_kubectl_attach_s(pod: Pod, state: PodRuntimeState, now_ns: int) -> float:
     """Return how long to wait before reporting that a pod of `kubectl run -i` has started.
 
     kubectl shows the log of a completed pod, but attaches to a running one and misses its earlier
@@ -151,11 +153,11 @@ def crash_loop_backoff_reason(instance: ContainerInstance, pod: Pod) -> WaitingR
     return WaitingReason("CrashLoopBackOff", message)
 
 
-def _containers_awaiting_restart_all(pod: Pod, state: PodRuntimeState) -> list[str]:
+def _containers_pending_in_place_restart(pod: Pod, state: PodRuntimeState) -> list[str]:
     """Return the containers that have yet to start again after `RestartAllContainers`."""
     if not has_restart_all_containers_rule(pod):
         return []
-    restart_round = current_restart_all_round(pod, state)
+    restart_round = current_restart_all_containers_round(pod, state)
     return [
         instance.name
         for container in init_and_regular_containers(pod["spec"])

@@ -152,13 +152,13 @@ class LogFormatter:
             if options.since and datetime.fromisoformat(timestamp.decode()) < options.since:
                 continue
             if options.has_timestamps and not self._is_within_line:
-                output.append(_with_nine_decimals(timestamp) + b" ")
+                output.append(_pad_timestamp_to_nanoseconds(timestamp) + b" ")
             self._is_within_line = tag.startswith(b"P")
             output.append(text if self._is_within_line else text + b"\n")
         return b"".join(output)
 
 
-def _with_nine_decimals(timestamp: bytes) -> bytes:
+def _pad_timestamp_to_nanoseconds(timestamp: bytes) -> bytes:
     """Restore the zeros that the runtime omits, so that timestamps sort as text."""
     seconds, rest = timestamp[:_SECONDS_END], timestamp[_SECONDS_END:].removeprefix(b".")
     zone = rest.lstrip(b"0123456789")

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from decube.kit.errors import Unavailable
 from decube.parts.orchestrator.agent.mounts import find_system_program, is_mount_point
 from decube.parts.orchestrator.agent.references import PodConfigError
-from decube.parts.orchestrator.agent.volumes.sources import mount_options_of
+from decube.parts.orchestrator.agent.volumes.sources import pv_mount_options
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -42,7 +42,7 @@ def block_device_of_local_volume(
     spec = volume["spec"]
     if "local" not in spec or spec.get("volumeMode") == "Block" or not path.is_block_device():
         return None
-    return MountableBlockDevice(path, spec["local"].get("fsType", ""), mount_options_of(volume))
+    return MountableBlockDevice(path, spec["local"].get("fsType", ""), pv_mount_options(volume))
 
 
 def format_if_blank_and_mount(

@@ -32,11 +32,11 @@ from decube.parts.orchestrator.agent.volumes.sources import (
     ensure_host_path,
     is_recursive_read_only,
     is_volume_read_only,
-    mount_options_of,
+    pod_volumes_using_pvc,
+    pv_mount_options,
     verify_claim_owner,
     verify_node_affinity,
     verify_volume_mode,
-    volumes_of_claim,
 )
 from decube.parts.orchestrator.agent.volumes.sub_paths import bind_sub_path, volume_mount_sub_path
 from decube.parts.orchestrator.agent.volumes.termination_messages import (
@@ -146,7 +146,7 @@ class VolumeManager:
                 return
             bound = await self._references.get_bound_claim_and_volume(namespace_of(pod), claim)
             if "csi" in persistent["spec"]:
-                is_read_only = all(map(is_volume_read_only, volumes_of_claim(pod, claim)))
+                is_read_only = all(map(is_volume_read_only, pod_volumes_using_pvc(pod, claim)))
                 await self._csi.mount_persistent_volume(
                     pod, bound.volume, is_read_only=is_read_only, is_remount=True
                 )
@@ -226,7 +226,7 @@ class VolumeManager:
                 verify_node_affinity(bound.volume, await self._api.get(NODES, "", self._node_name))
             self._claims.setdefault(uid_of(pod), {})[claim] = bound.volume
             if "csi" in bound.volume["spec"]:
-                is_read_only = all(map(is_volume_read_only, volumes_of_claim(pod, claim)))
+                is_read_only = all(map(is_volume_read_only, pod_volumes_using_pvc(pod, claim)))
                 await self._csi.mount_persistent_volume(
                     pod, bound.volume, is_read_only=is_read_only
                 )
@@ -268,7 +268,7 @@ class VolumeManager:
     def _is_claim_used_by_other_pod(self, pod: Pod, volume: Volume) -> bool:
         claim = pvc_name_of_pod_volume(pod, volume)
         return any(
-            volumes_of_claim(other, claim)
+            pod_volumes_using_pvc(other, claim)
             for uid, other in self._pods.items()
             if uid != uid_of(pod) and namespace_of(other) == namespace_of(pod)
         )
@@ -478,7 +478,7 @@ class VolumeManager:
 
 def _nfs_export_of_claim(volume: Volume, persistent: PersistentVolume) -> NfsExport:
     source, is_read_only = persistent["spec"]["nfs"], is_volume_read_only(volume)
-    return nfs_export(source, mount_options_of(persistent), is_read_only=is_read_only)
+    return nfs_export(source, pv_mount_options(persistent), is_read_only=is_read_only)
 
 
 def _volume_names_mounted_by_containers(pod: Pod, container_names: Collection[str]) -> set[str]:

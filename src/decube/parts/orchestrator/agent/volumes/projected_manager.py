@@ -110,7 +110,9 @@ class ProjectedVolumeManager:
             return
         for volume in volumes.values():
             shows_pod = "downwardAPI" in volume.spec or "projected" in volume.spec
-            if shows_pod and _downward_api_inputs(volume.pod) != _downward_api_inputs(pod):
+            if shows_pod and _mutable_downward_api_fields(
+                volume.pod
+            ) != _mutable_downward_api_fields(pod):
                 self._mark_volume_stale(volume)
             volume.pod = pod
 
@@ -170,7 +172,7 @@ class ProjectedVolumeManager:
         async with asyncio.TaskGroup() as tasks:
             while True:
                 self._needs_sync.clear()
-                needed = self._needed_watches_and_cert_renewals()
+                needed = self._desired_watch_and_renewal_tasks()
                 for source in running.keys() - needed.keys():
                     running.pop(source).cancel()
                 for source in needed.keys() - running.keys():
@@ -187,7 +189,7 @@ class ProjectedVolumeManager:
                 else:
                     await wait_at_most(self._needs_sync.wait(), backoff.next_delay_s())
 
-    def _needed_watches_and_cert_renewals(
+    def _desired_watch_and_renewal_tasks(
         self,
     ) -> dict[Hashable, Callable[[], Coroutine[None, None, None]]]:
         """Return a task for each volume source: an API watch, or the renewal of a certificate."""
@@ -344,7 +346,7 @@ def _strip_object_for_cache(item: ConfigMap | Secret) -> ConfigMap | Secret:
     return stripped
 
 
-def _downward_api_inputs(pod: Pod) -> tuple[object, ...]:
+def _mutable_downward_api_fields(pod: Pod) -> tuple[object, ...]:
     """Return the mutable fields of a pod that its `downwardAPI` files can show."""
     return (
         pod["metadata"].get("labels"),

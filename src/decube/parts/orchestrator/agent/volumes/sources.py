@@ -63,7 +63,7 @@ def is_volume_read_only(volume: Volume) -> bool:
     return bool(source and source.get("readOnly")) or is_never_writable
 
 
-def volumes_of_claim(pod: Pod, claim: str | None) -> list[Volume]:
+def pod_volumes_using_pvc(pod: Pod, claim: str | None) -> list[Volume]:
     """Return the volumes of a pod that use a claim."""
     volumes = pod["spec"].get("volumes", ())
     return [volume for volume in volumes if pvc_name_of_pod_volume(pod, volume) == claim]
@@ -213,7 +213,7 @@ def ensure_host_path(source: HostPathVolumeSource) -> None:
         raise PodConfigError(f"hostPath type check failed: {path} is not a {path_type}")
 
 
-def mount_options_of(volume: PersistentVolume) -> tuple[str, ...]:
+def pv_mount_options(volume: PersistentVolume) -> tuple[str, ...]:
     """Return the options of an `nfs` or `local` volume, like `MountOptionFromSpec`.
 
     The deprecated annotation takes precedence. As with the kubelet, CSI volumes ignore it.

@@ -20,8 +20,8 @@ _LOG_LINES_MAX: Final = 80
 def create_termination_message_file(pod_directory: Path, container: str, attempt: int) -> Path:
     """Create the empty file that a container instance has at its `terminationMessagePath`."""
     # `lastState` needs only the previous one.
-    _message_path(pod_directory, container, attempt - 2).unlink(missing_ok=True)
-    path = _message_path(pod_directory, container, attempt)
+    _termination_message_path(pod_directory, container, attempt - 2).unlink(missing_ok=True)
+    path = _termination_message_path(pod_directory, container, attempt)
     path.parent.mkdir(parents=True, exist_ok=True)
     path.write_bytes(b"")
     path.chmod(0o666)
@@ -30,7 +30,7 @@ def create_termination_message_file(pod_directory: Path, container: str, attempt
 
 def termination_message_from_file(pod_directory: Path, container: str, attempt: int) -> str:
     """Return the last 4 KiB of a container instance's `terminationMessagePath`."""
-    path = _message_path(pod_directory, container, attempt)
+    path = _termination_message_path(pod_directory, container, attempt)
     if not path.exists():  # The instances of earlier releases share one file.
         path = path.with_name(container)
     with suppress(FileNotFoundError), path.open("rb") as file:
@@ -48,5 +48,5 @@ def termination_message_from_log(log: Path) -> str:
     return ""
 
 
-def _message_path(pod_directory: Path, container: str, attempt: int) -> Path:
+def _termination_message_path(pod_directory: Path, container: str, attempt: int) -> Path:
     return pod_directory / "messages" / f"{container}.{attempt}"

@@ -20,7 +20,10 @@ from decube.parts.orchestrator.model.errors import forbidden
 from decube.parts.orchestrator.model.field_errors import format_value
 from decube.parts.orchestrator.model.kinds import CLUSTER_ROLES, ResourceKind, built_in_kind
 from decube.parts.orchestrator.model.metadata import labels_of
-from decube.parts.orchestrator.registry.aggregated_roles import AGGREGATION_RULE, aggregated_rules
+from decube.parts.orchestrator.registry.aggregated_roles import (
+    AGGREGATION_RULE,
+    aggregate_cluster_role_rules,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -68,7 +71,7 @@ class RbacEscalationChecker:
             cluster_roles = (
                 await self._listers.list_objects(CLUSTER_ROLES) if AGGREGATION_RULE in role else ()
             )
-            rules = aggregated_rules(
+            rules = aggregate_cluster_role_rules(
                 role,
                 lambda selector: [
                     other for other in cluster_roles if selector.matches(labels_of(other))

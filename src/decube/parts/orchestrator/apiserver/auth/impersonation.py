@@ -26,14 +26,15 @@ _GROUP: Final = "authentication.k8s.io"
 def authorize_impersonation_headers(guard: Guard, user: User, request: ApiRequest) -> User:
     """Authorize the `Impersonate-*` headers, and return their user. Raises `StatusError`."""
     name, uid = (
-        _as_utf_8(request.header(field)) for field in (b"impersonate-user", b"impersonate-uid")
+        _decode_header_as_utf8(request.header(field))
+        for field in (b"impersonate-user", b"impersonate-uid")
     )
     if not name:
         raise bad_request("groups and ids can be impersonated only together with a user")
-    groups = tuple(map(_as_utf_8, request.header_values(b"impersonate-group")))
+    groups = tuple(map(_decode_header_as_utf8, request.header_values(b"impersonate-group")))
     extra = {
         unquote(field.removeprefix(_EXTRA).decode("latin-1")): tuple(
-            map(_as_utf_8, request.header_values(field))
+            map(_decode_header_as_utf8, request.header_values(field))
         )
         for field, _ in request.scope["headers"]
         if field.startswith(_EXTRA)
@@ -62,7 +63,7 @@ def authorize_impersonation_headers(guard: Guard, user: User, request: ApiReques
     return User(name=name, groups=groups, uid=uid, method=user.method, extra=tuple(extra.items()))
 
 
-def _as_utf_8(value: str) -> str:
+def _decode_header_as_utf8(value: str) -> str:
     """Read a header's value as UTF-8, as Go sends it. Other clients send Latin-1."""
     try:
         return value.encode("latin-1").decode()

@@ -117,7 +117,7 @@ class NodeAuthorizer:
             or self._is_referenced_by_node_pods(node, target, query)
         )
 
-    def allows_reviewed_request(self, user: User, attributes: Mapping[str, Any]) -> bool:
+    def allows_subject_access_review(self, user: User, attributes: Mapping[str, Any]) -> bool:
         """Return whether `allows` holds for the `resourceAttributes` of an access review."""
         group = self._watch_caches.catalogue.groups().get(attributes.get("group", ""))
         for kind in group.by_resource.values() if group else ():
@@ -187,7 +187,7 @@ class NodeAuthorizer:
         return reference == ("configmaps", *TUNNEL_CONFIG_MAP) or any(
             reference in objects_referenced_by_pod(pod)
             or (resource == "secrets" and reference in self._csi_secret_references_of_pod(pod))
-            for pod in self._pods_possibly_referencing(node, resource, name)
+            for pod in self._pods_possibly_referencing_object(node, resource, name)
         )
 
     def _csi_secret_references_of_pod(self, pod: Pod) -> Iterator[tuple[str, str, str]]:
@@ -214,7 +214,9 @@ class NodeAuthorizer:
                     if reference := source.get(field):
                         yield "secrets", reference.get("namespace", ""), reference["name"]
 
-    def _pods_possibly_referencing(self, node: str, resource: str, name: str) -> Iterator[Pod]:
+    def _pods_possibly_referencing_object(
+        self, node: str, resource: str, name: str
+    ) -> Iterator[Pod]:
         """Yield the node's pods that may reference an object, as a cheap prefilter.
 
         Searching the stored JSON for the name avoids decoding most pods. That matters because every

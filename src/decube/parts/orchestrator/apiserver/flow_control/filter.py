@@ -24,7 +24,7 @@ from decube.parts.orchestrator.model.flow_control import EXEMPT
 from decube.parts.orchestrator.model.kinds import FLOW_SCHEMAS, PRIORITY_LEVEL_CONFIGURATIONS
 from decube.parts.orchestrator.model.metadata import name_of, uid_of
 from decube.parts.orchestrator.registry.storage.rows import decode_stored_object
-from decube.parts.orchestrator.registry.strategies.lookup import strategy_of
+from decube.parts.orchestrator.registry.strategies.lookup import strategy_for_kind
 
 if TYPE_CHECKING:
     from decube.access.users import User
@@ -170,7 +170,7 @@ def _decode_priority_level(value: bytes) -> PriorityLevelConfiguration:
     """Decode a stored PriorityLevelConfiguration, and fill in any missing defaults."""
     level = decode_stored_object(PRIORITY_LEVEL_CONFIGURATIONS, value, 0)
     level.setdefault("spec", {})
-    strategy_of(PRIORITY_LEVEL_CONFIGURATIONS).set_defaults(level)
+    strategy_for_kind(PRIORITY_LEVEL_CONFIGURATIONS).set_defaults(level)
     return level
 
 

@@ -16,8 +16,8 @@ import msgspec
 from decube.parts.orchestrator.apiserver.http.responses import (
     REVALIDATE,
     Response,
-    conditional_response,
-    entity_tag_of,
+    compute_etag,
+    etag_conditional_response,
     json_response,
 )
 from decube.parts.orchestrator.registry.custom.definitions import version_sort_key
@@ -185,9 +185,9 @@ class DiscoveryHandler:
                 "items": items,
             }
         )
-        return conditional_response(
+        return etag_conditional_response(
             request.header(b"if-none-match"),
-            entity_tag_of(body),
+            compute_etag(body),
             REVALIDATE,
             lambda: Response(200, body, _AGGREGATED_CONTENT_TYPE),
         )

@@ -21,7 +21,10 @@ from decube.parts.orchestrator.apiserver.tables.convertor import (
     stored_objects_to_table,
 )
 from decube.parts.orchestrator.registry.cpu_cost import estimate_validation_cpu_cost
-from decube.parts.orchestrator.registry.storage.list_items import encode_metadata, encode_objects
+from decube.parts.orchestrator.registry.storage.list_items import (
+    encode_list_items,
+    encode_metadata_only_list_items,
+)
 from decube.parts.orchestrator.registry.storage.unreadable import unreadable_object_message
 
 if TYPE_CHECKING:
@@ -54,7 +57,7 @@ async def list_response(
             _encode_list_in_chunks(listing, encoder, head, b"".join(items)), warnings=warnings
         )
     head["metadata"] = encoder.list_metadata(listing)
-    body = b"".join([encoder.encode_opening(head), *items, b"]}"])
+    body = b"".join([encoder.encode_list_header(head), *items, b"]}"])
     return add_warning_headers(Response(200, body), warnings)
 
 
@@ -83,7 +86,7 @@ async def _encode_list_in_chunks(
     listing: ListIterator, encoder: _ListEncoder, head: dict[str, Any], items: bytes
 ) -> AsyncGenerator[bytes]:
     """Yield a list in chunks. `metadata` comes last, since `continue` is only known at the end."""
-    yield encoder.encode_opening(head) + items
+    yield encoder.encode_list_header(head) + items
     while not listing.is_complete:
         if items := await encoder.encode_items(await listing.next_chunk()):
             yield b"," + items
@@ -101,7 +104,7 @@ class _ListEncoder:
         self._now = now
         self._has_type_meta = request.header(b"user-agent") == _OWN_USER_AGENT
 
-    def encode_opening(self, head: dict[str, Any]) -> bytes:
+    def encode_list_header(self, head: dict[str, Any]) -> bytes:
         """Encode the top-level fields of the list, up to its first item."""
         field = "rows" if self._representation == "Table" else "items"
         return msgspec.json.encode({**head, field: []}).removesuffix(b"]}")
@@ -146,5 +149,5 @@ class _ListEncoder:
             item = (
                 b'{"metadata":%b}' if self._prefers_protobuf else PARTIAL_OBJECT_METADATA_TEMPLATE
             )
-            return encode_metadata(kind, rows, item)
-        return encode_objects(kind, rows, has_type_meta=self._has_type_meta)
+            return encode_metadata_only_list_items(kind, rows, item)
+        return encode_list_items(kind, rows, has_type_meta=self._has_type_meta)

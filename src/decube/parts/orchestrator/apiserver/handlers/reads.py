@@ -28,7 +28,7 @@ from decube.parts.orchestrator.apiserver.tables.convertor import (
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.registry.cache.delegator import CacheDelegator
 from decube.parts.orchestrator.registry.cpu_cost import estimate_validation_cpu_cost
-from decube.parts.orchestrator.registry.storage.list_items import encode_metadata
+from decube.parts.orchestrator.registry.storage.list_items import encode_metadata_only_list_items
 from decube.parts.orchestrator.registry.storage.listing import ListIterator, ListParameters
 from decube.parts.orchestrator.registry.storage.rows import (
     decode_stored_object,
@@ -169,7 +169,7 @@ class ReadHandler:
         revision, initial = await self._start_revision_and_initial_events(target, query, encoder)
         try:
             await self._reject_stale_initial_events(watch_cache, query, revision)
-            await self._reject_revision_of_another_store(watch_cache, revision)
+            await self._reject_far_future_resource_version(watch_cache, revision)
             subscription = await watch_cache.subscribe(
                 target.namespace, encoder.selection, revision
             )
@@ -191,7 +191,7 @@ class ReadHandler:
                     reason = "the changes were not read in time: list again"
                     yield encoder.encode_error(StatusError("Expired", reason))
                     return
-                if self._is_definition_outdated(target.kind, has_events=bool(pending)):
+                if self._has_crd_changed_during_watch(target.kind, has_events=bool(pending)):
                     return
                 now_s, reached = self._clock.monotonic_s(), subscription.reached_revision
                 # Also between events: the selectors may match none of them.
@@ -227,7 +227,7 @@ class ReadHandler:
         if (revision_min := _parse_min_resource_version(query) or 0) > start_revision:
             await self._reject_too_large_resource_version(watch_cache, revision_min)
 
-    async def _reject_revision_of_another_store(
+    async def _reject_far_future_resource_version(
         self, watch_cache: WatchCache, start_revision: int
     ) -> None:
         """Raise a 410 `StatusError` if a watch would wait for a revision far in the future.
@@ -243,7 +243,7 @@ class ReadHandler:
             )
             raise StatusError("Expired", message)
 
-    def _is_definition_outdated(self, kind: ResourceKind, *, has_events: bool) -> bool:
+    def _has_crd_changed_during_watch(self, kind: ResourceKind, *, has_events: bool) -> bool:
         """Return whether a watch of custom resources must end, so that its client starts anew.
 
         Its events would be pruned with an old schema, or converted by an old webhook.
@@ -326,7 +326,7 @@ class _WatchEncoder:
             row = await self._convert_to_requested_version(event.stored_object_to_send(event_type))
             return self._encode_object_event(event_type, row)
         before, after = [
-            None if entry is None else await self._converted_object_if_selected(entry.row)
+            None if entry is None else await self._convert_and_filter_by_selectors(entry.row)
             for entry in (event.before, event.after)
         ]
         if after is not None:
@@ -336,7 +336,7 @@ class _WatchEncoder:
         row = msgspec.structs.replace(before, mod_revision=event.revision)
         return self._encode_object_event("DELETED", row)
 
-    async def _converted_object_if_selected(self, row: KeyValue) -> KeyValue | None:
+    async def _convert_and_filter_by_selectors(self, row: KeyValue) -> KeyValue | None:
         row = await self._convert_to_requested_version(row)
         return row if self.selection.matches(row, decode_indexed_fields(row)) else None
 
@@ -352,7 +352,9 @@ class _WatchEncoder:
                 stored_object_to_response_json(kind, row.value, row.mod_revision)
             )
         elif self._representation == "PartialObjectMetadata":
-            obj = msgspec.Raw(encode_metadata(kind, [row], PARTIAL_OBJECT_METADATA_TEMPLATE))
+            obj = msgspec.Raw(
+                encode_metadata_only_list_items(kind, [row], PARTIAL_OBJECT_METADATA_TEMPLATE)
+            )
         else:
             metadata = {"resourceVersion": str(row.mod_revision)}
             obj = self._reads.convert_to_table(self._target, self._query, [row], metadata)

@@ -120,7 +120,7 @@ class AuthReviewHandler:
             self._guard.check(user, _access_review_attributes(target, spec))
         except (Denied, Unauthenticated) as error:
             attributes = spec.get("resourceAttributes") or {}
-            if not self._node_authorizer.allows_reviewed_request(user, attributes):
+            if not self._node_authorizer.allows_subject_access_review(user, attributes):
                 return {"allowed": False, "reason": error.message}
         return {"allowed": True}
 

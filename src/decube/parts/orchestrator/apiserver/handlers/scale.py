@@ -30,7 +30,7 @@ from decube.parts.orchestrator.model.field_errors import NOT_NEGATIVE, FieldErro
 from decube.parts.orchestrator.model.kinds import ResourceKind
 from decube.parts.orchestrator.registry.apply import server_side_apply
 from decube.parts.orchestrator.registry.decoding import decode_request_object
-from decube.parts.orchestrator.registry.scale import scale_of, with_replicas
+from decube.parts.orchestrator.registry.scale import to_scale_subresource, with_replicas
 from decube.parts.orchestrator.validation.metadata import ensure_name_and_namespace_match_url
 
 if TYPE_CHECKING:
@@ -58,7 +58,7 @@ class ScaleHandler:
     async def get(self, target: ResourceRequest, accept: str) -> Response:
         """Return the `Scale` of an object, or a table of it. Raises `StatusError`."""
         obj = await self._registry.get(target.kind, *target.key)
-        scale = scale_of(obj, target.kind.custom)
+        scale = to_scale_subresource(obj, target.kind.custom)
         if representation_from_accept_header(accept) != "Table":
             return _scale_response(scale)
         cells = [column.cell(scale, self._clock.now()) for column in _COLUMNS]
@@ -84,7 +84,7 @@ class ScaleHandler:
         )
 
         def set_replicas_from_scale(obj: Object) -> Object:
-            scale = patch(scale_of(obj, custom))
+            scale = patch(to_scale_subresource(obj, custom))
             replicas = _parse_scale_replicas(target, scale)
             scale = decode_request_object(scale_kind, scale, options)
             ensure_name_and_namespace_match_url(scale_kind, scale, *target.key)
@@ -94,7 +94,7 @@ class ScaleHandler:
             return with_replicas({**obj, "metadata": metadata}, replicas, custom)
 
         obj = await self._registry.update(target.kind, target.key, set_replicas_from_scale, options)
-        return _scale_response(scale_of(obj, custom))
+        return _scale_response(to_scale_subresource(obj, custom))
 
     async def _server_side_apply_scale(
         self,
@@ -118,7 +118,7 @@ class ScaleHandler:
         if "replicas" in sent.get("spec", {}):
             config = with_replicas({**config, "spec": {}}, replicas, kind.custom)
         obj, _ = await server_side_apply(self._registry, kind, target.key, config, options)
-        return _scale_response(scale_of(obj, kind.custom))
+        return _scale_response(to_scale_subresource(obj, kind.custom))
 
 
 def _scale_response(scale: Object) -> Response:

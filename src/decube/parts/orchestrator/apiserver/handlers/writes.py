@@ -33,7 +33,7 @@ from decube.parts.orchestrator.registry.storage.node_leases import (
 )
 from decube.parts.orchestrator.registry.storage.rows import stored_object_to_response_json
 from decube.parts.orchestrator.registry.strategies.core.nodes import with_not_ready_taint
-from decube.parts.orchestrator.registry.strategies.lookup import strategy_of
+from decube.parts.orchestrator.registry.strategies.lookup import strategy_for_kind
 from decube.parts.orchestrator.validation.metadata import ensure_name_and_namespace_match_url
 
 if TYPE_CHECKING:
@@ -234,7 +234,7 @@ def _check_update_preconditions(target: ResourceRequest, sent: Object, stored: O
     # Agents renew their Leases without a version.
     is_exempt = kind is LEASES and target.namespace == NODE_LEASE_NAMESPACE
     if not (sent.get("resourceVersion") or is_exempt) and (
-        strategy_of(kind).requires_resource_version
+        strategy_for_kind(kind).requires_resource_version
     ):
         errors = FieldErrorList()
         errors.invalid("metadata.resourceVersion", 0, "must be specified for an update")

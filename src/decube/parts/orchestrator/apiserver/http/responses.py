@@ -76,12 +76,12 @@ def json_response(value: Any, status: int = 200) -> Response:  # noqa: ANN401 - 
     return Response(status, msgspec.json.encode(value))
 
 
-def entity_tag_of(content: bytes) -> str:
+def compute_etag(content: bytes) -> str:
     """Return an `ETag`, without its quotes, that identifies some content."""
     return hashlib.sha256(content).hexdigest()
 
 
-def conditional_response(
+def etag_conditional_response(
     if_none_match: str, tag: str, cache_control: str, build: Callable[[], Response]
 ) -> Response:
     """Build a document and add caching headers, or return 304 if the client already has it."""
@@ -131,7 +131,7 @@ def add_warning_headers(response: Response, warnings: Iterable[str]) -> Response
     return response
 
 
-def with_warnings(
+def with_warning_headers(
     response: Response | ChunkedResponse | HijackedResponse, warnings: Sequence[str]
 ) -> Response | ChunkedResponse | HijackedResponse:
     """Return the response with `Warning` headers added, unless it hijacks the connection."""

@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Final
 from decube.parts.orchestrator.apiserver.http.responses import (
     REVALIDATE,
     Response,
-    conditional_response,
-    entity_tag_of,
+    compute_etag,
+    etag_conditional_response,
     json_response,
 )
 from decube.parts.orchestrator.apiserver.openapi.custom_resources import (
@@ -38,7 +38,7 @@ _IMMUTABLE: Final = "public, immutable, max-age=31536000"
 def _built_in_document_hashes() -> dict[str, str]:
     """Return the hash of each built-in OpenAPI document, by its path such as `apis/apps/v1`."""
     return {
-        file.name.removesuffix(_SUFFIX).replace("_", "/"): entity_tag_of(file.read_bytes())
+        file.name.removesuffix(_SUFFIX).replace("_", "/"): compute_etag(file.read_bytes())
         for file in schema.DIRECTORY.joinpath("openapi").iterdir()
         if file.name.endswith(_SUFFIX)
     }
@@ -74,7 +74,7 @@ def openapi_v3_response(
         return Response(200, gzip.decompress(file.read_bytes()))
 
     cache_control = _IMMUTABLE if requested else REVALIDATE
-    return conditional_response(request.header(b"if-none-match"), tag, cache_control, build)
+    return etag_conditional_response(request.header(b"if-none-match"), tag, cache_control, build)
 
 
 def _url_with_hash(name: str, tag: str) -> str:

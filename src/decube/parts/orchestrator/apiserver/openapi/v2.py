@@ -23,8 +23,8 @@ from decube.kit.offload import HUGE, offload
 from decube.parts.orchestrator.apiserver.http.responses import (
     REVALIDATE,
     Response,
-    conditional_response,
-    entity_tag_of,
+    compute_etag,
+    etag_conditional_response,
 )
 from decube.parts.orchestrator.apiserver.openapi import v2_protobuf
 from decube.parts.orchestrator.apiserver.openapi.custom_resources import custom_resource_schemas
@@ -109,8 +109,8 @@ async def openapi_v2_response(
 
     def respond() -> Response:
         fragments = _collect_partial_openapi_specs(wire_format, served, aggregated)
-        tag = entity_tag_of(b"".join(part for fragment in fragments for part in fragment))
-        return conditional_response(cached_tags, tag, REVALIDATE, lambda: build(fragments))
+        tag = compute_etag(b"".join(part for fragment in fragments for part in fragment))
+        return etag_conditional_response(cached_tags, tag, REVALIDATE, lambda: build(fragments))
 
     return await offload(HUGE, respond)
 

@@ -202,7 +202,7 @@ async def relay_agent_response_to_client(
         fields = [(name.encode("latin-1"), value.encode("latin-1")) for name, value in head.headers]
         rest_scope = cast("RestScope", scope)
         if head.status == _SWITCHING:
-            serve = on_upgrade or partial(_relay_both_ways, fields)
+            serve = on_upgrade or partial(_relay_upgraded_connection, fields)
             await _serve_upgraded_client(serve, link, scope, send)
             return
         on_disconnect(rest_scope, link.close)
@@ -235,7 +235,7 @@ async def _serve_upgraded_client(
         closer.cancel()
 
 
-async def _relay_both_ways(
+async def _relay_upgraded_connection(
     headers: list[tuple[bytes, bytes]], link: AgentConnection, scope: Scope, send: Send
 ) -> None:
     rest_scope = cast("RestScope", scope)

@@ -58,7 +58,7 @@ def select_websocket_translation(
     """Return how to serve a request, or None if the runtime speaks the client's protocol."""
     offered = kubernetes_subprotocols(request)
     if subresource == "portforward" and _TUNNEL_PROTOCOL in offered:
-        return WebSocketTranslation("portforward.k8s.io", _tunnel_spdy)
+        return WebSocketTranslation("portforward.k8s.io", _tunnel_spdy_over_websocket)
     if subresource in ("exec", "attach") and _COMMAND_PROTOCOL in offered:
         flag = request.query.get_bool
         channels = {
@@ -69,11 +69,13 @@ def select_websocket_translation(
             _RESIZE: flag("tty"),
         }
         requested = [channel for channel, is_requested in channels.items() if is_requested]
-        return WebSocketTranslation("v4.channel.k8s.io", partial(_translate_command, requested))
+        return WebSocketTranslation(
+            "v4.channel.k8s.io", partial(_translate_websocket_exec_to_spdy, requested)
+        )
     return None
 
 
-async def _tunnel_spdy(link: AgentConnection, scope: Scope, send: Send) -> None:
+async def _tunnel_spdy_over_websocket(link: AgentConnection, scope: Scope, send: Send) -> None:
     socket = await WebSocket.accept(cast("RestScope", scope), send, _TUNNEL_PROTOCOL, link.write)
 
     async def relay_to_client() -> None:
@@ -81,10 +83,10 @@ async def _tunnel_spdy(link: AgentConnection, scope: Scope, send: Send) -> None:
             await socket.send_bytes(data)
 
     await wait_for_any(relay_to_client(), socket.wait_until_closed())
-    await _close_both(link, socket)
+    await _close_agent_connection_and_websocket(link, socket)
 
 
-async def _translate_command(
+async def _translate_websocket_exec_to_spdy(
     channels: list[int], link: AgentConnection, scope: Scope, send: Send
 ) -> None:
     transport = _SpdyTransport(link)
@@ -96,7 +98,10 @@ async def _translate_command(
     await transport.drain()
     inputs = {channel: streams.pop(channel) for channel in (_STDIN, _RESIZE) if channel in streams}
     socket = await WebSocket.accept(
-        cast("RestScope", scope), send, _COMMAND_PROTOCOL, partial(_relay_input, inputs)
+        cast("RestScope", scope),
+        send,
+        _COMMAND_PROTOCOL,
+        partial(_relay_stdin_or_resize_message, inputs),
     )
 
     async def keep_alive() -> None:
@@ -119,20 +124,22 @@ async def _translate_command(
     receiver = asyncio.create_task(connection.wait_until_closed(), name="spdy-receive")
     try:
         await wait_for_any(
-            _relay_outputs(streams, socket), wait_for_client_to_leave(), keep_alive()
+            _relay_output_streams_to_websocket(streams, socket),
+            wait_for_client_to_leave(),
+            keep_alive(),
         )
     finally:
         await cancel_and_wait(receiver)
-    await _close_both(link, socket)
+    await _close_agent_connection_and_websocket(link, socket)
 
 
-async def _close_both(link: AgentConnection, socket: WebSocket) -> None:
+async def _close_agent_connection_and_websocket(link: AgentConnection, socket: WebSocket) -> None:
     """Close once the client has read all. Its pings would reset a socket with unsent output."""
     link.close()
     await socket.close(NORMAL, wait_s_max=SLOW_READER_S_MAX)
 
 
-async def _relay_input(inputs: dict[int, SpdyStream], message: bytes) -> None:
+async def _relay_stdin_or_resize_message(inputs: dict[int, SpdyStream], message: bytes) -> None:
     """Pass a message of the client to the stream of its channel. Ignores other channels."""
     match list(message[:2]):
         case [signal, channel] if signal == _CLOSE_SIGNAL and channel in inputs:
@@ -141,7 +148,9 @@ async def _relay_input(inputs: dict[int, SpdyStream], message: bytes) -> None:
             await inputs[channel].send(message[1:])
 
 
-async def _relay_outputs(outputs: dict[int, SpdyStream], socket: WebSocket) -> None:
+async def _relay_output_streams_to_websocket(
+    outputs: dict[int, SpdyStream], socket: WebSocket
+) -> None:
     """Send a command's output to the client, and then its `Status`."""
 
     async def relay(channel: int) -> None:

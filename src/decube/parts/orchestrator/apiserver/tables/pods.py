@@ -134,14 +134,14 @@ def _format_pod_status(pod: Pod, _: datetime) -> str:
 def _format_restarts(pod: Pod, now: datetime) -> str:
     """Return the restart count and the time since the last restart, such as `3 (5m ago)`."""
     count, last = 0, ""
-    for container in _statuses_with_counted_restarts(pod):
+    for container in _container_statuses_for_restarts_column(pod):
         count += container.get("restartCount", 0)
         if terminated := container.get("lastState", {}).get("terminated"):
             last = max(last, terminated.get("finishedAt") or "")
     return f"{count} ({format_age(last, now)} ago)" if count and last else str(count)
 
 
-def _statuses_with_counted_restarts(pod: Pod) -> list[ContainerStatus]:
+def _container_statuses_for_restarts_column(pod: Pod) -> list[ContainerStatus]:
     """Return a pod's init container statuses while it initializes, then all long-running ones."""
     init_statuses = _init_container_statuses(pod)
     if not init_statuses:

@@ -18,7 +18,10 @@ from decube.parts.orchestrator.apiserver.tables.columns import (
     selector_column,
 )
 from decube.parts.orchestrator.model.metadata import Object, controller_of, is_terminating
-from decube.parts.orchestrator.model.workloads import job_finished_condition, true_job_conditions
+from decube.parts.orchestrator.model.workloads import (
+    job_finished_condition,
+    true_job_conditions_by_type,
+)
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import ControllerRevision, CronJob, Job
@@ -44,7 +47,7 @@ def _format_ready_replicas(obj: Object, now: datetime) -> str:
 
 
 def _format_job_status(job: Job, _: datetime) -> str:
-    met = true_job_conditions(job.get("status", {}))
+    met = true_job_conditions_by_type(job.get("status", {}))
     if not job_finished_condition(job) and is_terminating(job):
         return "Terminating"
     return next((state for state in _JOB_STATES if state in met), "Running")

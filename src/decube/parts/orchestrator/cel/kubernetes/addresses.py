@@ -58,7 +58,7 @@ class CidrValue(OpaqueValue):
     address: IPv4Address | IPv6Address
     prefix_length: int
 
-    def network_bits_of(self, address: IPv4Address | IPv6Address) -> int:
+    def mask_ip_to_prefix(self, address: IPv4Address | IPv6Address) -> int:
         """Return an IP address as an integer, with the host bits of this CIDR set to zero."""
         host_bits = address.max_prefixlen - self.prefix_length
         return int(address) >> host_bits << host_bits
@@ -89,7 +89,7 @@ def _parse_ip_value(text: str) -> IpValue:
 
 def _parse_cidr_value(text: str) -> CidrValue:
     try:
-        cidr = _parse_cidr_like_netip(text)
+        cidr = _parse_cidr(text)
     except ValueError as error:
         problem = f"netip.ParsePrefix({quote_like_go(text)}): {error}"
         raise EvaluationError(f"{_CIDR_ERROR}: {_CIDR_ERROR}: {problem}") from None
@@ -99,7 +99,7 @@ def _parse_cidr_value(text: str) -> CidrValue:
     return cidr
 
 
-def _parse_cidr_like_netip(text: str) -> CidrValue:
+def _parse_cidr(text: str) -> CidrValue:
     """Parse a CIDR, like `netip.ParsePrefix`. Raises `ValueError`."""
     address_text, slash, length = text.rpartition("/")
     if not slash:
@@ -138,7 +138,9 @@ def _cidr_contains_ip(cidr: CidrValue, operand: IpValue | CidrValue | str) -> bo
     except EvaluationError:
         raise EvaluationError(NO_SUCH_OVERLOAD) from None
     is_same_family = address.version == cidr.address.version
-    return is_same_family and cidr.network_bits_of(address) == cidr.network_bits_of(cidr.address)
+    return is_same_family and cidr.mask_ip_to_prefix(address) == cidr.mask_ip_to_prefix(
+        cidr.address
+    )
 
 
 def _cidr_contains_cidr(cidr: CidrValue, operand: CidrValue | str) -> bool:
@@ -147,7 +149,7 @@ def _cidr_contains_cidr(cidr: CidrValue, operand: CidrValue | str) -> bool:
 
 
 def _mask_cidr_host_bits(cidr: CidrValue) -> CidrValue:
-    return CidrValue(type(cidr.address)(cidr.network_bits_of(cidr.address)), cidr.prefix_length)
+    return CidrValue(type(cidr.address)(cidr.mask_ip_to_prefix(cidr.address)), cidr.prefix_length)
 
 
 def _declare_cidr_contains_overloads(

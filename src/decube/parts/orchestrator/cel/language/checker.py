@@ -19,7 +19,7 @@ from decube.parts.orchestrator.cel.language.syntax import (
     FieldSelection,
     Identifier,
     SyntaxNode,
-    dotted_name,
+    to_qualified_name,
 )
 from decube.parts.orchestrator.cel.language.types import BOOL, DYN, ERROR, Type
 from decube.parts.orchestrator.cel.language.unifier import TypeUnifier, most_general_type
@@ -89,7 +89,7 @@ class _TypeChecker:
 
     def _resolve_identifier_type(self, node: SyntaxNode) -> Type | None:
         """Return the type of the variable or type that a dotted name refers to, if any."""
-        name = dotted_name(node)
+        name = to_qualified_name(node)
         if name.partition(".")[0] in self._locals:
             resolved = self._locals.get(name)
         else:
@@ -133,7 +133,7 @@ class _TypeChecker:
             call.candidates, field.type = (0,), types.STRING
             return self._infer_selected_field_type(call, operand, field.value)  # type: ignore[attr-defined]
         if call.is_member:
-            qualified = f"{dotted_name(call.operands[0]).lstrip('.')}.{call.function}"
+            qualified = f"{to_qualified_name(call.operands[0]).lstrip('.')}.{call.function}"
             if qualified in functions:
                 call.function, call.operands, call.is_member = qualified, call.operands[1:], False
         for operand in call.operands:

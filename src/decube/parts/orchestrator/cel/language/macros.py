@@ -27,7 +27,7 @@ from decube.parts.orchestrator.cel.language.syntax import (
     Identifier,
     LoopKind,
     SyntaxNode,
-    dotted_name,
+    to_qualified_name,
 )
 
 if TYPE_CHECKING:
@@ -175,7 +175,7 @@ def _expand_optional_map_macro(call: Call) -> SyntaxNode:
 
 def _expand_bind_macro(call: Call) -> SyntaxNode:
     namespace, variable, value, body = call.operands
-    if dotted_name(namespace) != "cel":
+    if to_qualified_name(namespace) != "cel":
         return call
     (name,) = _loop_variable_names(
         [variable], "cel.bind() variable names must be simple identifiers"

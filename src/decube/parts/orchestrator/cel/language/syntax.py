@@ -153,7 +153,7 @@ class Comprehension(SyntaxNode):
         return self.range, self.initial, self.condition, self.step, self.result
 
 
-def dotted_name(node: SyntaxNode) -> str:
+def to_qualified_name(node: SyntaxNode) -> str:
     """Return a syntax node as a qualified name such as `a.b.c`, or "" if it is not a name."""
     fields = []
     while isinstance(node, FieldSelection) and not node.is_presence_test:

@@ -58,7 +58,7 @@ from decube.parts.orchestrator.model.metadata import (
 )
 from decube.parts.orchestrator.model.pods import has_no_containers
 from decube.parts.orchestrator.registry.options import WriteOptions
-from decube.parts.orchestrator.registry.scale import scale_of, with_replicas
+from decube.parts.orchestrator.registry.scale import to_scale_subresource, with_replicas
 
 if TYPE_CHECKING:
     from decube.model.selector import Selector
@@ -130,7 +130,7 @@ class HorizontalPodAutoscalerController(ObjectController[HorizontalPodAutoscaler
             decision.set_condition("AbleToScale", "False", "FailedGetScale", message)
             decision.events.append(warning_event("FailedGetScale", error.message))
             return
-        scale = scale_of(target, kind.custom)
+        scale = to_scale_subresource(target, kind.custom)
         replicas = scale["spec"]["replicas"]
         if history.has_no_recommendations:
             history.add_recommendation(decision.now_s, replicas)
@@ -203,7 +203,7 @@ async def _write_target_replica_count(
     current, desired = decision.status["currentReplicas"], decision.status["desiredReplicas"]
 
     def mutate(target: Object) -> Object:
-        is_unchanged = scale_of(target, kind.custom)["spec"]["replicas"] == current
+        is_unchanged = to_scale_subresource(target, kind.custom)["spec"]["replicas"] == current
         return with_replicas(target, desired, kind.custom) if is_unchanged else target
 
     key = (namespace_of(autoscaler), autoscaler["spec"]["scaleTargetRef"]["name"])

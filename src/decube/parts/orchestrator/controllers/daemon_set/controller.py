@@ -76,11 +76,13 @@ class DaemonSetController(Controller[DaemonSet]):
         spec = daemon_set["spec"]
         history = ControllerRevisionHistory(daemon_set, snapshot)
         owned, steps = plan_adoption_and_release(daemon_set, PODS, snapshot)
-        pods = snapshot.summarize(summarize_pod, owned)
+        pods = snapshot.get_or_compute_summaries(summarize_pod, owned)
         placement = DaemonNodeMatcher(spec["template"])
         nodes = {
             node.name: placement.node_eligibility(node)
-            for node in snapshot.summarize(summarize_node, snapshot.list_undecoded_objects(NODES))
+            for node in snapshot.get_or_compute_summaries(
+                summarize_node, snapshot.list_undecoded_objects(NODES)
+            )
         }
         for _, name in snapshot.unreadable_object_keys(NODES):
             nodes[name] = NodeEligibility(should_run=False, should_continue_running=True)
@@ -96,7 +98,7 @@ class DaemonSetController(Controller[DaemonSet]):
                 plan_pod_creates(_new_daemon_pod(daemon_set, node_name, revision_hash))
                 for node_name in rollout.nodes_needing_pods
             ]
-            steps += [plan_pod_delete(pod.reference) for pod in rollout.pods_to_delete]
+            steps += [plan_pod_delete(pod.object_reference) for pod in rollout.pods_to_delete]
             steps += history.plan_history_truncation(
                 spec["revisionHistoryLimit"], {pod.revision_hash for pod in pods}
             )

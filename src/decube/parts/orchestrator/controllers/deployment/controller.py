@@ -101,29 +101,31 @@ class DeploymentController(Controller[Deployment]):
 
         state = DeploymentWithReplicaSets(deployment, new, old, is_rolling, snapshot.last_rejection)
         steps += filter(None, map(_plan_replica_set_write, state.replica_sets))
-        if _creates_first_pods(state) and not state.is_creation_rejected:
+        if _is_creating_first_replica_set(state) and not state.is_replica_set_creation_rejected:
             return ReconcilePlan(steps, _CREATE_RETRY_S, debounce_s=_FIRST_STATUS_S)
         if is_paused or is_rollout_complete(deployment, state.stored_deployment_status):
             steps += map(plan_delete, replica_sets_beyond_history_limit(deployment, old))
         status = calculate_status(state, snapshot)
-        steps += _plan_status_and_revision_update(deployment, status, _revision(state))
+        steps += _plan_status_and_revision_update(deployment, status, _deployment_revision(state))
         deadline_s = seconds_until_progress_deadline(state, status["conditions"], snapshot)
         if not is_rolling or deadline_s is None:
             return ReconcilePlan(steps)
         return ReconcilePlan(steps, max(deadline_s, 0.0) + 1)
 
 
-def _creates_first_pods(state: DeploymentWithReplicaSets) -> bool:
+def _is_creating_first_replica_set(state: DeploymentWithReplicaSets) -> bool:
     """Return whether a new Deployment creates its ReplicaSet, which a status would only delay."""
     new = state.new
-    return state.is_new and new is not None and not new.exists and new.replicas > 0
+    return state.is_first_reconcile and new is not None and not new.exists and new.replicas > 0
 
 
-def _revision(state: DeploymentWithReplicaSets) -> str | None:
+def _deployment_revision(state: DeploymentWithReplicaSets) -> str | None:
     """Return the revision of the new ReplicaSet, or the one before if its creation was rejected."""
     if state.new is None:
         return None
-    revision = state.new.annotation_as_int(REVISION_ANNOTATION) - state.is_creation_rejected
+    revision = (
+        state.new.annotation_as_int(REVISION_ANNOTATION) - state.is_replica_set_creation_rejected
+    )
     return f"{revision}" if revision else None
 
 

@@ -48,7 +48,7 @@ class DeploymentWithReplicaSets(NamedTuple):
     last_rejection: str = ""
 
     @property
-    def is_creation_rejected(self) -> bool:
+    def is_replica_set_creation_rejected(self) -> bool:
         """Whether the new ReplicaSet is missing because the API server has rejected it."""
         return bool(self.last_rejection) and self.new is not None and not self.new.exists
 
@@ -63,7 +63,7 @@ class DeploymentWithReplicaSets(NamedTuple):
         return self.deployment.get("status", {})
 
     @property
-    def is_new(self) -> bool:
+    def is_first_reconcile(self) -> bool:
         """Whether the Deployment has neither been reported on nor had an earlier template."""
         return not self.old and "observedGeneration" not in self.stored_deployment_status
 
@@ -116,7 +116,7 @@ def seconds_until_progress_deadline(
 def _status_with_replica_counts(state: DeploymentWithReplicaSets) -> DeploymentStatus:
     statuses = [replica_set.status for replica_set in state.replica_sets]
     available = sum(replica_set.available_replicas for replica_set in state.replica_sets)
-    counted = state.old if state.is_creation_rejected else state.replica_sets
+    counted = state.old if state.is_replica_set_creation_rejected else state.replica_sets
     planned = sum(replica_set.replicas for replica_set in counted)
     counts: DeploymentStatus = {
         "observedGeneration": state.deployment["metadata"]["generation"],
@@ -194,9 +194,9 @@ def _with_rollout_started_condition(
         if find_condition(conditions, _PROGRESSING) or state.deployment["spec"].get("paused"):
             return conditions
         is_adopted = controller_of(state.new.obj) is None
-        if is_adopted or not state.is_new:
+        if is_adopted or not state.is_first_reconcile:
             reason, message = "FoundNewReplicaSet", f"Found {subject}"
-    elif state.is_creation_rejected:
+    elif state.is_replica_set_creation_rejected:
         status, reason = "False", CREATE_ERROR
         message = f"Failed to create {subject}: {state.last_rejection}"
     return with_condition(

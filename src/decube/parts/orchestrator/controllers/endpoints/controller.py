@@ -27,7 +27,7 @@ from decube.parts.orchestrator.controllers.endpoints.subsets import repack_subse
 from decube.parts.orchestrator.controllers.endpoints.topology import (
     TOPOLOGY_WATCH,
     add_zone_hints,
-    has_automatic_topology,
+    has_topology_hints_enabled,
     has_zone_changed,
 )
 from decube.parts.orchestrator.controllers.runtime.controller import Controller
@@ -85,7 +85,7 @@ _SERVICES_BY_SELECTOR: Final = SelectorOwnerIndex(SERVICES, map_selector_of)
 
 def _map_node_to_services(node: CachedObject[Node], snapshot: CacheSnapshot) -> Iterator[ObjectKey]:
     for pod in snapshot.list_by_index(PODS, "node", node.name):
-        yield from _SERVICES_BY_SELECTOR.keys_selecting(pod, snapshot)
+        yield from _SERVICES_BY_SELECTOR.find_keys_by_matching_selector(pod, snapshot)
 
 
 class EndpointSliceController(Controller[Service]):
@@ -95,7 +95,7 @@ class EndpointSliceController(Controller[Service]):
     event_source = "endpoint-slice-controller"
     kind = SERVICES
     watches = (
-        Watch(PODS, _SERVICES_BY_SELECTOR.keys_selecting),
+        Watch(PODS, _SERVICES_BY_SELECTOR.find_keys_by_matching_selector),
         Watch(NODES, _map_node_to_services, has_zone_changed),
         Watch(ENDPOINT_SLICES, map_endpoint_slice_to_service),
         Watch(ENDPOINTS, map_object_to_own_key),
@@ -133,7 +133,7 @@ def _plan_endpoint_slices(
         pods = [pod for pod in pods if pod.node_name not in missing]
     steps: list[Step] = [*map(plan_delete, stale)]
     events = []
-    is_automatic = has_automatic_topology(service)
+    is_automatic = has_topology_hints_enabled(service)
     distribution = None if is_automatic else service["spec"].get("trafficDistribution")
     for family in families:
         template = EndpointSliceTemplate(service, labels, annotations, family)

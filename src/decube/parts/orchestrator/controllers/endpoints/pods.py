@@ -47,7 +47,7 @@ def list_pod_endpoints(service: Service, snapshot: CacheSnapshot) -> list[PodEnd
     """Return the endpoints of the selected pods that have an IP address and have not finished."""
     selector = Selector.equal_to(service["spec"]["selector"])
     pods = snapshot.list_undecoded_by_selector(PODS, namespace_of(service), selector)
-    return [*filter(None, snapshot.summarize(_PodEndpointsBuilder(service), pods))]
+    return [*filter(None, snapshot.get_or_compute_summaries(_PodEndpointsBuilder(service), pods))]
 
 
 def with_zone_and_hints(endpoint: Endpoint, distribution: str | None, zone: str) -> Endpoint:

@@ -49,14 +49,14 @@ class _PartialNode(msgspec.Struct):
 _PARTIAL_NODE: Final = new_partial_object_decoder(_PartialNode)
 
 
-def has_automatic_topology(service: Service) -> bool:
+def has_topology_hints_enabled(service: Service) -> bool:
     """Return whether a Service's annotations ask for zone hints, like `hintsEnabled`."""
     annotations = annotations_of(service)
     mode = annotations.get(TOPOLOGY_HINTS_ANNOTATION, annotations.get(TOPOLOGY_MODE_ANNOTATION))
     return mode in ("Auto", "auto")
 
 
-def _zone_and_cpu(node: CachedObject[Node]) -> list[tuple[str, str]]:
+def _ready_node_zone_and_cpu(node: CachedObject[Node]) -> list[tuple[str, str]]:
     """Return nothing for a node that does not count: one that is not ready, or not a worker."""
     status = node.decode_selected_fields(_PARTIAL_NODE).status
     is_ready = find_condition(status.conditions, "Ready").get("status") == "True"
@@ -73,12 +73,12 @@ def has_zone_changed(old: CachedObject[Node] | None, new: CachedObject[Node] | N
 def _has_topology_changed(old: CachedObject[Node] | None, new: CachedObject[Node] | None) -> bool:
     if old is None or new is None or has_zone_changed(old, new):
         return True
-    return _zone_and_cpu(old) != _zone_and_cpu(new)
+    return _ready_node_zone_and_cpu(old) != _ready_node_zone_and_cpu(new)
 
 
-_NODES_BY_ZONE_AND_CPU: Final = ObjectIndex(NODES, _zone_and_cpu)
+_NODES_BY_ZONE_AND_CPU: Final = ObjectIndex(NODES, _ready_node_zone_and_cpu)
 _SERVICES_BY_IS_AUTOMATIC: Final = ObjectIndex(
-    SERVICES, lambda service: [has_automatic_topology(service.decode())]
+    SERVICES, lambda service: [has_topology_hints_enabled(service.decode())]
 )
 TOPOLOGY_WATCH: Final = Watch(
     NODES,
@@ -94,17 +94,17 @@ def add_zone_hints(
     """Set the `hints` of endpoints in place, like `AddHints`. Return the event that reports it."""
     ready = [endpoint for endpoint in endpoints if endpoint["conditions"]["ready"]]
     if isinstance(targets := _endpoint_count_by_zone(len(ready), snapshot), str):
-        return _hints_disabled(targets, family)
+        return _hints_disabled_event(targets, family)
     if not all("zone" in endpoint for endpoint in ready):
-        return _hints_disabled("One or more endpoints do not have a zone specified", family)
-    zones = _rebalance([endpoint["zone"] for endpoint in ready], targets)
+        return _hints_disabled_event("One or more endpoints do not have a zone specified", family)
+    zones = _rebalance_endpoints_across_zones([endpoint["zone"] for endpoint in ready], targets)
     for endpoint, zone in zip(ready, zones, strict=True):
         endpoint["hints"] = {"forZones": [{"name": zone}]}
     message = f"Topology Aware Hints has been enabled, addressType: {family}"
     return EventToRecord("TopologyAwareHintsEnabled", message)
 
 
-def _hints_disabled(cause: str, family: str) -> EventToRecord:
+def _hints_disabled_event(cause: str, family: str) -> EventToRecord:
     return warning_event("TopologyAwareHintsDisabled", f"{cause}, addressType: {family}")
 
 
@@ -135,7 +135,7 @@ def _endpoint_count_by_zone(total: int, snapshot: CacheSnapshot) -> dict[str, fl
     return {zone: max(shares[zone], minimums[zone]) for zone in sorted(shares)}
 
 
-def _rebalance(zones: list[str], targets: dict[str, float]) -> list[str]:
+def _rebalance_endpoints_across_zones(zones: list[str], targets: dict[str, float]) -> list[str]:
     """Return the zone that each endpoint serves: its own, unless that has some to spare.
 
     Like `getGivingAndReceivingZones`, a move must bring both zones closer to their targets.

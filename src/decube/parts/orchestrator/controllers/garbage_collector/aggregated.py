@@ -200,7 +200,7 @@ class AggregatedObjectMonitor:
             self._listing_since_s = now_s
         return now_s - self._listing_since_s < _FIRST_LIST_S_MAX
 
-    async def do_cached_owners_match_live_read(self, node: GraphNode) -> bool:
+    async def are_cached_owners_up_to_date(self, node: GraphNode) -> bool:
         """Return whether an object's cached owners from aggregated APIs match a live read."""
         for owner in node.owners:
             key = self._graph.storage_key_of_owner(owner, node.namespace)

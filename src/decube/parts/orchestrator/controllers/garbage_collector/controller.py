@@ -163,7 +163,7 @@ async def _send_garbage_collection_writes(
     """
     try:
         depends_on_owners = bool(steps) and not entry.view.is_terminating
-        if depends_on_owners and not await monitor.do_cached_owners_match_live_read(entry.view):
+        if depends_on_owners and not await monitor.are_cached_owners_up_to_date(entry.view):
             return ApiWriteResults()
     except StatusError as error:
         raise Unavailable(f"cannot read an owner: {error.message}") from error
@@ -176,7 +176,7 @@ async def _send_garbage_collection_writes(
         try:
             await monitor.send_api_write(step, entry.row.value.decode())
         except StatusError as error:
-            result.add_api_error_unless_benign(step, error)
+            result.record_write_error(step, error)
         else:
             result.succeeded.append((step, entry.view.uid))
     return result

@@ -118,7 +118,7 @@ class JobController(Controller[Job]):
         if job["spec"].get("managedBy", _JOB_CONTROLLER_NAME) != _JOB_CONTROLLER_NAME:
             return ReconcilePlan()
         owned, steps = plan_adoption_and_release(job, PODS, snapshot, finalizer=TRACKING_FINALIZER)
-        tracker = JobPodTracker(job, _decode_relevant_pods(owned, snapshot))
+        tracker = JobPodTracker(job, _decode_pods_needed_for_job_sync(owned, snapshot))
         outcome = early_termination_outcome(tracker, snapshot.now)
         actions = JobPodPlan()
         if outcome is not None:
@@ -170,9 +170,11 @@ def _job_transition_event(job: Job, status: JobStatus) -> EventToRecord | None:
     return EventToRecord(reason, f"Job {reason.lower()}")
 
 
-def _decode_relevant_pods(owned: list[CachedObject[Pod]], snapshot: CacheSnapshot) -> list[Pod]:
+def _decode_pods_needed_for_job_sync(
+    owned: list[CachedObject[Pod]], snapshot: CacheSnapshot
+) -> list[Pod]:
     """Decode a Job's pods, but of the counted successes only the last, which resets the backoff."""
-    times = snapshot.summarize(_finish_time_if_counted_success, owned)
+    times = snapshot.get_or_compute_summaries(_finish_time_of_counted_succeeded_pod, owned)
     last = times.index(max(filter(None, times))) if any(times) else None
     return [
         snapshot.decode_full_object(pod)
@@ -181,7 +183,7 @@ def _decode_relevant_pods(owned: list[CachedObject[Pod]], snapshot: CacheSnapsho
     ]
 
 
-def _finish_time_if_counted_success(cached: CachedObject[Pod]) -> datetime | None:
+def _finish_time_of_counted_succeeded_pod(cached: CachedObject[Pod]) -> datetime | None:
     if not cached.raw_json_contains(b"Succeeded"):
         return None
     pod = cached.decode()

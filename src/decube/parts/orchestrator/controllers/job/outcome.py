@@ -125,6 +125,6 @@ def _matches_success_policy_rule(rule: SuccessPolicyRule, tracker: JobPodTracker
     required_count, count = rule.get("succeededCount"), len(tracker.completed_indexes)
     if indexes := rule.get("succeededIndexes"):
         required = CompletionIndexes.parse(indexes, tracker.spec["completions"])
-        count = tracker.completed_indexes.count_common(required)
+        count = tracker.completed_indexes.intersection_size(required)
         required_count = len(required) if required_count is None else required_count
     return required_count is not None and count >= required_count

@@ -95,7 +95,7 @@ def _pods_to_delete(tracker: JobPodTracker, count: int) -> list[Pod]:
         return []
     active = {name_of(pod): pod for pod in tracker.active}
     ranked = [
-        active[pod.name] for pod in sort_for_scale_down([*map(PodSummary.of, tracker.active)])
+        active[pod.name] for pod in sort_for_scale_down([*map(PodSummary.from_pod, tracker.active)])
     ]
     invalid: dict[str, Pod] = {}
     if tracker.is_indexed:
@@ -112,7 +112,9 @@ def _pods_to_delete(tracker: JobPodTracker, count: int) -> list[Pod]:
 def _pending_completion_indexes(tracker: JobPodTracker, count: int) -> list[int]:
     """Return a Job's lowest completion indexes that are neither finished nor running."""
     running = [*tracker.active, *(tracker.terminating if tracker.replaces_only_failed else ())]
-    pending = tracker.finished_or_running_indexes(running).missing(tracker.spec["completions"])
+    pending = tracker.finished_or_running_indexes(running).missing_indexes(
+        tracker.spec["completions"]
+    )
     return list(islice(pending, count))
 
 

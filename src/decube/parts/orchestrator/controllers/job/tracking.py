@@ -94,7 +94,7 @@ class JobPodTracker:
         self._recorded_indexes = CompletionIndexes.parse(
             self.status.get("completedIndexes", ""), completions
         )
-        self.completed_indexes = self._recorded_indexes | CompletionIndexes.of(
+        self.completed_indexes = self._recorded_indexes | CompletionIndexes.from_indexes(
             map(_completion_index_or_zero, self._new_successes)
         )
         self.succeeded = len(self.completed_indexes)
@@ -104,10 +104,12 @@ class JobPodTracker:
             self.status.get("failedIndexes", ""), completions
         )
         if not self._is_failing:  # Otherwise the Job itself stops the remaining pods.
-            final = filter(self._fails_its_index, newly_failed)
-            self.failed_indexes |= CompletionIndexes.of(map(_completion_index_or_zero, final))
+            final = filter(self._is_completion_index_failed, newly_failed)
+            self.failed_indexes |= CompletionIndexes.from_indexes(
+                map(_completion_index_or_zero, final)
+            )
 
-    def _fails_its_index(self, failed_pod: Pod) -> bool:
+    def _is_completion_index_failed(self, failed_pod: Pod) -> bool:
         """Return whether a pod's completion index gets no further attempt, like `isIndexFailed`."""
         action = self.pod_failure_policy_action(failed_pod)
         failures = completion_index_failure_count(failed_pod)
@@ -140,7 +142,9 @@ class JobPodTracker:
     def finished_or_running_indexes(self, running: list[Pod]) -> CompletionIndexes:
         """Return the completion indexes that need no new pod while these pods run."""
         indexes = (index for index in map(completion_index_of, running) if index is not None)
-        return self.completed_indexes | self.failed_indexes | CompletionIndexes.of(indexes)
+        return (
+            self.completed_indexes | self.failed_indexes | CompletionIndexes.from_indexes(indexes)
+        )
 
     def pods_awaiting_replacement_by_index(self) -> dict[int, Pod]:
         """Return the last failed pod of each index that will be retried, by index.

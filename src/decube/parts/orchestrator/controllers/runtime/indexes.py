@@ -52,7 +52,9 @@ class ObjectIndex(Generic[AnyObjectT, _ValueT]):
         self, snapshot: CacheSnapshot, value: _ValueT, namespace: str = ""
     ) -> list[CachedObject[AnyObjectT]]:
         """Return the objects with a value, without decoding them."""
-        index = snapshot.index(self.kind, self._values_of_entry, namespace)
+        index = snapshot.get_refreshed_index(
+            self.kind, self._index_values_of_cache_entry, namespace
+        )
         return [CachedObject(self.kind, entry) for entry in index.select(value)]
 
     def find_keys(
@@ -63,10 +65,14 @@ class ObjectIndex(Generic[AnyObjectT, _ValueT]):
 
     def count_by_value(self, snapshot: CacheSnapshot, namespace: str = "") -> dict[_ValueT, int]:
         """Return the distinct values, each with its number of objects."""
-        index = snapshot.index(self.kind, self._values_of_entry, namespace)
+        index = snapshot.get_refreshed_index(
+            self.kind, self._index_values_of_cache_entry, namespace
+        )
         return {cast("_ValueT", value): index.count(value) for value in index.values()}
 
-    def _values_of_entry(self, entry: Entry[IndexedObjectFields]) -> Collection[_ValueT]:
+    def _index_values_of_cache_entry(
+        self, entry: Entry[IndexedObjectFields]
+    ) -> Collection[_ValueT]:
         return self._values_of(CachedObject(self.kind, entry))
 
 
@@ -85,7 +91,7 @@ class SelectorOwnerIndex:
         self._by_labels = ObjectIndex(kind, self._required_labels)
         self._by_label_keys = ObjectIndex(kind, self._required_label_keys)
 
-    def keys_selecting(
+    def find_keys_by_matching_selector(
         self, selected: CachedObject, snapshot: CacheSnapshot
     ) -> Iterator[ObjectKey]:
         """Yield the keys of the objects that select an object of their namespace."""

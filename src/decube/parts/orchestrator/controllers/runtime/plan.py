@@ -234,7 +234,7 @@ class ApiWriteResults(msgspec.Struct):
         ordered = sorted(self.rejected, key=lambda rejection: isinstance(rejection[0], UpdateStep))
         return ordered[0][1] if ordered else None
 
-    def add_api_error_unless_benign(self, step: Step, error: StatusError) -> None:
+    def record_write_error(self, step: Step, error: StatusError) -> None:
         """Record that an API write was rejected, ignoring errors caused by a stale watch cache."""
         if isinstance(error, WebhookDenial):  # a webhook can respond with any reason
             self.rejected.append((step, error))
@@ -298,7 +298,7 @@ async def send_api_writes(
     result = ApiWriteResults()
     if not steps:
         return result
-    run = partial(_send_concurrently, registry, field_manager, result)
+    run = partial(_send_api_writes_concurrently, registry, field_manager, result)
     creates = [
         create
         for step in steps
@@ -317,7 +317,7 @@ async def send_api_writes(
     return result
 
 
-async def _send_concurrently(
+async def _send_api_writes_concurrently(
     registry: Registry, field_manager: str, result: ApiWriteResults, steps: Sequence[Step]
 ) -> None:
     """Send API writes with a limited number of workers, and add their outcomes to `result`."""
@@ -330,7 +330,7 @@ async def _send_concurrently(
             try:
                 revision, names = await _send_api_write(registry, step, field_manager)
             except StatusError as error:
-                result.add_api_error_unless_benign(step, error)
+                result.record_write_error(step, error)
             except Exception as error:  # noqa: BLE001 - returned along with the successful writes
                 result.error = result.error or error
             else:

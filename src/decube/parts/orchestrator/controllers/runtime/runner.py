@@ -141,7 +141,7 @@ class ControllerRunner(CustomQueueController[ObjectKey]):
                 self._resync_after_handler_errors(context, queue), name=f"{name}-resync"
             )
             tasks.create_task(
-                self._summaries.evict_idle_forever(context.clock), name=f"{name}-summaries"
+                self._summaries.run_idle_eviction_loop(context.clock), name=f"{name}-summaries"
             )
 
     async def _watch_related_kind(
@@ -257,7 +257,7 @@ class ControllerRunner(CustomQueueController[ObjectKey]):
             raise
         self._summaries.put(key, snapshot.summaries)
         state.debounce_s = max(plan.debounce_s, controller.debounce_s_min)
-        state.paused_until_s = _end_of_pause_s(controller, snapshot, context.clock)
+        state.paused_until_s = _earliest_next_reconcile_time_s(controller, snapshot, context.clock)
 
         if plan.replan is None:
             result = await send_api_writes(context.registry, plan.steps, controller.field_manager)
@@ -295,7 +295,7 @@ class ControllerRunner(CustomQueueController[ObjectKey]):
         return warning_event("ReconcileFailed", message)
 
 
-def _end_of_pause_s(
+def _earliest_next_reconcile_time_s(
     controller: ObjectController[Any], snapshot: CacheSnapshot, clock: Clock
 ) -> float:
     """Return the earliest time of the next reconciliation, or 0 if this one was cheap."""

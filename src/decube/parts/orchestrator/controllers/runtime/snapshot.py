@@ -2,7 +2,7 @@
 
 The caches hold JSON. `CacheSnapshot.get` and the other typed methods decode a copy for each call.
 Code that scans many objects uses `CachedObject`, whose key, labels and owner need no decoding,
-and `CacheSnapshot.summarize` for other fields.
+and `CacheSnapshot.get_or_compute_summaries` for other fields.
 """
 
 from __future__ import annotations
@@ -136,11 +136,11 @@ def new_partial_object_decoder(partial_type: type[_PartialT]) -> PartialDecoder[
     return decode
 
 
-def _scope_of_namespace(namespace: str) -> IndexScope:
+def _namespace_index_scope(namespace: str) -> IndexScope:
     return ("namespace", namespace) if namespace else None
 
 
-def _labels_of_entry(entry: Entry[IndexedObjectFields]) -> ItemsView[str, str]:
+def _index_by_label(entry: Entry[IndexedObjectFields]) -> ItemsView[str, str]:
     return entry.view.labels.items()
 
 
@@ -205,7 +205,7 @@ class CacheSnapshot:
         self, kind: ResourceKind[AnyObjectT], namespace: str, selector: Selector
     ) -> list[CachedObject[AnyObjectT]]:
         """Return the objects that match a label selector and have no controller, sorted by name."""
-        return self._select(kind, ("unowned", namespace), selector)
+        return self._select_by_label_selector(kind, ("unowned", namespace), selector)
 
     def list_by_selector(
         self, kind: ResourceKind[AnyObjectT], namespace: str, selector: Selector
@@ -218,14 +218,14 @@ class CacheSnapshot:
         self, kind: ResourceKind[AnyObjectT], namespace: str, selector: Selector
     ) -> list[CachedObject[AnyObjectT]]:
         """Return the same objects as `list_by_selector`, without decoding them."""
-        return self._select(kind, _scope_of_namespace(namespace), selector)
+        return self._select_by_label_selector(kind, _namespace_index_scope(namespace), selector)
 
-    def _select(
+    def _select_by_label_selector(
         self, kind: ResourceKind[AnyObjectT], scope: IndexScope, selector: Selector
     ) -> list[CachedObject[AnyObjectT]]:
         indexer = self._indexer_of(kind)
         if labels := selector.required_labels:
-            index = indexer.lazy_index(_labels_of_entry, scope)
+            index = indexer.lazy_index(_index_by_label, scope)
             index.refresh()
             entries = index.select(min(labels, key=index.count))
         else:
@@ -254,11 +254,11 @@ class CacheSnapshot:
         """Return the objects under one key of an index, without decoding them, like `ByIndex`."""
         return [CachedObject(kind, entry) for entry in self._indexer_of(kind).select(index, value)]
 
-    def index(
+    def get_refreshed_index(
         self, kind: ResourceKind, values_of: IndexFunction[IndexedObjectFields], namespace: str
     ) -> LazyIndex[Entry[IndexedObjectFields]]:
         """Return a current index of a namespace, or of all. Controllers use `ObjectIndex`."""
-        index = self._indexer_of(kind).lazy_index(values_of, _scope_of_namespace(namespace))
+        index = self._indexer_of(kind).lazy_index(values_of, _namespace_index_scope(namespace))
         index.refresh()
         return index
 
@@ -276,7 +276,7 @@ class CacheSnapshot:
         self.decode_count += 1
         return cached.decode()
 
-    def summarize(
+    def get_or_compute_summaries(
         self,
         summary_of: Callable[[CachedObject[AnyObjectT]], _PartialT],
         objects: Iterable[CachedObject[AnyObjectT]],

@@ -36,13 +36,13 @@ class SummaryCache:
     def pop(self, key: ObjectKey) -> Summaries:
         """Remove and return the summaries of an object's previous reconciliation."""
         summaries = self._summaries.pop(key, {})
-        self._count -= _count(summaries)
+        self._count -= _count_summaries(summaries)
         self._idle_keys.discard(key)
         return summaries
 
     def put(self, key: ObjectKey, summaries: Summaries) -> None:
         """Keep the summaries of a popped key, unless they are few. Evicts the oldest others."""
-        if (count := _count(summaries)) < SUMMARIES_MIN:
+        if (count := _count_summaries(summaries)) < SUMMARIES_MIN:
             return
         while self._summaries and self._count + count > SUMMARIES_MAX:
             self.pop(next(iter(self._summaries)))
@@ -50,7 +50,7 @@ class SummaryCache:
         self._count += count
         self._has_summaries.set()
 
-    async def evict_idle_forever(self, clock: Clock) -> None:
+    async def run_idle_eviction_loop(self, clock: Clock) -> None:
         """Drop the summaries of objects that have not been reconciled for `IDLE_S` or longer."""
         while True:
             await self._has_summaries.wait()
@@ -62,5 +62,5 @@ class SummaryCache:
                 self._has_summaries.clear()
 
 
-def _count(summaries: Summaries) -> int:
+def _count_summaries(summaries: Summaries) -> int:
     return sum(map(len, summaries.values()))

@@ -116,7 +116,7 @@ class StatefulSetController(Controller[StatefulSet]):
             snapshot,
             is_member_name=lambda name: pod_ordinal(stateful_set, name) is not None,
         )
-        pods = snapshot.summarize(summarize_pod, owned)
+        pods = snapshot.get_or_compute_summaries(summarize_pod, owned)
         rollout = _StatefulSetRolloutPlanner(stateful_set, pods, history, snapshot)
         if not is_terminating(stateful_set):
             steps += history.steps
@@ -259,11 +259,11 @@ class _StatefulSetRolloutPlanner:
 
     def plan_identity_update(self, pod: PodSummary) -> Step:
         """Plan restoring the labels by which a Service selects a single pod."""
-        update = plan_update(pod.reference, with_identity_labels)
+        update = plan_update(pod.object_reference, with_identity_labels)
         return self._with_pod_event_recording(update, "update")
 
     def _plan_pod_delete(self, pod: PodSummary) -> Step:
-        return self._with_pod_event_recording(plan_delete(pod.reference), "delete")
+        return self._with_pod_event_recording(plan_delete(pod.object_reference), "delete")
 
     def _with_pod_event_recording(self, step: Step, verb: str) -> Step:
         """Attach the success and failure Events to a pod's write, like `recordPodEvent`."""
@@ -295,10 +295,10 @@ class _StatefulSetRolloutPlanner:
         for ordinal, pod in self._pods.items():
             for cached in self._existing_claims_of_ordinal(ordinal):
                 self._snapshot.summary_count += 1
-                if is_claim_owner_up_to_date(cached, self._stateful_set, pod.reference):
+                if is_claim_owner_up_to_date(cached, self._stateful_set, pod.object_reference):
                     continue
                 claim = self._snapshot.decode_full_object(cached)
-                if is_retention_policy_overridden(claim, self._stateful_set, pod.reference):
+                if is_retention_policy_overridden(claim, self._stateful_set, pod.object_reference):
                     message = (
                         f"PersistentVolumeClaim {cached.name} has another controller, so the "
                         "retention policy is ignored for this claim"
@@ -307,7 +307,7 @@ class _StatefulSetRolloutPlanner:
                 mutate = partial(
                     with_retention_policy_owner_refs,
                     stateful_set=self._stateful_set,
-                    pod=pod.reference,
+                    pod=pod.object_reference,
                 )
                 if mutate(claim) is not claim:
                     yield plan_update(claim, mutate)

@@ -140,7 +140,7 @@ class ClaimBindingController(Controller[PersistentVolumeClaim]):
         if "claimRef" not in volume["spec"] and (mismatch := volume_mismatch_reason(volume, claim)):
             message = f'Cannot bind to requested volume "{volume_name}": {mismatch}'
             return ReconcilePlan(events=[warning_event("VolumeMismatch", message)])
-        return _plan_next_binding_write(claim, volume)
+        return _plan_next_pv_pvc_binding_step(claim, volume)
 
     def _plan_unbound_claim_sync(
         self,
@@ -152,24 +152,28 @@ class ClaimBindingController(Controller[PersistentVolumeClaim]):
         class_name = storage_class_of(claim)
         storage_class = snapshot.get(STORAGE_CLASSES, "", class_name) if class_name else None
         volume = find_reserved_volume(claim, snapshot)
-        if volume is None and not _is_delayed(storage_class):  # otherwise the scheduler chooses
+        if volume is None and not _is_wait_for_first_consumer(
+            storage_class
+        ):  # otherwise the scheduler chooses
             volume = find_available_volume(claim, snapshot)
         if volume is None:
-            return _plan_claim_without_volume(claim, storage_class, snapshot)
+            return _plan_default_class_or_provisioning(claim, storage_class, snapshot)
         # If another claim gets the volume first, no event names this one. The same volume again
         # can mean that a webhook undoes the write.
         delay_s = _LOST_RACE_RETRY_S
         if last_try and last_try[0] == name_of(volume):
             delay_s = min(2 * last_try[1], _RETRY_S_MAX)
         self._last_tries[key_of(claim)] = name_of(volume), delay_s
-        return ReconcilePlan(_plan_next_binding_write(claim, volume).steps, requeue_after_s=delay_s)
+        return ReconcilePlan(
+            _plan_next_pv_pvc_binding_step(claim, volume).steps, requeue_after_s=delay_s
+        )
 
 
-def _is_delayed(storage_class: StorageClass | None) -> bool:
+def _is_wait_for_first_consumer(storage_class: StorageClass | None) -> bool:
     return (storage_class or {}).get("volumeBindingMode") == "WaitForFirstConsumer"
 
 
-def _plan_claim_without_volume(
+def _plan_default_class_or_provisioning(
     claim: PersistentVolumeClaim, storage_class: StorageClass | None, snapshot: CacheSnapshot
 ) -> ReconcilePlan:
     """Plan a default StorageClass or provisioning for a PVC, or report why it stays Pending."""
@@ -179,7 +183,7 @@ def _plan_claim_without_volume(
             return ReconcilePlan(
                 [plan_update(claim, partial(_with_default_storage_class, name=default))]
             )
-    if _is_delayed(storage_class) and SELECTED_NODE not in annotations_of(claim):
+    if _is_wait_for_first_consumer(storage_class) and SELECTED_NODE not in annotations_of(claim):
         message = "waiting for first consumer to be created before binding"
         return ReconcilePlan(events=[EventToRecord("WaitForFirstConsumer", message)])
     if storage_class is not None:
@@ -226,7 +230,7 @@ def _plan_bound_claim_sync(
         message = f"Bound claim has lost {lost} PersistentVolume. Data on the volume is lost!"
         event = warning_event("ClaimLost", message)
     elif "claimRef" not in volume["spec"] or is_reserved_for_claim(volume, claim):
-        return _plan_next_binding_write(claim, volume)
+        return _plan_next_pv_pvc_binding_step(claim, volume)
     else:
         message = "Two claims are bound to the same volume, this one is bound incorrectly"
         event = warning_event("ClaimMisbound", message)
@@ -238,7 +242,7 @@ def _plan_bound_claim_sync(
     return ReconcilePlan([plan_status_update(claim, status)], events=[event])
 
 
-def _plan_next_binding_write(
+def _plan_next_pv_pvc_binding_step(
     claim: PersistentVolumeClaim, volume: PersistentVolume
 ) -> ReconcilePlan:
     """Return the next write that binds a claim to a volume that is free or reserved for it."""

@@ -28,7 +28,7 @@ def find_reserved_volume(
     for volume in map(snapshot.decode_full_object, VOLUMES_BY_CLAIM.find(snapshot, key_of(claim))):
         if is_terminating(volume) or not is_reserved_for_claim(volume, claim):
             continue
-        offer = _offer_of_volume(volume)._replace(storage_class=storage_class_of(claim))
+        offer = _pv_matching_fields(volume)._replace(storage_class=storage_class_of(claim))
         if not offer.mismatch_reason(claim):
             return volume
     return None
@@ -68,10 +68,10 @@ def volume_mismatch_reason(volume: PersistentVolume, claim: PersistentVolumeClai
     """Return why a PV does not satisfy a PVC, or "" if it does. Like `checkVolumeSatisfyClaim`."""
     if is_terminating(volume):
         return f'the volume is marked for deletion "{name_of(volume)}"'
-    return _offer_of_volume(volume).mismatch_reason(claim)
+    return _pv_matching_fields(volume).mismatch_reason(claim)
 
 
-class _VolumeOffer(NamedTuple):
+class _PvMatchingFields(NamedTuple):
     """The fields of a PersistentVolume that are compared with a claim's request."""
 
     nanobytes: int
@@ -95,9 +95,9 @@ class _VolumeOffer(NamedTuple):
         return next((message for message, applies in mismatches.items() if applies), "")
 
 
-def _offer_of_volume(volume: PersistentVolume) -> _VolumeOffer:
+def _pv_matching_fields(volume: PersistentVolume) -> _PvMatchingFields:
     spec = volume["spec"]
-    return _VolumeOffer(
+    return _PvMatchingFields(
         parse_quantity(spec["capacity"].get("storage", "0")).nano,
         storage_class_of(volume),
         spec.get("volumeAttributesClassName", ""),
@@ -106,14 +106,16 @@ def _offer_of_volume(volume: PersistentVolume) -> _VolumeOffer:
     )
 
 
-def _offer_if_available(cached: CachedObject[PersistentVolume]) -> list[_VolumeOffer]:
+def _index_available_pv_by_matching_fields(
+    cached: CachedObject[PersistentVolume],
+) -> list[_PvMatchingFields]:
     volume = cached.decode()
     is_available = (
         volume.get("status", {}).get("phase") == "Available"
         and "claimRef" not in volume["spec"]
         and not is_terminating(volume)
     )
-    return [_offer_of_volume(volume)] if is_available else []
+    return [_pv_matching_fields(volume)] if is_available else []
 
 
-_AVAILABLE_VOLUMES: Final = ObjectIndex(PERSISTENT_VOLUMES, _offer_if_available)
+_AVAILABLE_VOLUMES: Final = ObjectIndex(PERSISTENT_VOLUMES, _index_available_pv_by_matching_fields)

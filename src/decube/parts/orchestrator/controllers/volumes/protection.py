@@ -61,7 +61,9 @@ def _map_pod_to_claims(pod: CachedObject[Pod], _: CacheSnapshot) -> Iterable[Obj
     return [(pod.namespace, name) for name in claim_names_of_pod(pod)]
 
 
-def _may_change_claim_use(old: CachedObject[Pod] | None, new: CachedObject[Pod] | None) -> bool:
+def _may_pod_event_affect_pvc_use(
+    old: CachedObject[Pod] | None, new: CachedObject[Pod] | None
+) -> bool:
     return new is None or has_ephemeral_volume(new) or spec_labels_or_owners_changed(old, new)
 
 
@@ -73,7 +75,7 @@ class ClaimProtectionController(Controller[PersistentVolumeClaim]):
 
     name = "persistentvolumeclaim-protection-controller"
     kind = PERSISTENT_VOLUME_CLAIMS
-    watches = (Watch(PODS, _map_pod_to_claims, _may_change_claim_use),)
+    watches = (Watch(PODS, _map_pod_to_claims, _may_pod_event_affect_pvc_use),)
     runs_on_full_store = True
 
     def __init__(self, caches: WatchCacheManager) -> None:
@@ -83,7 +85,7 @@ class ClaimProtectionController(Controller[PersistentVolumeClaim]):
     def plan(self, claim: PersistentVolumeClaim, snapshot: CacheSnapshot) -> ReconcilePlan:
         if not is_terminating(claim) or not has_finalizer(claim, CLAIM_FINALIZER):
             return ReconcilePlan()
-        steps = _plan_noting_pvc_deletion_on_pv(claim)
+        steps = _plan_deleted_pvc_annotation_on_pv(claim)
         if _is_claim_in_use(claim, snapshot):
             return ReconcilePlan(steps)
         for namespace, pod_name in snapshot.unreadable_object_keys(PODS):
@@ -118,7 +120,7 @@ def _is_claim_in_use(claim: PersistentVolumeClaim, snapshot: CacheSnapshot) -> b
     return False
 
 
-def _plan_noting_pvc_deletion_on_pv(claim: PersistentVolumeClaim) -> list[Step]:
+def _plan_deleted_pvc_annotation_on_pv(claim: PersistentVolumeClaim) -> list[Step]:
     """Plan annotating a local PersistentVolume with the uid of its deleted claim."""
 
     def mutate(volume: PersistentVolume) -> PersistentVolume:

@@ -62,7 +62,7 @@ def watch_orphans_for_adoption(
         changed: CachedObject, snapshot: CacheSnapshot
     ) -> Iterator[ObjectKey]:
         if changed.controller_reference is None and changed.labels:
-            yield from owners.keys_selecting(changed, snapshot)
+            yield from owners.find_keys_by_matching_selector(changed, snapshot)
 
     return Watch(kind, owners_selecting_orphan)
 

@@ -56,7 +56,7 @@ class PodSummary(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     deletion_cost: int
 
     @classmethod
-    def of(cls, pod: Pod) -> PodSummary:
+    def from_pod(cls, pod: Pod) -> PodSummary:
         """Summarize a decoded pod."""
         node_name = pod["spec"].get("nodeName", "")
         return cls(
@@ -78,7 +78,7 @@ class PodSummary(msgspec.Struct, frozen=True, kw_only=True, gc=False):
         )
 
     @property
-    def reference(self) -> Pod:
+    def object_reference(self) -> Pod:
         """A pod with only its kind, name and uid, to delete it or to name it as an owner."""
         return {
             "apiVersion": "v1",
@@ -102,8 +102,8 @@ class PodSummary(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
 
 def summarize_pod(cached: CachedObject[Pod]) -> PodSummary:
-    """Summarize a pod of the watch cache, for `CacheSnapshot.summarize`."""
-    return PodSummary.of(decode_partial_pod(cached))
+    """Summarize a pod of the watch cache, for `CacheSnapshot.get_or_compute_summaries`."""
+    return PodSummary.from_pod(decode_partial_pod(cached))
 
 
 def sort_for_scale_down(

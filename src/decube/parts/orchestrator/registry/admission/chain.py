@@ -79,8 +79,8 @@ from decube.parts.orchestrator.registry.decoding import (
     decode_subresource_body,
 )
 from decube.parts.orchestrator.registry.options import WriteOptions
-from decube.parts.orchestrator.registry.scale import scale_of, with_replicas
-from decube.parts.orchestrator.registry.strategies.lookup import strategy_of
+from decube.parts.orchestrator.registry.scale import to_scale_subresource, with_replicas
+from decube.parts.orchestrator.registry.strategies.lookup import strategy_for_kind
 from decube.parts.orchestrator.validation.pods import add_default_tolerations
 
 if TYPE_CHECKING:
@@ -343,7 +343,7 @@ def _decode_and_default_mutated_object(attributes: AdmissionAttributes, patched:
             metadata[name] = original[name]
         else:
             metadata.pop(name, None)
-    strategy_of(attributes.kind).set_defaults(item)
+    strategy_for_kind(attributes.kind).set_defaults(item)
     return item
 
 
@@ -365,7 +365,10 @@ def _with_scale_objects_if_scaling(attributes: AdmissionAttributes) -> Admission
     if attributes.options.subresource != _SCALE or attributes.new is None or attributes.old is None:
         return attributes
     custom = attributes.kind.custom
-    new, old = scale_of(attributes.new, custom), scale_of(attributes.old, custom)
+    new, old = (
+        to_scale_subresource(attributes.new, custom),
+        to_scale_subresource(attributes.old, custom),
+    )
     return msgspec.structs.replace(attributes, new=new, old=old)
 
 
@@ -376,5 +379,5 @@ def _copy_replicas_from_mutated_scale(
     if mutated is attributes or attributes.new is None or mutated.new is None:
         return
     custom, replicas = attributes.kind.custom, mutated.new["spec"].get("replicas", 0)
-    if replicas != scale_of(attributes.new, custom)["spec"]["replicas"]:
+    if replicas != to_scale_subresource(attributes.new, custom)["spec"]["replicas"]:
         attributes.new = with_replicas(attributes.new, replicas, custom)

@@ -87,7 +87,9 @@ class _WebhookOrPolicy(Protocol):
 _HookT = TypeVar("_HookT", bound=_WebhookOrPolicy)
 
 
-def new_lookup_by_resource(hooks: Iterable[_HookT]) -> Callable[[str, str], list[_HookT]]:
+def index_admission_hooks_by_resource(
+    hooks: Iterable[_HookT],
+) -> Callable[[str, str], list[_HookT]]:
     """Return a memoized function from a group and resource to the hooks that have a rule for it.
 
     Each add-on brings webhooks for its own kinds, which must not slow down all other writes.

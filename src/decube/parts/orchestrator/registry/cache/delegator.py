@@ -28,7 +28,7 @@ from decube.parts.orchestrator.registry.cache.freshness import CacheFreshnessChe
 from decube.parts.orchestrator.registry.cache.indexed_listing import (
     IndexedListIterator,
     can_list_from_index,
-    selected_node_name,
+    node_name_from_field_selector,
 )
 from decube.parts.orchestrator.registry.cache.snapshot import WatchCacheSnapshot
 from decube.parts.orchestrator.registry.storage.current_revision import CurrentRevisionReader
@@ -83,7 +83,9 @@ class CacheDelegator:
         return (
             revision_min is not None
             and self._is_store_remote()
-            and self._freshness_checker_for(watch_cache).is_fresh_at_revision(revision_min)
+            and self._get_or_create_freshness_checker(watch_cache).is_fresh_at_revision(
+                revision_min
+            )
         )
 
     async def get(
@@ -95,7 +97,7 @@ class CacheDelegator:
         # The cache has Secrets decrypted.
         is_batched = is_concurrent and (self._is_store_remote() or kind is SECRETS)
         if is_batched or self.can_serve_without_store_read(watch_cache, revision_min):
-            store = self._store_for_request(watch_cache, revision_min)
+            store = self._new_cache_backed_store(watch_cache, revision_min)
         else:
             store = store_with_version_conversion(self._store, kind, self._converter)
         self._gets_in_flight[watch_cache] += 1
@@ -108,25 +110,27 @@ class CacheDelegator:
         self, watch_cache: WatchCache, query: ListParameters, revision_min: int | None
     ) -> ListIterator:
         """Return an iterator for a LIST. Raises `StatusError` for a bad `continue` token."""
-        store = self._store_for_request(watch_cache, revision_min)
+        store = self._new_cache_backed_store(watch_cache, revision_min)
         if not can_list_from_index(query):
             return ListIterator(store, watch_cache.kind, query, watch_cache.cache)
 
         async def wait_until_fresh() -> bool:
             if self.can_serve_without_store_read(watch_cache, revision_min):
                 return True
-            if selected_node_name(query.selection):
-                return await self._freshness_checker_for(watch_cache).wait_until_loaded_and_fresh()
+            if node_name_from_field_selector(query.selection):
+                return await self._get_or_create_freshness_checker(
+                    watch_cache
+                ).wait_until_loaded_and_fresh()
             return await self._wait_for_cache(watch_cache, LATEST)
 
         return IndexedListIterator(store, query, watch_cache.cache, wait_until_fresh)
 
-    def _store_for_request(self, watch_cache: WatchCache, revision_min: int | None) -> Store:
-        take_snapshot = partial(self._take_snapshot, watch_cache, revision_min)
+    def _new_cache_backed_store(self, watch_cache: WatchCache, revision_min: int | None) -> Store:
+        take_snapshot = partial(self._take_cache_snapshot_if_fresh, watch_cache, revision_min)
         store = _WatchCacheSnapshotStore(self._store, take_snapshot)
         return store_with_version_conversion(store, watch_cache.kind, self._converter)
 
-    async def _take_snapshot(
+    async def _take_cache_snapshot_if_fresh(
         self, watch_cache: WatchCache, revision_min: int | None, revision: Revision
     ) -> WatchCacheSnapshot | None:
         """Return a snapshot for a read at `revision`, or None if the cache lags."""
@@ -138,7 +142,7 @@ class CacheDelegator:
 
     async def _wait_for_cache(self, watch_cache: WatchCache, revision: Revision) -> bool:
         """Wait briefly for the cache to reach a revision or the latest; return whether it has."""
-        freshness = self._freshness_checker_for(watch_cache)
+        freshness = self._get_or_create_freshness_checker(watch_cache)
         if (
             not freshness.is_cache_likely_to_catch_up
             or not await self._store_supports_progress_notify()
@@ -157,7 +161,7 @@ class CacheDelegator:
             self._reports_progress = (await self._store.status()).reports_progress
         return self._reports_progress
 
-    def _freshness_checker_for(self, watch_cache: WatchCache) -> CacheFreshnessChecker:
+    def _get_or_create_freshness_checker(self, watch_cache: WatchCache) -> CacheFreshnessChecker:
         if watch_cache not in self._freshness:
             self._freshness[watch_cache] = CacheFreshnessChecker(
                 watch_cache.cache, self._revisions, on_rollback=self._bypass_caches_until_relist
@@ -167,7 +171,7 @@ class CacheDelegator:
     def _bypass_caches_until_relist(self) -> None:
         # A cache cannot notice a rollback itself once the store has passed its revision again.
         for watch_cache in self._watch_caches.started_caches():
-            self._freshness_checker_for(watch_cache).bypass_cache_until_relist()
+            self._get_or_create_freshness_checker(watch_cache).bypass_cache_until_relist()
 
 
 class _WatchCacheSnapshotStore(DelegatingStore):

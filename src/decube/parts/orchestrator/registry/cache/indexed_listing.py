@@ -47,7 +47,7 @@ def can_list_from_index(query: ListParameters) -> bool:
     selection = query.selection
     if query.revision != LATEST or query.token:
         return False
-    return bool(selected_node_name(selection)) or (
+    return bool(node_name_from_field_selector(selection)) or (
         0 < len(selection.labels.requirements) + len(selection.fields) <= _REQUIREMENTS_MAX
         and not query.single_object_key
         and selection.kind is not LEASES  # the cache lacks their renewals
@@ -55,7 +55,7 @@ def can_list_from_index(query: ListParameters) -> bool:
     )
 
 
-def selected_node_name(selection: SelectionPredicate) -> str:
+def node_name_from_field_selector(selection: SelectionPredicate) -> str:
     """Return the node whose pods a field selector asks for, or ""."""
     is_pod = selection.kind.key_prefix == POD_KEY_PREFIX
     return selection.exact_match_value_of_field("spec.nodeName") if is_pod else ""
@@ -78,7 +78,7 @@ class IndexedListIterator(ListIterator):
 
     async def _read_unfiltered_chunk(self) -> RangeResult:
         if self.revision == LATEST and await self._wait_until_fresh():
-            self._rows = await self._rows_by_descending_key()
+            self._rows = await self._list_candidates_from_index()
         if self._rows is None:
             return await super()._read_unfiltered_chunk()
         page, size = [], 0
@@ -90,15 +90,15 @@ class IndexedListIterator(ListIterator):
         count = len(page) + len(self._rows)
         return RangeResult(Revision(self.revision), tuple(page), count, more=bool(self._rows))
 
-    async def _rows_by_descending_key(self) -> list[KeyValue] | None:
+    async def _list_candidates_from_index(self) -> list[KeyValue] | None:
         """Return the candidates and pin the list's revision, or None if no index can serve it."""
         cache, start, end = self._indexed_cache, self._keys.key, self._keys.end
         entries: Iterable[Entry[IndexedObjectFields]] | None
-        if node := selected_node_name(self._query.selection):
+        if node := node_name_from_field_selector(self._query.selection):
             # With the last readable version of a damaged pod, which its agent would otherwise stop.
             entries = cache.select("node", node)
         else:
-            entries = await _select_entries(cache, self._query)
+            entries = await _find_cache_entries_by_selectors(cache, self._query)
             if entries is None or any(start <= key < end for key in cache.unreadable):
                 return None
         self.revision = cache.revision
@@ -106,7 +106,7 @@ class IndexedListIterator(ListIterator):
         return sorted(rows, key=attrgetter("key"), reverse=True)
 
 
-class _SelectedValuesGetter(msgspec.Struct, frozen=True):
+class _LabelAndFieldIndexFunc(msgspec.Struct, frozen=True):
     """An index function: an object's values of some labels and fields, as one tuple."""
 
     kind: ResourceKind
@@ -118,12 +118,12 @@ class _SelectedValuesGetter(msgspec.Struct, frozen=True):
         return ((*map(entry.view.labels.get, self.label_keys), *fields),)
 
 
-async def _select_entries(
+async def _find_cache_entries_by_selectors(
     cache: Cache[IndexedObjectFields], query: ListParameters
 ) -> list[Entry[IndexedObjectFields]] | None:
     """Return the candidate entries at the cache's revision, or None if that takes a scan."""
     selection, scope = query.selection, ("namespace", query.namespace) if query.namespace else None
-    values_of = _SelectedValuesGetter(
+    values_of = _LabelAndFieldIndexFunc(
         selection.kind,
         tuple(sorted({requirement.key for requirement in selection.labels.requirements})),
         tuple(sorted({field for field, _, _ in selection.fields})),
@@ -133,14 +133,16 @@ async def _select_entries(
         await asyncio.sleep(0)
         if cache.lazy_index(values_of, scope, is_evictable=True) is not index:
             return None  # the cache has reloaded, or has dropped the index for others
-    values = _enumerate_values(values_of, selection) or _matching_values(index, selection)
+    values = _index_values_required_by_selectors(
+        values_of, selection
+    ) or _index_values_matching_selectors(index, selection)
     if values is None or sum(map(index.count, values)) > _MATCHES_MAX:
         return None
     return [entry for value in values for entry in index.select(value)]
 
 
-def _enumerate_values(
-    values_of: _SelectedValuesGetter, selection: SelectionPredicate
+def _index_values_required_by_selectors(
+    values_of: _LabelAndFieldIndexFunc, selection: SelectionPredicate
 ) -> list[Hashable]:
     """Return the index values that can match, if `=` or `in` limits each key. Otherwise none."""
     labels = {
@@ -154,7 +156,7 @@ def _enumerate_values(
     return list(product(*choices)) if prod(map(len, choices)) <= _TESTED_VALUES_MAX else []
 
 
-def _matching_values(
+def _index_values_matching_selectors(
     index: LazyIndex[Entry[IndexedObjectFields]], selection: SelectionPredicate
 ) -> list[Hashable] | None:
     if len(index.values()) > _TESTED_VALUES_MAX:

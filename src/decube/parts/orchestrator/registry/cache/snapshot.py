@@ -13,7 +13,7 @@ from operator import attrgetter, itemgetter
 from typing import TYPE_CHECKING
 
 from decube.kit.errors import Compacted
-from decube.parts.orchestrator.registry.storage.listing import CachedPage
+from decube.parts.orchestrator.registry.storage.listing import WatchCacheListPage
 from decube.store.types import RangeResult, Revision
 
 if TYPE_CHECKING:
@@ -59,7 +59,7 @@ class WatchCacheSnapshot:
             if len(page) == request.limit or 0 < request.bytes_max <= size:
                 break
         count = self._count_keys_in_range(request.range)
-        return CachedPage(self.revision, tuple(page), count, len(page) < count, size)
+        return WatchCacheListPage(self.revision, tuple(page), count, len(page) < count, size)
 
     def _may_have_undecodable_objects(self, keys: KeyRange) -> bool:
         """Return whether a key range may hold undecodable objects, which the cache cannot serve."""

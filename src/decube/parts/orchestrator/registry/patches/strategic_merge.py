@@ -60,7 +60,7 @@ def apply_strategic_merge_patch(
     for name, change in patch.items():
         if name.startswith(_DIRECTIVES):
             continue
-        if change is None or (name not in merged and _directive_of(change) == "delete"):
+        if change is None or (name not in merged and _get_patch_directive(change) == "delete"):
             merged.pop(name, None)
         else:
             # Without `$setElementOrder`, the order in the patch applies.
@@ -111,7 +111,7 @@ def _merge_lists_by_merge_key(
     present: list[Any], change: list[Any], key: str, struct: str
 ) -> list[Any]:
     """Merge two lists of objects by their merge key."""
-    if "replace" in map(_directive_of, change):
+    if "replace" in map(_get_patch_directive, change):
         return list(_strip_patch_directives(change))
     for item in change:
         if not isinstance(item, dict) or key not in item:
@@ -208,7 +208,7 @@ def _list_or_empty(value: object) -> list[Any]:
     return value if isinstance(value, list) else []
 
 
-def _directive_of(value: JsonValue) -> JsonValue:
+def _get_patch_directive(value: JsonValue) -> JsonValue:
     return value.get(_DIRECTIVE) if isinstance(value, dict) else None
 
 
@@ -218,12 +218,16 @@ def _strip_patch_directives(value: JsonValue) -> JsonValue:
         return {
             name: _strip_patch_directives(item)
             for name, item in value.items()
-            if not (name.startswith(_DIRECTIVES) or item is None or _directive_of(item) == "delete")
+            if not (
+                name.startswith(_DIRECTIVES)
+                or item is None
+                or _get_patch_directive(item) == "delete"
+            )
         }
     if isinstance(value, list):
         return [
             _strip_patch_directives(item)
             for item in value
-            if _directive_of(item) in (None, "merge")
+            if _get_patch_directive(item) in (None, "merge")
         ]
     return value

@@ -57,7 +57,7 @@ if TYPE_CHECKING:
 _QUOTAS: Final = (RESOURCE_QUOTAS,)
 
 
-class _RequestedUsage(NamedTuple):
+class _RequestedQuotaUsage(NamedTuple):
     """What a write needs of a quota: `increase` if that counts the old object, else `total`."""
 
     total: ResourceList
@@ -77,16 +77,20 @@ class QuotaEnforcer:
         self._is_store_remote = is_store_remote
         self._queues: WeakValueDictionary[str, QuotaWriteQueue] = WeakValueDictionary()
 
-    async def check(self, kind: ResourceKind, item: Object, old: Object | None = None) -> None:
+    async def check_dry_run_against_quotas(
+        self, kind: ResourceKind, item: Object, old: Object | None = None
+    ) -> None:
         """Raise a 403 `StatusError` if a write would exceed a quota. For dry runs."""
         if self._listers is None or not _can_increase_usage(kind, item, old):
             return
-        if quotas := await _quotas_limiting(self._listers, kind, item):
+        if quotas := await _list_quotas_limiting_kind(self._listers, kind, item):
             weight = await _estimate_cpu_cost(kind, item)
-            usage = await offload(weight, _requested_usage, kind, item, old, self._clock.now())
-            await offload(weight, _charge_quotas, quotas, kind, item, usage)
+            usage = await offload(
+                weight, _requested_quota_usage, kind, item, old, self._clock.now()
+            )
+            await offload(weight, _compute_quota_updates, quotas, kind, item, usage)
 
-    def commit(
+    def commit_with_quota_usage(
         self, store: Store, txn: Txn, kind: ResourceKind, item: Object, old: Object | None = None
     ) -> Awaitable[TxnResult]:
         """Run the transaction that writes an object, together with `status.used` of its quotas.
@@ -99,20 +103,20 @@ class QuotaEnforcer:
             or not _can_increase_usage(kind, item, old)
         ):
             return store.txn(txn)
-        return self._charge_and_commit(self._listers, store, txn, kind, item, old=old)
+        return self._update_quota_usage_and_commit(self._listers, store, txn, kind, item, old=old)
 
-    def paused(self, namespace: str) -> AbstractAsyncContextManager[None]:
+    def pause_quota_updates(self, namespace: str) -> AbstractAsyncContextManager[None]:
         """Briefly keep this server from charging a namespace's quotas, in order to write one."""
         if self._listers is None:
             return nullcontext()
-        return self._queue_of(self._listers, namespace).paused()
+        return self._get_or_create_write_queue(self._listers, namespace).pause_quota_updates()
 
-    def _queue_of(self, listers: ObjectLister, namespace: str) -> QuotaWriteQueue:
+    def _get_or_create_write_queue(self, listers: ObjectLister, namespace: str) -> QuotaWriteQueue:
         if (queue := self._queues.get(namespace)) is None:
             queue = self._queues[namespace] = QuotaWriteQueue(listers)
         return queue
 
-    async def _charge_and_commit(  # noqa: PLR0913 - those of `commit`
+    async def _update_quota_usage_and_commit(  # noqa: PLR0913 - those of `commit_with_quota_usage`
         self,
         listers: ObjectLister,
         store: Store,
@@ -122,28 +126,35 @@ class QuotaEnforcer:
         *,
         old: Object | None,
     ) -> TxnResult:
-        if not await _quotas_limiting(listers, kind, item):
+        if not await _list_quotas_limiting_kind(listers, kind, item):
             return await store.txn(txn)
         weight = await _estimate_cpu_cost(kind, item)
-        usage = await offload(weight, _requested_usage, kind, item, old, self._clock.now())
-        queue = self._queue_of(listers, namespace_of(item))
+        usage = await offload(weight, _requested_quota_usage, kind, item, old, self._clock.now())
+        queue = self._get_or_create_write_queue(listers, namespace_of(item))
 
         async def charge() -> list[QuotaUpdate]:
-            latest = list(map(queue.latest, await _quotas_limiting(listers, kind, item)))
-            return await offload(weight, _charge_quotas, latest, kind, item, usage)
+            latest = list(
+                map(
+                    queue.latest_quota_version,
+                    await _list_quotas_limiting_kind(listers, kind, item),
+                )
+            )
+            return await offload(weight, _compute_quota_updates, latest, kind, item, usage)
 
         # etcd reorders concurrent transactions, so most of a pipeline would fail.
-        return await queue.write(store, txn, charge, is_pipelined=not self._is_store_remote())
+        return await queue.commit_with_quota_updates(
+            store, txn, charge, is_pipelined=not self._is_store_remote()
+        )
 
 
-async def _quotas_limiting(
+async def _list_quotas_limiting_kind(
     listers: ObjectLister, kind: ResourceKind, item: Object
 ) -> list[ResourceQuota]:
     """Return the quotas of an object's namespace that may limit its kind."""
     return [
         quota
         for quota in await listers.list_objects(RESOURCE_QUOTAS, namespace_of(item))
-        if _may_limit_kind(quota, kind)
+        if _may_quota_limit_kind(quota, kind)
         # The last readable version of a quota cannot be charged: its revision is outdated.
         and not listers.is_object_unreadable(RESOURCE_QUOTAS, *key_of(quota))
     ]
@@ -153,18 +164,18 @@ async def _estimate_cpu_cost(kind: ResourceKind, item: Object) -> int:
     return await estimate_validation_cpu_cost(kind, item) if kind in (PODS, SERVICES) else 0
 
 
-def _requested_usage(
+def _requested_quota_usage(
     kind: ResourceKind, item: Object, old: Object | None, now: datetime
-) -> _RequestedUsage:
+) -> _RequestedQuotaUsage:
     total, scopes = quota_usage_of_object(kind, item, now), quota_scopes_of_object(kind, item)
     if old is None:
-        return _RequestedUsage(total, total, scopes, None)
+        return _RequestedQuotaUsage(total, total, scopes, None)
     increase = positive_resource_difference(total, quota_usage_of_object(kind, old, now))
-    return _RequestedUsage(total, increase, scopes, quota_scopes_of_object(kind, old))
+    return _RequestedQuotaUsage(total, increase, scopes, quota_scopes_of_object(kind, old))
 
 
-def _charge_quotas(
-    quotas: list[ResourceQuota], kind: ResourceKind, item: Object, usage: _RequestedUsage
+def _compute_quota_updates(
+    quotas: list[ResourceQuota], kind: ResourceKind, item: Object, usage: _RequestedQuotaUsage
 ) -> list[QuotaUpdate]:
     """Return the quotas that a write changes, with their new usage. Raises `StatusError`."""
     updates: list[QuotaUpdate] = []
@@ -179,7 +190,7 @@ def _charge_quotas(
     return updates
 
 
-def _may_limit_kind(quota: ResourceQuota, kind: ResourceKind) -> bool:
+def _may_quota_limit_kind(quota: ResourceQuota, kind: ResourceKind) -> bool:
     hard = quota.get("status", {}).get("hard", {})
     return kind in EVALUATED_KINDS or not hard.keys().isdisjoint(object_count_usage(kind))
 

@@ -60,27 +60,33 @@ class QuotaWriteQueue:
         self._charged: dict[str, ResourceQuota] = {}
         """The quotas as these writes store them, by name. The watch cache gets them later."""
 
-    def latest(self, cached: ResourceQuota) -> ResourceQuota:
+    def latest_quota_version(self, cached: ResourceQuota) -> ResourceQuota:
         """Return the version of a quota from which the next write starts."""
         own = self._charged.get(name_of(cached), cached)
-        return own if _is_uncommitted(own) else max(cached, own, key=_revision_of)
+        return (
+            own
+            if _is_quota_update_uncommitted(own)
+            else max(cached, own, key=_quota_resource_version)
+        )
 
-    async def write(
+    async def commit_with_quota_updates(
         self, store: Store, txn: Txn, charge: Charge, *, is_pipelined: bool
     ) -> TxnResult:
-        """Run a transaction together with the updates that `charge` derives from `latest`."""
+        """Run a transaction with the updates that `charge` derives from `latest_quota_version`."""
         self._write_count += 1
         try:
-            if is_pipelined and (result := await self._try_pipelined(store, txn, charge)):
+            if is_pipelined and (result := await self._try_pipelined_commit(store, txn, charge)):
                 return result
             async with self._lock:
                 await self._is_drained.wait()
-                return await self._commit(store, txn, await self._charge_after_pauses(charge))
+                return await self._commit_transaction(
+                    store, txn, await self._compute_quota_updates_when_unpaused(charge)
+                )
         finally:
             self._write_count -= 1
 
     @asynccontextmanager
-    async def paused(self) -> AsyncIterator[None]:
+    async def pause_quota_updates(self) -> AsyncIterator[None]:
         """Let the transactions in flight finish, and hold back further ones. Can be nested."""
         end = asyncio.Event()
         self._pause_ends.add(end)
@@ -93,22 +99,26 @@ class QuotaWriteQueue:
             end.set()
             self._pause_ends.remove(end)
 
-    async def _charge_after_pauses(self, charge: Charge) -> Sequence[QuotaUpdate]:
+    async def _compute_quota_updates_when_unpaused(self, charge: Charge) -> Sequence[QuotaUpdate]:
         for end in tuple(self._pause_ends):
             await end.wait()
         return await charge()
 
-    async def _try_pipelined(self, store: Store, txn: Txn, charge: Charge) -> TxnResult | None:
+    async def _try_pipelined_commit(
+        self, store: Store, txn: Txn, charge: Charge
+    ) -> TxnResult | None:
         """Return None for a rejection or failure, whose cause may be an uncommitted write."""
         try:
             async with self._lock:
-                updates = await self._charge_after_pauses(charge)
+                updates = await self._compute_quota_updates_when_unpaused(charge)
         except StatusError:
             return None
-        result = await self._commit(store, txn, updates)
+        result = await self._commit_transaction(store, txn, updates)
         return result if result.succeeded else None
 
-    async def _commit(self, store: Store, txn: Txn, updates: Sequence[QuotaUpdate]) -> TxnResult:
+    async def _commit_transaction(
+        self, store: Store, txn: Txn, updates: Sequence[QuotaUpdate]
+    ) -> TxnResult:
         if not updates:
             return await store.txn(txn)
         quotas = [with_metadata(new, {"resourceVersion": _UNCOMMITTED}) for _, new in updates]
@@ -139,20 +149,20 @@ def _with_quota_updates(txn: Txn, updates: Sequence[QuotaUpdate]) -> Txn:
     compares, writes = list(txn.compares), list(txn.success)
     for old, new in updates:
         key = RESOURCE_QUOTAS.key(*key_of(old))
-        compares.append(_is_unchanged(key, old))
+        compares.append(_quota_unchanged_precondition(key, old))
         writes.append(Put(key, encode_for_storage(RESOURCE_QUOTAS, new)))
     return msgspec.structs.replace(txn, compares=tuple(compares), success=tuple(writes))
 
 
-def _is_unchanged(key: bytes, quota: ResourceQuota) -> Compare:
-    if _is_uncommitted(quota):
+def _quota_unchanged_precondition(key: bytes, quota: ResourceQuota) -> Compare:
+    if _is_quota_update_uncommitted(quota):
         return has_value(key, encode_for_storage(RESOURCE_QUOTAS, quota))
-    return has_revision(key, _revision_of(quota))
+    return has_revision(key, _quota_resource_version(quota))
 
 
-def _is_uncommitted(quota: ResourceQuota) -> bool:
+def _is_quota_update_uncommitted(quota: ResourceQuota) -> bool:
     return quota["metadata"]["resourceVersion"] == _UNCOMMITTED
 
 
-def _revision_of(quota: ResourceQuota) -> int:
+def _quota_resource_version(quota: ResourceQuota) -> int:
     return int(quota["metadata"]["resourceVersion"])

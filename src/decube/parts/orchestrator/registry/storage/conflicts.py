@@ -51,25 +51,25 @@ class ConflictRetrier:
         self._queues: dict[bytes, deque[asyncio.Event]] = {}
         """By storage key. The first write of a queue has the turn."""
 
-    async def write(
+    async def write_with_retry_on_conflict(
         self, store: Store, kind: ResourceKind, row: KeyValue, attempt: WriteAttempt[_ResultT]
     ) -> _ResultT:
         """Call `attempt` until it has a result, starting from `row`. Raises `StatusError`."""
         outcome = await attempt(row, is_retry=False)
         if isinstance(outcome, KeyValue):
-            outcome = await self._retry(store, kind, outcome, attempt)
+            outcome = await self._retry_after_conflict(store, kind, outcome, attempt)
         if outcome is None:
             raise not_found(kind, kind.parse_key(row.key)[1])
         return outcome
 
-    async def _retry(
+    async def _retry_after_conflict(
         self, store: Store, kind: ResourceKind, row: KeyValue, attempt: WriteAttempt[_ResultT]
     ) -> _ResultT | None:
         namespace, name = kind.parse_key(row.key)
         deadline_s = self._clock.monotonic_s() + RETRY_S_MAX
         must_wait, unchanged_count = row.key in self._queues, 0
         # The wait is limited, because the writes ahead have earlier deadlines.
-        async with self._turn(row.key):
+        async with self._serialize_retries_per_key(row.key):
             if must_wait:
                 row = await read_possibly_unreadable_object(store, kind, namespace, name)
             while self._clock.monotonic_s() < deadline_s:
@@ -84,7 +84,7 @@ class ConflictRetrier:
         raise StatusError("Timeout", message)
 
     @asynccontextmanager
-    async def _turn(self, key: bytes) -> AsyncIterator[None]:
+    async def _serialize_retries_per_key(self, key: bytes) -> AsyncIterator[None]:
         queue, turn = self._queues.setdefault(key, deque()), asyncio.Event()
 
         def leave_queue() -> None:

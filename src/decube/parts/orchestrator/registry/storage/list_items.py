@@ -35,7 +35,9 @@ class ItemFormat(NamedTuple):
     after_metadata: bytes | None = None
 
 
-def encode_objects(kind: ResourceKind, rows: Sequence[KeyValue], *, has_type_meta: bool) -> bytes:
+def encode_list_items(
+    kind: ResourceKind, rows: Sequence[KeyValue], *, has_type_meta: bool
+) -> bytes:
     """Return comma-separated objects. Without `has_type_meta`, they lack `kind` and `apiVersion`.
 
     As in Kubernetes, custom resources always have them.
@@ -52,10 +54,12 @@ def encode_objects(kind: ResourceKind, rows: Sequence[KeyValue], *, has_type_met
         return msgspec.json.encode(item)
 
     opening = type_meta_json_prefix(kind) if has_type_meta else _METADATA_OPENING
-    return _join(kind, rows, ItemFormat(opening), convert)
+    return _encode_comma_separated_items(kind, rows, ItemFormat(opening), convert)
 
 
-def encode_metadata(kind: ResourceKind, rows: Sequence[KeyValue], template: bytes) -> bytes:
+def encode_metadata_only_list_items(
+    kind: ResourceKind, rows: Sequence[KeyValue], template: bytes
+) -> bytes:
     """Return comma-separated copies of a template, with the `metadata` of an object for `%b`."""
 
     def convert(row: KeyValue) -> bytes:
@@ -63,10 +67,10 @@ def encode_metadata(kind: ResourceKind, rows: Sequence[KeyValue], template: byte
         return template % msgspec.json.encode(item["metadata"])
 
     before, _, after = template.partition(b"%b")
-    return _join(kind, rows, ItemFormat(before + b"{", after), convert)
+    return _encode_comma_separated_items(kind, rows, ItemFormat(before + b"{", after), convert)
 
 
-def _join(
+def _encode_comma_separated_items(
     kind: ResourceKind,
     rows: Sequence[KeyValue],
     item_format: ItemFormat,

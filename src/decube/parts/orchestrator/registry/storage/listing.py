@@ -63,7 +63,7 @@ class ListResult(NamedTuple):
     unreadable: dict[bytes, str]
 
 
-class CachedPage(RangeResult, frozen=True):
+class WatchCacheListPage(RangeResult, frozen=True):
     """A page from the watch cache. Its rows are readable, so a list need not look at each."""
 
     size_bytes: int
@@ -122,23 +122,23 @@ class ListIterator:
         size = 0
         while size < CHUNK_BYTES and not self.is_complete:
             page = await self._read_unfiltered_chunk()
-            if isinstance(page, CachedPage) and self._query.selection.matches_everything:
+            if isinstance(page, WatchCacheListPage) and self._query.selection.matches_everything:
                 selected, scanned = list(page.kvs), len(page.kvs)
                 size += page.size_bytes
             else:
-                selected, scanned = self._filter(page)
+                selected, scanned = self._filter_page_by_selectors(page)
                 size += sum(row.value_size for row in selected)
             rows += selected
             self._selected += len(selected)
             self._advance_cursor(page, scanned)
         return rows
 
-    def _filter(self, page: RangeResult) -> tuple[list[KeyValue], int]:
+    def _filter_page_by_selectors(self, page: RangeResult) -> tuple[list[KeyValue], int]:
         """Return the matching objects up to the list's limit, and how many rows it scanned."""
         rows, matches_everything = [], self._query.selection.matches_everything
         for scanned, row in enumerate(page.kvs, 1):
             view = self._cached_indexed_fields(row)
-            if view is None and not self._check_readable_or_record_skip(row):
+            if view is None and not self._check_readable_or_record_error(row):
                 continue
             if matches_everything or self._matches_selectors(row, view):
                 rows.append(row)
@@ -177,7 +177,7 @@ class ListIterator:
             view = decode_indexed_fields(row)
         return self._query.selection.matches(row, view)
 
-    def _check_readable_or_record_skip(self, row: KeyValue) -> bool:
+    def _check_readable_or_record_error(self, row: KeyValue) -> bool:
         reason = unreadable_reason(row)
         name = self._query.selection.exact_match_value_of_field("metadata.name")
         if reason and name in ("", self._kind.parse_key(row.key)[1]):
@@ -200,7 +200,7 @@ class ListIterator:
         except Compacted as error:
             raise self._expired_revision_error() from error
         self.revision = self.revision or result.revision
-        if isinstance(result, CachedPage):  # Unlike etcd, the cache stops at `bytes_max`.
+        if isinstance(result, WatchCacheListPage):  # Unlike etcd, the cache stops at `bytes_max`.
             self._keys_max = min(4 * len(result.kvs), PAGE_KEYS_MAX)
         else:
             self._keys_max = next_page_key_limit(result.kvs, CHUNK_BYTES)

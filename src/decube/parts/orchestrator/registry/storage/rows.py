@@ -106,7 +106,7 @@ def stored_object_to_response_json(kind: ResourceKind, value: bytes, revision: i
     """Return a stored object as JSON with its `resourceVersion`, usually without decoding it."""
     prefix = type_meta_json_prefix(kind)
     if value.startswith(prefix) and (
-        kind.custom is None or _can_serve_as_stored(kind.custom, value)
+        kind.custom is None or _can_serve_without_defaulting(kind.custom, value)
     ):
         return b'%b"resourceVersion":"%d",%b' % (prefix, revision, value[len(prefix) :])
     return _ENCODER.encode(decode_stored_object(kind, value, revision))
@@ -143,7 +143,7 @@ def with_crd_status_defaults(kind: ResourceKind, item: Object) -> Object:
     return schema.prune_and_default(item, UnknownFieldCollector())
 
 
-def _can_serve_as_stored(custom: CustomResourceVersion, value: bytes) -> bool:
+def _can_serve_without_defaulting(custom: CustomResourceVersion, value: bytes) -> bool:
     """Return whether a custom resource can be served as stored: its CRD may have changed since."""
     schema = get_compiled_schema(custom)
     if not schema.structural_schema.has_defaults:

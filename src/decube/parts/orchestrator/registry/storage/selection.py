@@ -170,12 +170,12 @@ def decode_indexed_fields(row: KeyValue) -> IndexedObjectFields:
         ) from error
     metadata = fields.metadata
     labels = tuple(metadata.labels.items())
-    shared = _share_metadata(metadata.namespace, labels, metadata.owner_references)
+    shared = _intern_object_metadata(metadata.namespace, labels, metadata.owner_references)
     return IndexedObjectFields(shared, fields.spec)
 
 
 @lru_cache(_SHARED_METADATA_MAX)
-def _share_metadata(
+def _intern_object_metadata(
     namespace: str, labels: tuple[tuple[str, str], ...], owners: tuple[PartialOwnerReference, ...]
 ) -> _IndexedObjectMeta:
     """Return the equal metadata of a recent object, if there is one: replicas have the same."""

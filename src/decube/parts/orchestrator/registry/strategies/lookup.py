@@ -184,7 +184,7 @@ _BY_GROUP: Final[Mapping[str, Mapping[str, Strategy]]] = {
 
 
 @lru_cache(_KINDS_MAX)
-def strategy_of(kind: ResourceKind) -> Strategy:
+def strategy_for_kind(kind: ResourceKind) -> Strategy:
     """Return the strategy of a built-in or custom kind."""
     if kind.custom is not None:
         return CustomResourceStrategy(kind.custom)

@@ -90,7 +90,9 @@ class CustomResourceConverter:
         def decode_and_prune() -> list[Object]:
             converted = _decode_converted_objects(body, expected_uid, len(items))
             return [
-                _prune(kind, _restore_metadata_after_conversion(*pair, version))
+                _prune_and_default_converted_object(
+                    kind, _restore_metadata_after_conversion(*pair, version)
+                )
                 for pair in zip(items, converted, strict=True)
             ]
 
@@ -116,7 +118,7 @@ def _decode_converted_objects(body: bytes, uid: str | None, count: int) -> list[
     return response.converted_objects
 
 
-def _prune(kind: ResourceKind, converted: Object) -> Object:
+def _prune_and_default_converted_object(kind: ResourceKind, converted: Object) -> Object:
     """Prune and default a converted object by its version's schema. Raises `WebhookFailed`."""
     target = kind.custom and kind.custom.conversion_targets.get(converted["apiVersion"])
     if target is None:

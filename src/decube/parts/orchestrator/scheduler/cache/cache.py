@@ -65,18 +65,18 @@ class VolumeBindingCache:
     def set_volume(self, name: str, volume: structs.PersistentVolume | None) -> None:
         """Add or replace a volume, or remove it for None."""
         if (old := self.volumes.pop(name, None)) is not None:
-            groups, key = self._group_of(old)
+            groups, key = self._pv_index_and_key(old)
             del groups[key][name]
             if not groups[key]:
                 del groups[key]
         if volume is not None:
-            groups, key = self._group_of(volume)
+            groups, key = self._pv_index_and_key(volume)
             groups.setdefault(key, {})[name] = volume
             self.volumes[name] = volume
         if volume is None or volume.spec.claim_ref is not None:
             self.assumed_claims.pop(name, None)
 
-    def _group_of(self, volume: structs.PersistentVolume) -> tuple[_VolumeGroups, Hashable]:
+    def _pv_index_and_key(self, volume: structs.PersistentVolume) -> tuple[_VolumeGroups, Hashable]:
         if (reference := volume.spec.claim_ref) is not None:
             return self.reserved_volumes, (reference.namespace, reference.name)
         metadata, spec = volume.metadata, replace(volume.spec, csi=None)
@@ -112,7 +112,7 @@ class SchedulerCache:
         return self.nodes.version + self.storage.version
 
     @property
-    def capacity_version(self) -> int:
+    def free_capacity_generation(self) -> int:
         """A counter that rises with every change that can make room for a pod."""
         return self.removals + self.node_and_storage_generation
 

@@ -148,7 +148,7 @@ class NodeTable:
             mask[row] = predicate(self.nodes[row])
         return mask
 
-    def names_with_label(self, key: str, value: str) -> list[str]:
+    def node_names_with_label(self, key: str, value: str) -> list[str]:
         """Return the names of the nodes that have a label."""
         if key not in self._names_by_label:
             names = self._names_by_label[key] = {}

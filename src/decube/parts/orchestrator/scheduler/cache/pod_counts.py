@@ -57,16 +57,18 @@ class MatchingPodCounter:
         self._grow_per_node_count_arrays()
         rows = self._rows_by_pod[pod]
         if not rows:
-            for label in _indexed_labels(pod):
+            for label in _pod_labels_and_namespace(pod):
                 self._pods_by_label[label].add(pod)
         rows[row] = rows.get(row, 0) + delta
         if not rows[row]:
             del rows[row]
-        for counts in self._count_arrays_matching_pod(pod):
+        for counts in self._per_node_counts_of_matching_selectors(pod):
             counts[row] += delta
         for term in pod.affinity_terms:
             if term not in self._label_of_term:
-                rarest = self._label_of_term[term] = self._rarest_required_label(term.term.selector)
+                rarest = self._label_of_term[term] = self._most_selective_required_label(
+                    term.term.selector
+                )
                 self._terms_by_label.setdefault(rarest, {})[term] = np.zeros(self._size, np.int64)
             self._terms_by_label[self._label_of_term[term]][term][row] += delta
         if not rows:
@@ -80,7 +82,7 @@ class MatchingPodCounter:
             if len(self._by_selectors) >= _SELECTORS_MAX:
                 self._clear_selector_caches()
             counts = np.zeros(self._size, np.int64)
-            label = self._rarest_required_label(*selectors)
+            label = self._most_selective_required_label(*selectors)
             for pod in self._rows_by_pod if label is None else self._pods_by_label.get(label, ()):
                 if self.pod_matches_selectors(pod, *selectors):
                     rows = self._rows_by_pod[pod]
@@ -99,7 +101,7 @@ class MatchingPodCounter:
         self._grow_per_node_count_arrays()
         return [
             (existing, counts)
-            for label in (None, *_indexed_labels(pod))
+            for label in (None, *_pod_labels_and_namespace(pod))
             if label in self._terms_by_label
             for existing, counts in self._terms_by_label[label].items()
             if existing.term.selector.matches(pod, self.namespace_labels)
@@ -109,7 +111,7 @@ class MatchingPodCounter:
         """Return whether a pod matches all the selectors."""
         return all(selector.matches(pod, self.namespace_labels) for selector in selectors)
 
-    def _rarest_required_label(self, *selectors: PodSelector) -> _Label | None:
+    def _most_selective_required_label(self, *selectors: PodSelector) -> _Label | None:
         labels = [label for selector in selectors for label in selector.labels.required_labels]
         labels += [
             (_NAMESPACE, min(selector.namespaces))
@@ -118,13 +120,13 @@ class MatchingPodCounter:
         ]
         return min(labels, key=lambda label: len(self._pods_by_label.get(label, ())), default=None)
 
-    def _count_arrays_matching_pod(self, pod: PodInfo) -> list[NodeValues]:
+    def _per_node_counts_of_matching_selectors(self, pod: PodInfo) -> list[NodeValues]:
         """Return the per-node pod counts of each cached label selector that matches a pod."""
         arrays = self._selector_counts_of.get(pod)
         if arrays is None:
             arrays = self._selector_counts_of[pod] = [
                 self._by_selectors[selectors]
-                for label in (None, *_indexed_labels(pod))
+                for label in (None, *_pod_labels_and_namespace(pod))
                 for selectors in self._selectors_by_label.get(label, ())
                 if self.pod_matches_selectors(pod, *selectors)
             ]
@@ -133,7 +135,7 @@ class MatchingPodCounter:
     def _drop_cached_selector_matches(self, pod: PodInfo) -> None:
         """Forget which selectors match a pod, once no pod with the same `PodInfo` is on a node."""
         del self._rows_by_pod[pod]
-        for label in _indexed_labels(pod):
+        for label in _pod_labels_and_namespace(pod):
             self._pods_by_label[label].discard(pod)
             if not self._pods_by_label[label]:
                 del self._pods_by_label[label]
@@ -163,5 +165,5 @@ class MatchingPodCounter:
         self._clear_selector_caches()
 
 
-def _indexed_labels(pod: PodInfo) -> tuple[_Label, ...]:
+def _pod_labels_and_namespace(pod: PodInfo) -> tuple[_Label, ...]:
     return (*pod.labels.items(), (_NAMESPACE, pod.namespace))

@@ -190,7 +190,7 @@ class VolumeBindingPlugin:
     def _nodes_matching_selector(self, matcher: NodeSelectorMatcher) -> NodeMask:
         return self._nodes.mask_of_matching_nodes(
             lambda node: matcher.matches(node.metadata.name, node.metadata.labels),
-            matcher.node_names or self._candidates(matcher.required_labels),
+            matcher.node_names or self._candidate_node_names_by_labels(matcher.required_labels),
         )
 
     def _nodes_where_claim_can_bind(
@@ -244,12 +244,14 @@ class VolumeBindingPlugin:
     def _nodes_with_labels(self, selector: Selector) -> NodeMask:
         return self._nodes.mask_of_matching_nodes(
             lambda node: selector.matches(node.metadata.labels),
-            self._candidates(selector.required_labels),
+            self._candidate_node_names_by_labels(selector.required_labels),
         )
 
-    def _candidates(self, required_labels: Iterable[tuple[str, str]]) -> list[str] | None:
+    def _candidate_node_names_by_labels(
+        self, required_labels: Iterable[tuple[str, str]]
+    ) -> list[str] | None:
         """Return the names of the nodes with the rarest of some labels; None without labels."""
-        labeled = (self._nodes.names_with_label(*label) for label in required_labels)
+        labeled = (self._nodes.node_names_with_label(*label) for label in required_labels)
         return min(labeled, key=len, default=None)
 
     def _volumes_matching_claim(

@@ -128,7 +128,7 @@ def test_a_webhook_is_reported_whatever_reason_it_gives(reason: str) -> None:
     """These reasons were taken for signs of an old cache."""
     result = ApiWriteResults()
     denial = WebhookDenial("hook", {"reason": reason, "message": "no", "details": {"causes": [{}]}})
-    result.add_api_error_unless_benign(CreateStep(kind_named("Pod"), sample("Pod", "web")), denial)
+    result.record_write_error(CreateStep(kind_named("Pod"), sample("Pod", "web")), denial)
     (event,) = result.events_to_record()
     assert event.reason == "FailedCreate"
     assert event.message == 'Error creating: admission webhook "hook" denied the request: no'

@@ -150,5 +150,5 @@ async def test_a_quota_can_be_deleted() -> None:
 async def test_a_pause_ends_although_its_holder_waits_for_a_write() -> None:
     """As a webhook for quotas that creates an object would."""
     item = {"metadata": {"name": "by-a-webhook", "namespace": "default"}}
-    async with load_under_a_quota() as load, load.registry.quotas.paused("default"):
+    async with load_under_a_quota() as load, load.registry.quotas.pause_quota_updates("default"):
         await asyncio.wait_for(load.registry.create(CONFIG_MAPS, item, WriteOptions()), WAIT_S_MAX)

@@ -11,7 +11,10 @@ import pytest
 from decube.objects.cache_compression import EntryCompressor, packed_values
 from decube.objects.cache_storage import Entry
 from decube.parts.orchestrator.model.kinds import CONFIG_MAPS
-from decube.parts.orchestrator.registry.storage.list_items import encode_metadata, encode_objects
+from decube.parts.orchestrator.registry.storage.list_items import (
+    encode_list_items,
+    encode_metadata_only_list_items,
+)
 from decube.parts.orchestrator.registry.storage.rows import decode_stored_object, encode_for_storage
 from decube.store.types import KeyValue, Revision
 
@@ -46,7 +49,7 @@ def decoded(rows: list[KeyValue]) -> list[Any]:
 @pytest.mark.parametrize("has_type_meta", [False, True])
 def test_objects_have_their_revisions(rows: list[KeyValue], *, has_type_meta: bool) -> None:
     left_out = () if has_type_meta else ("kind", "apiVersion")
-    items = json.loads(b"[%b]" % encode_objects(CONFIG_MAPS, rows, has_type_meta=has_type_meta))
+    items = json.loads(b"[%b]" % encode_list_items(CONFIG_MAPS, rows, has_type_meta=has_type_meta))
     assert items == [
         {name: value for name, value in item.items() if name not in left_out}
         for item in decoded(rows)
@@ -54,15 +57,15 @@ def test_objects_have_their_revisions(rows: list[KeyValue], *, has_type_meta: bo
 
 
 def test_metadata_does_not_end_at_brackets_in_strings(rows: list[KeyValue]) -> None:
-    items = json.loads(b"[%b]" % encode_metadata(CONFIG_MAPS, rows, TEMPLATE))
+    items = json.loads(b"[%b]" % encode_metadata_only_list_items(CONFIG_MAPS, rows, TEMPLATE))
     assert items == [{"before": 1, "metadata": it["metadata"], "after": 2} for it in decoded(rows)]
 
 
 def test_an_empty_list_has_no_bytes() -> None:
-    assert encode_objects(CONFIG_MAPS, [], has_type_meta=False) == b""
+    assert encode_list_items(CONFIG_MAPS, [], has_type_meta=False) == b""
 
 
 def test_truncated_metadata_is_an_error() -> None:
     row = msgspec.structs.replace(row_of(1), value=row_of(1).value[:60])
     with pytest.raises(ValueError, match="not JSON"):
-        encode_metadata(CONFIG_MAPS, [row], TEMPLATE)
+        encode_metadata_only_list_items(CONFIG_MAPS, [row], TEMPLATE)

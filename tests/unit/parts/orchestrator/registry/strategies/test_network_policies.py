@@ -8,9 +8,9 @@ import pytest
 
 from decube.parts.orchestrator.model.field_errors import FieldErrorList
 from decube.parts.orchestrator.model.kinds import built_in_kind
-from decube.parts.orchestrator.registry.strategies.lookup import strategy_of
+from decube.parts.orchestrator.registry.strategies.lookup import strategy_for_kind
 
-POLICIES = strategy_of(built_in_kind("networking.k8s.io/v1", "NetworkPolicy"))
+POLICIES = strategy_for_kind(built_in_kind("networking.k8s.io/v1", "NetworkPolicy"))
 
 
 def block(cidr: str, *excepted: str) -> dict[str, Any]:

@@ -10,11 +10,11 @@ import pytest
 from decube.access.users import User
 from decube.parts.orchestrator.model.field_errors import FieldErrorList
 from decube.parts.orchestrator.model.kinds import built_in_kind
-from decube.parts.orchestrator.registry.strategies.lookup import strategy_of
+from decube.parts.orchestrator.registry.strategies.lookup import strategy_for_kind
 
-ADDRESSES = strategy_of(built_in_kind("networking.k8s.io/v1", "IPAddress"))
-RANGES = strategy_of(built_in_kind("networking.k8s.io/v1", "ServiceCIDR"))
-REQUESTS = strategy_of(built_in_kind("certificates.k8s.io/v1", "CertificateSigningRequest"))
+ADDRESSES = strategy_for_kind(built_in_kind("networking.k8s.io/v1", "IPAddress"))
+RANGES = strategy_for_kind(built_in_kind("networking.k8s.io/v1", "ServiceCIDR"))
+REQUESTS = strategy_for_kind(built_in_kind("certificates.k8s.io/v1", "CertificateSigningRequest"))
 
 
 @pytest.mark.parametrize(
@@ -90,7 +90,9 @@ def test_only_the_url_for_approvals_approves() -> None:
 
 def test_the_name_of_a_role_can_have_colons() -> None:
     """Charts could not create their roles for system components."""
-    strategy = strategy_of(built_in_kind("rbac.authorization.k8s.io/v1", "ClusterRoleBinding"))
+    strategy = strategy_for_kind(
+        built_in_kind("rbac.authorization.k8s.io/v1", "ClusterRoleBinding")
+    )
     assert strategy.validate_name("metrics-server:system:auth-delegator") == ""
     item = {"roleRef": {"name": "view"}, "subjects": [{"kind": "User", "name": "mia"}]}
     strategy.set_defaults(item)

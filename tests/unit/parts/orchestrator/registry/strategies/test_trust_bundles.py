@@ -10,9 +10,9 @@ import pytest
 from decube.kit.crypto.ca import LeafRequest, Validity, create_root_ca, issue_certificate
 from decube.parts.orchestrator.model.field_errors import FieldErrorList
 from decube.parts.orchestrator.model.kinds import built_in_kind
-from decube.parts.orchestrator.registry.strategies.lookup import strategy_of
+from decube.parts.orchestrator.registry.strategies.lookup import strategy_for_kind
 
-STRATEGY = strategy_of(built_in_kind("certificates.k8s.io/v1", "ClusterTrustBundle"))
+STRATEGY = strategy_for_kind(built_in_kind("certificates.k8s.io/v1", "ClusterTrustBundle"))
 VALIDITY = Validity(datetime(2026, 1, 1, tzinfo=UTC), timedelta(days=1))
 CA = create_root_ca("a", VALIDITY)
 LEAF = issue_certificate(CA.signer(), LeafRequest("b", (), server=False, client=True), VALIDITY)

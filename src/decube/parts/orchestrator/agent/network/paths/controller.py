@@ -84,7 +84,7 @@ class InterNodeRouteController:
                 _ROUTES_FAILED,
                 impact,
                 self._plan_inter_node_routes,
-                self._configure_after_route_sync,
+                self._sync_probes_mtu_and_wireguard,
             )
         )
 
@@ -144,7 +144,7 @@ class InterNodeRouteController:
         )
         return self._plan.network
 
-    async def _configure_after_route_sync(self, observed: ObservedNetwork) -> None:
+    async def _sync_probes_mtu_and_wireguard(self, observed: ObservedNetwork) -> None:
         """After routes are synced, update the nodes to probe, the pod MTU and the WireGuard peers.
 
         Raises `Unavailable`.

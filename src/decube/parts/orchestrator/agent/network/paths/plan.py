@@ -113,7 +113,7 @@ def plan_routes_to_peers(
     errors, claims, reachable = {}, PeerNodeConflictChecker(local.pod_cidrs), []
     uplink = HostIpConflictChecker([local.address], observed)
     for peer in sorted(peers, key=lambda peer: (peer.creation_timestamp, peer.name)):
-        if error := _admit_peer_or_return_error(local, peer, claims, uplink):
+        if error := _validate_and_reserve_peer_node(local, peer, claims, uplink):
             errors[peer.name] = error
         else:
             reachable.append(peer)
@@ -129,7 +129,7 @@ def tunnel_port(mode: TunnelMode) -> int:
     return WIREGUARD_PORT if mode == "wireguard" else VXLAN_PORT
 
 
-def _admit_peer_or_return_error(
+def _validate_and_reserve_peer_node(
     local: LocalNodeRoutingConfig,
     peer: PeerNode,
     claims: PeerNodeConflictChecker,

@@ -295,11 +295,11 @@ def _claim_write_denial_reason(node: str, attributes: AdmissionAttributes) -> st
 
 def _claim_without_resize_status(claim: Object) -> Object:
     """Return a PVC without the status fields that a kubelet sets after a volume expansion."""
-    metadata = _without(claim["metadata"], _SERVER_METADATA)
+    metadata = _without_fields(claim["metadata"], _SERVER_METADATA)
     return {
         **claim,
         "metadata": metadata,
-        "status": _without(claim["status"], _RESIZE_STATUS_FIELDS),
+        "status": _without_fields(claim["status"], _RESIZE_STATUS_FIELDS),
     }
 
 
@@ -320,7 +320,7 @@ def _pv_write_denial_reason(node: str, attributes: AdmissionAttributes) -> str:
 
 
 def _pv_without_node_writable_fields(volume: PersistentVolume) -> Object:
-    metadata = _without(volume["metadata"], _SERVER_METADATA)
+    metadata = _without_fields(volume["metadata"], _SERVER_METADATA)
     annotations = annotations_of(volume) | {STATE: "", GENERATION: ""}
     return {**volume, "metadata": {**metadata, "annotations": annotations}}
 
@@ -340,15 +340,17 @@ async def _pod_write_denial_reason(
         case "CREATE", "eviction":
             key = attributes.namespace, attributes.name
             evicted = await listers.get_from_cache_or_store(PODS, *key) if listers else None
-            return _pod_of_other_node_reason(node, evicted)
+            return _denial_reason_unless_pod_on_node(node, evicted)
         case "DELETE", _:
-            return _pod_of_other_node_reason(node, old)
+            return _denial_reason_unless_pod_on_node(node, old)
         case "UPDATE", "status":
-            return _pod_of_other_node_reason(node, old) or _pod_status_denial_reason(node, new, old)
+            return _denial_reason_unless_pod_on_node(node, old) or _pod_status_denial_reason(
+                node, new, old
+            )
     return f'node "{node}" can only create, delete and evict pods, and update their status'
 
 
-def _pod_of_other_node_reason(node: str, pod: Pod | None) -> str:
+def _denial_reason_unless_pod_on_node(node: str, pod: Pod | None) -> str:
     if pod is None or pod.get("spec", {}).get("nodeName") != node:
         return f'node "{node}" can only modify pods with spec.nodeName set to itself'
     return ""
@@ -391,5 +393,5 @@ def _pod_create_denial_reason(node: str, node_uid: str, pod: Pod) -> str:
     return ""
 
 
-def _without(fields: Mapping[str, object], names: tuple[str, ...]) -> Object:
+def _without_fields(fields: Mapping[str, object], names: tuple[str, ...]) -> Object:
     return {name: value for name, value in fields.items() if name not in names}

@@ -123,7 +123,7 @@ def _format_noun_with_quoted_names(noun: str, names: Iterable[str]) -> str:
     return f"{noun}{'s' * (len(listed) > 1)} {_join_quoted_names(listed)}" if listed else ""
 
 
-def _format_subject_uses_phrase(subject: str) -> str:
+def _append_use_or_uses(subject: str) -> str:
     """Append the verb to a message's subject: `container "a" uses`, `containers "a", "b" use`."""
     return f"{subject} use" if subject.partition(" ")[0].endswith("s") else f"{subject} uses"
 
@@ -196,7 +196,7 @@ def _check_host_ports(pod: _PodSecurityInspector) -> Iterator[PodSecurityViolati
         noun = f"hostPort{'s' * (len(host_ports) > 1)}"
         yield PodSecurityViolation(
             "hostPort",
-            f"{_format_subject_uses_phrase(pod.describe_matching_containers(ports))} "
+            f"{_append_use_or_uses(pod.describe_matching_containers(ports))} "
             f"{noun} {', '.join(host_ports)}",
         )
 
@@ -216,7 +216,7 @@ def _check_probe_and_lifecycle_hosts(pod: _PodSecurityInspector) -> Iterator[Pod
         reason = "probe or lifecycle host"
         yield PodSecurityViolation(
             reason,
-            f"{_format_subject_uses_phrase(pod.describe_matching_containers(hosts))} "
+            f"{_append_use_or_uses(pod.describe_matching_containers(hosts))} "
             f"{_format_noun_with_quoted_names(reason, names)}",
         )
 
@@ -317,7 +317,7 @@ def _check_restricted_volumes(pod: _PodSecurityInspector) -> Iterator[PodSecurit
             "restricted volume type", sorted(set().union(*forbidden_types.values()))
         )
         yield PodSecurityViolation(
-            "restricted volume types", f"{_format_subject_uses_phrase(volumes)} {used}"
+            "restricted volume types", f"{_append_use_or_uses(volumes)} {used}"
         )
 
 

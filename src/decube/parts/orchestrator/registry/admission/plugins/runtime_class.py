@@ -27,7 +27,9 @@ async def admit_runtime_class(pod: Pod, listers: ObjectLister | None) -> None:
             message = f'pod rejected: RuntimeClass "{name}" not found'
             raise forbidden(PODS, pod_name, message)
     overhead = (runtime_class or {}).get("overhead", {}).get("podFixed")
-    if spec.get("overhead") and _amounts(spec["overhead"]) != _amounts(overhead):
+    if spec.get("overhead") and _parse_overhead_quantities(
+        spec["overhead"]
+    ) != _parse_overhead_quantities(overhead):
         message = (
             "Pod's Overhead doesn't match RuntimeClass's defined Overhead"
             if overhead
@@ -58,5 +60,5 @@ async def admit_runtime_class(pod: Pod, listers: ObjectLister | None) -> None:
         spec["tolerations"] = [*tolerations, *missing]
 
 
-def _amounts(resources: dict[str, str] | None) -> dict[str, int]:
+def _parse_overhead_quantities(resources: dict[str, str] | None) -> dict[str, int]:
     return {name: quantity.nano for name, quantity in parse_resources(resources).items()}

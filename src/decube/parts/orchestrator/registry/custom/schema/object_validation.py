@@ -14,7 +14,7 @@ from decube.kit.documents.limits import shorten_for_message
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.field_errors import FieldError, FieldErrorList
 from decube.parts.orchestrator.model.schema.json_values import is_int64, json_equal
-from decube.parts.orchestrator.registry.custom.schema.warnings import recognized_format
+from decube.parts.orchestrator.registry.custom.schema.warnings import supported_schema_format
 from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.string_formats import (
     FORMAT_CHECKS,
@@ -62,7 +62,7 @@ class SchemaValidator:
         if old is not NO_OLD_VALUE and json_equal(old, value):
             return
         path, enum = shorten_for_message(path), schema.get("enum") or ()
-        self._count_steps_and_check_limit(
+        self._charge_validation_cost(
             1 + (len(enum) + len(schema.get("required", ()))) // _ENTRIES_PER_STEP
         )
         if mismatch := _find_type_mismatch(value, schema):
@@ -87,7 +87,7 @@ class SchemaValidator:
         if isinstance(value, dict):
             self._validate_object(value, schema, path, old)
 
-    def _count_steps_and_check_limit(self, steps: int) -> None:
+    def _charge_validation_cost(self, steps: int) -> None:
         """Add to the work spent on validating this object. Raises `StatusError` over the limit."""
         self._steps += steps
         if self._steps > _STEPS_MAX:
@@ -105,7 +105,7 @@ class SchemaValidator:
     def _validate_string(self, value: str, schema: Object, path: str) -> None:
         field, max_length = self._field_path_for_error(path), schema.get("maxLength")
         min_length, pattern = schema.get("minLength", 0), schema.get("pattern")
-        self._count_steps_and_check_limit(
+        self._charge_validation_cost(
             len(value) * (compiled_regex_size(pattern) if pattern else 1) // _BYTES_PER_STEP
         )
         if max_length is not None and len(value) > max_length:
@@ -142,7 +142,7 @@ class SchemaValidator:
 
     def _validate_object(self, value: Object, schema: Object, path: str, old: JsonValue) -> None:
         size, old_fields = len(value), old if isinstance(old, dict) else {}
-        self._count_steps_and_check_limit(size // _ENTRIES_PER_STEP)
+        self._charge_validation_cost(size // _ENTRIES_PER_STEP)
         min_properties, max_properties = schema.get("minProperties", 0), schema.get("maxProperties")
         if size < min_properties:
             detail = f"{path} in body should have at least {min_properties} properties"
@@ -160,7 +160,7 @@ class SchemaValidator:
                 self._errors.invalid(self._field_path_for_error(path), name, detail)
         for name in schema.get("required", ()):
             if name not in value:
-                self._count_steps_and_check_limit(1)
+                self._charge_validation_cost(1)
                 self._errors.required(self._field_path_for_error(f"{path}.{name}"))
 
     def _validate_schema_combinators(self, value: JsonValue, schema: Object, path: str) -> None:
@@ -213,7 +213,7 @@ def _find_type_mismatch(value: JsonValue, schema: Object) -> tuple[str, str] | N
     """Return the expected and the actual type if a value does not have its schema's `type`."""
     is_int_or_string = schema.get("x-kubernetes-int-or-string")
     expected = ("integer", "string") if is_int_or_string else (schema.get("type", ""),)
-    if not expected[0] and not recognized_format(schema):
+    if not expected[0] and not supported_schema_format(schema):
         return None
     if value is None:
         return None if not expected[0] or schema.get("nullable") else (",".join(expected), "null")
@@ -222,7 +222,7 @@ def _find_type_mismatch(value: JsonValue, schema: Object) -> tuple[str, str] | N
         actual = "integer" if is_int64(value) else "number"
     if actual in expected or (actual == "integer" and "number" in expected):
         return None
-    format_name = recognized_format(schema)
+    format_name = supported_schema_format(schema)
     is_number = "number" in expected or "integer" in expected
     if isinstance(value, (str, list)) or not format_name:
         return None if format_name and not is_number else (",".join(expected), actual)

@@ -84,7 +84,7 @@ def _validate_schema_node(
     _validate_pattern_and_combinators(schema, path, errors)
     if level == "root":
         for child_path, child in _combinator_subschemas(schema, path):
-            _validate_completeness(child, schema, child_path, path, errors)
+            _validate_structural_completeness(child, schema, child_path, path, errors)
     if level == "root" or schema.get("x-kubernetes-embedded-resource"):
         _validate_kind_and_metadata_schemas(schema, path, level, errors)
     if "default" in schema:
@@ -248,7 +248,7 @@ def _validate_combinator_subschema(schema: Object, path: str, errors: FieldError
     _validate_pattern_and_combinators(schema, path, errors)
 
 
-def _validate_completeness(
+def _validate_structural_completeness(
     schema: Object, structural: object, path: str, structural_path: str, errors: FieldErrorList
 ) -> None:
     """Require that what a junctor mentions is declared, like `validateStructuralCompleteness`."""
@@ -258,12 +258,16 @@ def _validate_completeness(
         return
     for name, child in schema.get("properties", {}).items():
         step, declared = f".properties[{name}]", structural.get("properties", {}).get(name)
-        _validate_completeness(child, declared, path + step, structural_path + step, errors)
+        _validate_structural_completeness(
+            child, declared, path + step, structural_path + step, errors
+        )
     if isinstance(child := schema.get("items"), dict):
         step, declared = ".items", structural.get("items")
-        _validate_completeness(child, declared, path + step, structural_path + step, errors)
+        _validate_structural_completeness(
+            child, declared, path + step, structural_path + step, errors
+        )
     for child_path, child in _combinator_subschemas(schema, path):
-        _validate_completeness(child, structural, child_path, structural_path, errors)
+        _validate_structural_completeness(child, structural, child_path, structural_path, errors)
 
 
 def _validate_list_type(schema: Object, path: str, errors: FieldErrorList) -> None:

@@ -23,7 +23,7 @@ _FORMATS_BY_TYPE: Final = {
 }
 
 
-def recognized_format(schema: Object) -> str:
+def supported_schema_format(schema: Object) -> str:
     """Return the `format` of a schema, or "" if Kubernetes ignores it for the schema's type."""
     name: str = schema.get("format", "")
     known = _FORMATS_BY_TYPE.get(schema.get("type", ""), ())
@@ -32,7 +32,7 @@ def recognized_format(schema: Object) -> str:
 
 def schema_warnings(schema: Object) -> Iterator[str]:
     """Warn about a CRD schema's unknown `format`s, and `set` lists with non-scalar items."""
-    if "format" in schema and not recognized_format(schema):
+    if "format" in schema and not supported_schema_format(schema):
         yield f'unrecognized format "{schema["format"]}"'
     items = schema.get("items")
     item_type = items.get("type") if isinstance(items, dict) else None

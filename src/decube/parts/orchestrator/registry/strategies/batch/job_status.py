@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final, cast
 from decube.parts.orchestrator.model.completion_indexes import CompletionIndexes
 from decube.parts.orchestrator.model.conditions import find_condition
 from decube.parts.orchestrator.model.field_errors import IMMUTABLE, OMITTED, FieldErrorList
-from decube.parts.orchestrator.model.workloads import true_job_conditions
+from decube.parts.orchestrator.model.workloads import true_job_conditions_by_type
 from decube.parts.orchestrator.registry.strategies.batch.job_policies import (
     completion_indexes_error,
 )
@@ -40,7 +40,7 @@ def validate_job_status_transition(job: Job, old: Job, errors: FieldErrorList) -
 
 
 def _is_job_finished(status: JobStatus) -> bool:
-    return not set(true_job_conditions(status)).isdisjoint(_PREREQUISITES)
+    return not set(true_job_conditions_by_type(status)).isdisjoint(_PREREQUISITES)
 
 
 def _validate_job_conditions(
@@ -49,7 +49,10 @@ def _validate_job_conditions(
     def add_conditions_error(detail: str) -> None:
         errors.invalid(_CONDITIONS, OMITTED, detail)
 
-    types, old_types = set(true_job_conditions(status)), set(true_job_conditions(old_status))
+    types, old_types = (
+        set(true_job_conditions_by_type(status)),
+        set(true_job_conditions_by_type(old_status)),
+    )
     for first, second in _CONTRADICTIONS:
         if {first, second} <= types:
             add_conditions_error(f"cannot set {first}=True and {second}=true conditions")
@@ -77,7 +80,7 @@ def _validate_start_and_completion_time(
         status.get("completionTime"),
         "status.completionTime",
     )
-    is_complete = "Complete" in set(true_job_conditions(status))
+    is_complete = "Complete" in set(true_job_conditions_by_type(status))
     if end and not is_complete:
         errors.invalid(
             path, end, "cannot set completionTime when there is no Complete=True condition"
@@ -96,7 +99,7 @@ def _validate_start_and_completion_time(
     ):
         errors.required("status.startTime", "startTime is required for finished job")
     is_resuming = (
-        "Suspended" in set(true_job_conditions(old_status))
+        "Suspended" in set(true_job_conditions_by_type(old_status))
         and find_condition(status.get("conditions"), "Suspended").get("status") == "False"
     )
     if old_status.get("startTime") not in (None, start) and not is_suspended and not is_resuming:

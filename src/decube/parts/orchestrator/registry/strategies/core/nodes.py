@@ -46,7 +46,7 @@ class NodeStrategy(CoreV1BaseStrategy[Node]):
             status.setdefault("allocatable", dict(status["capacity"]))
         for name in _RESOURCE_FIELDS:
             round_up_quantities_to_milli(status.get(name))
-        if not _is_pod_cidr_first(node):
+        if not _pod_cidr_matches_pod_cidrs(node):
             spec["podCIDRs"] = [spec["podCIDR"]]
         elif spec.get("podCIDRs"):
             spec["podCIDR"] = spec["podCIDRs"][0]
@@ -58,7 +58,7 @@ class NodeStrategy(CoreV1BaseStrategy[Node]):
         """Keep the status, and `podCIDRs` that an earlier release stored with another `podCIDR`."""
         super().prepare_for_update(node, old)
         spec, old_spec = node["spec"], old["spec"]
-        if not _is_pod_cidr_first(old) and spec.get("podCIDR") == old_spec["podCIDR"]:
+        if not _pod_cidr_matches_pod_cidrs(old) and spec.get("podCIDR") == old_spec["podCIDR"]:
             spec["podCIDRs"] = old_spec.get("podCIDRs") or spec["podCIDRs"]
 
     def validate(self, node: Node, errors: FieldErrorList) -> None:
@@ -105,7 +105,7 @@ class NodeStrategy(CoreV1BaseStrategy[Node]):
             yield from non_canonical_ipv6_warnings(cidr, f"spec.podCIDRs[{index}]")
 
 
-def _is_pod_cidr_first(node: Node) -> bool:
+def _pod_cidr_matches_pod_cidrs(node: Node) -> bool:
     """Return whether `podCIDR`, if it is set, is the first of `podCIDRs`."""
     cidr = node["spec"].get("podCIDR")
     return not cidr or node["spec"].get("podCIDRs", [])[:1] == [cidr]

@@ -15,7 +15,7 @@ from decube.parts.orchestrator.model.schema.decoder import (
     normalize_json_as_go_struct,
 )
 from decube.parts.orchestrator.model.schema.types import go_struct_name_of_kind
-from decube.parts.orchestrator.registry.strategies.lookup import strategy_of
+from decube.parts.orchestrator.registry.strategies.lookup import strategy_for_kind
 
 
 def made(kind: str, **fields: object) -> tuple[dict[str, Any], list[str]]:
@@ -26,7 +26,7 @@ def made(kind: str, **fields: object) -> tuple[dict[str, Any], list[str]]:
         sent, go_struct_name_of_kind("v1", kind), UnknownFieldCollector()
     )
     item["metadata"]["creationTimestamp"] = "2026-01-02T03:04:05Z"
-    strategy, errors = strategy_of(built_in_kind("v1", kind)), FieldErrorList()
+    strategy, errors = strategy_for_kind(built_in_kind("v1", kind)), FieldErrorList()
     strategy.set_defaults(item)
     strategy.prepare_for_create(item)
     errors += strategy.init_ip_families(item, None, DEFAULT_NETWORKS)
@@ -38,7 +38,7 @@ def changed(kind: str, old: dict[str, Any], **spec: object) -> tuple[dict[str, A
     """Return an object after a change of its spec, and the fields that are wrong."""
     item, errors = deepcopy(old), FieldErrorList()
     item["spec"] |= spec
-    strategy = strategy_of(built_in_kind("v1", kind))
+    strategy = strategy_for_kind(built_in_kind("v1", kind))
     strategy.set_defaults(item)
     strategy.prepare_for_update(item, old)
     errors += strategy.init_ip_families(item, old, DEFAULT_NETWORKS)
@@ -63,7 +63,7 @@ def test_a_namespace_has_its_name_as_a_label() -> None:
 
 def test_only_finalize_changes_the_finalizers_of_a_namespace() -> None:
     old, _ = made("Namespace")
-    strategy, item = strategy_of(NAMESPACES), {**deepcopy(old), "spec": {}}
+    strategy, item = strategy_for_kind(NAMESPACES), {**deepcopy(old), "spec": {}}
     strategy.prepare_for_subresource_update(item, old, "finalize")
     assert item["spec"] == {}
     strategy.prepare_for_update(item, old)
@@ -76,8 +76,8 @@ def test_a_service_keeps_the_addresses_that_were_reserved() -> None:
     old["spec"]["ports"][0]["nodePort"] = 30080
     sent = {name: value for name, value in old["spec"].items() if "cluster" not in name}
     item = {**old, "spec": {**sent, "ports": [{"port": 80, "targetPort": 8080}]}}
-    strategy_of(SERVICES).set_defaults(item)
-    strategy_of(SERVICES).prepare_for_update(item, old)
+    strategy_for_kind(SERVICES).set_defaults(item)
+    strategy_for_kind(SERVICES).prepare_for_update(item, old)
     assert item["spec"]["clusterIPs"] == ["10.96.0.5"]
     assert item["spec"]["ports"][0]["nodePort"] == 30080
     _, faults = changed("Service", old, clusterIP="10.96.0.6", clusterIPs=["10.96.0.6"])
