@@ -76,14 +76,14 @@ class CronJobSchedule:
     def most_recent_schedule_time(self, after: datetime, now: datetime) -> datetime | None:
         """Return the most recent scheduled time in the interval `(after, now]`, if there is one."""
         if not isinstance(self._rule, timedelta):
-            return self._rule.last_scheduled_time_between(after, now)
+            return self._rule.latest(after, now)
         intervals = (now - after) // self._rule
         return after + intervals * self._rule if intervals > 0 else None
 
     def next_schedule_time(self, after: datetime, now: datetime) -> datetime | None:
         """Return the first scheduled time after `now`. Counts `@every` intervals from `after`."""
         if not isinstance(self._rule, timedelta):
-            return next(self._rule.scheduled_times_after(now), None)
+            return next(self._rule.after(now), None)
         return after + ((now - after) // self._rule + 1) * self._rule
 
 
@@ -109,7 +109,7 @@ class _CronExpressionSchedule:
         self._minutes, self._hours, self._days, self._months, self._weekdays = fields
         self._zone = zone
 
-    def scheduled_times_after(self, start: datetime) -> Iterator[datetime]:
+    def after(self, start: datetime) -> Iterator[datetime]:
         """Yield the scheduled times after `start` in UTC, searching `_SEARCHED_DAYS_MAX` days."""
         first_day, start_s = start.astimezone(self._zone).date(), start.timestamp()
         for days in range(_SEARCHED_DAYS_MAX):
@@ -117,7 +117,7 @@ class _CronExpressionSchedule:
                 if time_s > start_s:
                     yield datetime.fromtimestamp(time_s, UTC)
 
-    def last_scheduled_time_between(self, after: datetime, until: datetime) -> datetime | None:
+    def latest(self, after: datetime, until: datetime) -> datetime | None:
         """Return the last scheduled time in the interval `(after, until]`, if there is one."""
         last_day, until_s = until.astimezone(self._zone).date(), until.timestamp()
         # The interval can begin and end in the middle of a local day, and a day can have 23 hours.
