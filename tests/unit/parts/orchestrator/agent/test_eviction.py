@@ -117,7 +117,7 @@ def test_critical_pods_are_not_evicted_for_storage_limits() -> None:
 async def test_an_eviction_waits_for_its_pod_and_the_next_takes_another() -> None:
     pods = [pod("first"), pod("second", priority=1)]
     workers = [Mock(pod=victim, has_stopped=asyncio.Event()) for victim in pods]
-    manager = Mock(workers=lambda: workers, list_non_static_pods=lambda: pods)
+    manager = Mock(list_pod_workers=lambda: workers, list_non_static_pods=lambda: pods)
     node = Mock(runtime=Mock(list_stats=AsyncMock(return_value=[])))
     for worker in workers:
         asyncio.get_running_loop().call_soon(worker.has_stopped.set)
@@ -147,7 +147,9 @@ async def test_a_condition_outlasts_its_cause_by_five_minutes(tmp_path: Path) ->
 def manager_of(*pods: Pod) -> Mock:
     has_stopped = Mock(is_set=lambda: False, wait=AsyncMock())
     workers = [Mock(pod=running, has_stopped=has_stopped) for running in pods]
-    return Mock(workers=lambda: workers, list_non_static_pods=lambda: pods, list_terminal_pods=list)
+    return Mock(
+        list_pod_workers=lambda: workers, list_non_static_pods=lambda: pods, list_terminal_pods=list
+    )
 
 
 async def check_once(directory: Path, runtime: Mock, manager: Mock, remove_images: Mock) -> None:

@@ -83,9 +83,7 @@ class CacheDelegator:
         return (
             revision_min is not None
             and self._is_store_remote()
-            and self._get_or_create_freshness_checker(watch_cache).is_fresh_at_revision(
-                revision_min
-            )
+            and self._get_freshness_checker(watch_cache).is_fresh_at_revision(revision_min)
         )
 
     async def get(
@@ -118,9 +116,7 @@ class CacheDelegator:
             if self.can_serve_without_store_read(watch_cache, revision_min):
                 return True
             if node_name_from_field_selector(query.selection):
-                return await self._get_or_create_freshness_checker(
-                    watch_cache
-                ).wait_until_loaded_and_fresh()
+                return await self._get_freshness_checker(watch_cache).wait_until_loaded_and_fresh()
             return await self._wait_for_cache(watch_cache, LATEST)
 
         return IndexedListIterator(store, query, watch_cache.cache, wait_until_fresh)
@@ -142,7 +138,7 @@ class CacheDelegator:
 
     async def _wait_for_cache(self, watch_cache: WatchCache, revision: Revision) -> bool:
         """Wait briefly for the cache to reach a revision or the latest; return whether it has."""
-        freshness = self._get_or_create_freshness_checker(watch_cache)
+        freshness = self._get_freshness_checker(watch_cache)
         if (
             not freshness.is_cache_likely_to_catch_up
             or not await self._store_supports_progress_notify()
@@ -161,7 +157,7 @@ class CacheDelegator:
             self._reports_progress = (await self._store.status()).reports_progress
         return self._reports_progress
 
-    def _get_or_create_freshness_checker(self, watch_cache: WatchCache) -> CacheFreshnessChecker:
+    def _get_freshness_checker(self, watch_cache: WatchCache) -> CacheFreshnessChecker:
         if watch_cache not in self._freshness:
             self._freshness[watch_cache] = CacheFreshnessChecker(
                 watch_cache.cache, self._revisions, on_rollback=self._bypass_caches_until_relist
@@ -171,7 +167,7 @@ class CacheDelegator:
     def _bypass_caches_until_relist(self) -> None:
         # A cache cannot notice a rollback itself once the store has passed its revision again.
         for watch_cache in self._watch_caches.started_caches():
-            self._get_or_create_freshness_checker(watch_cache).bypass_cache_until_relist()
+            self._get_freshness_checker(watch_cache).bypass_cache_until_relist()
 
 
 class _WatchCacheSnapshotStore(DelegatingStore):

@@ -133,12 +133,8 @@ class QuotaEnforcer:
         queue = self._get_or_create_write_queue(listers, namespace_of(item))
 
         async def charge() -> list[QuotaUpdate]:
-            latest = list(
-                map(
-                    queue.latest_quota_version,
-                    await _list_quotas_limiting_kind(listers, kind, item),
-                )
-            )
+            cached = await _list_quotas_limiting_kind(listers, kind, item)
+            latest = list(map(queue.latest_quota_version, cached))
             return await offload(weight, _compute_quota_updates, latest, kind, item, usage)
 
         # etcd reorders concurrent transactions, so most of a pipeline would fail.
