@@ -1,12 +1,19 @@
 """Operations on JSON that need no schema."""
 
-from typing import Final
+from typing import Any, Final
 
 import msgspec
 
 from decube._native import deep_copy, join_list_items
 
-__all__ = ["deep_copy", "is_int64", "join_list_items", "json_equal", "whole_float_as_int"]
+__all__ = [
+    "deep_copy",
+    "is_int64",
+    "join_list_items",
+    "json_equal",
+    "list_or_empty",
+    "whole_float_as_int",
+]
 
 _INT64: Final = 1 << 63
 _encode = msgspec.json.Encoder(order="sorted").encode
@@ -23,6 +30,11 @@ def json_equal(left: object, right: object) -> bool:
     if isinstance(left, list) and isinstance(right, list):
         return all(map(json_equal, left, right))
     return isinstance(left, bool) == isinstance(right, bool)
+
+
+def list_or_empty(value: object) -> list[Any]:
+    """Return a JSON value if it is a list, or else an empty list."""
+    return value if isinstance(value, list) else []
 
 
 def whole_float_as_int(value: object) -> object:

@@ -15,6 +15,8 @@ import re
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any, Final
 
+from decube.parts.orchestrator.model.schema.json_values import list_or_empty
+
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
@@ -72,26 +74,22 @@ def _parse_path_segment(match: re.Match[str]) -> Step:
         return _parse_filter_expression(match)
     if match["slice"]:
         start, end = (int(bound) if bound else None for bound in match["slice"].split(":"))
-        return lambda value: _list_or_empty(value)[start:end]
+        return lambda value: list_or_empty(value)[start:end]
     number = match["number"]
     if "*" in (number, match["name"]):
-        return lambda value: value.values() if isinstance(value, dict) else _list_or_empty(value)
+        return lambda value: value.values() if isinstance(value, dict) else list_or_empty(value)
     if number is not None:
         index = int(number)
-        return lambda value: _list_or_empty(value)[index : index + 1 or None]
+        return lambda value: list_or_empty(value)[index : index + 1 or None]
     name = re.sub(r"\\(.)", r"\1", match["name"] or match["quoted"])
     return lambda value: (value[name],) if isinstance(value, dict) and name in value else ()
-
-
-def _list_or_empty(value: JsonValue) -> list[Any]:
-    return value if isinstance(value, list) else []
 
 
 def _parse_filter_expression(match: re.Match[str]) -> Step:
     field, literal = match["field"], match["value"]
     if literal is None:
         return lambda value: [
-            element for element in _list_or_empty(value) if evaluate_json_path(element, field)
+            element for element in list_or_empty(value) if evaluate_json_path(element, field)
         ]
     operand = re.sub(r"\\(.)", r"\1", literal[1:-1]) if literal[0] in "'\"" else json.loads(literal)
     compare = _OPERATORS[match["operator"]]
@@ -102,4 +100,4 @@ def _parse_filter_expression(match: re.Match[str]) -> Step:
         except TypeError:
             return False
 
-    return lambda value: [element for element in _list_or_empty(value) if matches_filter(element)]
+    return lambda value: [element for element in list_or_empty(value) if matches_filter(element)]

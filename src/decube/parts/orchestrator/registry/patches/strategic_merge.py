@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from decube.parts.orchestrator.model.errors import StatusError, bad_request
+from decube.parts.orchestrator.model.schema.json_values import list_or_empty
 from decube.parts.orchestrator.model.schema.types import GoStructField, json_fields_of_struct
 
 if TYPE_CHECKING:
@@ -55,7 +56,7 @@ def apply_strategic_merge_patch(
                 name.removeprefix(_DELETE_FROM_LIST),
                 _parse_patch_directive_list(removed, name),
             )
-            items = _list_or_empty(merged.get(field))
+            items = list_or_empty(merged.get(field))
             merged[field] = [item for item in items if _hashable_json(item) not in gone]
     for name, change in patch.items():
         if name.startswith(_DIRECTIVES):
@@ -76,7 +77,7 @@ def _set_order_of_unpatched_lists(
     """Apply `$setElementOrder` to the lists that the patch does not otherwise mention."""
     for name, order in patch.items():
         field = name.removeprefix(_SET_ORDER)
-        if name.startswith(_SET_ORDER) and field not in patch and _list_or_empty(merged.get(field)):
+        if name.startswith(_SET_ORDER) and field not in patch and list_or_empty(merged.get(field)):
             key = fields[field].patch_merge_key if field in fields else ""
             merged[field] = _apply_set_element_order(merged[field], merged[field], order, key)
 
@@ -97,7 +98,7 @@ def _patch_field(
         return apply_strategic_merge_patch(value, change, field_type.removeprefix("map "))
     if not isinstance(change, list) or field is None or "merge" not in field.patch_strategy:
         return change
-    present = _list_or_empty(value)
+    present = list_or_empty(value)
     if not field.patch_merge_key:
         merged = list({_hashable_json(item): item for item in (*present, *change)}.values())
         return _apply_set_element_order(merged, present, order, "")
@@ -202,10 +203,6 @@ def _parse_patch_directive_list(values: object, directive: str) -> set[Hashable]
     if not isinstance(values, list):
         raise bad_request(f"the value of {directive} is a list")
     return set(map(_hashable_json, values))
-
-
-def _list_or_empty(value: object) -> list[Any]:
-    return value if isinstance(value, list) else []
 
 
 def _get_patch_directive(value: JsonValue) -> JsonValue:

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any, Generic, cast
 
 from typing_extensions import TypeVar
 
-from decube.parts.orchestrator.model.field_errors import FieldErrorList
+from decube.parts.orchestrator.model.field_errors import IMMUTABLE, FieldErrorList
 from decube.parts.orchestrator.model.schema.decoder import (
     UnknownFieldCollector,
     normalize_json_as_go_struct,
@@ -211,6 +211,19 @@ def copy_missing_fields(
     for field in fields:
         if field in source:
             cast("Object", target).setdefault(field, source[field])
+
+
+def validate_immutable_fields(
+    obj: Mapping[str, object],
+    old: Mapping[str, object],
+    fields: tuple[str, ...],
+    errors: FieldErrorList,
+    path_prefix: str = "",
+) -> None:
+    """Validate that the named fields are unchanged, like `ValidateImmutableField`."""
+    for field in fields:
+        if obj.get(field) != old.get(field):
+            errors.invalid(path_prefix + field, obj.get(field), IMMUTABLE)
 
 
 def _empty_status(api_version: str, kind: str) -> Object:

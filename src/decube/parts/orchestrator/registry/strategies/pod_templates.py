@@ -6,8 +6,11 @@ from typing import TYPE_CHECKING, Any, Final, cast
 
 from decube.kit.errors import Invalid
 from decube.model.selector import read_selector
-from decube.parts.orchestrator.model.field_errors import IMMUTABLE, FieldErrorList
-from decube.parts.orchestrator.registry.strategies.base import ObjectT, Strategy
+from decube.parts.orchestrator.registry.strategies.base import (
+    ObjectT,
+    Strategy,
+    validate_immutable_fields,
+)
 from decube.parts.orchestrator.validation.metadata import validate_label_selector
 from decube.parts.orchestrator.validation.pod_specs import validate_pod_template
 from decube.parts.orchestrator.validation.values import validate_non_negative_fields
@@ -18,6 +21,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
     from decube.parts.orchestrator.model.api import PodTemplateSpec
+    from decube.parts.orchestrator.model.field_errors import FieldErrorList
     from decube.parts.orchestrator.model.metadata import Object
 
 _ALWAYS: Final = ("Always",)
@@ -42,7 +46,7 @@ class WorkloadStrategy(Strategy[ObjectT]):
     ) -> None:
         """Validate that an update leaves the immutable fields of a workload's spec unchanged."""
         spec, old_spec = cast("Object", workload)["spec"], cast("Object", old)["spec"]
-        validate_immutable_fields(spec, old_spec, self.immutable_fields, errors)
+        validate_immutable_fields(spec, old_spec, self.immutable_fields, errors, "spec.")
 
     def warnings(self, workload: ObjectT) -> Iterator[str]:
         """Return the API warnings for a workload's pod template."""
@@ -78,18 +82,6 @@ def validate_status_replica_counts(
     old_collisions = old.get("status", {}).get("collisionCount")
     if old_collisions is not None and (collisions is None or collisions < old_collisions):
         errors.invalid("status.collisionCount", collisions or 0, "cannot be decremented")
-
-
-def validate_immutable_fields(
-    spec: Mapping[str, object],
-    old_spec: Mapping[str, object],
-    fields: tuple[str, ...],
-    errors: FieldErrorList,
-) -> None:
-    """Validate that the named fields of a spec are unchanged, like `ValidateImmutableField`."""
-    for field in fields:
-        if spec.get(field) != old_spec.get(field):
-            errors.invalid(f"spec.{field}", spec.get(field), IMMUTABLE)
 
 
 def validate_selector_and_template(

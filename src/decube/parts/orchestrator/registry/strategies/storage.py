@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.model.api import (
     CSIDriver,
@@ -14,7 +14,11 @@ from decube.parts.orchestrator.model.api import (
 )
 from decube.parts.orchestrator.model.field_errors import IMMUTABLE, NOT_NEGATIVE, FieldErrorList
 from decube.parts.orchestrator.model.quantities import parse_quantity
-from decube.parts.orchestrator.registry.strategies.base import StatuslessStrategy, Strategy
+from decube.parts.orchestrator.registry.strategies.base import (
+    StatuslessStrategy,
+    Strategy,
+    validate_immutable_fields,
+)
 from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.metadata import validate_label_selector
 from decube.parts.orchestrator.validation.values import (
@@ -29,7 +33,7 @@ from decube.parts.orchestrator.validation.warnings.fields import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
+    from collections.abc import Iterator
 
     from decube.parts.orchestrator.model.api import CSIDriverSpec, TopologySelectorLabelRequirement
 
@@ -71,7 +75,7 @@ class StorageClassStrategy(StatuslessStrategy[StorageClass]):
         old = {**old}
         self.set_defaults(old)
         fields = ("parameters", "provisioner", "reclaimPolicy", "volumeBindingMode")
-        _validate_immutable_fields(storage_class, old, fields, errors)
+        validate_immutable_fields(storage_class, old, fields, errors)
 
     def warnings(self, storage_class: StorageClass) -> Iterator[str]:
         """Warn about deprecated node labels in `allowedTopologies`."""
@@ -93,14 +97,6 @@ def _validate_provisioner_name(name: str, path: str, errors: FieldErrorList) -> 
         validate_string_format(name.lower(), formats.qualified_name_error, path, errors)
     else:
         errors.required(path)
-
-
-def _validate_immutable_fields(
-    obj: Mapping[str, Any], old: Mapping[str, Any], fields: tuple[str, ...], errors: FieldErrorList
-) -> None:
-    for name in fields:
-        if obj.get(name) != old.get(name):
-            errors.invalid(name, obj.get(name), IMMUTABLE)
 
 
 class VolumeAttributesClassStrategy(StatuslessStrategy[VolumeAttributesClass]):
@@ -242,7 +238,7 @@ class CSIStorageCapacityStrategy(StatuslessStrategy[CSIStorageCapacity]):
         self, capacity: CSIStorageCapacity, old: CSIStorageCapacity, errors: FieldErrorList
     ) -> None:
         """Validate that `nodeTopology` and `storageClassName` are unchanged."""
-        _validate_immutable_fields(capacity, old, ("nodeTopology", "storageClassName"), errors)
+        validate_immutable_fields(capacity, old, ("nodeTopology", "storageClassName"), errors)
 
     def warnings(self, capacity: CSIStorageCapacity) -> Iterator[str]:
         """Warn about deprecated node labels in `nodeTopology`."""
@@ -276,4 +272,4 @@ class VolumeAttachmentStrategy(Strategy[VolumeAttachment]):
         self, attachment: VolumeAttachment, old: VolumeAttachment, errors: FieldErrorList
     ) -> None:
         """Validate that the spec is unchanged."""
-        _validate_immutable_fields(attachment, old, ("spec",), errors)
+        validate_immutable_fields(attachment, old, ("spec",), errors)

@@ -10,7 +10,11 @@ from decube.parts.orchestrator.model.conditions import is_condition_true
 from decube.parts.orchestrator.model.field_errors import IMMUTABLE, FieldErrorList
 from decube.parts.orchestrator.model.schema.json_values import deep_copy
 from decube.parts.orchestrator.model.workloads import JOB_UID_LABELS
-from decube.parts.orchestrator.registry.strategies.base import Strategy, copy_or_remove_field
+from decube.parts.orchestrator.registry.strategies.base import (
+    Strategy,
+    copy_or_remove_field,
+    validate_immutable_fields,
+)
 from decube.parts.orchestrator.registry.strategies.batch.job_policies import (
     validate_pod_failure_policy,
     validate_success_policy,
@@ -19,7 +23,6 @@ from decube.parts.orchestrator.registry.strategies.batch.job_status import (
     validate_job_status_transition,
 )
 from decube.parts.orchestrator.registry.strategies.pod_templates import (
-    validate_immutable_fields,
     validate_selector_matches_template,
 )
 from decube.parts.orchestrator.validation import formats
@@ -137,10 +140,10 @@ class JobStrategy(Strategy[Job]):
             elif spec.get("completions") not in (None, spec["parallelism"]):
                 detail = "can only be modified in tandem with spec.parallelism"
                 errors.invalid("spec.completions", spec["completions"], detail)
-        validate_immutable_fields(spec, old_spec, ("selector",), errors)
+        validate_immutable_fields(spec, old_spec, ("selector",), errors, "spec.")
         if spec["template"] != _old_template_with_allowed_changes(job, old):
             errors.invalid("spec.template", spec["template"], IMMUTABLE)
-        validate_immutable_fields(spec, old_spec, _IMMUTABLE_FIELDS, errors)
+        validate_immutable_fields(spec, old_spec, _IMMUTABLE_FIELDS, errors, "spec.")
 
     def validate_status_update(self, job: Job, _old: Job, errors: FieldErrorList) -> None:
         """Validate that the counts of pods are not negative."""
