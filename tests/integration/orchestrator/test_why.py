@@ -162,8 +162,19 @@ def test_the_root_cause_is_named(cli: InnerCli, target: str, root_cause: str) ->
 @pytest.mark.parametrize("target", ["deploy/fine", "svc/fine", "deploy/idle", "svc/idle"])
 def test_healthy_and_idle_objects_have_no_problem(cli: InnerCli, target: str) -> None:
     # Pods are unschedulable until the new node has lost its taint.
-    wait_until(lambda: cli("why", target).returncode == 0, f"{target} is healthy")
-    assert "has no known problem" in cli("why", target).stdout
+    wait_until(lambda: "has no known problem" in cli("why", target).stdout, f"{target} is healthy")
+    assert cli("why", target).returncode == 0
+
+
+def test_a_starting_object_shows_what_it_waits_for(server: Orchestrator, cli: InnerCli) -> None:
+    """It had "no known problem" for a minute, although it was visibly not ready."""
+    pod = item("v1", "Pod", "starting", spec=template("", schedulerName="slow")["spec"])
+    server.kubectl("create", "-f", "-", given=json.dumps(pod))
+    wait_until(lambda: cli("why", "pod/starting").returncode == 0, "the pod is in the cache")
+    assert cli("why", "pod/starting").stdout.splitlines() == [
+        "Pod starting is ignored by the scheduler slow",
+        "This is not a problem yet: objects have a minute or more to become ready",
+    ]
 
 
 def test_kinds_and_names_are_completed(cli: InnerCli) -> None:

@@ -54,10 +54,13 @@ def why(*resources: Targets, cluster: Cluster = Cluster(), output: Output = "tab
 
 def _lines(title: str, diagnosis: "Object") -> "Iterator[str]":
     causes, root_step = diagnosis["causes"], diagnosis["next_step"]
-    for index, cause in enumerate(causes):
+    pending = diagnosis.get("pending", [])
+    for index, cause in enumerate(causes or pending):
         yield f"{'  because ' if index else ''}{cause['kind']} {cause['name']} {cause['message']}"
     if diagnosis["stopped"]:
         yield f"The search stopped: {diagnosis['stopped']}"
+    elif pending:
+        yield "This is not a problem yet: objects have a minute or more to become ready"
     elif not causes:
         yield f"{title} has no known problem"
     if root_step:

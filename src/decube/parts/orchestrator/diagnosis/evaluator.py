@@ -32,6 +32,7 @@ if TYPE_CHECKING:
     from decube.objects.cache_storage import Entry
     from decube.parts.orchestrator.diagnosis.view import MayRead
     from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
     from decube.parts.orchestrator.registry.storage.selection import (
         IndexedObjectFields,
@@ -73,7 +74,7 @@ class ObjectDiagnoser:
         view = await self._new_user_scoped_lister([kind], may_read, namespace)
         try:
             if (obj := view.get(kind, namespace, name)) is not None:
-                return Diagnosis.from_finding(diagnose(view, kind, obj))
+                return _diagnose_with_pending_problems(view, kind, obj)
             if finding := view.diagnose_unreadable_object(
                 DiagnosedObjectRef(kind, namespace, name)
             ):
@@ -158,6 +159,19 @@ class ObjectDiagnoser:
             if not caches.for_kind(kind).has_synced:
                 message = f"the cache of {kind.group_resource} is still loading: try again"
                 raise StatusError("ServiceUnavailable", message)
+
+
+def _diagnose_with_pending_problems(
+    view: UserScopedLister, kind: ResourceKind, obj: Object
+) -> Diagnosis:
+    """Return an object's problems, or else what a starting object still waits for."""
+    if finding := diagnose(view, kind, obj):
+        return Diagnosis.from_finding(finding)
+    view.allows_startup = False
+    try:
+        return Diagnosis(pending=Diagnosis.from_finding(diagnose(view, kind, obj)).causes)
+    except ReadForbidden:
+        return Diagnosis()
 
 
 def _is_covered_by_owner_diagnosis(

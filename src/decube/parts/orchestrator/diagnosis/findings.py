@@ -113,6 +113,8 @@ class Diagnosis(msgspec.Struct, frozen=True, kw_only=True):
     causes: list[Problem] = []
     next_step: str = ""
     stopped: str = ""
+    pending: list[Problem] = []
+    """Without `causes`: the chain that becomes a problem if it outlasts the startup time."""
 
     @classmethod
     def from_finding(cls, finding: Finding | None) -> Diagnosis:

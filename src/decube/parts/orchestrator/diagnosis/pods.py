@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.diagnosis.cluster import diagnose_claim, diagnose_node
 from decube.parts.orchestrator.diagnosis.findings import DiagnosedObjectRef, Finding
-from decube.parts.orchestrator.diagnosis.view import STARTUP_S
 from decube.parts.orchestrator.model import kinds, pods
 from decube.parts.orchestrator.model.conditions import find_condition
 from decube.parts.orchestrator.model.metadata import controller_of, is_terminating, namespace_of
@@ -214,7 +213,7 @@ def _diagnose_pending_pod(view: UserScopedLister, pod: Pod) -> Finding | None:
 def _diagnose_unready_pod(view: UserScopedLister, pod: Pod) -> Finding | None:
     subject, ready = DiagnosedObjectRef.from_object(kinds.PODS, pod), pods.ready_condition(pod)
     since = ready.get("lastTransitionTime") or ""
-    if view.seconds_since(since) < STARTUP_S + _startup_time_allowed_by_probes_s(pod):
+    if view.is_within_startup_time(since, _startup_time_allowed_by_probes_s(pod)):
         return None
     probe = view.last_warning_event_message(pod, "Unhealthy")
     message = f"is not ready: {probe or ready.get('message', 'its node reports no reason')}"

@@ -130,7 +130,7 @@ def _diagnose_autoscaler(
         condition = find_condition(scaler.get("status", {}).get("conditions"), condition_type)
         reason, since = condition.get("reason", ""), condition.get("lastTransitionTime") or ""
         is_failing = condition.get("status") == "False" and reason != "ScalingDisabled"
-        if is_failing and view.seconds_since(since) >= STARTUP_S:
+        if is_failing and not view.is_within_startup_time(since):
             message = f"cannot scale: {condition.get('message')}"
             return Finding(subject, reason, message, step, "warning", since)
     return None

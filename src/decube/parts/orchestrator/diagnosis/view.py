@@ -75,6 +75,8 @@ class UserScopedLister:
         self.now = now
         self.may_read = may_read
         self._cache_of = cache_of
+        self.allows_startup = True
+        """False lets rules also report what is not a problem yet, because it has just begun."""
         self.indexes = DiagnosisIndexes(may_read)
         """Filled by the creator of the view, before rules run."""
 
@@ -82,9 +84,13 @@ class UserScopedLister:
         """Return the seconds since an RFC 3339 timestamp, or 0 if the timestamp is unset."""
         return (self.now - datetime.fromisoformat(timestamp)).total_seconds() if timestamp else 0
 
+    def is_within_startup_time(self, timestamp: str | None, extra_s: float = 0) -> bool:
+        """Return whether a state that began at a timestamp is too new to be a problem."""
+        return self.allows_startup and self.seconds_since(timestamp) < STARTUP_S + extra_s
+
     def is_recently_created(self, obj: AnyObject) -> bool:
         """Return whether an object was created so recently that it may still be starting."""
-        return self.seconds_since(metadata_of(obj).get("creationTimestamp")) < STARTUP_S
+        return self.is_within_startup_time(metadata_of(obj).get("creationTimestamp"))
 
     def get(self, kind: ResourceKind[AnyObjectT], namespace: str, name: str) -> AnyObjectT | None:
         """Return an object, or None if it does not exist or is corrupt."""
