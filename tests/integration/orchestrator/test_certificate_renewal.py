@@ -22,11 +22,12 @@ from tests.support.waiting import wait_until
 
 from decube.client.kubernetes.client import KubernetesClient
 from decube.client.kubernetes.kubeconfig import load_client_config, read_client_certificate
-from decube.kit.clock import SystemClock
+from decube.kit.clock import ManualClock, SystemClock
 from decube.kit.crypto.certificates import certificate_info, read_certificates
 from decube.kit.errors import AlreadyExists, Conflict, DecubeError, Unavailable
 from decube.parts.orchestrator.agent.bootstrap import join_cluster, set_kubeconfig_server_address
 from decube.parts.orchestrator.agent.certificate_rotation import ClientCertificateManager
+from decube.parts.orchestrator.node_state.problems import NodeProblemTracker
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -194,6 +195,28 @@ def test_a_node_follows_its_server_to_a_new_address(server: Orchestrator, tmp_pa
     set_kubeconfig_server_address(server.kubernetes_address, "moved", file)
     assert is_accepted(file)
     assert read_client_certificate(file) == certificate
+
+
+def test_a_failing_renewal_is_a_condition_of_the_node(server: Orchestrator, tmp_path: Path) -> None:
+    """It was only logged, until the certificate expired a month later."""
+    file, problems = tmp_path / "kubeconfig", NodeProblemTracker()
+    asyncio.run(
+        join_cluster(server.kubernetes_address, new_token(server), "due", file, CLOCK.now())
+    )
+    clock = ManualClock(CLOCK.now() + timedelta(days=70))
+    set_kubeconfig_server_address("127.0.0.1:1", "due", file)
+    manager = ClientCertificateManager(load_client_config(file), file, clock, node="due")
+
+    async def fail_to_renew() -> None:
+        async with asyncio.timeout(30), asyncio.TaskGroup() as tasks:
+            running = tasks.create_task(manager.run(problems))
+            await problems.changed.wait()
+            running.cancel()
+
+    asyncio.run(fail_to_renew())
+    condition = problems.build_node_conditions()[0]
+    assert (condition["status"], condition["reason"]) == ("True", "CertificateRenewalFailed")
+    assert "127.0.0.1:1" in condition["message"]
 
 
 def test_a_node_with_an_expired_certificate_rejoins(server: Orchestrator, tmp_path: Path) -> None:

@@ -35,6 +35,7 @@ _RENEWAL_INTERVAL_S_MIN: Final = 60.0
 """The minimum time between renewals: with a badly skewed clock, each new certificate is due."""
 _EXPIRY_METRIC: Final = "decube_agent_certificate_not_after_timestamp_seconds"
 _CERTIFICATE_NOT_VALID: Final = NodeProblemType(NETWORK_DEGRADED, "CertificateNotValid")
+_RENEWAL_FAILED: Final = NodeProblemType(NETWORK_DEGRADED, "CertificateRenewalFailed")
 _log = structlog.get_logger("decube.agent")
 
 
@@ -60,10 +61,12 @@ class ClientCertificateManager:
                 self.fall_back_to_previous_certificate()
                 if now_s >= next_renewal_s and await self.renew_if_due():
                     next_renewal_s = now_s + _RENEWAL_INTERVAL_S_MIN
+                if not self._is_renewal_due():
+                    problems.clear(_RENEWAL_FAILED)
             except DecubeError as error:
                 if now_s >= next_renewal_s:
-                    cause = self.explain_certificate_error(error)
-                    _log.error("the certificate cannot be renewed", error=cause.message)
+                    cause = self.explain_certificate_error(error).message
+                    problems.report(_RENEWAL_FAILED, f"the certificate cannot be renewed: {cause}")
                     next_renewal_s = now_s + _RENEWAL_INTERVAL_S_MIN
             self._report_certificate_validity(problems)
             await self._clock.sleep(_CHECK_INTERVAL_S)
@@ -98,9 +101,13 @@ class ClientCertificateManager:
             _log.warning("the clock has jumped: the node uses its other certificate")
             self.reload_certificate_if_changed()
 
+    def _is_renewal_due(self) -> bool:
+        validity = self._validity
+        return bool(self._node and validity and validity.needs_renewal(self._clock.now()))
+
     async def renew_if_due(self) -> bool:
         """Renew a node's certificate in the last third of its lifetime. Raises `DecubeError`."""
-        if not (self._node and self._validity and self._validity.needs_renewal(self._clock.now())):
+        if not self._is_renewal_due():
             return False
         await renew_node_client_certificate(self._config, self._node, self._file)
         self.reload_certificate_if_changed()
