@@ -26,9 +26,16 @@ _log = structlog.get_logger("decube.daemon")
 
 
 def log_warnings(
-    loaded: LoadedSettings, *, was_primary: bool = False, is_access_controlled: bool = False
+    loaded: LoadedSettings, data_directory: Path, *, was_primary: bool, is_access_controlled: bool
 ) -> None:
-    """Log warnings about the settings, and about a former primary that runs without a role."""
+    """Log warnings about the settings, also where they differ from those of the previous start."""
+    if not loaded.settings.orchestrator.enabled and _kubeconfig(data_directory).exists():
+        _log.warning(
+            "this server has run the orchestrator, which is off now: its Kubernetes objects are"
+            " kept, but not served",
+            hint=f"start it with --orchestrator, or delete {_kubeconfig(data_directory)}",
+            setting="orchestrator.enabled",
+        )
     if was_primary:
         _log.warning(
             "this data directory belongs to a primary, but its writes are not replicated now:"
@@ -37,6 +44,10 @@ def log_warnings(
         )
     for warning in collect_config_warnings(loaded, is_access_controlled=is_access_controlled):
         _log.warning(warning.text, **warning.fields)
+
+
+def _kubeconfig(data_directory: Path) -> Path:
+    return data_directory / "kubernetes" / "kubeconfig"
 
 
 def report_ready(info: NodeInfo, settings: Settings, data_directory: Path, store: str) -> None:
@@ -78,7 +89,7 @@ def _web_page_rows(info: NodeInfo) -> list[tuple[str, str]]:
 def _kubectl_hint(settings: Settings, data_directory: Path) -> str:
     if not settings.orchestrator.enabled:
         return f"off without --orchestrator; `{own_command()} dev` starts a whole cluster"
-    return f"export KUBECONFIG={shlex.quote(str(data_directory / 'kubernetes' / 'kubeconfig'))}"
+    return f"export KUBECONFIG={shlex.quote(str(_kubeconfig(data_directory)))}"
 
 
 def log_stopping() -> None:

@@ -80,9 +80,11 @@ async def run_server(
                 tasks.create_task(run_supervised(task), name=task.name)
                 for task in application.tasks
             ]
-            is_access_controlled = application.access.is_on
             log_warnings(
-                loaded, was_primary=backend.was_primary, is_access_controlled=is_access_controlled
+                loaded,
+                directory.path,
+                was_primary=backend.was_primary,
+                is_access_controlled=application.access.is_on,
             )
             await application.wait_until_ready(stop)
             await _announce_ready(loaded, directory, node, backend)

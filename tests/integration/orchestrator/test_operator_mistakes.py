@@ -51,6 +51,17 @@ def test_the_webhook_of_an_uninstalled_addon_is_a_problem(tmp_path: Path) -> Non
         assert "decube delete validatingwebhookconfiguration/leftover" in found.stdout
 
 
+def test_a_restart_without_the_orchestrator_warns(tmp_path: Path) -> None:
+    """kubectl only said "connection refused", as if the cluster were lost."""
+    with Orchestrator(tmp_path) as server:
+        server.ensure_started()
+        server.stop()
+        assert "which is off now" not in server.log.read_text()
+        server.command.remove("--orchestrator")
+        server.ensure_started()
+        server.wait_until_written(server.log, "start it with --orchestrator")
+
+
 def test_the_namespace_of_node_leases_and_the_dns_service_come_back(tmp_path: Path) -> None:
     """Without `kube-node-lease`, all nodes were not ready until the server restarted."""
     with Orchestrator(tmp_path) as server:
