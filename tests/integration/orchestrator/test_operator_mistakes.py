@@ -52,7 +52,7 @@ def test_the_webhook_of_an_uninstalled_addon_is_a_problem(tmp_path: Path) -> Non
 
 
 def test_a_restart_without_the_orchestrator_warns(tmp_path: Path) -> None:
-    """kubectl only said "connection refused", as if the cluster were lost."""
+    """Clients only said "connection refused", as if the cluster were lost."""
     with Orchestrator(tmp_path) as server:
         server.ensure_started()
         server.stop()
