@@ -125,7 +125,7 @@ class RestClient:
     @property
     def is_local(self) -> bool:
         """Whether the server address is a loopback address."""
-        return self._host in ("localhost", "::1") or self._host.startswith("127.")
+        return Address(self._host, 0).is_loopback
 
     def call(
         self,
@@ -314,6 +314,8 @@ class RestClient:
     def _connect(
         self, host: str | Path, port: int | None, timeout_s: float
     ) -> http.client.HTTPConnection:
+        # Without a port, `http.client` would take it from the end of an IPv6 address.
+        port = port or _DEFAULT_PORTS["http" if self._context is None else "https"]
         connection = new_connection(host, port, timeout_s=timeout_s, tls=self._context)
         try:
             connection.connect()

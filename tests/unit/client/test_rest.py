@@ -130,3 +130,26 @@ def test_a_stream_on_a_dead_connection_ends() -> None:
         assert next(lines) == 1
         with pytest.raises(Unavailable, match="no response in time"):
             next(lines)
+
+
+@pytest.mark.parametrize(("url", "port"), [("http://[::1]", 80), ("https://[::a]", 443)])
+def test_an_ipv6_address_needs_no_port(
+    monkeypatch: pytest.MonkeyPatch, url: str, port: int
+) -> None:
+    """The last group of the address was taken for the port."""
+    dialed = []
+
+    def refuse(address: tuple[str, int], *_: object) -> None:
+        dialed.append(address)
+        raise ConnectionRefusedError
+
+    monkeypatch.setattr(socket, "create_connection", refuse)
+    with pytest.raises(Unavailable):
+        RestClient(url, 1.0).call("GET", "/")
+    assert dialed == [(url.partition("[")[2][:-1], port)]
+
+
+def test_a_name_that_starts_like_a_loopback_address_is_not_local() -> None:
+    """`decube login` did not warn that the token travels without encryption."""
+    assert not RestClient("http://127.example.com", 1.0).is_local
+    assert RestClient("http://127.0.0.2", 1.0).is_local
