@@ -1,14 +1,21 @@
 """An HTTP/1.1 client for asyncio, with a connection pool and failover.
 
 A request that fails on an idle connection, which the server may just have closed, is sent again on
-a new one. So requests must be safe to repeat.
+a new one. So requests must be safe to repeat, unless `repeats_writes` is off.
 """
 
 from __future__ import annotations
 
 import asyncio
 import ssl
-from contextlib import ExitStack, asynccontextmanager, closing, contextmanager, suppress
+from contextlib import (
+    ExitStack,
+    asynccontextmanager,
+    closing,
+    contextmanager,
+    nullcontext,
+    suppress,
+)
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Final, NamedTuple
 
@@ -27,6 +34,7 @@ if TYPE_CHECKING:
     from decube.client.http_connection import Connection, Streams
 
 _IDLE_CONNECTIONS_MAX: Final = 256
+_UNKNOWN_RESULT_HINT: Final = "it may have executed the request: check that before you repeat it"
 
 
 class Request(NamedTuple):
@@ -52,18 +60,22 @@ class Response(NamedTuple):
 class HttpClient:
     """Sends requests to one server, or to the first reachable one of a failover list."""
 
-    def __init__(self, destination: Destination) -> None:
+    def __init__(self, destination: Destination, *, repeats_writes: bool = True) -> None:
         self._destination = destination
+        self._repeats_writes = repeats_writes
         self._pool = ConnectionPool(_IDLE_CONNECTIONS_MAX)
 
     async def send(self, request: Request, *, token: str, timeout_s: float) -> Response:
         """Send a request, and return the response whatever its status. Raises `Unavailable`."""
         message, server = encode_request(self._destination, request, token), self._current_server()
+        may_repeat = self._repeats_writes or request.method == "GET"
         try:
             with self._translate_errors():
                 async with asyncio.timeout(timeout_s):
-                    response = await self._send_on_any_connection(message)
-        except Unavailable:
+                    response = await self._send_on_any_connection(message, may_repeat=may_repeat)
+        except Unavailable as error:
+            if not may_repeat and not isinstance(error.__cause__, ConnectionRefusedError):
+                error.details = error.details or {"hint": _UNKNOWN_RESULT_HINT}
             self._switch_away_from(server)
             raise
         if response.status == HTTPStatus.SERVICE_UNAVAILABLE:
@@ -157,9 +169,9 @@ class HttpClient:
         """Close the idle connections."""
         self._pool.close_idle_connections()
 
-    async def _send_on_any_connection(self, message: bytes) -> Response:
+    async def _send_on_any_connection(self, message: bytes, *, may_repeat: bool) -> Response:
         while idle := self._pool.take(server := self._current_server()):
-            with suppress(OSError, EOFError):
+            with suppress(OSError, EOFError) if may_repeat else nullcontext():
                 return await self._send_and_release(idle, server, message)
         self.close()  # Any that remain lead to a server from which another client has switched.
         return await self._send_and_release(*await self._connect(), message)

@@ -287,3 +287,18 @@ def test_pods_containers_and_ports_are_completed(cli: InnerCli, web: str) -> Non
     assert complete("exec", "-it", "dep") == complete("exec", "deployment/") == ["deployment/web"]
     assert complete("logs", "deploy/web", "-c", "") == ["main", "side"]
     assert complete("port-forward", "svc/web", "") == ["8000", "7"]
+
+
+@pytest.mark.parametrize("end", ["stop", "kill"])
+def test_a_log_is_followed_across_a_restart(cluster: Cluster, cli: InnerCli, end: str) -> None:
+    """`decube logs -f` ended with the server."""
+    script = "echo first; until [ -e /tmp/end ]; do sleep 0.1; done; echo last"
+    cluster.run_pod(end, "sh", "-c", script, restartPolicy="Never")
+    cluster.wait_for_ready_pods(end)
+    with cli.start("logs", "-f", end) as logs:
+        assert logs.stdout.readline() == "first\n"
+        getattr(cluster, end)()
+        cluster.ensure_started()
+        touch = ("exec", end, "--", "sh", "-c", "touch /tmp/end")
+        wait_until(lambda: cli(*touch).returncode == 0, "the agent has connected again")
+        assert (logs.communicate(timeout=COMMAND_SECONDS_MAX)[0], logs.returncode) == ("last\n", 0)

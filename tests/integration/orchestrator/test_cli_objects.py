@@ -453,7 +453,7 @@ def test_an_old_object_is_watched_from_now(
 
     monkeypatch.setattr(KubernetesClient, "watch", watch_once)
     assert cli("get", "svc/kubernetes", "-w", "-o", output).stdout.count("kubernetes") == 1
-    assert versions == ["", ""]
+    assert [version == "" for version in versions] == [True, False]
 
 
 def test_a_namespace_that_is_a_number_is_named(cli: InnerCli) -> None:

@@ -11,11 +11,13 @@ from tools.ports import free_port
 
 from decube.client.destination import Destination, FailoverList, ServerAddress
 from decube.client.http_client import HttpClient, Request
-from decube.client.kubernetes import client
-from decube.client.kubernetes.informer import watch_object_with_failover
+from decube.client.kubernetes import client, reconnection
+from decube.client.kubernetes.informer import watch_object
 from decube.client.kubernetes.kubeconfig import ClientConfig
 from decube.kit.errors import Unavailable
 from decube.parts.orchestrator.model.kinds import PODS
+
+EVENT = b'{"type":"MODIFIED","object":{"metadata":{"resourceVersion":"2"},"port":%d}}\n'
 
 
 async def respond(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -73,15 +75,17 @@ def test_a_preferred_server_stays_the_first_while_it_is_known() -> None:
 
 async def test_a_watch_leaves_a_server_that_hangs(monkeypatch: pytest.MonkeyPatch) -> None:
     """`decube rollout status` was silent for 150 seconds, and then failed."""
-    monkeypatch.setattr(client, "_PROBE_INTERVAL_S", 0.01)
-    monkeypatch.setattr(client, "_PROBE_TIMEOUT_S", 0.5)
+    monkeypatch.setattr(reconnection, "_PROBE_INTERVAL_S", 0.01)
+    monkeypatch.setattr(reconnection, "_PROBE_TIMEOUT_S", 0.5)
     hanging: set[int] = set()
 
     async def serve(port: int, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with closing(writer), suppress(OSError, EOFError):
-            while await reader.readuntil(b"\r\n\r\n"):
+            while head := await reader.readuntil(b"\r\n\r\n"):
                 if port not in hanging:
                     body = b'{"metadata":{"resourceVersion":"1"},"items":[{"port":%d}]}' % port
+                    if b"watch=true" in head and port == second:
+                        body = EVENT % port
                     writer.write(
                         b"HTTP/1.1 200 OK\r\ncontent-length: %d\r\n\r\n" % len(body) + body
                     )
@@ -90,10 +94,11 @@ async def test_a_watch_leaves_a_server_that_hangs(monkeypatch: pytest.MonkeyPatc
     servers = FailoverList(ServerAddress("127.0.0.1", port) for port in (first, second))
     destination = Destination("the servers", "", None, "", None, None, failover=servers)
     api = client.KubernetesClient(ClientConfig(destination, "", ""))
+    reconnector = reconnection.Reconnector(api, print)
     async with (
         await asyncio.start_server(partial(serve, first), "127.0.0.1", first),
         await asyncio.start_server(partial(serve, second), "127.0.0.1", second),
-        aclosing(watch_object_with_failover(api, PODS, "default", "a")) as versions,
+        aclosing(watch_object(api, PODS, "default", "a", reconnector)) as versions,
         asyncio.timeout(20),
     ):
         with closing(api):

@@ -1,6 +1,7 @@
 """`decube get`: lists or watches objects, as server-side tables or in full."""
 
-from collections.abc import Callable, Iterator
+import asyncio
+from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Annotated, Any, Final
@@ -18,17 +19,17 @@ from decube.cli.orchestrator.options import (
 from decube.cli.other_meanings import add_pointer, join_hints, pointer_for_resource
 from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.errors import report, report_error
-from decube.cli.terminal.output import as_json, as_yaml, print_line, print_object
-from decube.cli.terminal.table import Columns, escape_controls, print_table
-from decube.kit.errors import Compacted, DecubeError, Invalid, Unavailable
+from decube.cli.terminal.output import print_line, print_object, print_stream_item
+from decube.cli.terminal.table import Columns, StreamedTable, print_table
+from decube.kit.errors import Compacted, DecubeError, Invalid
 
 if TYPE_CHECKING:
     from decube.client.kubernetes.discovery import ApiResource
     from decube.client.kubernetes.tables import ObjectTable, Row
 
 app = App(name="get")
-_GAP: Final = "  "
-EventPrinter = Callable[[str, dict[str, Any]], None]
+_REWATCH_DELAY_S: Final = 0.5
+EventPrinter = Callable[[str, "Row"], None]
 
 
 @app.default
@@ -152,7 +153,7 @@ class TargetReader:
         return (await self.objects_and_version(target))[0]
 
     async def objects_and_version(self, target: Target) -> tuple[list[dict[str, Any]], str]:
-        """Return full objects, and the `resourceVersion` from which to watch."""
+        """Return full objects, and the `resourceVersion` of their list, if they were listed."""
         namespace, kind, api = self.namespace(target), target.kind, self.session.api
         if not target.names:
             with self._reporting_failure(target):
@@ -161,7 +162,7 @@ class TargetReader:
         for name in target.names:
             with self._reporting_failure(target):
                 objects.append(await api.get(kind.resource, namespace, name))
-        return objects, objects[-1]["metadata"]["resourceVersion"] if objects else ""
+        return objects, ""
 
     @contextmanager
     def _reporting_failure(self, target: Target) -> Iterator[None]:
@@ -223,9 +224,11 @@ async def _print_full_objects(reader: TargetReader, targets: list[Target], outpu
     return reader.failures[0] if reader.failures else 0
 
 
-def _table_header(table: "ObjectTable", layout: TableLayout) -> list[str]:
+def _table_columns(table: "ObjectTable", layout: TableLayout) -> Columns:
     shown = [table.columns[index].upper() for index in _visible_columns(table, layout)]
-    return ["NAMESPACE"] * layout.all_namespaces + shown + ["LABELS"] * layout.labels
+    names = ["NAMESPACE"] * layout.all_namespaces + shown + ["LABELS"] * layout.labels
+    required = len(names) if layout.is_wide or layout.labels else 1 + layout.all_namespaces
+    return Columns(tuple(names), required)
 
 
 def _format_row_cells(
@@ -248,10 +251,8 @@ def print_objects(
     table: "ObjectTable", layout: TableLayout, kind: "ApiResource | None" = None
 ) -> None:
     """Print a server-side table."""
-    names = _table_header(table, layout)
-    required = len(names) if layout.is_wide or layout.labels else 1 + layout.all_namespaces
     rows = [_format_row_cells(table, row, layout, kind) for row in table.rows]
-    print_table(Columns(tuple(names), required), rows)
+    print_table(_table_columns(table, layout), rows)
 
 
 def _visible_columns(table: "ObjectTable", layout: TableLayout) -> list[int]:
@@ -270,76 +271,119 @@ async def _watch_and_print_objects(
     reader: TargetReader, targets: list[Target], layout: TableLayout, output: str
 ) -> int:
     """Print the objects of one kind, then each change, until Ctrl-C."""
-    from decube.client.kubernetes.resource import field_query
-    from decube.client.kubernetes.tables import TABLE
-
     if len(targets) != 1 or len(targets[0].names) > 1:
         raise Invalid("--watch follows one type or one object", field="watch")
     (target,) = targets
     is_table = output in ("table", "wide")
-    show, version = await (_print_initial_table if is_table else _print_initial_objects)(
-        reader, target, layout, output
-    )
+    if is_table:
+        initial = await reader.table(target)
+    else:
+        initial = _as_rows(*await reader.objects_and_version(target))
+    if reader.failures:
+        return reader.failures[0]
+    if is_table:
+        show = _start_table(initial, layout)
+    else:
+        show = _start_objects(initial, target.kind, output)
+    async for event_type, row in _watch_rows(reader, target, initial, is_table=is_table):
+        show(event_type, row)
+    return 0
+
+
+async def _watch_rows(
+    reader: TargetReader, target: Target, initial: "ObjectTable", *, is_table: bool
+) -> "AsyncIterator[tuple[str, Row]]":
+    """Yield each change after a list once. If the history is gone, compare with a new list."""
+    from decube.client.kubernetes.reconnection import Reconnector
+    from decube.client.kubernetes.resource import field_query
+    from decube.client.kubernetes.tables import TABLE, Row, read_table, rows_of
+
+    api, resource, namespace = reader.session.api, target.kind.resource, reader.namespace(target)
     query = field_query({"metadata.name": target.names[0]}) if target.names else reader.query
-    # The server may have forgotten the last change of one object, so that watch starts from now.
-    shown_version, version = (version, "") if target.names else ("", version)
     accept = TABLE if is_table else "application/json"
-    namespace, api = reader.namespace(target), reader.session.api
-    while not reader.failures:
+    shown, reconnector = _ShownRows(initial.rows), Reconnector(api, report)
+    # The server may have forgotten the last change of one object, so that watch starts from now.
+    version, is_expired = "" if target.names else initial.version, False
+    while True:
         try:
-            async with api.until_failover():
-                async for events in api.watch(
-                    target.kind.resource, query, version, namespace, accept
-                ):
+            async with reconnector.attempt():
+                if is_expired:
+                    if is_table:
+                        listed = await read_table(api, resource.path(namespace), query)
+                    else:
+                        listed = _as_rows(*await api.list(resource, query, namespace))
+                    for change in shown.replace(listed.rows):
+                        yield change
+                    version, is_expired = listed.version, False
+                async for events in api.watch(resource, query, version, namespace, accept):
                     for event_type, obj in events:
-                        if obj["metadata"]["resourceVersion"] == shown_version:
-                            continue
                         version = obj["metadata"]["resourceVersion"]
-                        if event_type != "BOOKMARK":
-                            show(event_type, obj)
-        except Compacted as error:
-            raise Unavailable(
-                "the history since the last change is gone", hint="run the command again"
-            ) from error
-    return reader.failures[0]
+                        rows = rows_of(obj) if is_table else [Row([], obj)]
+                        for row in rows if event_type != "BOOKMARK" else ():
+                            for change in shown.update(row, is_deleted=event_type == "DELETED"):
+                                yield change
+                await asyncio.sleep(_REWATCH_DELAY_S)  # The server may be shutting down.
+        except Compacted:
+            is_expired = True
 
 
-async def _print_initial_table(
-    reader: TargetReader, target: Target, layout: TableLayout, _output: str
-) -> tuple[EventPrinter, str]:
-    """Print the initial table; return a printer for watch events, and the `resourceVersion`."""
-    from decube.client.kubernetes.tables import rows_of
+class _ShownRows:
+    """The last printed row of each object, which turns rows into events that are new."""
 
-    table = await reader.table(target)
-    print_objects(table, layout)
+    def __init__(self, rows: "list[Row]") -> None:
+        self._rows = {_identity(row): row for row in rows}
+
+    def update(self, row: "Row", *, is_deleted: bool = False) -> "Iterator[tuple[str, Row]]":
+        """Yield the event for a row, unless its version has been printed."""
+        previous = self._rows.pop(_identity(row), None)
+        if is_deleted:
+            yield "DELETED", row
+            return
+        self._rows[_identity(row)] = row
+        if previous is None:
+            yield "ADDED", row
+        elif previous.item["metadata"].get("resourceVersion") != row.item["metadata"].get(
+            "resourceVersion"
+        ):
+            yield "MODIFIED", row
+
+    def replace(self, rows: "list[Row]") -> "Iterator[tuple[str, Row]]":
+        """Yield the events that lead to a new list."""
+        present = set(map(_identity, rows))
+        for gone in [row for key, row in self._rows.items() if key not in present]:
+            yield from self.update(gone, is_deleted=True)
+        for row in rows:
+            yield from self.update(row)
+
+
+def _as_rows(objects: list[dict[str, Any]], version: str) -> "ObjectTable":
+    from decube.client.kubernetes.tables import ObjectTable, Row
+
+    return ObjectTable([], [], [Row([], obj) for obj in objects], version)
+
+
+def _identity(row: "Row") -> tuple[str, ...]:
+    return tuple(row.item["metadata"].get(field, "") for field in ("namespace", "name", "uid"))
+
+
+def _start_table(table: "ObjectTable", layout: TableLayout) -> EventPrinter:
+    """Print the initial table, and return a printer for watch events."""
     rows = [_format_row_cells(table, row, layout) for row in table.rows]
-    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-
-    def show(event_type: str, changed: dict[str, Any]) -> None:
-        for row in rows_of(changed):
-            texts = [escape_controls(cell) for cell in _format_row_cells(table, row, layout)]
-            current = widths or [0] * len(texts)
-            widths[:] = [max(width, len(text)) for width, text in zip(current, texts, strict=True)]
-            line = _GAP.join(text.ljust(width) for text, width in zip(texts, widths, strict=True))
-            print_line(line.rstrip() + (f"{_GAP}(deleted)" if event_type == "DELETED" else ""))
-
-    return show, table.version
+    streamed = StreamedTable(_table_columns(table, layout), rows)
+    return lambda event_type, row: streamed.print_row(
+        _format_row_cells(table, row, layout), "(deleted)" if event_type == "DELETED" else ""
+    )
 
 
-async def _print_initial_objects(
-    reader: TargetReader, target: Target, _layout: TableLayout, output: str
-) -> tuple[EventPrinter, str]:
-    """Print the initial objects; return a printer for watch events, and the `resourceVersion`."""
+def _start_objects(table: "ObjectTable", kind: "ApiResource", output: str) -> EventPrinter:
+    """Print the initial objects, and return a printer for watch events."""
 
-    def show(event_type: str, obj: dict[str, Any]) -> None:
+    def show(event_type: str, row: "Row") -> None:
         if output == "name":
-            print_line(target.kind.reference(obj["metadata"]["name"]))
-        elif output == "json":
-            print_line(as_json({"type": event_type, "object": obj}))
+            print_line(kind.reference(row.item["metadata"]["name"]))
         else:
-            print_line("---\n" + as_yaml({"type": event_type, "object": obj}).rstrip())
+            print_stream_item({"type": event_type, "object": row.item}, output)
 
-    items, version = await reader.objects_and_version(target)
-    for obj in items:
-        show("ADDED", obj)
-    return show, version
+    for row in table.rows:
+        show("ADDED", row)
+    return show

@@ -147,7 +147,8 @@ async def _print_logs(
     session: Session, found: list[_Log], query: dict[str, str], options: LogOptions
 ) -> int:
     """Print logs one after another, or follow all at once. One that fails stops no other."""
-    from decube.client.kubernetes.pod_streams import read_log
+    from decube.client.kubernetes.pod_streams import follow_log, read_log
+    from decube.client.kubernetes.reconnection import Reconnector
 
     if options.follow and len(found) > options.max_log_requests:
         raise Invalid(
@@ -158,8 +159,11 @@ async def _print_logs(
     has_prefix = options.prefix or options.all_pods
 
     async def print_log(log: _Log) -> None:
-        key = (session.namespace, log.pod)
-        chunks = read_log(session.api, key, {**query, "container": log.container})
+        request = session.api, (session.namespace, log.pod), {**query, "container": log.container}
+        if options.follow:
+            chunks = follow_log(*request, Reconnector(session.api, report))
+        else:
+            chunks = read_log(*request)
         if has_prefix or len(found) > 1:
             prefix = f"[pod/{log.pod}/{log.container}] " if has_prefix else ""
             chunks = _whole_lines(chunks, prefix.encode())

@@ -12,7 +12,7 @@ from decube.cli.orchestrator.options import (
     WaitingCluster,
     parse_named_targets,
 )
-from decube.cli.orchestrator.wait import Condition, ObjectRef, WaitCondition, wait_for_conditions
+from decube.cli.orchestrator.wait import ObjectRef, WaitCondition, wait_for_conditions
 from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.output import print_line, print_object
 from decube.cli.terminal.table import print_table
@@ -51,9 +51,7 @@ def status(
             ObjectRef(kind, session.namespace, name)
             async for kind, name, _ in _get_workloads(session, resources)
         ]
-        waits = [
-            WaitCondition(ref, _rollout_condition(ref, is_shown=output == "table")) for ref in refs
-        ]
+        waits = [_wait_for_rollout(ref, is_shown=output == "table") for ref in refs]
         done = []
         async for ref in wait_for_conditions(
             session, waits, "rolled out", cluster.timeout_s(_TIMEOUT_S)
@@ -169,7 +167,7 @@ def resume(*resources: Targets, cluster: Cluster = Cluster(), output: Output = "
     _patch_spec(cluster, resources, {"paused": None}, "resumed", output)
 
 
-def _rollout_condition(ref: ObjectRef, *, is_shown: bool) -> Condition:
+def _wait_for_rollout(ref: ObjectRef, *, is_shown: bool) -> WaitCondition:
     """Return a condition for a finished rollout, which prints each change of progress."""
     last = ""
 
@@ -183,7 +181,7 @@ def _rollout_condition(ref: ObjectRef, *, is_shown: bool) -> Condition:
         last = text
         return finished
 
-    return is_finished
+    return WaitCondition(ref, is_finished, lambda _: last)
 
 
 def _patch_spec(

@@ -2,7 +2,7 @@
 
 import asyncio
 import re
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from contextlib import aclosing
 from typing import TYPE_CHECKING, Annotated, Any, Final, NamedTuple
 
@@ -15,8 +15,10 @@ from decube.cli.orchestrator.options import (
     parse_targets,
 )
 from decube.cli.parsing.declarations import App, Parameter
+from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import print_line, print_object
 from decube.cli.terminal.progress import progress_bar
+from decube.cli.terminal.table import escape_controls, truncate
 from decube.kit.errors import Invalid, NotFound, Unavailable
 
 if TYPE_CHECKING:
@@ -24,9 +26,12 @@ if TYPE_CHECKING:
 
 app = App(name="wait")
 _TIMEOUT_S: Final = 30.0
+_VALUE_WIDTH_MAX: Final = 200
 _STEP: Final = re.compile(r"\.([\w-]+)|\[(\d+)\]")
 Condition = Callable[[dict[str, Any] | None], bool]
 """A predicate on an object, which is None if it does not exist."""
+Describer = Callable[[dict[str, Any]], str]
+"""Says what an object has instead of the awaited state."""
 
 
 @app.default
@@ -52,15 +57,14 @@ def wait(
         decube wait pods -l app=web --for delete
         decube wait pod/web --for 'jsonpath={.status.phase}=Running'
     """
-    state, is_met = parse_condition(until)
+    state, is_met, describe = parse_condition(until)
 
     async def work(session: Session) -> None:
         waits = []
         for target in parse_targets(await session.kinds(), resources):
             namespace, names = await session.resolve(target, selector)
-            waits += [
-                WaitCondition(ObjectRef(target.kind, namespace, name), is_met) for name in names
-            ]
+            refs = (ObjectRef(target.kind, namespace, name) for name in names)
+            waits += [WaitCondition(ref, is_met, describe) for ref in refs]
         if not waits and until != "delete":
             raise NotFound("there are no such objects", hint="`decube get` shows what exists")
         met = []
@@ -74,20 +78,24 @@ def wait(
     cluster.run(work)
 
 
-def parse_condition(text: str) -> tuple[str, Condition]:
-    """Parse `--for` into a description and a condition. Raises `Invalid`."""
+def parse_condition(text: str) -> tuple[str, Condition, Describer]:
+    """Parse `--for` into the name of a state, its condition and describer. Raises `Invalid`."""
     form, equals, rest = text.partition("=")
     if text == "delete":
-        return "gone", lambda obj: obj is None
+        return "gone", lambda obj: obj is None, _describe_deletion
     if text == "create":
-        return "created", lambda obj: obj is not None
+        return "created", lambda obj: obj is not None, _describe_deletion
     if form == "condition" and rest:
         name, _, expected = rest.partition("=")
-        return rest, _has_condition(name.lower(), (expected or "true").lower())
+        return (
+            rest,
+            _has_condition(name.lower(), (expected or "true").lower()),
+            _describe_conditions,
+        )
     if form == "jsonpath" and equals:
         path, _, expected = rest.partition("}=") if "}=" in rest else rest.partition("=")
         path, expected = path.strip("'{}"), expected.strip("'\"")
-        return f"{path}={expected}", _has_field(path, expected)
+        return f"{path}={expected}", *_has_field(path, expected)
     raise Invalid(
         f'--for "{text}" is not a state',
         field="for",
@@ -99,35 +107,67 @@ def _has_condition(name: str, expected: str) -> Condition:
     """Like kubectl's `checkCondition`: a condition of an earlier generation does not count."""
 
     def is_met(obj: dict[str, Any] | None) -> bool:
-        match obj:  # A custom resource can have any status.
-            case {"metadata": metadata, "status": {"conditions": list(conditions)} as status}:
-                for entry in conditions:
-                    if isinstance(entry, dict) and str(entry.get("type")).lower() == name:
-                        observed = entry.get("observedGeneration", status.get("observedGeneration"))
-                        if isinstance(observed, int) and observed < metadata.get("generation", 0):
-                            return False
-                        return str(entry.get("status")).lower() == expected
+        for entry, is_current in _conditions_of(obj):
+            if str(entry.get("type")).lower() == name:
+                return is_current and str(entry.get("status")).lower() == expected
         return False
 
     return is_met
 
 
-def _has_field(path: str, expected: str) -> Condition:
+def _conditions_of(obj: dict[str, Any] | None) -> Iterator[tuple[dict[str, Any], bool]]:
+    """Yield each condition, and whether it is about the current generation."""
+    match obj:  # A custom resource can have any status.
+        case {"metadata": metadata, "status": {"conditions": list(conditions)} as status}:
+            for entry in conditions:
+                if isinstance(entry, dict):
+                    observed = entry.get("observedGeneration", status.get("observedGeneration"))
+                    generation = metadata.get("generation", 0)
+                    yield entry, not isinstance(observed, int) or observed >= generation
+
+
+def _describe_conditions(obj: dict[str, Any]) -> str:
+    texts = []
+    for entry, is_current in _conditions_of(obj):
+        notes = ", ".join(
+            filter(None, (str(entry.get("reason") or ""), "outdated" * (not is_current)))
+        )
+        texts.append(f"{entry.get('type')}={entry.get('status')}" + f" ({notes})" * bool(notes))
+    return f"it has {', '.join(texts) or 'no conditions'}"
+
+
+def _describe_deletion(obj: dict[str, Any]) -> str:
+    metadata = obj["metadata"]
+    if not metadata.get("deletionTimestamp"):
+        return "it is not being deleted"
+    finalizers = ", ".join(metadata.get("finalizers") or ())
+    return f"it waits for the finalizers {finalizers}" if finalizers else "it is terminating"
+
+
+def _has_field(path: str, expected: str) -> tuple[Condition, Describer]:
     steps = _STEP.findall(path)
     if not steps or "".join(f".{name}" if name else f"[{index}]" for name, index in steps) != path:
         raise Invalid(f'"{path}" is not a path like .status.phase or .status.ports[0]', field="for")
 
-    def is_met(obj: dict[str, Any] | None) -> bool:
-        value: Any = obj
+    def read(value: Any) -> str:  # noqa: ANN401 - what JSON holds
         for name, index in steps:
             try:
                 value = value[name] if name else value[int(index)]
             except (KeyError, IndexError, TypeError):
-                return False
-        text = str(value).lower() if isinstance(value, bool) else str(value)
-        return text == expected if expected else value not in (None, "")
+                return ""
+        if value is None:
+            return ""
+        return str(value).lower() if isinstance(value, bool) else str(value)
 
-    return is_met
+    def describe(obj: dict[str, Any]) -> str:
+        is_secret = obj["kind"] == "Secret" and not path.startswith(".metadata")
+        if text := read(obj):
+            return f"{path} " + (
+                "differs" if is_secret else f"is {truncate(text, _VALUE_WIDTH_MAX)}"
+            )
+        return f"{path} is not set"
+
+    return lambda obj: read(obj) == expected if expected else bool(read(obj)), describe
 
 
 class ObjectRef(NamedTuple):
@@ -148,6 +188,7 @@ class WaitCondition(NamedTuple):
 
     ref: ObjectRef
     is_met: Condition
+    describe: Describer = _describe_deletion
 
 
 def deletion_condition(uid: str) -> Condition:
@@ -159,26 +200,31 @@ async def wait_for_conditions(
     session: Session, waits: Sequence[WaitCondition], state: str, timeout_s: float
 ) -> AsyncIterator[ObjectRef]:
     """Yield each object, in order, once it meets its condition. Raises `Unavailable` on timeout."""
-    from decube.client.kubernetes.informer import watch_object_with_failover
+    from decube.client.kubernetes.informer import watch_object
+    from decube.client.kubernetes.reconnection import Reconnector
 
     deadline_s = asyncio.get_running_loop().time() + timeout_s
+    reconnector = Reconnector(session.api, report)
     with progress_bar(f"waiting until {state}", in_bytes=False) as show:
-        for index, (ref, is_met) in enumerate(waits):
+        for index, (ref, is_met, describe) in enumerate(waits):
             show(index, len(waits))
-            versions = watch_object_with_failover(
-                session.api, ref.kind.resource, ref.namespace, ref.name
+            versions = watch_object(
+                session.api, ref.kind.resource, ref.namespace, ref.name, reconnector
             )
+            seen = "it could not be read"
             try:
                 async with asyncio.timeout_at(deadline_s), aclosing(versions):
                     async for obj in versions:
                         if is_met(obj):
                             break
+                        seen = "it does not exist" if obj is None else describe(obj)
             except NotFound:
                 if not is_met(None):  # its CRD is gone, and so is the object
                     raise
             except TimeoutError as error:
+                seen = escape_controls(seen)
                 raise Unavailable(
-                    f"{ref.reference} is not {state} after {timeout_s:g} s",
+                    f"{ref.reference} is not {state} after {timeout_s:g} s: {seen}",
                     hint=f"`decube describe {ref.reference}` shows why; --timeout waits longer",
                 ) from error
             yield ref

@@ -33,17 +33,51 @@ def print_table(columns: Columns | Sequence[str], rows: Sequence[Sequence[str]])
     """Print a header and rows. A plain list of column names is always shown in full."""
     if not isinstance(columns, Columns):
         columns = Columns(tuple(columns), len(columns))
-    terminal_width = None
-    if sys.stdout.isatty():
-        import shutil  # it imports three compression libraries
-
-        terminal_width = shutil.get_terminal_size().columns
-    (header, *lines), omitted = format_table(columns, rows, terminal_width)
-    print_line(header if terminal_width is None else f"\x1b[1m{header}\x1b[0m")
+    (header, *lines), omitted = format_table(columns, rows, _terminal_width())
+    _print_header(header)
     for line in lines:
         print_line(line)
     if omitted:
         sys.stderr.write(f"(not shown here: {', '.join(omitted)}; -o json has everything)\n")
+
+
+class StreamedTable:
+    """Prints a table, and later rows in its columns.
+
+    A longer cell widens its column from then on. A terminal then gets the header again.
+    """
+
+    def __init__(self, columns: Columns, rows: Sequence[Sequence[str]]) -> None:
+        print_table(columns, rows)
+        self._columns = columns
+        self._widest = _widest_cells([columns.names, *rows])
+
+    def print_row(self, row: Sequence[str], note: str = "") -> None:
+        """Print one more row, with an optional note after it."""
+        width = _terminal_width()
+        (old_header, _), _ = format_table(self._columns, [self._widest], width)
+        (header, _, line), _ = format_table(self._columns, [self._widest, row], width)
+        self._widest = _widest_cells([self._widest, row])
+        if width is not None and header != old_header:
+            _print_header(header)
+        print_line(f"{line}{_GAP}{note}" if note else line)
+
+
+def _widest_cells(rows: Sequence[Sequence[str]]) -> list[str]:
+    columns = zip(*rows, strict=True)
+    return [max(map(escape_controls, column), key=text_width) for column in columns]
+
+
+def _terminal_width() -> int | None:
+    if not sys.stdout.isatty():
+        return None
+    import shutil  # it imports three compression libraries
+
+    return shutil.get_terminal_size().columns
+
+
+def _print_header(header: str) -> None:
+    print_line(f"\x1b[1m{header}\x1b[0m" if sys.stdout.isatty() else header)
 
 
 def format_table(

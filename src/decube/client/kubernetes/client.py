@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import copy
 from contextlib import asynccontextmanager
 from functools import partial
@@ -33,17 +32,15 @@ READINESS_PROBE: Final = Request("GET", "/readyz?exclude=NOSPACE")
 _PAGE_SIZE: Final = 500
 _WATCH_IDLE_TIMEOUT_S: Final = 150.0
 """API servers send a bookmark every minute."""
-_PROBE_INTERVAL_S: Final = 2.0
-_PROBE_TIMEOUT_S: Final = 5.0
-_FAILOVER_PROBES_MAX: Final = 10
-"""Enough for the election of a leader."""
 
 
 class KubernetesClient:
     """A client of one API server. All requests raise `DecubeError`."""
 
-    def __init__(self, config: ClientConfig, *, timeout_s: float = 30.0) -> None:
-        self._http = HttpClient(config.destination)
+    def __init__(
+        self, config: ClientConfig, *, timeout_s: float = 30.0, repeats_writes: bool = True
+    ) -> None:
+        self._http = HttpClient(config.destination, repeats_writes=repeats_writes)
         self._token = config.token
         self._fetch_authorization = config.authorization
         self._authorization: str | None = None
@@ -59,36 +56,16 @@ class KubernetesClient:
         """Of several servers, prefer one that is ready: one without a majority also connects."""
         await self._http.select_server(READINESS_PROBE, timeout_s=self._timeout_s)
 
-    @asynccontextmanager
-    async def until_failover(self) -> AsyncGenerator[None]:
-        """End a block that watches, without an error, once another server has to take over.
-
-        A watch cannot tell that its server hangs, so this probes the server meanwhile.
-        """
-        if not self._http.can_fail_over:
-            yield
-            return
-        probing = asyncio.create_task(self._probe_forever(), name="probe-server")
+    async def is_ready(self) -> bool:
+        """Return whether the server is ready. If it is not, the next request tries another one."""
         try:
-            yield
-        except Unavailable as error:
-            if not isinstance(error.__cause__, OSError | EOFError):
-                raise  # All servers may respond so, as for an extension server that is down.
-            probing.cancel()
-            for _ in range(_FAILOVER_PROBES_MAX):
-                if await self._probe_after_pause():
-                    return
-            raise
-        finally:
-            probing.cancel()
-
-    async def _probe_forever(self) -> None:
-        while True:
-            await self._probe_after_pause()
-
-    async def _probe_after_pause(self) -> bool:
-        await asyncio.sleep(_PROBE_INTERVAL_S)
-        return await self._http.select_server(READINESS_PROBE, timeout_s=_PROBE_TIMEOUT_S)
+            status = (await self.send(READINESS_PROBE)).status
+        except Unavailable:
+            return False
+        if status in (HTTPStatus.OK, HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN):
+            return True
+        await self.select_ready_server()
+        return False
 
     async def get(self, resource: TypedResource[ObjectT], namespace: str, name: str) -> ObjectT:
         """Return an object. `namespace` is "" for a cluster-scoped kind."""

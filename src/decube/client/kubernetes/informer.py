@@ -6,7 +6,7 @@ Instead of calling event handlers, an informer yields batches of changes.
 from __future__ import annotations
 
 import asyncio
-from contextlib import aclosing
+from contextlib import nullcontext
 from typing import TYPE_CHECKING, Any, Final, Generic, NamedTuple
 
 import structlog
@@ -19,11 +19,12 @@ if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, Mapping
 
     from decube.client.kubernetes.client import KubernetesClient, WatchEvents
+    from decube.client.kubernetes.reconnection import Reconnector
     from decube.client.kubernetes.resource import ObjectKey, TypedResource
 
 ObjectT = TypeVar("ObjectT", bound="Mapping[str, Any]", default=Any)
 _RETRY_S: Final = 1.0
-_RELIST_DELAY_S: Final = 0.5
+_REWATCH_DELAY_S: Final = 0.5
 _log = structlog.get_logger("decube.client")
 
 
@@ -166,33 +167,29 @@ class _InformerListener(Generic[ObjectT]):
 
 
 async def watch_object(
-    api: KubernetesClient, resource: TypedResource[ObjectT], namespace: str, name: str
+    api: KubernetesClient,
+    resource: TypedResource[ObjectT],
+    namespace: str,
+    name: str,
+    reconnector: Reconnector | None = None,
 ) -> AsyncGenerator[ObjectT | None]:
     """Yield an object now and after each change, or None while it does not exist."""
-    query = field_query({"metadata.name": name})
+    query, version = field_query({"metadata.name": name}), ""
     while True:
-        items, version = await api.list(resource, query, namespace)
-        yield items[0] if items else None
         try:
-            async for events in api.watch(resource, query, version, namespace):
-                for event_type, item in events:
-                    if event_type != "BOOKMARK":
-                        yield None if event_type == "DELETED" else item
+            async with reconnector.attempt() if reconnector else nullcontext():
+                if not version:
+                    items, version = await api.list(resource, query, namespace)
+                    yield items[0] if items else None
+                async for events in api.watch(resource, query, version, namespace):
+                    for event_type, item in events:
+                        version = _resource_version_of(item)
+                        if event_type != "BOOKMARK":
+                            yield None if event_type == "DELETED" else item
+                # The server closed the watch: it may be shutting down.
+                await asyncio.sleep(_REWATCH_DELAY_S)
         except Compacted:
-            continue
-        # The server closed the watch: it may be shutting down.
-        await asyncio.sleep(_RELIST_DELAY_S)
-
-
-async def watch_object_with_failover(
-    api: KubernetesClient, resource: TypedResource[ObjectT], namespace: str, name: str
-) -> AsyncGenerator[ObjectT | None]:
-    """Like `watch_object`, but continue on another server if one fails or hangs."""
-    while True:
-        versions = watch_object(api, resource, namespace, name)
-        async with api.until_failover(), aclosing(versions):
-            async for version in versions:
-                yield version
+            version = ""
 
 
 def _key_of(item: Mapping[str, Any]) -> ObjectKey:

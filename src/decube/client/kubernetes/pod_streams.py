@@ -9,7 +9,8 @@ from __future__ import annotations
 import asyncio
 import itertools
 import math
-from contextlib import asynccontextmanager, suppress
+import re
+from contextlib import aclosing, asynccontextmanager, suppress
 from dataclasses import dataclass
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Final
@@ -21,6 +22,7 @@ from decube.client.http_client import Request
 from decube.client.kubernetes.errors import error_from_response, error_from_status
 from decube.client.kubernetes.resource import ObjectKey, Resource
 from decube.client.responses import unexpected_response
+from decube.kit.clock import SystemClock
 from decube.kit.errors import Invalid, Unavailable
 from decube.kit.http.spdy import UPGRADE_HEADERS, SpdyConnection, SpdyStream
 from decube.kit.tasks import cancel_and_wait, run_all
@@ -29,11 +31,14 @@ if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, AsyncIterator, Callable, Mapping, Sequence
 
     from decube.client.kubernetes.client import KubernetesClient
+    from decube.client.kubernetes.reconnection import Reconnector
 
 _PODS: Final = Resource("v1", "pods")
 _LOG_IDLE_TIMEOUT_S: Final = 60.0
 _PING_INTERVAL_S: Final = 15.0
 _READ_BYTES: Final = 1 << 16
+_TIMESTAMP: Final = re.compile(rb"[0-9]{4}-[-+:.0-9TZ]{16,32} ")
+_TIMESTAMP_START: Final = re.compile(rb"[-+:.0-9TZ]{1,37}")
 
 
 async def read_log(
@@ -49,6 +54,64 @@ async def read_log(
             raise Invalid(f"pod {pod[1]} does not have a host assigned")
         async for chunk in chunks:
             yield chunk
+
+
+async def follow_log(
+    api: KubernetesClient, pod: ObjectKey, query: Mapping[str, str], reconnector: Reconnector
+) -> AsyncGenerator[bytes]:
+    """Like `read_log`, but continue after the last byte if the connection breaks."""
+    cursor, start = _LogCursor(keeps_timestamps="timestamps" in query), SystemClock().now()
+    for attempt in itertools.count():
+        options = {**query, "timestamps": "true"}
+        if attempt:
+            tail, age_s = options.pop("tailLines", ""), options.pop("sinceSeconds", "")
+            if cursor.timestamp:
+                options["sinceTime"] = cursor.timestamp.decode()
+            elif tail == "0" or age_s:  # Until the start, no line was selected.
+                options["sinceTime"] = start.isoformat()
+        async with reconnector.attempt(is_first=not attempt):
+            async with aclosing(read_log(api, pod, options)) as chunks:
+                async for chunk in cursor.skip_delivered(chunks):
+                    yield chunk
+            return
+
+
+class _LogCursor:
+    """A position in a log: a timestamp, and the delivered bytes of the lines that have it."""
+
+    def __init__(self, *, keeps_timestamps: bool) -> None:
+        self.timestamp = b""
+        self._offset = 0
+        self._keeps_timestamps = keeps_timestamps
+
+    async def skip_delivered(self, chunks: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
+        """Yield the bytes after the position. Timestamps have a fixed width, so they sort."""
+        resume_at, skip = self.timestamp, self._offset
+        timestamp, rest, is_line_start = b"", b"", True
+        async for chunk in chunks:
+            pieces, rest, output = re.findall(rb".*\n|.+", rest + chunk), b"", []
+            for piece in pieces:
+                if is_line_start and _TIMESTAMP_START.fullmatch(piece):
+                    rest = piece
+                    break
+                start = 0
+                if is_line_start and (match := _TIMESTAMP.match(piece)):
+                    timestamp, start = (
+                        match[0].strip(),
+                        0 if self._keeps_timestamps else match.end(),
+                    )
+                text, is_line_start = piece[start:], piece.endswith(b"\n")
+                if timestamp < resume_at:
+                    continue
+                if timestamp == resume_at:
+                    text, skip = text[skip:], max(0, skip - len(text))
+                else:
+                    resume_at, skip = b"", 0  # Lines of stdout and stderr can be out of order.
+                self._offset = len(text) + self._offset * (timestamp == self.timestamp)
+                self.timestamp = timestamp
+                output.append(text)
+            yield b"".join(output)
+        yield rest
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -6,7 +6,14 @@ import sys
 
 import pytest
 
-from decube.cli.terminal.table import Columns, fit_column_widths, print_table, text_width, truncate
+from decube.cli.terminal.table import (
+    Columns,
+    StreamedTable,
+    fit_column_widths,
+    print_table,
+    text_width,
+    truncate,
+)
 
 COLUMNS = Columns(("ID", "NAME", "LABELS", "CREATED"), required=2, free_text="LABELS")
 ROW = ("snap-20260131T120000000Z-1f2e3d4c", "before-upgrade", "app=web,tier=front,x=y", "2026")
@@ -48,3 +55,16 @@ def test_a_pipe_gets_everything_and_one_line_for_each_row(
 def test_wide_characters_do_not_shift_the_next_column(capsys: pytest.CaptureFixture[str]) -> None:
     print_table(("A", "B"), [("日本", "x"), ("abcd", "x")])
     assert capsys.readouterr().out.splitlines()[1:] == ["日本  x", "abcd  x"]
+
+
+def test_later_rows_have_the_columns_of_the_last_header(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """Rows of `get --watch` ignored the widths of the header, and the width of the terminal."""
+    monkeypatch.setattr(sys.stdout, "isatty", lambda: True)
+    monkeypatch.setenv("COLUMNS", "16")
+    table = StreamedTable(Columns(("NAME", "READY", "RESTARTS"), 1), [])
+    for name in ("a", "longer", "b"):
+        table.print_row((name, "1/1", "0"))
+    printed = capsys.readouterr().out.replace("\x1b[1m", "").replace("\x1b[0m", "")
+    assert printed == "NAME  READY\na     1/1\nNAME    READY\nlonger  1/1\nb       1/1\n"

@@ -1,0 +1,70 @@
+"""Keeps the watch or log of a command going while its server restarts, fails or hangs."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import asynccontextmanager
+from typing import TYPE_CHECKING, Final
+
+from decube.kit.errors import DecubeError, Exhausted, Internal, Unavailable
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncGenerator, Callable
+
+    from decube.client.kubernetes.client import KubernetesClient
+
+_OUTAGE_S_MAX: Final = 300.0
+_STABLE_S: Final = 15.0
+"""An attempt that lasts so long has ended the previous outage."""
+_RETRY_S: Final = 0.5
+_PROBE_INTERVAL_S: Final = 2.0
+_PROBE_TIMEOUT_S: Final = 5.0
+
+
+class Reconnector:
+    """Separates the attempts of a loop that reads a stream. `notify` gets one line per outage."""
+
+    def __init__(self, api: KubernetesClient, notify: Callable[[str], None]) -> None:
+        self._api = api.with_timeout(_PROBE_TIMEOUT_S)
+        self._notify = notify
+        self._deadline_s: float | None = None
+
+    @asynccontextmanager
+    async def attempt(self, *, is_first: bool = False) -> AsyncGenerator[None]:
+        """End a block that fails temporarily without an error, once a server is ready.
+
+        Raises the block's error if the outage lasts too long. With `is_first`, it also raises an
+        error response, which then is about the request.
+        """
+        now_s = asyncio.get_running_loop().time
+        start_s = now_s()
+        probing = asyncio.create_task(self._leave_hanging_servers(), name="probe-server")
+        try:
+            try:
+                yield
+            finally:
+                probing.cancel()
+                if now_s() - start_s > _STABLE_S:
+                    self._deadline_s = None
+        except (Unavailable, Exhausted, Internal) as error:
+            if is_first and not isinstance(error.__cause__, OSError | EOFError):
+                raise
+            await self._wait_until_ready(error)
+
+    async def _wait_until_ready(self, error: DecubeError) -> None:
+        """Wait, as a starting server may deny requests, or not know a custom resource yet."""
+        now_s = asyncio.get_running_loop().time
+        if self._deadline_s is None:
+            self._deadline_s = now_s() + _OUTAGE_S_MAX
+            self._notify(f"{error.message}; trying again")
+        while now_s() < self._deadline_s:
+            await asyncio.sleep(_RETRY_S)
+            if await self._api.is_ready():
+                return
+        raise error
+
+    async def _leave_hanging_servers(self) -> None:
+        """Probe the server, as a stream cannot tell that it hangs. A failover ends the stream."""
+        while True:
+            await asyncio.sleep(_PROBE_INTERVAL_S)
+            await self._api.select_ready_server()
