@@ -190,6 +190,13 @@ class RestResource:
             raise NotFound(f"no such {self.name}{scope}: {', '.join(missing)}")
 
 
+def path_segment(name: str) -> str:
+    """Escape a name for a route. Raises `Invalid` for an empty one, which is another route."""
+    if not name:
+        raise Invalid("the name is empty", field="name")
+    return quote(name, safe="")
+
+
 def read_all_pages(client: RestClient, path: str, query: dict[str, str], limit: int = 0) -> Listing:
     """Read all items of a list, or at most `limit` if it is not 0."""
     items = path.rpartition("/")[2]  # the response's field is the route's last segment

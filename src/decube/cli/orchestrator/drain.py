@@ -8,7 +8,12 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Annotated, Final, cast
 
 from decube.cli.options import Output
-from decube.cli.orchestrator.options import STRATEGIC_MERGE_PATCH, Session, WaitingCluster
+from decube.cli.orchestrator.options import (
+    STRATEGIC_MERGE_PATCH,
+    Session,
+    WaitingCluster,
+    parse_one_target,
+)
 from decube.cli.orchestrator.wait import (
     ObjectRef,
     WaitCondition,
@@ -75,7 +80,7 @@ def drain(
 
     async def work(session: Session) -> None:
         kinds = await session.kinds()
-        (nodes,), (pods,) = kinds.named("nodes"), kinds.named("pods")
+        (nodes, _), (pods,) = parse_one_target(kinds, ["nodes", name]), kinds.named("pods")
         path = nodes.resource.path("", name)
         await session.api.call("GET", path)
         evicted: list[str] = []

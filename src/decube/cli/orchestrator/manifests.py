@@ -129,6 +129,8 @@ def resolve_manifests(
                 f"{source}: the server has no {obj['kind']} in {obj['apiVersion']}",
                 hint="check apiVersion and kind; a custom resource needs its definition first",
             )
+        if not obj["metadata"]["name"]:  # Its path would be that of all objects.
+            raise Invalid(f"{source}: metadata.name is empty", field="file")
         namespace = obj["metadata"].get("namespace") or ""
         if kind.is_namespaced and not isinstance(namespace, str):
             raise Invalid(f"{source}: metadata.namespace is not a string", hint="put it in quotes")

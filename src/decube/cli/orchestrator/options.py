@@ -94,7 +94,7 @@ class _ClusterOptions(Credentials):
         config = find_client_config(self.server(), self.kubeconfig)
 
         async def main() -> T:
-            api = KubernetesClient(config, timeout_s=request_timeout_s)
+            api = KubernetesClient(config, timeout_s=request_timeout_s, repeats_writes=False)
             try:
                 await api.select_ready_server()
                 return await work(Session(api, self.namespace or config.namespace))
@@ -148,6 +148,8 @@ def parse_targets(kinds: "ResourceMapper", arguments: Sequence[str]) -> list[Tar
         raise Invalid(
             "name a resource type, like pods or deploy/web", hint="`all` shows the usual ones"
         )
+    if not all(arguments):  # The path of an object without a name is that of all objects.
+        raise Invalid("a name is empty", field="name")
     if not any("/" in argument for argument in arguments):
         matched = [kind for name in arguments[0].split(",") if name for kind in kinds.named(name)]
         return [Target(kind, list(arguments[1:])) for kind in dict.fromkeys(matched)]

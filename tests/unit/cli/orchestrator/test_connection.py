@@ -9,9 +9,13 @@ import pytest
 from tests.support.network.http_server import responding, send
 
 from decube.cli.main import run
+from decube.cli.orchestrator.options import Cluster, Session
+from decube.client.kubernetes.kubeconfig_file import kubeconfig_of
+from decube.kit.errors import Unavailable
 
 if TYPE_CHECKING:
     from http.server import BaseHTTPRequestHandler
+    from pathlib import Path
 
 
 def from_afar(request: BaseHTTPRequestHandler) -> None:
@@ -27,3 +31,26 @@ def test_a_user_without_a_token_is_asked_to_log_in(
     with responding(from_afar) as address:
         assert run([*typed.split(), "--address", address]) == 10
     assert "decube login" in capsys.readouterr().err
+
+
+def test_a_write_is_not_repeated_after_its_connection_broke(tmp_path: Path) -> None:
+    """A second DELETE would remove the pod that has replaced the first one."""
+    writes = []
+
+    def respond(request: BaseHTTPRequestHandler) -> None:
+        request.close_connection = request.command != "GET"
+        if request.command == "GET":
+            request.wfile.write(b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\n{}")
+        else:
+            writes.append(request.command)
+
+    async def work(session: Session) -> None:
+        await session.api.call("GET", "/")
+        await session.api.call("DELETE", "/")
+
+    with responding(respond) as address, pytest.raises(Unavailable) as failed:  # noqa: PT012
+        file = tmp_path / "kubeconfig"
+        file.write_bytes(kubeconfig_of({"server": f"http://{address}"}, {}, user="ada"))
+        Cluster(kubeconfig=file).run(work)
+    assert writes == ["DELETE"]
+    assert "may have executed" in str(failed.value.details)
