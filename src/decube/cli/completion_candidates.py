@@ -22,6 +22,7 @@ from decube.client.rest import DEFAULT_ADDRESS, RestClient
 from decube.client.routes import ACCESS, JOBS, LEASES, PODS, SNAPSHOTS
 from decube.client.tls import ClientTls
 from decube.kit.errors import DecubeError, NotFound
+from decube.kit.text import expand_home
 
 if TYPE_CHECKING:
     from decube.cli.cluster.client import ManagerClient
@@ -119,7 +120,7 @@ class CommandLine:
 
         def path(option: str, variable: str) -> Path | None:
             text = self.options.get(option) or environ.get(variable)
-            return Path(text).expanduser() if text else None
+            return expand_home(Path(text)) if text else None
 
         tls = ClientTls(
             cacert=path("--cacert", "DECUBE_CACERT"),

@@ -21,6 +21,7 @@ from decube.client.tls import ClientTls
 from decube.client.tokens import is_token_given, with_token
 from decube.kit.errors import Denied, Unavailable
 from decube.kit.net.unix_sockets import OWNER_SOCKET
+from decube.kit.text import expand_home
 
 # As in `installation.layout`, whose imports would slow down every command.
 _INSTALLED_SETTINGS: Final = Path("/etc/decube/config.yaml")
@@ -100,7 +101,7 @@ def find_secured_server() -> SecuredServer | None:
 
 def local_data_directory() -> Path:
     """Return the data directory in which commands look for the server of this machine."""
-    return Path(os.environ.get("DECUBE_NODE_DATA_DIR") or _SYSTEM_DATA).expanduser()
+    return expand_home(Path(os.environ.get("DECUBE_NODE_DATA_DIR") or _SYSTEM_DATA))
 
 
 def read_secured_server(directory: Path) -> SecuredServer | None:

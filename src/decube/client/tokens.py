@@ -39,7 +39,7 @@ def with_token(client: RestClient, token_file: Path | None = None, login: str = 
     elif given := os.environ.get(TOKEN_VARIABLE):
         client.token = validate_token(given, TOKEN_VARIABLE)
     else:
-        client.token = _read_tokens().get(login or client.address, "")
+        client.token = read_tokens().get(login or client.address, "")
         client.find_local_token = _read_local_token
     return client
 
@@ -67,12 +67,12 @@ def validate_token(text: str, source: str) -> str:
 def save_token(address: str, token: str) -> Path:
     """Save the token for a server, and return the path of the token file."""
     _remove_kubeconfig(address)
-    return _write_tokens({**_read_tokens(), address: token})
+    return _write_tokens({**read_tokens(), address: token})
 
 
 def delete_token(address: str) -> bool:
     """Delete the token and kubeconfig for a server, and return whether a token was saved."""
-    tokens = _read_tokens()
+    tokens = read_tokens()
     _remove_kubeconfig(address)
     if address not in tokens:
         return False
@@ -85,7 +85,7 @@ def user_token_file() -> Path:
     """Return the path of the user's token file, `~/.config/decube/tokens.json` by default."""
     configured = os.environ.get("XDG_CONFIG_HOME", "")
     # The XDG specification requires that relative paths are ignored.
-    home = Path(configured) if Path(configured).is_absolute() else Path("~/.config").expanduser()
+    home = Path(configured) if Path(configured).is_absolute() else expand_home(Path("~/.config"))
     return home / "decube" / "tokens.json"
 
 
@@ -101,7 +101,8 @@ def _remove_kubeconfig(address: str) -> None:
         user_kubeconfig_file(address).unlink()
 
 
-def _read_tokens() -> dict[str, str]:
+def read_tokens() -> dict[str, str]:
+    """Return the saved tokens by address. Raises `Invalid`."""
     file = user_token_file()
     try:
         tokens = json.loads(read_text(file))

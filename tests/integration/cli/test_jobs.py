@@ -226,8 +226,8 @@ def test_several_runs_are_separate_yaml_documents(decube: InnerCli, metadata: Pa
     ("command", "typed", "code", "message"),
     [
         ("jobs run hello-friend --upload f=~no-user.csv", "", 2, "cannot read ~no-user.csv"),
-        ("jobs secrets set hello-friend KEY --file ~no-user", "", 2, "cannot read ~no-user"),
-        ("jobs list --token-file ~no-user", "", 2, "cannot read ~no-user"),
+        ("jobs secrets set hello-friend KEY --file ~no-user", "", 2, "/~no-user: no such file"),
+        ("jobs list --token-file ~no-user", "", 2, "/~no-user: no such file"),
         ("jobs list --address unix:~no-user/rest.sock", "", 7, "cannot reach unix:~no-user"),
         ("jobs list --address 127.0.0..1:1", "", 2, "is not an address"),
         ("jobs list --address 127.0.0.1:1/ü", "", 2, "is not an address"),

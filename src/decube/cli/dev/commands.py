@@ -102,6 +102,6 @@ def envtest_assets(
 
     selection = (ALL_CONTROLLERS, *controller) if controllers else controller
     validate_controller_selection(selection)
-    directory = directory.expanduser().absolute()
+    directory = directory.absolute()
     write_envtest_assets(directory, selection)
     print_line(str(directory))

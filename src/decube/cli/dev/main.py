@@ -81,7 +81,7 @@ def _claim_directory(options: DevOptions, signals: Signals) -> AbstractContextMa
     if options.is_temporary:
         return temporary_directory(signals.pause)
     if options.data_dir is not None:
-        path = options.data_dir.expanduser().absolute()
+        path = options.data_dir.absolute()
         return claim_directory(path, signals.pause, is_kept=True)
     return claim_directory(default_directory(os.environ), signals.pause, is_kept=False)
 

@@ -17,6 +17,7 @@ from decube.doctor.target import Target
 from decube.installation.local_server import LocalServer
 from decube.installation.server_settings import load_server_settings, read_service_environment
 from decube.kit.errors import Invalid, NotFound, Unavailable
+from decube.kit.text import expand_home
 
 if TYPE_CHECKING:
     from decube.installation.layout import Installation, Layout
@@ -91,8 +92,8 @@ def _with_installed_settings(target: Target, installation: Installation) -> Targ
 def _find_data_directory(config: Path | None) -> Path | None:
     """Return the configured data directory, or a default one that a server has used."""
     if configured := StartupOptions(config).load().settings.node.data_dir:
-        return Path(configured).expanduser().absolute()
-    state = Path(os.environ.get("XDG_STATE_HOME") or "~/.local/state").expanduser()
+        return Path(configured).absolute()
+    state = expand_home(Path(os.environ.get("XDG_STATE_HOME") or "~/.local/state"))
     defaults = (
         Path(".decube").absolute(),
         default_directory(os.environ) / "server",

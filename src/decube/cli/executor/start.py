@@ -12,10 +12,12 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
+from decube.cli.parsing.paths import expand_paths
 from decube.client.tls import ClientTls
 from decube.kit.durations import parse_duration
 from decube.kit.errors import Invalid
 from decube.kit.imports import import_structlog
+from decube.kit.text import expand_home
 
 if TYPE_CHECKING:
     from decube.parts.jobs.executor.options import ExecutorOptions
@@ -90,7 +92,7 @@ def parse_simple_options(arguments: Sequence[str]) -> dict[str, Any] | None:
         except ValueError:
             return None
         flags[field] = flags.get(field, {}) | parsed if field == "labels" else parsed
-    return flags
+    return {field: expand_paths(value) for field, value in flags.items()}
 
 
 def build_executor_options(flags: Mapping[str, Any]) -> ExecutorOptions:
@@ -114,7 +116,7 @@ def build_executor_options(flags: Mapping[str, Any]) -> ExecutorOptions:
 
 def _default_kubeconfig() -> str:
     """Return the kubeconfig that kubectl would use, or "" for in-cluster credentials."""
-    default = Path("~/.kube/config").expanduser()
+    default = expand_home(Path("~/.kube/config"))
     return os.environ.get("KUBECONFIG") or (str(default) if default.exists() else "")
 
 

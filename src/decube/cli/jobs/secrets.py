@@ -4,19 +4,19 @@ import codecs
 import sys
 from pathlib import Path
 from typing import Annotated, Final
-from urllib.parse import quote
 
 from decube.cli.jobs.client import job_client
 from decube.cli.jobs.output import JOB
 from decube.cli.options import Output, Server
 from decube.cli.parsing.declarations import App, Parameter
+from decube.cli.resources import path_segment
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.inputs import prompt_hidden, read_input
 from decube.cli.terminal.output import print_line, print_object
 from decube.cli.terminal.table import print_table
 from decube.client.routes import JOB_SECRETS
 from decube.kit.errors import Invalid, NotFound, system_reason
-from decube.kit.text import decode, expand_home
+from decube.kit.text import decode
 
 _ROTATION_S_MAX: Final = 3600.0
 
@@ -52,9 +52,9 @@ def set_secret(
         decube jobs secrets set deploy API_KEY < key.txt
         decube jobs secrets set deploy SSH_KEY --file ~/.ssh/deploy
     """
-    client = job_client(server)
+    client, path = job_client(server), _secret_url_path(job, name)
     value = _read_secret_value(None if str(file) == "-" else file, name)
-    client.call("PUT", _secret_url_path(job, name), body={"value": value})
+    client.call("PUT", path, body={"value": value})
     if output in ("json", "yaml"):
         print_object({"job": JOB.parse(job), "name": name}, output)
     else:
@@ -118,7 +118,7 @@ def rotate(*, server: Server = Server(), output: Output = "table") -> None:
 
 
 def _secret_url_path(job: str, name: str) -> str:
-    return f"{JOB.path(job)}/secrets/{quote(name, safe='')}"
+    return f"{JOB.path(job)}/secrets/{path_segment(name)}"
 
 
 def _read_secret_value(file: Path | None, name: str) -> str:
@@ -126,7 +126,7 @@ def _read_secret_value(file: Path | None, name: str) -> str:
     if file is None and sys.stdin is not None and sys.stdin.isatty():
         return prompt_hidden(f"Value of {name}: ")
     try:
-        content = read_input() if file is None else expand_home(file).read_bytes()
+        content = read_input() if file is None else file.read_bytes()
     except OSError as error:
         raise Invalid(f"cannot read {file}: {system_reason(error)}", field="file") from error
     return secret_value_of(content, is_file=file is not None)

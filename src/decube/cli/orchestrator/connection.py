@@ -24,6 +24,7 @@ from decube.kit.errors import (
     Unimplemented,
     system_reason,
 )
+from decube.kit.text import expand_home
 
 if TYPE_CHECKING:
     from decube.client.kubernetes.kubeconfig import ClientConfig
@@ -31,6 +32,8 @@ if TYPE_CHECKING:
 
 MOUNT: Final = "/kubernetes"
 """The path prefix of the Kubernetes API on the REST port."""
+ADMINISTRATOR: Final = "decube-admin"
+"""The user of the owner's kubeconfig."""
 NO_ORCHESTRATOR_HINT: Final = NO_SERVER_HINT.format("decube up --orchestrator")
 _ADMIN_KUBECONFIG: Final = Path("kubernetes") / "kubeconfig"
 _START_HINT: Final = "start it with `decube up --orchestrator`, and wait until it logs `ready`"
@@ -74,7 +77,7 @@ def find_client_config(server: ServerSelector, kubeconfig: Path | None = None) -
     )
 
     if kubeconfig is not None:
-        return load_client_config(kubeconfig.expanduser())
+        return load_client_config(kubeconfig)
     if paths := kubeconfigs_from_environment(server):
         return load_merged_client_config(paths)
     connection = connect(server)
@@ -101,6 +104,13 @@ def kubeconfigs_from_environment(server: ServerSelector) -> str:
     is_default = server.address is DEFAULT_ADDRESS
     is_explicit = not is_default and server.address != os.environ.get("DECUBE_ADDRESS")
     return "" if is_explicit or server.client().is_token_given else paths
+
+
+def has_ca_in_first(kubeconfigs: str, ca: str) -> bool:
+    """Return whether the first kubeconfig in a list has this CA."""
+    from decube.client.kubernetes.kubeconfig import has_ca
+
+    return has_ca(expand_home(Path(kubeconfigs.partition(os.pathsep)[0])), ca)
 
 
 def connect(server: ServerSelector) -> Connection:

@@ -3,15 +3,13 @@
 Jobs are not Kubernetes objects. They go to the REST API, so they need no orchestrator.
 """
 
-import os
-from pathlib import Path
 from typing import Final, NamedTuple
 
 from decube.cli.jobs.client import job_client
 from decube.cli.jobs.definitions import delete_job, stored_job_of
 from decube.cli.jobs.job_files import JobFromFile
 from decube.cli.jobs.output import JOB
-from decube.cli.orchestrator.connection import kubeconfigs_from_environment
+from decube.cli.orchestrator.connection import has_ca_in_first, kubeconfigs_from_environment
 from decube.cli.orchestrator.manifests import Definitions
 from decube.cli.orchestrator.options import Cluster, WaitingCluster
 from decube.cli.resources import Object
@@ -73,13 +71,11 @@ def bind_jobs(definitions: Definitions, cluster: Cluster | WaitingCluster) -> li
 
 def _is_in(kubeconfigs: str, client: RestClient) -> bool:
     """Return whether a server has the CA of the first kubeconfig in a list."""
-    from decube.client.kubernetes.kubeconfig import has_ca
-
     try:
         ca = client.call("GET", KUBERNETES)["certificate_authority"]
     except Unimplemented:
         return False
-    return has_ca(Path(kubeconfigs.partition(os.pathsep)[0]).expanduser(), ca)
+    return has_ca_in_first(kubeconfigs, ca)
 
 
 def definition_of(job: Object) -> Object:

@@ -8,6 +8,7 @@ from typing import Annotated
 
 from decube.cli.options import Output, Server
 from decube.cli.orchestrator.connection import (
+    ADMINISTRATOR,
     MOUNT,
     Connection,
     connect,
@@ -59,7 +60,7 @@ def kubeconfig(
         decube kubeconfig --file ~/.kube/config
         decube kubeconfig --address https://decube.example:8080
     """
-    path = file.expanduser() if file is not None else None
+    path = file
     if path is not None and path.exists():
         raise AlreadyExists(
             f"{path} exists already", hint="choose another file, or remove this one first"
@@ -120,7 +121,7 @@ def _failover_kubeconfig(connection: Connection) -> bytes:
         certificate=certificate.decode(),
         key=key.decode(),
     )
-    user = connection.user or "decube-admin"
+    user = connection.user or ADMINISTRATOR
     return failover_kubeconfig(
         with_usable_port(relay), connection.servers, user=user, program=_program()
     )
@@ -153,9 +154,9 @@ def _user_kubeconfig(connection: Connection, options: Server, server: str) -> by
         )
     cluster = {"server": rest.address + rest.base + MOUNT}
     if options.cacert is not None:
-        cluster["certificate-authority"] = str(options.cacert.expanduser().absolute())
+        cluster["certificate-authority"] = str(options.cacert.absolute())
     credentials = {"token": client.token} if client.token else {}
     if options.cert is not None and options.key_file is not None:
-        credentials["client-certificate"] = str(options.cert.expanduser().absolute())
-        credentials["client-key"] = str(options.key_file.expanduser().absolute())
+        credentials["client-certificate"] = str(options.cert.absolute())
+        credentials["client-key"] = str(options.key_file.absolute())
     return kubeconfig_of(cluster, credentials, user=connection.user)

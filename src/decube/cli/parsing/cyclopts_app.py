@@ -14,6 +14,7 @@ import cyclopts
 
 from decube.cli.parsing.declarations import HELP_FLAGS, App, Function, ParameterSettings
 from decube.cli.parsing.help import format_default
+from decube.cli.parsing.paths import call_with_expanded_paths
 from decube.cli.parsing.signature import read_annotations
 from decube.kit.errors import Invalid
 
@@ -56,7 +57,7 @@ def _translate_app(app: App, words: Container[str] | None, **options: Any) -> cy
 def _translate_function(function: Function) -> Function:
     @functools.wraps(function)
     def command(*arguments: object, **options: object) -> object:
-        return function(*arguments, **options)
+        return call_with_expanded_paths(function, *arguments, **options)
 
     command.__annotations__ = _translate_annotations(function)
     return command

@@ -19,7 +19,7 @@ from decube.kit.crypto.trust import client_context
 from decube.kit.documents.go_base64 import decode_base64
 from decube.kit.errors import Invalid, system_reason
 from decube.kit.net.addresses import parse_address
-from decube.kit.text import read_text
+from decube.kit.text import expand_home, read_text
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
@@ -57,7 +57,7 @@ def load_merged_client_config(paths: str) -> ClientConfig:
 
     As in kubectl, missing files are skipped, and the first file to define a name wins.
     """
-    files = [Path(name).expanduser() for name in paths.split(os.pathsep) if name]
+    files = [expand_home(Path(name)) for name in paths.split(os.pathsep) if name]
     contents = [(file, _read_kubeconfig(file)) for file in files if os.access(file, os.F_OK)]
     if not contents:
         raise Invalid(
@@ -97,7 +97,7 @@ class _Entry(NamedTuple):
     directory: Path
 
     def file(self, field: str) -> Path:
-        return self.directory / Path(self.fields[field]).expanduser()
+        return self.directory / expand_home(Path(self.fields[field]))
 
 
 class _MergedKubeconfig:

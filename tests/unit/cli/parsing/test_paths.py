@@ -1,0 +1,44 @@
+"""`~` in the paths of commands."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import pytest
+from tests.support.cli import InnerCli
+
+from decube.cli.executor.start import parse_simple_options
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+
+@pytest.mark.parametrize(
+    "typed",
+    [
+        "get pods --kubeconfig ~no-user/x",
+        "get pods --watch=no --kubeconfig ~no-user/x",  # parsed by cyclopts
+        "KUBECONFIG get pods",
+        "snapshots restore --from-etcd ~no-user/x --data-dir ~no-user/y --yes",
+    ],
+)
+def test_an_unknown_user_is_part_of_the_name(
+    typed: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """It caused a traceback."""
+    monkeypatch.chdir(tmp_path)
+    words = typed.split()
+    environment = {words.pop(0): "~no-user/x"} if words[0].isupper() else {}
+    done = InnerCli(environment)(*words)
+    assert done.returncode != 0
+    assert "~no-user/x" in done.stderr
+
+
+def test_the_home_directory_is_expanded_in_every_path(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A shell leaves `--cacert=~/ca.pem` as it is, and only some options expanded it."""
+    monkeypatch.setenv("HOME", str(tmp_path))
+    assert f"{tmp_path}/ca.pem" in InnerCli()("whoami", "--cacert=~/ca.pem").stderr
+    assert f"{tmp_path}/a.yaml" in InnerCli()("apply", "--file=~/a.yaml").stderr
+    assert parse_simple_options(["--data-dir=~/a"]) == {"data_dir": tmp_path / "a"}
