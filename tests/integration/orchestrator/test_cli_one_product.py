@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import shutil
 from typing import TYPE_CHECKING
 
 import pytest
@@ -169,3 +170,40 @@ def test_health_finds_the_server_of_make_up(
     monkeypatch.chdir(tmp_path)
     assert cli("health").stdout == "healthy\n"
     assert cli("health", "--data-dir", str(tmp_path / "other")).returncode == 7
+
+
+@pytest.mark.parametrize(
+    "typed",
+    [
+        ("delete", "cm", ""),
+        ("delete", "-f", "-"),
+        ("drain", ""),
+        ("access", "delete", "clusterroles", ""),
+        ("jobs", "secrets", "set", "a", ""),
+        ("jobs", "secrets", "remove", "a", ""),
+    ],
+)
+def test_an_empty_name_is_rejected(cli: InnerCli, typed: tuple[str, ...]) -> None:
+    """It was the route of the collection: `decube delete cm "$UNSET"` deleted all of them."""
+    assert cli("apply", "-f", "-", typed=SETTINGS).returncode == 0
+    done = cli(*typed, typed=SETTINGS.replace("settings", '""'))
+    assert cli("delete", "cm/settings").returncode == 0
+    assert (done.returncode, "name is empty" in done.stderr) == (2, True), done.stderr
+
+
+def test_another_identity_in_kubeconfig_is_named(server: Orchestrator, tmp_path: Path) -> None:
+    """`whoami` and `can-i` described the login, while `decube get` acted as the administrator."""
+    variables = {"DECUBE_ADDRESS": server.rest_address, "XDG_CONFIG_HOME": str(tmp_path)}
+    cli = InnerCli({**variables, "KUBECONFIG": str(shutil.copy(server.kubeconfig, tmp_path))})
+    ada, bob = (cli("access", "tokens", "create", user).stdout for user in ("ada", "bob"))
+    assert cli("whoami").stderr == ""
+    for typed in ("login", "whoami", "access can-i get pods"):
+        done = cli(*typed.split(), typed=ada)
+        assert f"you are decube-admin at https://{server.kubernetes_address}" in done.stderr
+        assert "replaces" not in done.stderr
+    cli.environment["KUBECONFIG"] = cli("kubeconfig", "-o", "name").stdout.strip()
+    assert cli("whoami").stderr == ""
+    warnings = cli("login", typed=bob).stderr
+    assert "replaces the saved token of ada" in warnings
+    assert "KUBECONFIG names no file" in warnings
+    assert "DECUBE_TOKEN" in InnerCli({**variables, "DECUBE_TOKEN": ada})("login", typed=bob).stderr

@@ -1,9 +1,13 @@
 """`decube login`, `logout` and `whoami`: the user's saved token and identity."""
 
+import os
 import sys
+from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 from typing import Annotated, Any
 
+from decube.cli.access.lookups import warn_about_kubeconfig
 from decube.cli.options import CaFingerprint, Output, Server
 from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.errors import report
@@ -16,7 +20,7 @@ from decube.client.logins import Login, delete_login, find_login, save_login
 from decube.client.rest import DEFAULT_ADDRESS, RestClient
 from decube.client.routes import ACCESS, USER, WEB_CODES
 from decube.kit.crypto.trust import client_context
-from decube.kit.errors import Invalid, Unauthenticated
+from decube.kit.errors import DecubeError, Invalid, Unauthenticated
 
 Web = Annotated[bool, Parameter(negative=(), help="Print a code for the web page.")]
 login_app = App(name="login")
@@ -67,7 +71,7 @@ def login(
     else:
         client.token = tokens.validate_token(_read_token(client.address), "the input")
     user = _verify_token(client)
-    file = tokens.save_token(name, client.token)
+    file = _save_token(client, name)
     if ca_pem:
         servers.select_available_server(client)
         save_login(Login(name, client.urls), ca_pem)
@@ -78,6 +82,9 @@ def login(
             "the token travels without encryption: others on the network can read it",
             "docs/howto/tls.md describes TLS",
         )
+    if os.environ.get(tokens.TOKEN_VARIABLE, "").strip() not in ("", client.token):
+        report(f"warning: commands use the token in {tokens.TOKEN_VARIABLE} while that is set")
+    warn_about_kubeconfig(Server() if ca_pem else replace(server, token_file=None))
     if output in ("json", "yaml"):
         print_object({"user": user["user"], "address": client.address, "file": str(file)}, output)
     else:
@@ -132,6 +139,7 @@ def whoami(*, server: Server = Server(), output: Output = "table") -> None:
         rows += [("known by", user["method"]), ("credential", user["credential"] or "-")]
         rows += [("expires", user["expires_at"] or "never")]
         print_table(("FIELD", "VALUE"), rows)
+    warn_about_kubeconfig(server)
 
 
 def _find_login(server: Server) -> Login | None:
@@ -177,6 +185,21 @@ def _verify_token(client: RestClient) -> dict[str, Any]:
             hint="`decube access init` turns it on",
         )
     return user
+
+
+def _save_token(client: RestClient, name: str) -> Path:
+    """Save a client's token, and say if it replaces one that the server still accepts."""
+    token, replaced = client.token, tokens.read_tokens().get(name, client.token)
+    file = tokens.save_token(name, token)
+    client.token = replaced
+    with suppress(DecubeError):
+        if replaced != token and (user := client.call("GET", USER))["method"] != "anonymous":
+            report(
+                f"this replaces the saved token of {user['user']}, which stays valid",
+                "`decube access tokens revoke` ends it; DECUBE_TOKEN gives one without saving it",
+            )
+    client.token = token
+    return file
 
 
 def _print_sign_in_code(server: Server, output: Output) -> None:

@@ -1,20 +1,26 @@
 """Looks names up in the Kubernetes API of the server that decides on access.
 
-It never uses `$KUBECONFIG`, which can name another cluster.
+It never uses `$KUBECONFIG` for that, which can name another cluster. The commands for objects do,
+so those about identities warn if it has other credentials.
 """
 
 from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING, TypeVar
+from contextlib import suppress
+from typing import TYPE_CHECKING, Final, TypeVar
 from urllib.parse import quote
 
 from decube.cli.options import Server
+from decube.cli.terminal.errors import report
+from decube.cli.terminal.table import escape_controls
 from decube.kit.errors import DecubeError, NotFound
 
 if TYPE_CHECKING:
     from decube.client.kubernetes.client import KubernetesClient
     from decube.client.kubernetes.discovery import ResourceMapper
+    from decube.client.kubernetes.kubeconfig import ClientConfig
 
 _T = TypeVar("_T")
+_REVIEW_TIMEOUT_S: Final = 2.0
 
 
 def read_resources(server: Server) -> "ResourceMapper":
@@ -40,19 +46,64 @@ def is_namespace_missing(server: Server, namespace: str) -> bool:
         return False
 
 
-def _read(server: Server, read: Callable[["KubernetesClient"], Awaitable[_T]]) -> _T:
-    import asyncio
+def warn_about_kubeconfig(server: Server) -> None:
+    """Warn if `$KUBECONFIG` makes the commands for objects act as another user or elsewhere."""
+    from decube.cli.orchestrator.connection import ADMINISTRATOR, kubeconfigs_from_environment
 
+    if not (paths := kubeconfigs_from_environment(server)):
+        return
+    from decube.client.kubernetes.kubeconfig import load_merged_client_config
+
+    try:
+        config = load_merged_client_config(paths)
+        if config.token and config.token == server.client().token:
+            return
+        user = _run(config, _read_user_name, _REVIEW_TIMEOUT_S)
+        if user == ADMINISTRATOR and _is_owner_of_cluster(server, paths):
+            return
+        effect = f"there you are {escape_controls(user)} at {config.destination.address}"
+    except DecubeError as error:
+        effect = error.message
+    report(
+        f"warning: `decube get`, `apply` and kubectl use KUBECONFIG instead; {effect}",
+        'unset KUBECONFIG, or switch it to your login with `eval "$(decube kubeconfig)"`',
+    )
+
+
+def _is_owner_of_cluster(server: Server, paths: str) -> bool:
+    from decube.cli.orchestrator.connection import connect, has_ca_in_first
+
+    with suppress(DecubeError):
+        connection = connect(server)
+        return connection.owner_file is not None and has_ca_in_first(paths, connection.ca)
+    return False
+
+
+async def _read_user_name(api: "KubernetesClient") -> str:
+    review = {"apiVersion": "authentication.k8s.io/v1", "kind": "SelfSubjectReview"}
+    reviewed = await api.call("POST", f"/apis/{review['apiVersion']}/selfsubjectreviews", review)
+    return str(reviewed["status"]["userInfo"]["username"])
+
+
+def _read(server: Server, read: Callable[["KubernetesClient"], Awaitable[_T]]) -> _T:
     from decube.cli.orchestrator.connection import config_through_rest_port, connect
-    from decube.client.kubernetes.client import KubernetesClient
     from decube.client.kubernetes.kubeconfig import load_client_config
 
     connection = connect(server)
     file = connection.owner_file
     config = load_client_config(file) if file else config_through_rest_port(connection.client)
+    return _run(config, read, server.timeout.seconds)
+
+
+def _run(
+    config: "ClientConfig", read: Callable[["KubernetesClient"], Awaitable[_T]], timeout_s: float
+) -> _T:
+    import asyncio
+
+    from decube.client.kubernetes.client import KubernetesClient
 
     async def run() -> _T:
-        api = KubernetesClient(config, timeout_s=server.timeout.seconds)
+        api = KubernetesClient(config, timeout_s=timeout_s)
         try:
             return await read(api)
         finally:

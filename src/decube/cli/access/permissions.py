@@ -4,7 +4,7 @@ from typing import Annotated, Any, Final
 from urllib.parse import quote
 
 from decube.cli.access.actions import access_review_query
-from decube.cli.access.lookups import is_namespace_missing
+from decube.cli.access.lookups import is_namespace_missing, warn_about_kubeconfig
 from decube.cli.options import Output, Server
 from decube.cli.parsing.declarations import Parameter
 from decube.cli.terminal.errors import exit_code_for_error, report
@@ -55,6 +55,8 @@ def can_i(
     subject = {"user": as_user, "group": ",".join(as_group)}
     subject = {key: value for key, value in subject.items() if value}
     client = server.client()
+    if not subject:
+        warn_about_kubeconfig(server)
     if list_all:
         if verb:
             raise Invalid("give either an action or --list", field="list")
