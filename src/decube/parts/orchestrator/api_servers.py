@@ -93,7 +93,7 @@ class PeerApiServerTracker:
         return self.own, *self._addresses
 
     def can_forward_node_lease_renewals(self) -> bool:
-        """Return whether node Lease renewals (heartbeats) may be forwarded between API servers.
+        """Return whether API servers may batch node Lease renewals and send them to each other.
 
         This requires other running API servers, none of them too old to support forwarding.
         """
@@ -115,7 +115,7 @@ class PeerApiServerTracker:
     async def _publish_own_address(
         self, own: ServerAddress, record: _PublishedApiServerRecord
     ) -> None:
-        """Publish this API server's address in the store, and renew the lease that keeps it."""
+        """Write this API server's address to etcd under an etcd lease, and keep the lease alive."""
         try:
             if self._published is not None and self._published.info != record.info:
                 await self._store.lease_revoke(self.lease)  # Deletes the previous address.

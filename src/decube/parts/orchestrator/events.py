@@ -80,7 +80,7 @@ class EventSink(Protocol):
 
 
 class _WrittenEventInfo(NamedTuple):
-    """The key, count and creation time of a written Event, for counting its repetitions."""
+    """The key, count and creation time of an existing Event, so that repeats update its `count`."""
 
     key: ObjectKey
     total: int

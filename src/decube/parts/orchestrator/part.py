@@ -80,10 +80,10 @@ class KubernetesControlPlanePart(Part):
         options: ControlPlaneOptions = DEFAULT_OPTIONS,
         is_store_remote: Callable[[], bool] = lambda: False,
     ) -> None:
-        """With a `node_inventory`, the REST port also serves Mube's routes.
+        """With a `node_inventory`, also serves the legacy node heartbeat API (Mube).
 
-        A node without a heartbeat for `node_grace_s` is marked as not ready. While
-        `is_store_remote`, single objects are also read from the watch caches.
+        A node without a heartbeat for `node_grace_s` is marked as not ready. While etcd is not in
+        this process (`is_store_remote`), the watch caches also serve GETs of single objects.
         """
         self._node_grace_s = node_grace_s
         self._pod_tunnel = pod_tunnel
@@ -153,7 +153,7 @@ class KubernetesControlPlanePart(Part):
         )
 
     def add_manifest_applier_task(self, directory: Path, server: str) -> Callable[[], str]:
-        """Add a task that applies a directory of manifests; return a function listing failures."""
+        """Keep a directory of manifests applied. Return a function that names the failing files."""
         from decube.parts.orchestrator.manifests.directory import (  # noqa: PLC0415 - optional
             ManifestDirectoryApplier,
         )
@@ -243,7 +243,7 @@ class KubernetesControlPlanePart(Part):
     async def run_deletion_controllers(self, store: Store) -> None:
         """Run only the controllers that complete deletions, until cancelled.
 
-        Lets deletions free space while etcd is full, which prevents leader election.
+        When etcd is out of space, no leader can be elected, but deletions must still free space.
         """
         async with self._controllers_lock:
             await self._watch_caches.definitions.cache.wait_until_loaded()

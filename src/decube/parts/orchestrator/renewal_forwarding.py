@@ -37,7 +37,7 @@ _log = structlog.get_logger("decube.kubernetes")
 
 
 class _LeaseRenewalBatch(msgspec.Struct, frozen=True):
-    """The node Lease renewals that an API server forwards to its peers in one storage write.
+    """Node Lease renewals that one API server sends to the others through a single etcd write.
 
     The list is wrapped because the garbage collector expects the stored value to be an object.
     """

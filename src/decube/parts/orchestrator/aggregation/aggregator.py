@@ -46,7 +46,7 @@ class Aggregator:
         secret: str,
         clock: Clock,
     ) -> None:
-        """`secret` is the identity secret of the cluster, from which the front proxy CA derives."""
+        """`secret` is the secret that all servers share, from which the front proxy CA derives."""
         self._cache = caches.for_kind(API_SERVICES).cache
         self._aggregated_objects = caches.owner_graph.aggregated
         self._backend = backend

@@ -88,7 +88,8 @@ class ObjectDiagnoser:
     ) -> list[Problem]:
         """Return the problems of all objects of a kind, or of all kinds. Raises `StatusError`.
 
-        Without `kind`, omits objects whose owner is a workload that the user may list.
+        Without `kind`, omits objects owned by a workload that the user may list: the workload's
+        diagnosis covers them.
         """
         listed = [self._kind_in_preferred_version(kind)] if kind else self._diagnosable_kinds()
         await self._wait_for_cache_sync(listed)
@@ -164,7 +165,7 @@ class ObjectDiagnoser:
 def _diagnose_with_pending_problems(
     view: UserScopedLister, kind: ResourceKind, obj: Object
 ) -> Diagnosis:
-    """Return an object's problems, or else what a starting object still waits for."""
+    """Diagnose an object. If it has no problem but is still starting, report what it waits for."""
     if finding := diagnose(view, kind, obj):
         return Diagnosis.from_finding(finding)
     view.allows_startup = False

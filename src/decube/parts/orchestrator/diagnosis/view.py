@@ -85,7 +85,7 @@ class UserScopedLister:
         return (self.now - datetime.fromisoformat(timestamp)).total_seconds() if timestamp else 0
 
     def is_within_startup_time(self, timestamp: str | None, extra_s: float = 0) -> bool:
-        """Return whether a state that began at a timestamp is too new to be a problem."""
+        """Return whether a timestamp is within the grace period in which objects may be unready."""
         return self.allows_startup and self.seconds_since(timestamp) < STARTUP_S + extra_s
 
     def is_recently_created(self, obj: AnyObject) -> bool:

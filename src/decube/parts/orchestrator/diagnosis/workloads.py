@@ -163,7 +163,7 @@ def diagnose_cron_job(view: UserScopedLister, cron_job: api.CronJob) -> Finding 
 
 
 def _is_rollout_held_by_pause(deployment: api.Deployment) -> bool:
-    """Return whether a pause keeps old pods or withholds the first. It does not stop scaling."""
+    """Return whether a Deployment is paused, and has outdated pods or none though it wants some."""
     spec, status = deployment["spec"], deployment.get("status", {})
     is_outdated = status.get("updatedReplicas", 0) < max(1, status.get("replicas", 0))
     return bool(spec.get("paused") and spec.get("replicas", 1)) and is_outdated
@@ -202,9 +202,9 @@ def _diagnose_failed_create_event(
 
 
 def _failed_create_finding(subject: DiagnosedObjectRef, error: str) -> Finding:
-    """Return the finding that a workload cannot create pods, with a fix for the API error.
+    """Return a `FailedCreate` finding for a workload, with a suggested fix for the API error.
 
-    Checks no permission: a missing ServiceAccount is inferred from the error's text alone.
+    Needs no read permission: a missing ServiceAccount is inferred from the error's text alone.
     """
     steps = (step for phrase, step in _REJECTION_STEPS.items() if phrase in error)
     step = next(steps, "correct the pod template").format(namespace=subject.namespace)

@@ -32,7 +32,10 @@ _APPENDED_LINES_MIN: Final = 1000
 
 
 class ZoneJournal:
-    """Persists the DNS records of all Services in a file, which always holds a complete zone."""
+    """Saves the DNS records of all Services in a file, so that DNS works right after a restart.
+
+    The file always holds a complete zone.
+    """
 
     def __init__(self, file: Path, zone: ClusterDnsZone) -> None:
         self._file = file

@@ -219,9 +219,9 @@ def _external_name_cname_records(name: bytes, external_name: str) -> list[_Named
 def _srv_records_for_ports(
     name: bytes, target: bytes, ports: Iterable[ServicePort | DiscoveryV1EndpointPort]
 ) -> list[_NamedRecord]:
-    """Return an SRV record for each port, at the Service's name and at the port's, if it has one.
+    """Return each port's SRV records: at the Service's name and, if named, at `_PORT._PROTO.NAME`.
 
-    The specification has only the latter, but CoreDNS has both, and peer discovery relies on that.
+    The Kubernetes DNS spec has only the latter. CoreDNS serves both, and peer discovery needs that.
     """
     records = []
     for port in ports:
@@ -236,7 +236,7 @@ def _srv_records_for_ports(
 
 
 def _resolve_ip_based_pod_name(labels: bytes) -> tuple[DnsRecord, ...] | None:
-    """Return the record for a name like `10-244-1-2.default`, as CoreDNS's `pods insecure`."""
+    """Resolve a pod DNS name such as `10-244-1-2.default`, like CoreDNS with `pods insecure`."""
     length = labels[0]
     dashed_ip, namespace = labels[1 : length + 1].decode("ascii", "replace"), labels[length + 1 :]
     if not namespace:

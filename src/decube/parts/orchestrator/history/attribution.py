@@ -67,7 +67,7 @@ def infer_write_manager_and_time(
 def _managers_of_changed_fields(
     kind: ResourceKind, before: Object, after: Object, managers: Managers
 ) -> list[ManagedEntry]:
-    """Return the `managedFields` entries that own a field that a write changed.
+    """Return the `managedFields` entries that own any of the fields changed by an update.
 
     This identifies a manager that wrote twice within a second, whose timestamp is unchanged.
     """

@@ -44,7 +44,7 @@ class StoreRevisionRange(NamedTuple):
 
 
 class ReplayedWatchEvents(NamedTuple):
-    """One batch of past watch events, with its read cost and the revision range to read next.
+    """A batch of past etcd watch events, the approximate bytes read, and the next revision range.
 
     `events` is newest first, and pairs each event with the index of the key range that contains it.
     """
@@ -92,7 +92,7 @@ class WatchHistoryReader:
     async def replay(self, window: StoreRevisionRange, oldest: int) -> ReplayedWatchEvents:
         """Return the past watch events in the revision range `window` that are newer than `oldest`.
 
-        If the range exceeds the read budget, returns no events and a smaller range to retry with.
+        If the range holds too many bytes, returns no events and a smaller range to retry with.
         Raises `Compacted`.
         """
         window = StoreRevisionRange(window.last, min(window.span, window.last - oldest))

@@ -133,9 +133,9 @@ class _TimelinePageReader:
         return not differ_only_in_status(event.previous.value, event.kv.value)
 
     async def _add_oldest_known_object_versions(self, oldest: int) -> bool:
-        """Add to the page the oldest uncompacted version of each object that is selected by name.
+        """Append each named object as it was at the oldest revision that etcd has not compacted.
 
-        Returns whether all of them fit on the page.
+        Returns whether all of them fit on this page of the change history.
         """
         for source in self._sources:
             if not source.name:

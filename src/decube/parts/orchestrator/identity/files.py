@@ -61,7 +61,7 @@ class CredentialFileWriter:
     """Writes a server's TLS files and admin kubeconfig. Its methods raise `OSError`."""
 
     def __init__(self, data_directory: Path, secret: str) -> None:
-        """Create the directory. `secret` is the identity secret of the cluster."""
+        """Create the directory. All servers share `secret`, and derive the CA keys from it."""
         self._directory = data_directory / DIRECTORY
         self._directory.mkdir(mode=0o700, exist_ok=True)
         self.secret = secret
@@ -110,7 +110,7 @@ class CredentialFileWriter:
         return ConfiguredFile(file, "orchestrator")
 
     def write_kubeconfig(self, address: str, now: datetime) -> CertificateInfo:
-        """Write the admin kubeconfig with a new client certificate, and return its details."""
+        """Write the admin kubeconfig with a new client certificate; return the certificate info."""
         request = LeafRequest(
             _ADMINISTRATOR, (), server=False, client=True, groups=(ADMINISTRATORS,)
         )

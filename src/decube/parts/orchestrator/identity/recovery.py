@@ -71,7 +71,7 @@ class _PartialTokenBoundObject(msgspec.Struct):
 
 
 class _TokenBoundObjectIdentity(msgspec.Struct, array_like=True):
-    """The fields of a stored object that decide whether its tokens survive a backup restore."""
+    """Identifies a ServiceAccount, Secret, Pod or Node, to detect if it changed since a backup."""
 
     identity: str
     node: str = ""
@@ -86,7 +86,7 @@ _SUMMARIES: Final = msgspec.json.Decoder(_TokenBoundObjectIdentity)
 def encode_token_bound_object_identity(
     key: bytes, value: bytes, encryption: Encryption | None
 ) -> bytes:
-    """Encode an object's UID, node and token hash, to compare them across a backup restore."""
+    """Encode an object's UID, node name and token hash, to detect changes since an etcd backup."""
     try:
         stored = _OBJECTS.decode(value)
         if stored.encrypted and encryption is not None:
@@ -104,7 +104,7 @@ def encode_token_bound_object_identity(
 
 
 def plan_post_restore_auth_cleanup(rollback: Rollback, plan: RecoveryPlan) -> None:
-    """Plan the revocation of stale credentials and removal of orphaned RBAC after a restore."""
+    """Plan revoking the credentials and deleting the orphaned RBAC that an etcd restore revives."""
     restored, later = rollback.restored, rollback.later or {}
     # In another cluster, or an emptied store, an absent object was never revoked.
     is_related = SYSTEM_NAMESPACE in later and later[SYSTEM_NAMESPACE] == restored.get(
@@ -146,7 +146,7 @@ def plan_revoking_all_tokens(rollback: Rollback, plan: RecoveryPlan) -> None:
 
 
 def _plan_keeping_token_revocations(rollback: Rollback, plan: RecoveryPlan) -> None:
-    """Keep the token revocations of earlier backup restores for objects that still exist."""
+    """Keep revoked service account tokens revoked after an etcd restore, if their object exists."""
     records = rows_with_prefix(REVOCATIONS, rollback.restored) | rows_with_prefix(
         REVOCATIONS, rollback.later
     )

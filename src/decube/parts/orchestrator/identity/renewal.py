@@ -50,7 +50,7 @@ class CertificateRenewer(Collector):
         clock: Clock,
         networks: ClusterNetworks = DEFAULT_NETWORKS,
     ) -> None:
-        """Issue the API's certificate, also for `names`. Raises `OSError` and `Invalid`."""
+        """Issue the serving certificate, with extra SANs `names`. Raises `OSError`, `Invalid`."""
         self._files = files
         self._names = (networks.api_name, networks.api_address, *names)
         self._clock = clock

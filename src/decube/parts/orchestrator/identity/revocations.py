@@ -40,7 +40,7 @@ def token_revocation_storage_key(key: bytes) -> bytes:
 
 
 class TokenRevocationCache:
-    """Looks up and caches whether a backup restore revoked the tokens bound to an object."""
+    """Caches which service account tokens were revoked when etcd was restored from a backup."""
 
     # A restore reloads all objects, but its revocations reach a standby slightly later. So a new
     # cache entry expires after a second, and lasts longer while its object is unchanged: open

@@ -40,11 +40,11 @@ _USAGES: Final = frozenset({_CLIENT_AUTH, "digital signature", "key encipherment
 
 
 class NodeCertificateSigner:
-    """Signs the client certificates of agents, and the serving certificates of their kubelet API.
+    """Signs the client and serving certificates of kubelets (node agents).
 
-    The serving certificates have a CA of their own. A node can claim any address, so with the
-    cluster's CA it could pose as an API server to every client. Pods trust both CAs, so a serving
-    certificate never has a name or address by which they reach the Service `kubernetes`.
+    Serving certificates have a separate CA: a node can claim any address, so with the cluster CA it
+    could impersonate an API server to every client. Pods trust both CAs, so a serving certificate
+    never includes a name or address of the Service `kubernetes`.
     """
 
     def __init__(self, secret: str) -> None:

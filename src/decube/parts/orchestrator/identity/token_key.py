@@ -33,7 +33,7 @@ _ALGORITHMS_BY_CURVE: Final = {"secp256r1": "ES256", "secp384r1": "ES384", "secp
 class TokenSigningKey:
     """Signs the service account tokens of an issuer, and verifies their signatures.
 
-    `audiences` identify the API server, like `--api-audiences`. Tokens are for them by default.
+    `audiences` identify the API server, like `--api-audiences`, and are a token's default `aud`.
     """
 
     def __init__(

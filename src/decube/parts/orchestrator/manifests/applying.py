@@ -30,10 +30,10 @@ _REASONS_THAT_QUOTE_VALUES: Final = ("BadRequest", "InternalError", "Invalid")
 def choose_newer_manifest_source(
     own: ManifestSourceFileInfo, stored: ManifestSourceFileInfo
 ) -> ManifestSourceFileInfo | None:
-    """Choose between this server's manifest for an object and the manifest last applied to it.
+    """Decide whether the local manifest file wins over the file last applied to the same object.
 
-    Returns the file information to annotate the object with. Returns None if this server's manifest
-    must be skipped, because the object was applied from a different, newer file.
+    Each server applies its own directory of manifests. Returns the file information to annotate the
+    object with, or None to skip the local file because a different, newer file was applied.
     """
     if own.digest == stored.digest:
         return stored  # Equal copies on several servers cause no writes.

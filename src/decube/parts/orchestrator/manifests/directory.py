@@ -65,7 +65,7 @@ class ManifestDirectoryApplier:
         kinds: Iterable[ResourceKind],
         clock: Clock,
     ) -> None:
-        """Each iteration of `kinds` must yield the kinds that are served at that time."""
+        """`kinds` must be a live view of the API server's resource kinds, which CRDs change."""
         self._directory = WatchedDirectory(directory, MANIFEST_SUFFIXES, clock)
         self._server = server
         self._registry = registry

@@ -35,14 +35,14 @@ class _NodeInventoryFile(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class NodeInventory(msgspec.Struct, frozen=True):
-    """The nodes that may send heartbeats, by name, and the heartbeat timeout."""
+    """The settings of the legacy node heartbeat API: allowed nodes by name, and the timeout."""
 
     nodes: dict[str, ConfiguredNode]
     timeout_s: float = _DEFAULT_TIMEOUT_S
 
 
 def read_node_inventory(environment: Mapping[str, str]) -> NodeInventory | None:
-    """Read the list of nodes that may send heartbeats; None if unconfigured. Raises `Invalid`."""
+    """Read which nodes may use the legacy heartbeat API; None if unset. Raises `Invalid`."""
     path = environment.get(FILE, "")
     if not path:
         return None

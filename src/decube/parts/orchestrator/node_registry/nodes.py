@@ -86,7 +86,7 @@ def to_legacy_node_status_response(
 
 
 def new_heartbeat_only_node(registered: ConfiguredNode) -> Object:
-    """Build the initial, tainted Node object for a node listed in the configuration file."""
+    """Build the Node for a machine that only sends heartbeats, tainted because it runs no pods."""
     labels = {LABEL_HOSTNAME: registered.name}
     return {
         "metadata": {"name": registered.name, "labels": labels},

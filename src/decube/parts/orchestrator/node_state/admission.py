@@ -134,7 +134,7 @@ def find_resource_shortages(
 
 
 def pod_requests_with_pod_count(pod: Pod) -> dict[str, int]:
-    """Return a pod's resource requests as integers, plus 1 of the node's `pods` resource."""
+    """Return a pod's resource requests as integers, plus `pods: 1` for the node's pod limit."""
     return {**resource_list_to_integers(pod_requests(pod["spec"])), POD_COUNT: 1}
 
 

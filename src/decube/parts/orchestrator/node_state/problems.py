@@ -96,7 +96,7 @@ class NodeProblemTracker:
     def report_or_clear_object_errors(
         self, problem: NodeProblemType, details: Mapping[str, str], remedy: str = ""
     ) -> None:
-        """Report a problem with one message per affected object; clear it if `details` is empty."""
+        """Report a node problem that lists an error per object, or clear it if there are none."""
         if not details:
             self.clear(problem)
             return

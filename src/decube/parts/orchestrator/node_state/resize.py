@@ -140,7 +140,7 @@ def _container_status_with_resources(
 
 
 def _resize_conditions(status: PodStatus, resize: PodResizeState) -> dict[str, PodCondition]:
-    """Return the fields of each true pod resize condition, by condition type."""
+    """Return the conditions `PodResizePending` and `PodResizeInProgress`, if true, by type."""
     conditions: dict[str, PodCondition] = {}
     if resize.deferral:
         conditions[_PENDING] = {

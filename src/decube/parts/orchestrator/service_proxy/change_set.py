@@ -32,7 +32,7 @@ class NftablesChangeSet:
     """Changes to the nftables table, for one transaction. Deletions precede additions."""
 
     def __init__(self, family: IpFamily, chains: set[str]) -> None:
-        """`chains` has the names of the existing chains. New chains are added to it."""
+        """`chains` names the existing nftables chains. This object adds those that it creates."""
         self.family = family
         self._chains = chains
         self.new_chains_script = ""
@@ -172,7 +172,7 @@ def _nft_elements_for_endpoints(
 
 
 def _frontend_for_external_traffic(frontend: ServiceFrontend) -> ServiceFrontend | None:
-    """Return a Service address's routing for external clients (`externalTrafficPolicy: Local`).
+    """Return the endpoints and settings for external clients (`externalTrafficPolicy: Local`).
 
     Returns None if external clients use the same endpoints as all other clients.
     """

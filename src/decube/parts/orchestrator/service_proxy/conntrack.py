@@ -33,7 +33,7 @@ class ConntrackEntry(NamedTuple):
 
 
 def set_conntrack_sysctls() -> None:
-    """Enlarge the table, and keep half-closed connections for an hour, as kube-proxy does.
+    """Raise the conntrack table size, and the CLOSE_WAIT timeout to an hour, as kube-proxy does.
 
     A larger table, a timeout that an administrator has set, and read-only sysctls stay unchanged.
     """

@@ -37,9 +37,9 @@ _BATCH_SIZE: Final = 500
 
 
 class DesiredProxyState:
-    """The addresses and endpoints of one IP family that this node must proxy.
+    """The Service addresses and their endpoints that this node must proxy, for one IP family.
 
-    They are recomputed for changed Services. If two claim one address, the older one gets it.
+    Only changed Services are recomputed. If two Services claim one address, the older one wins.
     """
 
     def __init__(self, node: str, family: IpFamily = IPV4) -> None:

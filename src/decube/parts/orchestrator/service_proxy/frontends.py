@@ -51,7 +51,7 @@ class ProxyNodeConfig(NamedTuple):
 
 
 class ServiceFrontend(NamedTuple):
-    """The endpoints and traffic policy of one Service address.
+    """One Service address (IP, protocol and port) in the proxy: its endpoints and traffic policy.
 
     Without endpoints, connections are rejected, or dropped if only other nodes have endpoints.
     """

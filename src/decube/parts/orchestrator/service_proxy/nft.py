@@ -100,9 +100,9 @@ async def delete_ipv4_and_ipv6_tables(name: str) -> None:
 async def find_unsupported_nftables_features(
     family: IpFamily = IPV4,
 ) -> dict[OptionalServiceFeature, str]:
-    """Return the optional features that this kernel or `nft` rejects, with the errors.
+    """Return the Service features, like session affinity, that nftables rejects, with the errors.
 
-    Raises `Unavailable` if even the table without optional features is rejected.
+    Raises `Unavailable` if even the table without these features is rejected.
     """
     if not await _dry_run_error_message(nft_script_for_empty_table(family)):
         return {}

@@ -65,7 +65,7 @@ class NftablesRulesFile:
         self._writer = ThreadPoolExecutor(1, thread_name_prefix="decube-rules")
 
     async def restore_rules_until_synced(self, has_desired_state: Awaitable[object]) -> None:
-        """Keep the saved nftables rules in force until `has_desired_state` completes at startup."""
+        """At startup, restore missing or changed rules from the file, until `has_desired_state`."""
         restoring = asyncio.create_task(self._restore_rules_when_modified(), name="restore-rules")
         try:
             await has_desired_state

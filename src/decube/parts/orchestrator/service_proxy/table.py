@@ -65,7 +65,7 @@ class OptionalServiceFeature(StrEnum):
 
 
 def service_table_name(family: IpFamily) -> str:
-    """Return the table of Services as `nft` commands name it, such as `ip6 decube_services`."""
+    """Return the family and name of the proxy's nftables table, such as `ip6 decube_services`."""
     return f"{NFTABLES_SYNTAX[family].ip} {TABLE_NAME}"
 
 

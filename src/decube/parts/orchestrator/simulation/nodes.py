@@ -50,9 +50,9 @@ def node_name(shape: SimulatedNodeTemplate, number: int) -> str:
 
 
 def allocate_pod_cidr_indexes(names: Iterable[str], existing: Iterable[Node]) -> dict[str, int]:
-    """Give each simulated node a unique index, which determines its IP and pod CIDR.
+    """Give each simulated node a unique number, from which its IP and pod CIDR are computed.
 
-    Keeps the index of an existing Node, as read from its pod CIDR.
+    An existing Node keeps its number, which is read from its pod CIDR.
     """
     taken = {}
     for node in existing:
