@@ -144,7 +144,7 @@ def _audited_request_attributes(request: ApiRequest, info: RequestInfo) -> Attri
 
 
 def _get_or_generate_audit_id(request: ApiRequest) -> str:
-    """Return the audit ID from the request's headers or DeCube's REST server, or a new ID."""
+    """Return the `Audit-Id` or `X-Request-Id` header, else the server's request ID or a new one."""
     request_id = request.header(b"audit-id") or request.header(b"x-request-id")
     if _REQUEST_ID.fullmatch(request_id):
         return request_id

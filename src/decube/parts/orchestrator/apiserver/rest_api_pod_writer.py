@@ -45,7 +45,7 @@ _ERRORS: Final[Mapping[Reason, type[DecubeError]]] = {
 
 
 class RestApiPodWriter:
-    """Updates and deletes Kubernetes pods for DeCube's own REST API. Raises `DecubeError`."""
+    """Turns pod writes of DeCube's own REST API into Kubernetes ones. Raises `DecubeError`."""
 
     def __init__(
         self, access: ApiServerAccessControl, registry: Registry, watch_caches: WatchCacheManager

@@ -24,7 +24,7 @@ STEPS_MAX: Final = 50_000_000
 
 
 class _CpuBudgetExceeded(Exception):
-    """A CEL evaluation used up the CPU budget of one attempt, and is redone with a larger one."""
+    """A CEL evaluation ran out of CPU time, and is retried in a thread with a higher limit."""
 
 
 async def run_with_cpu_budget(work: Callable[[], T], *, is_large: bool = False) -> T:

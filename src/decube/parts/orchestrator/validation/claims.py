@@ -25,13 +25,13 @@ VOLUME_MODES: Final = frozenset({"Block", "Filesystem"})
 
 
 def set_claim_spec_defaults(spec: PersistentVolumeClaimSpec) -> None:
-    """Set the defaults of the spec of a claim or claim template."""
+    """Set the defaults of the spec of a PersistentVolumeClaim or a volume claim template."""
     spec.setdefault("volumeMode", "Filesystem")
     round_up_requests_and_limits(spec.get("resources", {}))
 
 
 def validate_access_modes(modes: list[str], path: str, errors: FieldErrorList) -> None:
-    """Validate the `accessModes` of a claim or PersistentVolume."""
+    """Validate the `accessModes` of a PersistentVolumeClaim or PersistentVolume."""
     for mode in modes:
         if mode not in _ACCESS_MODES:
             errors.unsupported(path, mode, _ACCESS_MODES)
@@ -40,7 +40,7 @@ def validate_access_modes(modes: list[str], path: str, errors: FieldErrorList) -
 
 
 def validate_claim_spec(spec: PersistentVolumeClaimSpec, path: str, errors: FieldErrorList) -> None:
-    """Validate the spec of a claim or claim template, like `ValidatePersistentVolumeClaimSpec`."""
+    """Validate the spec of a PVC or PVC template, like `ValidatePersistentVolumeClaimSpec`."""
     modes = spec.get("accessModes", [])
     if not modes:
         errors.required(f"{path}.accessModes", "at least 1 access mode is required")

@@ -86,7 +86,7 @@ def _env_var_name_error(name: str) -> str:
 
 
 def _env_source_name_error(name: str) -> str:
-    """Return the error message for a name in `envFrom`, which Kubernetes validates as a prefix."""
+    """Return why a ConfigMap or Secret name in `envFrom` is invalid, or "". It may end in `-`."""
     return formats.subdomain(f"{name[:-2]}a" if len(name) > 1 and name.endswith("-") else name)
 
 

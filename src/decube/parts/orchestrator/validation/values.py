@@ -233,7 +233,7 @@ def validate_at_most_100_percent(value: IntOrPercent, path: str, errors: FieldEr
 
 
 def unscaled_int_or_percent(value: IntOrPercent) -> int:
-    """Return the integer, or the number before `%`. An unset or malformed value counts as 0."""
+    """Return the number in an int-or-percent value: 25 for 25 or "25%"; 0 if unset or malformed."""
     if isinstance(value, str):
         return int(value[:-1]) if _PERCENT.fullmatch(value) else 0
     return value or 0

@@ -55,7 +55,8 @@ class RbacEscalationChecker:
     async def authorize(self, user: User, url_name: str, obj: Object, old: Object | None) -> None:
         """Reject writing a role or binding that grants more than the user has (`StatusError`).
 
-        `url_name` is "" for a POST, which a rule with `resourceNames` therefore does not cover.
+        `url_name` is the object's name in the URL. A POST has none, so an `escalate` rule that is
+        limited by `resourceNames` does not allow creating a role.
         """
         if old is not None and _without_gc_metadata_fields(obj) == _without_gc_metadata_fields(old):
             return

@@ -118,7 +118,7 @@ class NodeAuthorizer:
         )
 
     def allows_subject_access_review(self, user: User, attributes: Mapping[str, Any]) -> bool:
-        """Return whether `allows` holds for the `resourceAttributes` of an access review."""
+        """Return whether the node authorizer allows a SubjectAccessReview's request."""
         group = self._watch_caches.catalogue.groups().get(attributes.get("group", ""))
         for kind in group.by_resource.values() if group else ():
             if kind.resource == attributes.get("resource"):
@@ -128,13 +128,13 @@ class NodeAuthorizer:
         return False
 
     def node_create_revision(self, user: User) -> int:
-        """Return the store revision that created a kubelet's Node; 0 if there is no such Node."""
+        """Return the etcd create revision of a kubelet's Node; 0 if there is no such Node."""
         node = node_name_of_user(user)
         entry = self._watch_caches.for_kind(NODES).cache.get(NODES.key("", node)) if node else None
         return 0 if entry is None else entry.row.create_revision
 
     def hash_node_and_pod_create_revisions(self, user: User) -> int:
-        """Hash the creation revisions of a kubelet's Node and pods.
+        """Return a hash that changes when a kubelet's Node or a pod on it is added or removed.
 
         When the hash changes, the kubelet's open watches must be authorized again.
         """
@@ -168,7 +168,7 @@ class NodeAuthorizer:
     ) -> bool:
         """Return whether a request is allowed because a pod on the node references its object.
 
-        The ConfigMap with the pod network's settings always counts as referenced.
+        DeCube's ConfigMap `kube-system/decube-pod-network` always counts as referenced.
         """
         resource, name = target.kind.group_resource, target.name
         if not name:

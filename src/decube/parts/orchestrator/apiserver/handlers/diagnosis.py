@@ -32,7 +32,7 @@ WHY_PATH: Final = "/decube/v1/why/"
 
 
 class ObjectHealthDiagnosisHandler:
-    """Explains why an object is unhealthy, using only the objects that the user may read."""
+    """Serves `/decube/v1/why/`: why an object is unhealthy, from objects the user may read."""
 
     def __init__(
         self, watch_caches: WatchCacheManager, access: ApiServerAccessControl, clock: Clock

@@ -59,7 +59,7 @@ _NOISY_PREFIXES: Final = (EVENTS.key_prefix, LEASES.key_prefix)
 
 
 class ObjectChangeHistoryHandler:
-    """Authorizes and serves requests to read an object's change history, or to revert it."""
+    """Serves `/decube/v1/history/`: reads an object's past revisions, or reverts it to one."""
 
     def __init__(  # noqa: PLR0913 - one argument per dependency
         self,
@@ -127,7 +127,7 @@ class ObjectChangeHistoryHandler:
         return msgspec.structs.replace(timeline, forbidden_resources=sorted(forbidden))
 
     def _selectors_for_namespace_history(self, namespace: str) -> list[HistoryObjectSelector]:
-        """Return the kinds whose changes a namespace's history shows: not Events or Leases."""
+        """Return the kinds that a namespace's change history covers: all but Events and Leases."""
         catalogue = self._watch_caches.catalogue
         return [
             HistoryObjectSelector(kind, namespace)

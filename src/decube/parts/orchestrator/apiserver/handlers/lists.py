@@ -74,7 +74,7 @@ async def _buffer_protobuf_list_items(
 
 
 def _unreadable_object_warnings(kind: ResourceKind, unreadable: dict[bytes, str]) -> list[str]:
-    """Return warnings that name the unreadable objects that a list leaves out."""
+    """Return warnings that name the corrupt (undecodable) objects omitted from a list."""
     keys = sorted(unreadable)[:_UNREADABLE_WARNINGS_MAX]
     warnings = [unreadable_object_message(kind, key, unreadable[key]) for key in keys]
     if more := len(unreadable) - len(keys):

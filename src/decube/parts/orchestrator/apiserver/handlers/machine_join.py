@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 
 class MachineRegistrar(Protocol):
-    """Registers a machine that joins the cluster as a job executor or a control plane server."""
+    """Registers a machine added by `decube join`, to run DeCube's jobs or the control plane."""
 
     async def register(
         self, machine: JoinRequest, *, token_user: str, token_role: Role, dry_run: bool

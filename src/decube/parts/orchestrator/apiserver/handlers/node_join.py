@@ -69,7 +69,7 @@ class _KubeletServingCertRequest(msgspec.Struct, forbid_unknown_fields=True):
 
 
 class NodeJoinHandler:
-    """Issues join tokens and the certificates of nodes."""
+    """Issues join (bootstrap) tokens, and the client and serving certificates of kubelets."""
 
     def __init__(  # noqa: PLR0913 - one argument per dependency
         self,
@@ -93,7 +93,7 @@ class NodeJoinHandler:
         self._machines = registrar and MachineJoinHandler(self._tokens, listers, registrar)
 
     async def handle(self, request: ApiRequest) -> Response:
-        """Serve a request for a join token or a node's client certificate. Raises `StatusError`."""
+        """Serve a join, or a request for a join token or a certificate. Raises `StatusError`."""
         route = (request.method, request.path.removeprefix(JOIN_PATH))
         if route == ("GET", "authority"):
             return Response(200, self._certificates.ca_pem, _PEM)

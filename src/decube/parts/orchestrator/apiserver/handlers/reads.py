@@ -230,9 +230,10 @@ class ReadHandler:
     async def _reject_far_future_resource_version(
         self, watch_cache: WatchCache, start_revision: int
     ) -> None:
-        """Raise a 410 `StatusError` if a watch would wait for a revision far in the future.
+        """Raise a 410 `StatusError` if a watch's `resourceVersion` is far ahead of the store's.
 
-        Its client has watched a restored copy of this store, and would never get an event again.
+        Such a version comes from a copy of this store that was restored from a backup. Without the
+        error, the client would never get an event again.
         """
         reachable = start_revision - _AWAITED_REVISIONS_MAX
         if reachable > watch_cache.revision and reachable > await read_current_revision(
@@ -244,9 +245,9 @@ class ReadHandler:
             raise StatusError("Expired", message)
 
     def _has_crd_changed_during_watch(self, kind: ResourceKind, *, has_events: bool) -> bool:
-        """Return whether a watch of custom resources must end, so that its client starts anew.
+        """Return whether a watch must end because its CRD was changed or deleted.
 
-        Its events would be pruned with an old schema, or converted by an old webhook.
+        Otherwise its events would be pruned with an old schema, or converted by an old webhook.
         """
         if (old := kind.custom) is None:
             return False

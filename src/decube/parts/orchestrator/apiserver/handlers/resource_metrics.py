@@ -71,7 +71,7 @@ class ResourceMetricsHandler:
         self._clock = clock
 
     async def handle(self, target: ResourceRequest, request: ApiRequest) -> Response:
-        """Get or list node or pod metrics, or store a node's usage report. Raises API errors."""
+        """Get or list node or pod metrics, or store those a kubelet pushes. Raises API errors."""
         if target.verb == "create":
             reports = await _decode_usage_reports(
                 await request.read_body(), request.header(b"content-type")
@@ -119,7 +119,7 @@ class ResourceMetricsHandler:
     def _build_node_or_pod_metrics(
         self, target: ResourceRequest, entry: Entry[IndexedObjectFields]
     ) -> Object | None:
-        """Return the `NodeMetrics` or `PodMetrics` of an object, None without a recent report."""
+        """Return an object's `NodeMetrics` or `PodMetrics`; None without a recent usage sample."""
         if target.kind.is_namespaced:
             key = PODS.parse_key(entry.row.key)
             sample = self._usage.pod_usage(entry.view.spec.node_name, *key)
@@ -148,7 +148,7 @@ class ResourceMetricsHandler:
 
 
 async def _decode_usage_reports(content: bytes, media_type: str) -> UsageReportList:
-    """Decode the usage reports in a body. Raises `StatusError` or `Invalid`.
+    """Decode the CPU and memory usage that a kubelet pushes. Raises `StatusError` or `Invalid`.
 
     Reports are large, so JSON is decoded straight into the structs, without an intermediate dict.
     """
@@ -196,7 +196,7 @@ def _metrics_table(items: list[Object], now: datetime, query: QueryParameters) -
 
 
 def _restrict_usage_reports_to_own_node(reports: UsageReportList, user: str) -> None:
-    """Raise `StatusError` if an agent reports the usage of another node."""
+    """Raise `StatusError` if a kubelet reports the CPU and memory usage of another node."""
     node = user.removeprefix(NODE_USER_PREFIX)
     if node != user and any(report.name != node for report in reports.nodes):
         raise StatusError("Forbidden", f'node "{node}" can only report about itself')

@@ -221,7 +221,7 @@ async def _decode_object(request: ApiRequest, options: WriteOptions) -> Object:
 
 
 def check_uid_precondition(target: ResourceRequest, sent: Object, stored: Object) -> None:
-    """Raise a 409 `StatusError` if the sent metadata has the `uid` of another object."""
+    """Raise a 409 `StatusError` if the request's `metadata.uid` differs from the stored one."""
     if sent.get("uid") not in (None, "", stored["uid"]):
         reason = f"UID in precondition: {sent['uid']}, UID in object meta: {stored['uid']}"
         raise conflict(target.kind, target.name, f"Precondition failed: {reason}")

@@ -34,7 +34,8 @@ _ACCEPTED_JSON: Final = frozenset({"application/json", "application/*", "*/*", "
 class DecodedRequestBody(msgspec.Struct):
     """A parsed request body (`value`), and its duplicate-field errors (`strict_errors`).
 
-    `weight` is the estimated CPU cost of processing the body; see `kit.offload`.
+    `weight` is the estimated CPU cost of processing the body, which decides whether `kit.offload`
+    moves that work to a thread.
     """
 
     value: Any
@@ -134,7 +135,7 @@ def prefers_protobuf(accept: str) -> bool:
 
 
 def prefers_protobuf_metadata(accept: str) -> bool:
-    """Return whether `Accept` is like that of client-go's metadata client: protobuf, then JSON."""
+    """Return whether `Accept` wants `PartialObjectMetadata` as protobuf, then JSON (client-go)."""
     preferred, _, fallbacks = accept.partition(",")
     return (
         prefers_protobuf(preferred)

@@ -31,7 +31,7 @@ class QueryParameters(dict[str, str]):
     """The query parameters of a URL. Of repeated parameters, the first one counts."""
 
     def get_bool(self, name: str) -> bool:
-        """Return whether a URL query parameter is true, as one without a value is."""
+        """Return a boolean query parameter. One without a value, as in `?watch`, is true."""
         return self.get(name, "false").lower() not in _FALSE
 
     def get_int(self, name: str) -> int:
@@ -42,7 +42,7 @@ class QueryParameters(dict[str, str]):
         return number
 
     def get_signed_int(self, name: str) -> int:
-        """Return an integer parameter that is present. Raises `StatusError`."""
+        """Return a possibly negative integer parameter, which must be set. Raises `StatusError`."""
         digits = self[name].removeprefix("-")
         if not digits.isdecimal() or not digits.isascii() or len(digits) > DIGITS_MAX:
             raise bad_request(f'the parameter {name} is not a number: "{self[name]}"')
@@ -130,7 +130,7 @@ def resolve_resource_request(
 
 
 def resolve_stored_object_path(catalogue: KindCatalogue, path: str, prefix: str) -> ResourceRequest:
-    """Return a `get` of the object whose API path follows `prefix`. Raises `StatusError`."""
+    """Parse `prefix` followed by an object's API path as a `get` of it. Raises `StatusError`."""
     target = resolve_resource_request(
         catalogue, "GET", path.removeprefix(prefix), QueryParameters()
     )

@@ -76,7 +76,7 @@ def wrap_send_for_websocket_log(request: ApiRequest, send: Send) -> Send:
 
 
 def select_log_subprotocol(request: ApiRequest) -> bytes | None:
-    """Return the subprotocol of a log request, None without WebSocket. Raises `StatusError`."""
+    """Pick the WebSocket subprotocol for pod logs; None for plain HTTP. Raises `StatusError`."""
     offered = kubernetes_subprotocols(request)
     protocol = next((name for name in offered if name in _LOG_PROTOCOLS), None)
     if offered and protocol is None:

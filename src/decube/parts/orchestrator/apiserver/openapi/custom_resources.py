@@ -68,7 +68,7 @@ def crd_openapi_hashes(catalogue: KindCatalogue) -> dict[str, str]:
 
 
 def _openapi_hashes_of_api_group(group: ApiGroupKindIndex) -> dict[str, str]:
-    """Hash all that the documents of a group depend on, without building them."""
+    """Hash the CRD data behind each OpenAPI document of an API group, without building it."""
     digests: dict[str, Any] = {}
     for kind in group.custom_kinds:
         if kind.custom is not None:

@@ -59,7 +59,7 @@ class ResponseStatusAndHeaders(NamedTuple):
 
 
 class AgentConnection:
-    """A connection that a node agent opened to the API server for one `exec`, log or tunnel."""
+    """A reverse connection from a node agent (kubelet), for one `exec`, log or TCP tunnel."""
 
     def __init__(self, scope: Scope, send: Send) -> None:
         self._received = take_over_connection(cast("RestScope", scope))
@@ -120,7 +120,7 @@ class AgentConnection:
 
 
 class AgentConnectionBroker:
-    """Asks node agents to connect back for `exec`, logs and tunnels; accepts the connections."""
+    """Gets connections to node agents (kubelets) by asking them to dial back, like Konnectivity."""
 
     def __init__(self, ids: Ids) -> None:
         self._ids = ids
@@ -193,9 +193,9 @@ class AgentConnectionBroker:
 async def relay_agent_response_to_client(
     link: AgentConnection, scope: Scope, send: Send, *, on_upgrade: UpgradeHandler | None = None
 ) -> None:
-    """Relay an agent's response to the client; after a protocol upgrade, relay both ways.
+    """Relay a node agent's response to the client; after a protocol upgrade, relay both ways.
 
-    With `on_upgrade`, that serves the client instead after the agent has upgraded.
+    If given, `on_upgrade` replaces the two-way relay, as for translating WebSocket to SPDY.
     """
     try:
         head = await link.read_response_headers()

@@ -174,7 +174,7 @@ class PodStreamHandler:
 
 
 def _query_for_agent(request: ApiRequest) -> str:
-    """Return the query in a canonical form, so that the agent reads what admission has seen."""
+    """Return the URL query in canonical form, so the kubelet parses it just as admission did."""
     query = request.query
     flags = {name: str(query.get_bool(name)).lower() for name in _BOOLEAN_OPTIONS if name in query}
     lists = {"command": request.query_values("command"), "ports": _forwarded_ports(request)}
@@ -182,7 +182,7 @@ def _query_for_agent(request: ApiRequest) -> str:
 
 
 def _forwarded_ports(request: ApiRequest) -> list[int]:
-    """Return the ports that a WebSocket client names up front. Raises `StatusError`."""
+    """Return the `ports` query parameter of a WebSocket port-forward. Raises `StatusError`."""
     ports = [port for value in request.query_values("ports") for port in value.split(",")]
     for port in ports:
         if not (_PORT.fullmatch(port) and 0 < int(port) <= PORT_MAX):

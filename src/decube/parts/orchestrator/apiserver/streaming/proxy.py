@@ -183,7 +183,7 @@ class ProxyHandler:
 def proxy_backend_path(target: ResourceRequest, request: ApiRequest) -> str:
     """Return the URL path to request from the backend: whatever follows `/proxy`, or "".
 
-    Slashes are decoded as in Kubernetes, because generated clients encode those of a parameter.
+    As in Kubernetes, `%2F` becomes `/`, because generated clients escape the slashes in the path.
     """
     return _path_after_proxy(target, request).replace("%2F", "/").replace("%2f", "/")
 

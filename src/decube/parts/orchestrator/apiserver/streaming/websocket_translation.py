@@ -46,7 +46,7 @@ _CONNECTION_LOST: Final = {
 
 
 class WebSocketTranslation(NamedTuple):
-    """The SPDY protocol to request from the runtime, and what serves the client with it."""
+    """The SPDY protocol to use with the container runtime, and its WebSocket-to-SPDY handler."""
 
     spdy_protocol: str
     serve: UpgradeHandler
@@ -55,7 +55,7 @@ class WebSocketTranslation(NamedTuple):
 def select_websocket_translation(
     subresource: str, request: ApiRequest
 ) -> WebSocketTranslation | None:
-    """Return how to serve a request, or None if the runtime speaks the client's protocol."""
+    """Pick the WebSocket-to-SPDY translation for exec, attach or port-forward; None if unneeded."""
     offered = kubernetes_subprotocols(request)
     if subresource == "portforward" and _TUNNEL_PROTOCOL in offered:
         return WebSocketTranslation("portforward.k8s.io", _tunnel_spdy_over_websocket)
@@ -134,13 +134,16 @@ async def _translate_websocket_exec_to_spdy(
 
 
 async def _close_agent_connection_and_websocket(link: AgentConnection, socket: WebSocket) -> None:
-    """Close once the client has read all. Its pings would reset a socket with unsent output."""
+    """Close the kubelet connection, and the WebSocket once the client has read all output.
+
+    If it closed earlier, a ping from the client would cause a TCP reset and lose unsent output.
+    """
     link.close()
     await socket.close(NORMAL, wait_s_max=SLOW_READER_S_MAX)
 
 
 async def _relay_stdin_or_resize_message(inputs: dict[int, SpdyStream], message: bytes) -> None:
-    """Pass a message of the client to the stream of its channel. Ignores other channels."""
+    """Forward a WebSocket stdin or resize message to its SPDY stream. Ignore other channels."""
     match list(message[:2]):
         case [signal, channel] if signal == _CLOSE_SIGNAL and channel in inputs:
             await inputs[channel].finish()
@@ -165,7 +168,7 @@ async def _relay_output_streams_to_websocket(
 
 
 class _SpdyTransport:
-    """The connection of an agent as the reader and writer of a `SpdyConnection`."""
+    """Adapts a node agent's connection to the reader and writer that `SpdyConnection` needs."""
 
     def __init__(self, link: AgentConnection) -> None:
         self._link = link

@@ -142,7 +142,10 @@ def _format_restarts(pod: Pod, now: datetime) -> str:
 
 
 def _container_statuses_for_restarts_column(pod: Pod) -> list[ContainerStatus]:
-    """Return a pod's init container statuses while it initializes, then all long-running ones."""
+    """Return the statuses that RESTARTS counts: init containers, or sidecars and regular ones.
+
+    The init containers count only while the pod initializes.
+    """
     init_statuses = _init_container_statuses(pod)
     if not init_statuses:
         return _container_statuses(pod)

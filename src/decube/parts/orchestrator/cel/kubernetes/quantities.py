@@ -35,8 +35,8 @@ _SCALE_MIN: Final = -9
 class QuantityValue(OpaqueValue):
     """A `resource.Quantity` as a CEL value, stored in billionths of its unit.
 
-    `scale` is the exponent of Go's `int64Amount`, or None where Go uses an `inf.Dec`. As in Go,
-    `isInteger()` requires a scale of 0 or more, so it is false for `1.0`.
+    `scale` is the decimal exponent that Go stores (-1 for `1.0`), or None where Go uses arbitrary
+    precision. As in Go, `isInteger()` requires a scale of 0 or more, so it is false for `1.0`.
     """
 
     cel_type = QUANTITY

@@ -52,9 +52,9 @@ def estimate_cost(root: SyntaxNode, environment: Environment, size_of_path: Size
 class _FieldPath(NamedTuple):
     """The path of a value in the schema, such as `self.ports`, for looking up its maximum size.
 
-    It emulates a Go slice, the first `length` names of a shared array, to reproduce a quirk of
-    cel-go: paths are extended with `append`, so sibling paths overwrite each other when the array
-    has room. In `x.a.all(y, y == x.b)`, the loop can thus be estimated with the size of `x.b`.
+    To get the same cost estimates as cel-go, it reproduces a quirk. There a path is a Go slice
+    (the first `length` names of a shared `array`) extended with `append`, so sibling paths can
+    overwrite each other: `x.a.all(y, y == x.b)` may be estimated with the size of `x.b`, not `x.a`.
     """
 
     array: list[str]

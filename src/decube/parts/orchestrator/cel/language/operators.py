@@ -31,7 +31,7 @@ _FIXED_SIZE_CLASSES: Final = (int, bool, float)
 def compile_logical_operator(
     operands: Sequence[CompiledExpression], *, decisive: bool
 ) -> CompiledExpression:
-    """Compile `a || b` if `decisive` is true, and else `a && b`.
+    """Compile `a || b` or `a && b`. `decisive` is the value that short-circuits: True for `||`.
 
     An operand that decides the result overrides the errors of others: `error || true` is true.
     """

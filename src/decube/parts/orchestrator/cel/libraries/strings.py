@@ -113,7 +113,7 @@ def _string_copy_cost(text: str, *_: Value) -> int:
 
 
 def string_search_cost(text: str | bytes, *_: Value) -> int:
-    """Return the CEL cost of searching a string, from its length in bytes, rounded down."""
+    """Return the CEL cost of searching a string: proportional to its bytes, rounded down."""
     is_plain = isinstance(text, bytes) or text.isascii()
     return int((len(text) if is_plain else len(str(text).encode())) * TRAVERSAL_FACTOR)
 
