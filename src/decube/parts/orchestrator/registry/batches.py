@@ -129,8 +129,8 @@ async def create_many(
 ) -> int:
     """Create already defaulted objects in batches, and return how many were created.
 
-    A batch shares one `resourceVersion`, so this is only for Events and default objects.
-    Objects whose namespace is missing or terminating are skipped.
+    The objects of a batch share one `resourceVersion`, so this is only for Events and the objects
+    that the server creates by default. Objects in a missing or terminating namespace are skipped.
     """
     created = 0
     for start in range(0, len(items), _CREATE_BATCH_SIZE):

@@ -170,7 +170,7 @@ class ObjectCreator:
     async def _finish_dry_run(
         self, store: Store, kind: ResourceKind, key: bytes, item: Object
     ) -> Object:
-        """Check what the transaction would, and return the response. Raises `StatusError`."""
+        """Check a dry-run create's quota and name; return its response. Raises `StatusError`."""
         await self._quotas.check_dry_run_against_quotas(kind, item)
         if rows := (await self._store.range(RangeRequest(range=KeyRange(key)))).kvs:
             raise _name_in_use_error(kind, rows[0])
@@ -189,7 +189,7 @@ class ObjectCreator:
             self._namespaces.invalidate_cached_namespace(item["metadata"]["namespace"])
 
     async def can_create_in_bulk(self, kind: ResourceKind, namespace: str) -> bool:
-        """Return whether objects can be created in bulk: no quota, webhook or policy applies."""
+        """Return whether replicas may share one admission: no quota, webhook or policy applies."""
         if self._listers is not None and await self._listers.list_objects(
             RESOURCE_QUOTAS, namespace
         ):
@@ -233,7 +233,7 @@ class ObjectCreator:
     async def _store_copy_with_generated_name(
         self, kind: ResourceKind, item: Object
     ) -> tuple[str, int]:
-        """Store a copy in its own transaction (see `batches.py`). Return its name and revision."""
+        """Create one replica in its own transaction (see `batches.py`); return name, revision."""
         metadata = {**item["metadata"], "uid": self._ids.uid()}
         namespace = metadata.get("namespace", "")
         for _ in range(_COPY_ATTEMPTS_MAX):
@@ -261,9 +261,10 @@ class ObjectCreator:
     async def _default_mutate_and_validate(
         self, kind: ResourceKind, body: Object, options: WriteOptions
     ) -> tuple[AdmissionAttributes, tuple[Compare, ...], bool]:
-        """Prepare a new object for validating admission. Raises `StatusError`.
+        """Run defaulting, mutating admission and validation for a create. Raises `StatusError`.
 
-        Also returns the conditions on its namespace, and whether its name is generated.
+        Returns the admission attributes, the transaction preconditions that the namespace is
+        active, and whether the name comes from `generateName`.
         """
         await next_stage()
         _reject_if_crd_terminating(kind, body)
@@ -296,7 +297,7 @@ class ObjectCreator:
         return attributes, conditions, is_generated
 
     async def _recheck_namespace_if_changed(self, kind: ResourceKind, metadata: Object) -> None:
-        """Check the namespace again unless the watch cache confirms it. Raises `StatusError`."""
+        """Raise `StatusError` unless the namespace is still active; rereads it if it changed."""
         name = metadata.get("namespace", "")
         row = self._listers and self._listers.get_raw_from_cache(NAMESPACES, ("", name))
         if not (row and self._namespaces.is_active_at_revision(name, row.mod_revision)):

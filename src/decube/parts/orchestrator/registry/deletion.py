@@ -69,8 +69,8 @@ class DeleteAdmissionCallback(Protocol):
 class DeleteRequest(msgspec.Struct, frozen=True):
     """A request to delete one object.
 
-    `admit` runs admission before each attempt. `prepare_removal` enables a fallback for a store too
-    full to write `deletionTimestamp`: it is called, and then the object is removed immediately.
+    `admit` runs admission before each attempt. If `prepare_removal` is set and etcd is too full to
+    write `deletionTimestamp`, it is called, and the object is then removed without a grace period.
     """
 
     kind: ResourceKind

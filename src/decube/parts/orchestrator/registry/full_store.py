@@ -63,7 +63,7 @@ def update_unblocks_deletion(attributes: AdmissionAttributes, growth_bytes: int)
 
 
 def _update_deletes_local_pv_data(attributes: AdmissionAttributes) -> bool:
-    """Return whether an update requests or confirms the deletion of a local volume's files."""
+    """Return whether a PV update asks its node to delete the local data, or reports that done."""
     old = cast("PersistentVolume", attributes.old or {})
     new = cast("PersistentVolume", attributes.new or {})
     if attributes.kind is not PERSISTENT_VOLUMES or not is_local_path_volume(old):

@@ -108,7 +108,7 @@ async def read_cluster_networks(store: Store, *, is_local: bool = False) -> Clus
 
 
 async def read_cluster_networks_on_standby(store: Store) -> ClusterNetworks | None:
-    """Read the pod CIDR, Service CIDR and DNS domain from this server's replica of the store.
+    """Read the pod CIDR, Service CIDR and DNS domain from a read-only replica of the store.
 
     Returns None if they are not stored yet or unavailable. Raises `Invalid` if they are corrupt.
     """

@@ -142,7 +142,7 @@ async def plan_release_for_unreadable_object(
 
 
 async def _reservations_held_by_service(store: Store, service: Service) -> set[str]:
-    """Return the reservations of a stored Service."""
+    """Return the cluster IPs and node ports that are allocated to a stored Service."""
     spec = service["spec"]
     names_node_ports = any("nodePort" in port for port in spec.get("ports", ()))
     if spec.get("type") == "ExternalName" and names_node_ports:
@@ -159,7 +159,10 @@ async def _read_reservations_by_holder(store: Store, key: ObjectKey) -> list[str
 
 
 async def find_orphaned_reservations(store: Store, deleted: Container[bytes]) -> list[KeyValue]:
-    """Return the reservations and their IPAddresses that have no holder once keys are `deleted`."""
+    """Return the IP, port and pod CIDR allocations and IPAddresses whose Service or Node is gone.
+
+    Objects whose storage keys are in `deleted` count as gone.
+    """
     prefix = KeyRange.prefix(_KEY_PREFIX.encode())
     orphans = {row.key: row async for row in pages.read_all(store, prefix)}
     holders: set[bytes] = set()
@@ -184,7 +187,7 @@ async def find_orphaned_reservations(store: Store, deleted: Container[bytes]) ->
 
 
 def _reservation_keys_of_stored_object(kind: ResourceKind, row: KeyValue) -> list[bytes]:
-    """Return the keys that a stored Service or node needs; none if it is unreadable."""
+    """Return the keys that reserve a Service's or Node's IPs, ports or CIDRs; `[]` if corrupt."""
     try:
         item = msgspec.json.decode(row.value)
         if kind is NODES:

@@ -176,7 +176,7 @@ class Registry:
         return cast("ObjectT", await self._creator.create(kind, cast("Object", item), options))
 
     async def can_create_in_bulk(self, kind: ResourceKind, namespace: str) -> bool:
-        """Return whether objects can be created in bulk: no quota, webhook or policy applies."""
+        """Return whether replicas may share one admission: no quota, webhook or policy applies."""
         return await self._creator.can_create_in_bulk(kind, namespace)
 
     async def create_many_from_template(
@@ -322,7 +322,7 @@ class Registry:
         return await self._creator.create_many(kind, cast("Sequence[Object]", items))
 
     async def labels_for_pods_of_node(self, node: str) -> dict[str, str]:
-        """Return the labels that a pod must get if `update_many` binds it to a node."""
+        """Return the node's zone and region labels, for pods that are bound without admission."""
         return await self._admission.labels_for_pods_of_node(node)
 
     async def bind_pod_to_node(

@@ -160,9 +160,9 @@ async def convert_object_to_request_version(
 async def _convert_object(
     item: Object, kind: ResourceKind, listers: ObjectLister, earlier: Object | None
 ) -> Object:
-    """Convert an object to the version of `kind`.
+    """Convert an object to the API version of `kind`.
 
-    An `autoscaling/v1` autoscaler takes the fields that only `v2` has from `earlier`. An object of
+    Converting an HPA from `v1` to `v2` restores the `v2`-only fields from `earlier`. An object of
     another kind, such as the Scale of a `/scale` request, is returned unchanged.
     """
     if item.get("kind") != kind.kind or item.get("apiVersion") == kind.api_version:

@@ -272,7 +272,7 @@ class AdmissionChain:
         return attributes.new or {}
 
     async def labels_for_pods_of_node(self, node: str) -> dict[str, str]:
-        """Return the labels that admission adds to a Binding, for a writer that bypasses it."""
+        """Return the node's zone and region labels that PodTopologyLabels would add to a pod."""
         is_disabled = "PodTopologyLabels" in self._disabled
         return {} if is_disabled else await node_topology_labels(node, self._listers)
 
@@ -324,7 +324,6 @@ class AdmissionChain:
 
 
 def _new_pod_if_spec_changed(attributes: AdmissionAttributes) -> Pod | None:
-    """Return the new pod of an update if it changes the spec, else None."""
     new, old = attributes.new, attributes.old
     if new is None or old is None or new["spec"] == old["spec"]:
         return None

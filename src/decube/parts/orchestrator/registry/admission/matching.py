@@ -90,9 +90,9 @@ _HookT = TypeVar("_HookT", bound=_WebhookOrPolicy)
 def index_admission_hooks_by_resource(
     hooks: Iterable[_HookT],
 ) -> Callable[[str, str], list[_HookT]]:
-    """Return a memoized function from a group and resource to the hooks that have a rule for it.
+    """Return a cached lookup of the webhooks or policies that have a rule for a `GroupResource`.
 
-    Each add-on brings webhooks for its own kinds, which must not slow down all other writes.
+    This keeps the webhooks for one operator's kinds from slowing down writes of all other kinds.
     """
     candidates = list(hooks)
 

@@ -82,7 +82,10 @@ class CacheFreshnessChecker:
         return self.is_fresh_at_revision(revision)
 
     async def wait_until_loaded_and_fresh(self) -> bool:
-        """Wait longer, for a node's pods: the store would have to send those of all nodes."""
+        """Wait for the cache to load and catch up with the store, and return whether it has.
+
+        Has a longer timeout, for listing one node's pods: the fallback reads all pods in the store.
+        """
         revision = await self.read_store_revision()
         with suppress(TimeoutError):
             async with asyncio.timeout(_LOAD_WAIT_S_MAX):

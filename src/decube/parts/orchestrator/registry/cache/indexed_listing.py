@@ -43,7 +43,7 @@ _MATCHES_MAX: Final = 10_000
 
 
 def can_list_from_index(query: ListParameters) -> bool:
-    """Return whether a LIST has selectors, and asks for the first page of the current objects."""
+    """Return whether a cache index can serve a LIST: first page, latest revision, selectors."""
     selection = query.selection
     if query.revision != LATEST or query.token:
         return False
@@ -62,7 +62,7 @@ def node_name_from_field_selector(selection: SelectionPredicate) -> str:
 
 
 class IndexedListIterator(ListIterator):
-    """Reads only the selected objects. Scans them all if the cache lags, or if too many match."""
+    """Serves a LIST from a watch cache index; scans if the cache lags or too many objects match."""
 
     def __init__(
         self,
@@ -91,7 +91,7 @@ class IndexedListIterator(ListIterator):
         return RangeResult(Revision(self.revision), tuple(page), count, more=bool(self._rows))
 
     async def _list_candidates_from_index(self) -> list[KeyValue] | None:
-        """Return the candidates and pin the list's revision, or None if no index can serve it."""
+        """Look up the objects in an index and pin the LIST's revision; None if a scan is needed."""
         cache, start, end = self._indexed_cache, self._keys.key, self._keys.end
         entries: Iterable[Entry[IndexedObjectFields]] | None
         if node := node_name_from_field_selector(self._query.selection):
@@ -121,7 +121,7 @@ class _LabelAndFieldIndexFunc(msgspec.Struct, frozen=True):
 async def _find_cache_entries_by_selectors(
     cache: Cache[IndexedObjectFields], query: ListParameters
 ) -> list[Entry[IndexedObjectFields]] | None:
-    """Return the candidate entries at the cache's revision, or None if that takes a scan."""
+    """Look up the objects that may match the selectors in an index; None if a scan is needed."""
     selection, scope = query.selection, ("namespace", query.namespace) if query.namespace else None
     values_of = _LabelAndFieldIndexFunc(
         selection.kind,
@@ -144,7 +144,7 @@ async def _find_cache_entries_by_selectors(
 def _index_values_required_by_selectors(
     values_of: _LabelAndFieldIndexFunc, selection: SelectionPredicate
 ) -> list[Hashable]:
-    """Return the index values that can match, if `=` or `in` limits each key. Otherwise none."""
+    """Return the index values to look up if each selector key uses `=` or `in`, else `[]`."""
     labels = {
         requirement.key: set(requirement.values)
         for requirement in selection.labels.requirements

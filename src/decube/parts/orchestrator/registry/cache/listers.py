@@ -42,7 +42,7 @@ class ObjectLister:
         clock: Clock,
         tunnels: PodTunnelDialer | None = None,
     ) -> None:
-        """With `tunnels`, webhooks in pods are called through the agents of their nodes."""
+        """With `tunnels`, calls to in-cluster webhooks go through the node agent (kubelet)."""
         self.tunnels = tunnels
         self._store = store
         self._watch_caches = watch_caches
@@ -93,8 +93,8 @@ class ObjectLister:
     def get_raw_from_cache(self, kind: ResourceKind, key: ObjectKey) -> KeyValue | None:
         """Return an object's possibly stale key-value pair, to save a store read before a write.
 
-        Returns None on a cache miss, and for kinds whose reads change the stored object: by a
-        conversion webhook, or by the in-memory renewals of Leases.
+        Returns None on a cache miss, and where a read differs from what is stored: for kinds with a
+        conversion webhook, and for Leases, whose renewals may be held only in memory.
         """
         if kind.has_conversion_webhook or kind is LEASES:
             return None
@@ -106,7 +106,7 @@ class ObjectLister:
         return None if entry is None else entry.row
 
     async def get_labels(self, kind: ResourceKind, namespace: str, name: str) -> dict[str, str]:
-        """Return an object's possibly stale labels without decoding it, none if it is missing."""
+        """Return an object's cached, possibly stale labels; empty if the object does not exist."""
         cache, key = self._watch_caches.for_kind(kind).cache, kind.key(namespace, name)
         entry = cache.get(key)
         if entry is None and not self._cache_has_own_writes(kind, cache):

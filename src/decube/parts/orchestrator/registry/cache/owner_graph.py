@@ -253,7 +253,10 @@ class OwnerGraph:
                     yield entry
 
     def record_owner_deletion(self, owner: Entry[GraphNode]) -> None:
-        """Remember a deleted custom resource, whose CRD may go first. Like `absentOwnerCache`."""
+        """Remember a deleted custom resource, in case its CRD is gone before its dependents are.
+
+        Like the garbage collector's `absentOwnerCache`.
+        """
         kind = self._find_kind_of_key(owner.row.key)
         if is_aggregated_api_object_key(owner.row.key) or (kind and kind.custom is None):
             return
@@ -262,7 +265,7 @@ class OwnerGraph:
             self._deleted_owners.popitem(last=False)
 
     def was_owner_deleted(self, owner: OwnerEdge, namespace: str) -> bool:
-        """Return whether the owner of an object in `namespace` was deleted, and not restored."""
+        """Return whether an owner was recorded as deleted, and has not been recreated since."""
         deleted = self._deleted_owners.get(owner.uid)
         if deleted is None or deleted.view.namespace not in ("", namespace):
             return False

@@ -325,7 +325,7 @@ def _watcher_index_keys_of_event(change: CacheEvent[IndexedObjectFields]) -> lis
 
 
 def _index_key_for_watcher(namespace: str, selection: SelectionPredicate) -> Scope:
-    """Return the index key by which events find a watcher: its object, node or namespace."""
+    """Return the key under which a watcher is indexed: the object, node or namespace it watches."""
     if name := selection.exact_match_value_of_field("metadata.name"):
         scope = namespace or selection.exact_match_value_of_field("metadata.namespace")
         if scope or not selection.kind.is_namespaced:

@@ -63,11 +63,11 @@ class CompiledSchema:
 
     @property
     def are_derived_schemas_cached(self) -> bool:
-        """Whether the schema's cached properties, which are slow to derive, have been computed."""
+        """Whether the structural and server-side apply schemas, which are slow to build, exist."""
         return "validation_cpu_cost" in vars(self)
 
     def precompute_derived_schemas(self) -> None:
-        """Compute the slow cached properties, and compile the `pattern` regexes, ahead of use."""
+        """Build the structural and server-side apply schemas and `pattern` regexes in advance."""
         _ = (
             self.structural_schema.has_cel_rules,
             self.structural_schema.has_defaults,

@@ -210,7 +210,7 @@ def _get_patch_directive(value: JsonValue) -> JsonValue:
 
 
 def _strip_patch_directives(value: JsonValue) -> JsonValue:
-    """Return the value that a patch adds: without directives, nulls and what it deletes."""
+    """Return a patch value without `$` directives, nulls and entries marked `$patch: delete`."""
     if isinstance(value, dict):
         return {
             name: _strip_patch_directives(item)

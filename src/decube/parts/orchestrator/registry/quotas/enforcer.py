@@ -58,7 +58,7 @@ _QUOTAS: Final = (RESOURCE_QUOTAS,)
 
 
 class _RequestedQuotaUsage(NamedTuple):
-    """What a write needs of a quota: `increase` if that counts the old object, else `total`."""
+    """A write's quota usage: `increase` for quotas that matched the old object, else `total`."""
 
     total: ResourceList
     increase: ResourceList
@@ -93,9 +93,9 @@ class QuotaEnforcer:
     def commit_with_quota_usage(
         self, store: Store, txn: Txn, kind: ResourceKind, item: Object, old: Object | None = None
     ) -> Awaitable[TxnResult]:
-        """Run the transaction that writes an object, together with `status.used` of its quotas.
+        """Write an object and update `status.used` of its ResourceQuotas in one transaction.
 
-        It also fails if a quota has changed. Raises a 403 `StatusError` if one would be exceeded.
+        Fails if a quota changed concurrently. Raises a 403 `StatusError` if one would be exceeded.
         """
         if (
             self._listers is None
@@ -106,7 +106,7 @@ class QuotaEnforcer:
         return self._update_quota_usage_and_commit(self._listers, store, txn, kind, item, old=old)
 
     def pause_quota_updates(self, namespace: str) -> AbstractAsyncContextManager[None]:
-        """Briefly keep this server from charging a namespace's quotas, in order to write one."""
+        """Briefly pause a namespace's `status.used` updates, so other quota writes can succeed."""
         if self._listers is None:
             return nullcontext()
         return self._get_or_create_write_queue(self._listers, namespace).pause_quota_updates()

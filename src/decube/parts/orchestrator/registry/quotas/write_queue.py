@@ -40,14 +40,14 @@ _PAUSE_S_MAX: Final = 1.0
 
 
 class QuotaUpdate(NamedTuple):
-    """A quota before and after a write is charged to it."""
+    """A ResourceQuota before and after a write's usage is added to its `status.used`."""
 
     old: ResourceQuota
     new: ResourceQuota
 
 
 class QuotaWriteQueue:
-    """The writes that are charged to the quotas of one namespace. It exists while it is in use."""
+    """Orders the writes that update one namespace's ResourceQuotas. Exists only while in use."""
 
     def __init__(self, listers: ObjectLister) -> None:
         self._listers = listers
@@ -61,7 +61,7 @@ class QuotaWriteQueue:
         """The quotas as these writes store them, by name. The watch cache gets them later."""
 
     def latest_quota_version(self, cached: ResourceQuota) -> ResourceQuota:
-        """Return the version of a quota from which the next write starts."""
+        """Return the newer of the cached quota and this queue's last, maybe uncommitted, update."""
         own = self._charged.get(name_of(cached), cached)
         return (
             own
@@ -72,7 +72,7 @@ class QuotaWriteQueue:
     async def commit_with_quota_updates(
         self, store: Store, txn: Txn, charge: Charge, *, is_pipelined: bool
     ) -> TxnResult:
-        """Run a transaction with the updates that `charge` derives from `latest_quota_version`."""
+        """Commit a transaction together with the ResourceQuota updates that `charge` computes."""
         self._write_count += 1
         try:
             if is_pipelined and (result := await self._try_pipelined_commit(store, txn, charge)):
@@ -107,7 +107,10 @@ class QuotaWriteQueue:
     async def _try_pipelined_commit(
         self, store: Store, txn: Txn, charge: Charge
     ) -> TxnResult | None:
-        """Return None for a rejection or failure, whose cause may be an uncommitted write."""
+        """Commit without waiting for the writes in flight.
+
+        Returns None on a denial or conflict, which one of those uncommitted writes may have caused.
+        """
         try:
             async with self._lock:
                 updates = await self._compute_quota_updates_when_unpaused(charge)

@@ -34,12 +34,12 @@ _UNCHANGED_ATTEMPTS_MAX: Final = 8
 
 
 class WriteAttempt(Protocol[_ResultT_co]):
-    """Computes a write from one version of an object, and tries to store it."""
+    """One attempt to update or delete an object by compare-and-swap on its stored version."""
 
     def __call__(
         self, row: KeyValue, /, *, is_retry: bool
     ) -> Awaitable[_ResultT_co | KeyValue | None]:
-        """Return the result, or after a conflict the current version, None if it is gone."""
+        """Return the result. On a conflict, return the current object, or None if it is gone."""
         ...
 
 
@@ -54,7 +54,7 @@ class ConflictRetrier:
     async def write_with_retry_on_conflict(
         self, store: Store, kind: ResourceKind, row: KeyValue, attempt: WriteAttempt[_ResultT]
     ) -> _ResultT:
-        """Call `attempt` until it has a result, starting from `row`. Raises `StatusError`."""
+        """Call `attempt` with `row`; on conflict retry with the latest. Raises `StatusError`."""
         outcome = await attempt(row, is_retry=False)
         if isinstance(outcome, KeyValue):
             outcome = await self._retry_after_conflict(store, kind, outcome, attempt)

@@ -43,7 +43,11 @@ def fill_containerless_pod_defaults(pod: Object) -> None:
 
 
 def encode_containerless_pod(record: Object, old_value: bytes, now: str) -> bytes:
-    """Encode a pod without containers in the format that DeCube's non-Kubernetes API stores."""
+    """Encode an updated containerless pod for storage.
+
+    DeCube's non-Kubernetes API can create pods without containers, and stores them in its own
+    format, which an update through the Kubernetes API must preserve.
+    """
     old = msgspec.json.decode(old_value)
     metadata, spec, status = ({**record[name]} for name in ("metadata", "spec", "status"))
     metadata = {name: value for name, value in metadata.items() if value}

@@ -29,7 +29,7 @@ _REVISION: Final = attrgetter("mod_revision")
 
 
 class ItemFormat(NamedTuple):
-    """The bytes before the fields of `metadata`, and after them if the item has only those."""
+    """The JSON before a list item's `metadata` fields and, in a metadata-only list, after them."""
 
     opening: bytes
     after_metadata: bytes | None = None
@@ -38,9 +38,9 @@ class ItemFormat(NamedTuple):
 def encode_list_items(
     kind: ResourceKind, rows: Sequence[KeyValue], *, has_type_meta: bool
 ) -> bytes:
-    """Return comma-separated objects. Without `has_type_meta`, they lack `kind` and `apiVersion`.
+    """Encode a LIST response's `items` as comma-separated JSON objects.
 
-    As in Kubernetes, custom resources always have them.
+    They include `kind` and `apiVersion` only with `has_type_meta`, or if they are custom resources.
     """
     if kind.custom is not None:  # Their CRD may have got new defaults.
         return b",".join(
@@ -60,7 +60,7 @@ def encode_list_items(
 def encode_metadata_only_list_items(
     kind: ResourceKind, rows: Sequence[KeyValue], template: bytes
 ) -> bytes:
-    """Return comma-separated copies of a template, with the `metadata` of an object for `%b`."""
+    """Encode metadata-only LIST items, replacing `%b` in `template` with each one's `metadata`."""
 
     def convert(row: KeyValue) -> bytes:
         item = decode_stored_object(kind, row.value, row.mod_revision)
@@ -76,7 +76,7 @@ def _encode_comma_separated_items(
     item_format: ItemFormat,
     convert: Callable[[KeyValue], bytes],
 ) -> bytes:
-    """`convert` encodes the objects that are stored in another version, or by another program."""
+    """Join stored JSON; `convert` re-encodes objects from another version or another writer."""
     return join_list_items(
         packed_values(rows),
         list(map(_REVISION, rows)),

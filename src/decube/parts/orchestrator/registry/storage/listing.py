@@ -64,7 +64,7 @@ class ListResult(NamedTuple):
 
 
 class WatchCacheListPage(RangeResult, frozen=True):
-    """A page from the watch cache. Its rows are readable, so a list need not look at each."""
+    """A LIST page read from the watch cache, whose objects need no check for corruption."""
 
     size_bytes: int
 
@@ -86,8 +86,7 @@ class ListIterator:
     ) -> None:
         """Parse the query's `continue` token. Raises `StatusError` if it is invalid.
 
-        Rows that are in the kind's watch `cache` are known to be readable, and are not checked
-        again.
+        Objects found in the watch `cache` are known to be decodable, and are not checked again.
         """
         self._cache = cache
         self.unreadable: dict[bytes, str] = {}

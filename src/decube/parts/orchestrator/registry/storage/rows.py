@@ -144,7 +144,7 @@ def with_crd_status_defaults(kind: ResourceKind, item: Object) -> Object:
 
 
 def _can_serve_without_defaulting(custom: CustomResourceVersion, value: bytes) -> bool:
-    """Return whether a custom resource can be served as stored: its CRD may have changed since."""
+    """Return whether a stored custom resource already has all of its CRD's current defaults."""
     schema = get_compiled_schema(custom)
     if not schema.structural_schema.has_defaults:
         return True

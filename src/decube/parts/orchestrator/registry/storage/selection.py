@@ -114,7 +114,7 @@ class IndexedObjectFields(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def labels(self) -> dict[str, str]:
-        """The object's `metadata.labels`. Other objects may share them."""
+        """The object's `metadata.labels`. The dict may be shared with other cached objects."""
         return self.metadata.labels
 
     @property
@@ -178,7 +178,7 @@ def decode_indexed_fields(row: KeyValue) -> IndexedObjectFields:
 def _intern_object_metadata(
     namespace: str, labels: tuple[tuple[str, str], ...], owners: tuple[PartialOwnerReference, ...]
 ) -> _IndexedObjectMeta:
-    """Return the equal metadata of a recent object, if there is one: replicas have the same."""
+    """Return one shared instance for equal metadata, as replicas have, to save memory."""
     return _IndexedObjectMeta(namespace, dict(labels), owners)
 
 
@@ -242,7 +242,7 @@ class SelectionPredicate(msgspec.Struct, frozen=True):
 def selectable_field_values(
     kind: ResourceKind, row: KeyValue, view: IndexedObjectFields, fields: Iterable[str]
 ) -> Iterator[str]:
-    """Yield what a field selector sees of an object, which is decoded only if a field needs it."""
+    """Yield an object's value for each field selector path, decoding its JSON only if needed."""
     is_pod, item = kind.key_prefix == containerless_pods.POD_KEY_PREFIX, None
     for field in fields:
         if is_pod and field == "spec.nodeName":

@@ -37,7 +37,7 @@ _LEASE_REUSE_S: Final = 60
 
 
 class ExtraTxnOperations(msgspec.Struct, frozen=True):
-    """Conditions and writes, such as reservations, committed atomically with an object's write."""
+    """Preconditions and writes, such as IP allocations, committed atomically with an object."""
 
     compares: tuple[Compare, ...] = ()
     writes: tuple[Operation, ...] = ()
@@ -122,7 +122,7 @@ class NamespaceLifecycle:
         return (has_revision(key, self._active_revisions[name]),)
 
     def is_active_at_revision(self, name: str, revision: int) -> bool:
-        """Return whether this revision of a namespace is the one that was found active."""
+        """Return whether the namespace is cached as active at exactly this `resourceVersion`."""
         return self._active_revisions.get(name) == revision
 
     def invalidate_cached_namespace(self, name: str) -> None:

@@ -96,7 +96,7 @@ class CustomResourceDefinitionStrategy(Strategy["CustomResourceDefinition"]):
     ) -> None:
         """Validate that group, scope, kind and plural are unchanged, and stored versions remain.
 
-        The kind can change until the CRD is established, which resolves a conflict of names.
+        The kind may change until the CRD is `Established`, so that a name conflict can be fixed.
         """
         names, old_names = crd["spec"]["names"], old["spec"]["names"]
         is_established = is_condition_true(old["status"].get("conditions"), "Established")

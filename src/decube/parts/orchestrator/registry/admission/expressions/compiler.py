@@ -190,7 +190,7 @@ class AdmissionExpressionCompiler:
     def _compile_with_untyped_fallback(
         self, source: str, role: Role, variables: Mapping[str, Type]
     ) -> Program | str:
-        """Compile CEL, retrying without type checks. Return the program, or the error message."""
+        """Compile CEL, without type checks if those fail. Return the program or error message."""
         try:
             return _compile_and_check_result_type(
                 source, self._build_cel_environment(role, variables), _RESULT_TYPES[role]

@@ -368,7 +368,7 @@ def _pod_status_denial_reason(node: str, new: Pod, old: Pod) -> str:
 
 
 def _pod_create_denial_reason(node: str, node_uid: str, pod: Pod) -> str:
-    """Return why a node may not create a pod, or "" for a mirror pod. Like `admitPodCreate`."""
+    """Return why a node may not create a pod; "" for its own mirror pod. Like `admitPodCreate`."""
     if MIRROR_ANNOTATION not in annotations_of(pod):
         return (
             f'pod does not have "{MIRROR_ANNOTATION}" annotation, node "{node}" can only create '

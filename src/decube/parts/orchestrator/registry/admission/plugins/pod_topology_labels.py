@@ -17,13 +17,13 @@ if TYPE_CHECKING:
 
 
 async def add_topology_labels_to_pod(pod: Pod, listers: ObjectLister | None) -> None:
-    """Label a pod that is created with a `nodeName`."""
+    """Copy the node's zone and region labels to a pod that is created with `nodeName` set."""
     if node := pod["spec"].get("nodeName"):
         await _add_topology_labels(pod, node, listers)
 
 
 async def add_topology_labels_to_binding(binding: Binding, listers: ObjectLister | None) -> None:
-    """Label a Binding, whose labels are copied to its pod."""
+    """Copy the target node's zone and region labels to a Binding, which passes them to its pod."""
     target = binding.get("target") or {}
     if target.get("kind") == "Node":
         await _add_topology_labels(binding, target.get("name", ""), listers)

@@ -96,7 +96,7 @@ async def validate_ephemeral_container_secrets(pod: Pod, listers: ObjectLister) 
 def _limit_secret_references(
     pod: Pod, spec: PodSpec, account: _PartialServiceAccount | ServiceAccount
 ) -> None:
-    """Reject the Secrets in `spec` that an account with `enforce-mountable-secrets` lacks."""
+    """With `enforce-mountable-secrets`, reject Secrets that the ServiceAccount does not list."""
     annotations = account["metadata"].get("annotations") if "metadata" in account else None
     if not annotations or annotations.get(_ENFORCE_ANNOTATION) not in _TRUE_VALUES:
         return
@@ -119,7 +119,7 @@ def _limit_secret_references(
 
 
 def _secret_references(spec: PodSpec) -> Iterator[tuple[str, str]]:
-    """Yield a description and the Secret's name for each `secret` volume and variable."""
+    """Yield each Secret reference in volumes, `env` and `envFrom`, as (description, name)."""
     for volume in spec.get("volumes", ()):
         if "secret" in volume:
             yield "volume with secret.secretName", volume["secret"].get("secretName", "")

@@ -251,7 +251,7 @@ def _validate_combinator_subschema(schema: Object, path: str, errors: FieldError
 def _validate_structural_completeness(
     schema: Object, structural: object, path: str, structural_path: str, errors: FieldErrorList
 ) -> None:
-    """Require that what a junctor mentions is declared, like `validateStructuralCompleteness`."""
+    """Require that fields in `allOf`, `anyOf`, `oneOf` or `not` are also declared outside them."""
     path, structural_path = shorten_for_message(path), shorten_for_message(structural_path)
     if not isinstance(structural, dict):
         errors.required(structural_path, f"because it is defined in {path}")

@@ -162,7 +162,7 @@ def _field_managers_before_apply(
 
 
 def _reconcile_with_schema(owned: FieldSet, modified: FieldSet, shape: MergeSchema) -> FieldSet:
-    """Make the owner of parts of a modified field own all of it, if its CRD has made it atomic.
+    """If a CRD has made a modified field atomic, give owners of its subfields the whole field.
 
     Like `ReconcileFieldSetWithSchema`.
     """

@@ -148,7 +148,7 @@ def merge_oldest_update_managers(managers: Managers) -> None:
 def set_managed_fields_on_create(
     item: Object, object_type: RootMergeSchema, writer: FieldManagerIdentity
 ) -> None:
-    """Set `managedFields` of a new object. Sent entries keep what the writer does not set."""
+    """Set a new object's `managedFields`. Client-sent entries lose the fields `writer` sets."""
     metadata = item["metadata"]
     client_entries = metadata.pop("managedFields", None)
     diff = diff_fields(

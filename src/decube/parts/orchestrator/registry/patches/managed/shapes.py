@@ -85,9 +85,9 @@ SCHEMALESS.items = SCHEMALESS
 
 @cache
 def merge_schema_of_type(type_name: str, list_keys: str = "") -> MergeSchema:
-    """Return how server-side apply merges a built-in Go type.
+    """Return the server-side apply schema of a built-in Go type.
 
-    `list_keys` is a list's comma-separated map keys, or a marker for atomic, set or granular.
+    `list_keys` holds the comma-separated `+listMapKey`s, or a marker for atomic, set or granular.
     """
     if type_name.startswith("[]"):
         if list_keys in ("", _ATOMIC):

@@ -60,7 +60,7 @@ class FieldDiff(NamedTuple):
 
 
 class RootMergeSchema:
-    """A kind's server-side apply schema, and the empty object that a create is diffed against."""
+    """A kind's server-side apply schema, and the empty object that creates are diffed against."""
 
     def __init__(self, shape: MergeSchema, empty: Object) -> None:
         self.shape = shape

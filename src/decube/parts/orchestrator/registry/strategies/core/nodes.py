@@ -55,7 +55,7 @@ class NodeStrategy(CoreV1BaseStrategy[Node]):
         """Keep the status that a new Node registers with, instead of resetting it."""
 
     def prepare_for_update(self, node: Node, old: Node) -> None:
-        """Keep the status, and `podCIDRs` that an earlier release stored with another `podCIDR`."""
+        """Keep the status, and stored `podCIDRs` that contradict `podCIDR` (older releases)."""
         super().prepare_for_update(node, old)
         spec, old_spec = node["spec"], old["spec"]
         if not _pod_cidr_matches_pod_cidrs(old) and spec.get("podCIDR") == old_spec["podCIDR"]:

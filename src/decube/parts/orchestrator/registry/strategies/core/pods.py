@@ -49,7 +49,10 @@ _EPHEMERAL_CONTAINERS: Final = "ephemeralcontainers"
 
 
 class PodStrategy(CoreV1BaseStrategy[Pod]):
-    """The strategy of Pods. If a stored pod has no containers, its whole spec is immutable."""
+    """The strategy of Pods.
+
+    DeCube's non-Kubernetes API can also create pods without containers. Their spec is immutable.
+    """
 
     has_generation = True
 
@@ -85,7 +88,7 @@ class PodStrategy(CoreV1BaseStrategy[Pod]):
             super().prepare_for_subresource_update(pod, old, subresource)
 
     def _undo_containerless_pod_defaulting(self, pod: Pod, old: Pod) -> None:
-        """Keep defaulting from changing the immutable spec of a pod stored without containers."""
+        """Undo the spec defaults of a pod stored without containers: its spec is immutable."""
         defaulted = deep_copy(old)
         self.set_defaults(defaulted)
         if {**pod["spec"], "containers": pod["spec"].get("containers") or []} == defaulted["spec"]:

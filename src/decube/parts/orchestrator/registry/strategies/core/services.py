@@ -340,7 +340,7 @@ def _validate_traffic_policies(spec: ServiceSpec, errors: FieldErrorList) -> Non
 
 
 def _validate_service_update(spec: ServiceSpec, old: ServiceSpec, errors: FieldErrorList) -> None:
-    """Validate that the cluster IPs, `loadBalancerClass` and `healthCheckNodePort` stay."""
+    """Validate that cluster IPs, `loadBalancerClass` and `healthCheckNodePort` are unchanged."""
     port = old.get("healthCheckNodePort")
     if port and needs_health_check_node_port(spec) and spec.get("healthCheckNodePort") != port:
         errors.forbidden("spec.healthCheckNodePort", IMMUTABLE)

@@ -323,7 +323,7 @@ class PersistentVolumeClaimStrategy(Strategy[PersistentVolumeClaim]):
 def _validate_claim_classes_update(
     claim: PersistentVolumeClaim, old: PersistentVolumeClaim, errors: FieldErrorList
 ) -> None:
-    """Validate that a claim keeps its annotated storage class, and an applied attributes class."""
+    """Forbid changing the storage class annotation, or unsetting a VolumeAttributesClass in use."""
     spec, old_spec = claim["spec"], old["spec"]
     annotation, old_annotation = (
         annotations_of(side).get(BETA_STORAGE_CLASS, "") for side in (claim, old)
