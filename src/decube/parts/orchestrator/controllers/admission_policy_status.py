@@ -101,7 +101,7 @@ def _kinds_matched_by_policy(
 ) -> Iterator[ResourceKind]:
     """Yield the served kinds in an admission policy's `resourceRules`, skipping wildcard rules.
 
-    Like `RESTMapper.KindsFor`, the empty group stands for any, and a name can be the singular.
+    As in `RESTMapper.KindsFor`, the empty group matches any group, and singular names match too.
     """
     for rule in spec["matchConstraints"].get("resourceRules") or ():
         if "*" in (*rule["apiGroups"], *rule["apiVersions"]):

@@ -42,7 +42,7 @@ class CertificateCleanerController(Controller[CertificateSigningRequest]):
 
 
 def _csr_retention_periods(request: CertificateSigningRequest) -> Iterator[tuple[str, int]]:
-    """Yield the start and the seconds of each period at whose end a CSR is deleted."""
+    """Yield a CSR's TTLs as (start time, seconds). The CSR is deleted when one expires."""
     status = request.get("status", {})
     if not status.get("conditions"):
         yield request["metadata"]["creationTimestamp"], _WAITING_S_MAX

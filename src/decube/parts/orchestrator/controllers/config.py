@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ControllerConfig:
-    """The controllers' CA certificates, signers, API server addresses, usage cache and settings."""
+    """The controllers' settings and dependencies, such as CAs, signers and pod usage metrics."""
 
     ca_certificate: str
     """The PEM certificate of the CA that signed the API server's certificate."""

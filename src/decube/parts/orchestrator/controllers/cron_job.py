@@ -159,7 +159,7 @@ def _unexpected_job_events(jobs: list[Job]) -> Iterator[EventToRecord]:
 def _has_too_many_missed_schedules(
     schedule: CronJobSchedule, after: datetime, now: datetime
 ) -> bool:
-    """Estimate the number of missed times from the first interval, as upstream does."""
+    """Return whether too many runs were missed, estimated from the first interval as upstream."""
     first = schedule.next_schedule_time(after, after)
     second = first and schedule.next_schedule_time(after, first)
     return bool(first and second and (now - first) // (second - first) >= _MISSED_TIMES_MAX)

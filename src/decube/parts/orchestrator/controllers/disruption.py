@@ -163,7 +163,8 @@ class DisruptionController(Controller[PodDisruptionBudget]):
     ) -> tuple[int, str]:
         """Return the sum of the replicas of the pods' workloads, like `getExpectedScale`.
 
-        If one has no scale, like a Job, returns 0 and an error, so that no disruption is allowed.
+        Returns 0 and an error if a workload has no `scale` subresource, such as a Job. The PDB then
+        allows no disruption.
         """
         if not _pdb_needs_workload_replica_count(spec):
             return 0, ""

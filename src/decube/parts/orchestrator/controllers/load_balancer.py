@@ -162,7 +162,7 @@ class NodeIpLoadBalancerController(Controller[Service]):
 
 
 def _port_conflicts(service: Service, snapshot: CacheSnapshot) -> list[str]:
-    """Describe each port of a Service that the nodes' proxies give to an older Service."""
+    """Return a message for each port of a Service that an older LoadBalancer Service uses."""
 
     def creation_order(item: Service) -> tuple[str, ObjectKey]:
         return item["metadata"].get("creationTimestamp") or "", key_of(item)

@@ -65,7 +65,7 @@ _ANY_TIME: Final = datetime.fromtimestamp(0, UTC)
 
 
 class _QuotaUsageAndScopes(NamedTuple):
-    """What an object adds to the quotas of its scopes. Replicas have equal charges."""
+    """An object's quota usage, and the quota scopes that it matches. Equal for all replicas."""
 
     usage: tuple[tuple[str, Quantity], ...]
     scopes: ObjectScopes
@@ -81,7 +81,7 @@ def _quota_usage_and_scopes(
 
 
 def _index_by_quota_usage(cached: CachedObject) -> list[_QuotaUsageAndScopes | None]:
-    """Return None for a terminating object, whose charge depends on the time."""
+    """Index an object by quota usage, or by None if terminating: its usage then depends on time."""
     obj = cached.decode()
     return [None if is_terminating(obj) else _quota_usage_and_scopes(cached.kind, obj, _ANY_TIME)]
 
@@ -148,7 +148,7 @@ class ResourceQuotaController(Controller[ResourceQuota]):
     async def _pause_quota_admission_rate_limited(
         self, namespace: str, context: ControllerContext
     ) -> AsyncIterator[None]:
-        """Pause a namespace's charges, but only for a small share of the time."""
+        """Block quota admission in a namespace, unless it was already blocked too recently."""
         started_s = context.clock.monotonic_s()
         if started_s < self._next_pause_s.get(namespace, started_s):
             yield
@@ -165,7 +165,7 @@ class ResourceQuotaController(Controller[ResourceQuota]):
     async def _read_quota_and_sync_caches(
         self, registry: Registry, key: ObjectKey
     ) -> ResourceQuota | None:
-        """Return the stored quota, once the caches have all objects that were charged to it."""
+        """Read a quota from storage, and wait until the caches reach its `resourceVersion`."""
         try:
             quota = await registry.get(RESOURCE_QUOTAS, *key)
         except StatusError as error:

@@ -217,7 +217,7 @@ class _DeletedTokenSecret(NamedTuple):
 class TokenSecretReferenceCleanupController(CustomQueueController[_DeletedTokenSecret]):
     """Removes a deleted token Secret from its account's `secrets`, like `removeSecretReference`.
 
-    It acts on the deletion, not on the absence: an account may name a Secret that is created later.
+    It reacts only to delete events: a ServiceAccount may name a Secret that is created later.
     """
 
     name = "serviceaccount-token-reference-controller"

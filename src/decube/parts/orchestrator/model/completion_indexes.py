@@ -13,9 +13,9 @@ _start_of: Final = attrgetter("start")
 
 
 class CompletionIndexes:
-    """An immutable set of indexes as sorted intervals, like upstream's `orderedIntervals`.
+    """An immutable set of a Job's completion indexes, like upstream's `orderedIntervals`.
 
-    They are never expanded: one interval can have two billion indexes.
+    Stored as sorted intervals that are never expanded: one can have two billion indexes.
     """
 
     def __init__(self, intervals: Iterable[range] = ()) -> None:
@@ -28,7 +28,7 @@ class CompletionIndexes:
 
     @classmethod
     def parse(cls, text: str, completions: int) -> CompletionIndexes:
-        """Parse valid text, dropping the indexes beyond `completions`."""
+        """Parse a valid string such as `1,3-5`, dropping the indexes beyond `completions`."""
         bounds = (interval.partition("-") for interval in text.split(",") if interval)
         return cls(
             range(int(first), min(int(last or first) + 1, completions)) for first, _, last in bounds
@@ -36,7 +36,7 @@ class CompletionIndexes:
 
     @classmethod
     def from_indexes(cls, indexes: Iterable[int]) -> CompletionIndexes:
-        """Return the set of single indexes."""
+        """Build the set from individual completion indexes."""
         return cls(range(index, index + 1) for index in indexes)
 
     def __str__(self) -> str:

@@ -84,7 +84,7 @@ class ResourceKind(TypedResource[ObjectT_co]):
 
     @property
     def has_conversion_webhook(self) -> bool:
-        """Whether a served object can differ from the stored one in any label or field."""
+        """Whether the kind's CRD has a conversion webhook, which can change any label or field."""
         return self.custom is not None and self.custom.conversion is not None
 
     def key(self, namespace: str, name: str) -> bytes:

@@ -44,7 +44,7 @@ def name_of(item: AnyObject) -> str:
 
 
 def name_or_generate_name(item: AnyObject) -> str:
-    """Name an object in an error of mutating admission, which runs before names are generated."""
+    """Return `name`, or else `generateName`: mutating admission runs before name generation."""
     return item["metadata"].get("name") or item["metadata"].get("generateName", "")
 
 

@@ -119,7 +119,7 @@ def host_ips_overlap(left: str, right: str) -> bool:
 
 
 def allocates_node_ports(spec: ServiceSpec) -> bool:
-    """Return whether each port of a Service gets a node port, also without asking for one."""
+    """Return whether a Service's ports are assigned a `nodePort` automatically."""
     if spec["type"] == "LoadBalancer":
         return spec.get("allocateLoadBalancerNodePorts", True)
     return spec["type"] == "NodePort"

@@ -45,7 +45,7 @@ def well_known_node_labels(name: str, architecture: str) -> dict[str, str]:
 
 
 def pressure_conditions(pressures: Container[str] = ()) -> Iterator[NodeCondition]:
-    """Yield a node's pressure conditions with the kubelet's reasons; `pressures` are true."""
+    """Yield a node's conditions such as `DiskPressure`. The types in `pressures` are "True"."""
     for condition_type, (resource, sufficient, insufficient) in _PRESSURE_REASONS.items():
         is_low = condition_type in pressures
         yield {

@@ -72,7 +72,7 @@ def has_critical_priority(pod: Pod) -> bool:
 
 
 def has_no_containers(pod: Pod) -> bool:
-    """Return whether a pod is a placeholder without containers, created by DeCube's REST API."""
+    """Return whether a pod has no containers. Unlike Kubernetes, DeCube's REST API allows that."""
     return not pod["spec"].get("containers")
 
 

@@ -178,7 +178,7 @@ class SchedulingAlgorithm:
         return SchedulingFailure(pod, message, preemption.node, victims)
 
     def _should_wait_for_victims(self, nominated: AssignedPod, diagnosis: FilterDiagnosis) -> bool:
-        """Return whether victims are terminating on a node that can still take their preemptor."""
+        """Return whether a pod's nominated node is still viable and has terminating victims."""
         if not any(
             neighbor.info.is_terminating and neighbor.priority < nominated.priority
             for neighbor in self._cache.pods_by_node.get(nominated.node, {}).values()

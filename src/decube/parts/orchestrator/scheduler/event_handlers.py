@@ -68,7 +68,8 @@ class _AssumedPod:
     def differs_only_by_binding(self, row: KeyValue) -> bool:
         """Return whether the binding is the only write to the stored pod since it was queued.
 
-        The cache then lacks the topology labels of the binding, until the node writes a status.
+        If so, the pod is not decoded again. The cached pod then lacks the topology labels that the
+        binding added, until the kubelet's next status update.
         """
         return row.mod_revision == self.revision and row.version == self.pod.row.version + 1
 

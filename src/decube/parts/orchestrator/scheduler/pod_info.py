@@ -277,7 +277,7 @@ def _parse_affinity_term(term: PodAffinityTerm, pod: Pod, weight: int = 0) -> Af
 
 
 def _spread_constraints_or_defaults(pod: Pod) -> list[SpreadConstraint]:
-    """Return a pod's topology spread constraints, or the defaults for a replica."""
+    """Return a pod's topology spread constraints, or the default ones for a workload's pod."""
 
     def constraint(labels: Selector, spec: TopologySpreadConstraint) -> SpreadConstraint:
         if labels.is_everything:  # As in `countPodsMatchSelector`.

@@ -58,7 +58,10 @@ class QueuedPod:
 
 
 class _EarlyRetryRateLimiter:
-    """Spaces the rounds of early retries, by a multiple of the last one's duration."""
+    """Limits how often an idle scheduler retries pods before their backoff has ended.
+
+    The pause between two rounds of retries is a multiple of the last round's duration.
+    """
 
     def __init__(self) -> None:
         self.has_pods = False
@@ -126,7 +129,7 @@ class SchedulingQueue:
         return self._pods.get(pod.key) is pod
 
     def is_backing_off(self, pod: QueuedPod) -> bool:
-        """Return whether a pod's backoff has yet to end, so that an attempt is an early retry."""
+        """Return whether a pod's scheduling backoff has not expired yet."""
         return self._clock.monotonic_s() < pod.backoff_until_s
 
     def pop(self, count: int) -> list[QueuedPod]:
@@ -206,7 +209,7 @@ class SchedulingQueue:
         return max(0.0, due - now)
 
     def _move_backoff_pods_to_active_queue(self) -> None:
-        """Move them all at once, so that they compete by priority."""
+        """Activate all pods that may skip their backoff at once, so that priority orders them."""
         waiting = [
             entry for entry in sorted(self._backoff) if self.is_queued_and_unchanged(entry[-1])
         ]

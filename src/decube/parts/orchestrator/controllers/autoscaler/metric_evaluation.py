@@ -116,7 +116,7 @@ def _describe_metric(metric: MetricSpec, goal: ParsedMetricTarget) -> str:
 
 
 def _is_average_target(field: str, target: MetricTarget) -> bool:
-    """Return whether a target is per pod. If an Object target has both values, `type` decides."""
+    """Return whether an HPA target is a per-pod average. With both values set, `type` decides."""
     if field not in ("object", "external") or "value" not in target:
         return True
     return "averageValue" in target and target["type"] != "Value"

@@ -60,7 +60,7 @@ class NodeSummary(NamedTuple):
 
 
 def summarize_node(node: CachedObject[Node]) -> NodeSummary:
-    """Summarize a Node of the watch cache, for `CacheSnapshot.get_or_compute_summaries`."""
+    """Extract the fields of a cached Node that decide whether it runs a daemon pod."""
     taints = taints_of(node.decode()) if node.raw_json_contains(b'"taints"') else ()
     return NodeSummary(node.name, node.labels, taints)
 

@@ -114,13 +114,13 @@ class DeploymentController(Controller[Deployment]):
 
 
 def _is_creating_first_replica_set(state: DeploymentWithReplicaSets) -> bool:
-    """Return whether a new Deployment creates its ReplicaSet, which a status would only delay."""
+    """Return whether the first ReplicaSet is being created. A status write would only delay it."""
     new = state.new
     return state.is_first_reconcile and new is not None and not new.exists and new.replicas > 0
 
 
 def _deployment_revision(state: DeploymentWithReplicaSets) -> str | None:
-    """Return the revision of the new ReplicaSet, or the one before if its creation was rejected."""
+    """Return the new ReplicaSet's revision, minus 1 if the API server rejected its creation."""
     if state.new is None:
         return None
     revision = (

@@ -38,7 +38,7 @@ class DeploymentWithReplicaSets(NamedTuple):
     """A Deployment with its new and old ReplicaSets, from which its status is calculated.
 
     `is_rolling` is false while the Deployment is paused, is terminating, or is only being scaled.
-    `last_rejection` is the API error of the previous plan.
+    `last_rejection` is the API error of the previous reconciliation.
     """
 
     deployment: Deployment
@@ -64,7 +64,7 @@ class DeploymentWithReplicaSets(NamedTuple):
 
     @property
     def is_first_reconcile(self) -> bool:
-        """Whether the Deployment has neither been reported on nor had an earlier template."""
+        """Whether the Deployment has no `status.observedGeneration` and no old ReplicaSets."""
         return not self.old and "observedGeneration" not in self.stored_deployment_status
 
     @property

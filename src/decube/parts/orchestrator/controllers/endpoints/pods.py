@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 
 
 class PodEndpoints(NamedTuple):
-    """What one pod contributes to a Service. Later plans reuse it, so nothing may mutate it."""
+    """A pod's endpoints and ports for one Service. Cached across reconciliations: do not mutate."""
 
     node_name: str
     ready_transition_time: str
@@ -51,7 +51,7 @@ def list_pod_endpoints(service: Service, snapshot: CacheSnapshot) -> list[PodEnd
 
 
 def with_zone_and_hints(endpoint: Endpoint, distribution: str | None, zone: str) -> Endpoint:
-    """Add the node's zone, in a copy, and the `hints` for a Service's `trafficDistribution`."""
+    """Return an endpoint with its node's `zone` and the `hints` for `trafficDistribution`."""
     if zone:
         endpoint = {**endpoint, "zone": zone}
     if not distribution or not endpoint["conditions"]["ready"]:
@@ -64,7 +64,7 @@ def with_zone_and_hints(endpoint: Endpoint, distribution: str | None, zone: str)
 
 @dataclass(frozen=True)
 class _PodEndpointsBuilder:
-    """Builders of equal Services are equal, so summaries are reused until the Service changes."""
+    """Builds a pod's endpoints. Compared by Service, so results stay cached until that changes."""
 
     service: Service = field(hash=False)
 

@@ -82,10 +82,10 @@ class _DesiredEndpointSlice(NamedTuple):
 def list_owned_and_stale_slices(
     owner: Service | Endpoints, managed_by: str, snapshot: CacheSnapshot
 ) -> tuple[list[EndpointSlice], list[EndpointSlice]]:
-    """Return the EndpointSlices that a controller manages for a Service: `owner`'s, and the rest.
+    """Return a Service's EndpointSlices as two lists: those that `owner` controls, and stale ones.
 
-    The labels decide. Other controllers also make a Service the owner of their slices, and a slice
-    that was restored from a manifest without its owner still gets traffic.
+    Selects by the `service-name` and `managed-by` labels, not by owner: other controllers' slices
+    can have the same owner, and a slice restored without its owner reference still gets traffic.
     """
     selector = Selector.equal_to({SERVICE_NAME: name_of(owner), SLICE_MANAGED_BY: managed_by})
     owned, stale = [], []

@@ -57,7 +57,7 @@ def has_topology_hints_enabled(service: Service) -> bool:
 
 
 def _ready_node_zone_and_cpu(node: CachedObject[Node]) -> list[tuple[str, str]]:
-    """Return nothing for a node that does not count: one that is not ready, or not a worker."""
+    """Return a node's zone and allocatable CPU, or [] for an unready or control plane node."""
     status = node.decode_selected_fields(_PARTIAL_NODE).status
     is_ready = find_condition(status.conditions, "Ready").get("status") == "True"
     if not is_ready or not _CONTROL_PLANE_LABELS.isdisjoint(node.labels):
@@ -66,7 +66,7 @@ def _ready_node_zone_and_cpu(node: CachedObject[Node]) -> list[tuple[str, str]]:
 
 
 def has_zone_changed(old: CachedObject[Node] | None, new: CachedObject[Node] | None) -> bool:
-    """Filter watch events: pass those of a node that joins or leaves a zone, or the cluster."""
+    """Watch predicate: return whether a node was created or deleted, or its zone label changed."""
     return old is None or new is None or old.labels.get(LABEL_ZONE) != new.labels.get(LABEL_ZONE)
 
 
@@ -109,7 +109,7 @@ def _hints_disabled_event(cause: str, family: str) -> EventToRecord:
 
 
 def _endpoint_count_by_zone(total: int, snapshot: CacheSnapshot) -> dict[str, float] | str:
-    """Return each zone's share of the endpoints, or why there is none, like `getAllocations`."""
+    """Return the desired endpoint count per zone, or why hints are off, like `getAllocations`."""
     nodes = [
         (zone, parse_quantity(cpu).milli_value * count)
         for (zone, cpu), count in _NODES_BY_ZONE_AND_CPU.count_by_value(snapshot).items()
@@ -136,7 +136,7 @@ def _endpoint_count_by_zone(total: int, snapshot: CacheSnapshot) -> dict[str, fl
 
 
 def _rebalance_endpoints_across_zones(zones: list[str], targets: dict[str, float]) -> list[str]:
-    """Return the zone that each endpoint serves: its own, unless that has some to spare.
+    """Return each endpoint's zone hint: its own zone, unless that zone has surplus endpoints.
 
     Like `getGivingAndReceivingZones`, a move must bring both zones closer to their targets.
     """

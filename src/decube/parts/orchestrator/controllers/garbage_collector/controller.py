@@ -127,7 +127,7 @@ class GarbageCollectorController(CustomQueueController[bytes]):
         return retry_s if len(result.succeeded) < len(steps) else None
 
     def _report_owners_in_other_namespaces(self, context: ControllerContext) -> None:
-        """Record a warning for each such owner, like `reportInvalidNamespaceOwnerRef`."""
+        """Record Events for cross-namespace owners, like `reportInvalidNamespaceOwnerRef`."""
         entries, self._unverified = self._unverified.values(), {}
         served = (entry for entry in entries if self._graph.is_key_of_served_kind(entry.row.key))
         for entry, owner in owners_in_other_namespaces(served, self._graph):

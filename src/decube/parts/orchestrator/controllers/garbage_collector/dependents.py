@@ -118,7 +118,7 @@ def owners_in_other_namespaces(
 ) -> Iterator[tuple[Entry[GraphNode], OwnerEdge]]:
     """Yield the references to owners that exist, but in a namespace other than the dependent's.
 
-    The graph has no index by uid, so all owners that are not where they belong share one scan.
+    The graph has no index by uid, so one scan searches for all owners that were not found by name.
     """
     missing: dict[str, list[tuple[Entry[GraphNode], OwnerEdge]]] = {}
     for dependent in dependents:

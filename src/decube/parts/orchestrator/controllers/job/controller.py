@@ -173,7 +173,10 @@ def _job_transition_event(job: Job, status: JobStatus) -> EventToRecord | None:
 def _decode_pods_needed_for_job_sync(
     owned: list[CachedObject[Pod]], snapshot: CacheSnapshot
 ) -> list[Pod]:
-    """Decode a Job's pods, but of the counted successes only the last, which resets the backoff."""
+    """Decode a Job's pods, skipping succeeded ones that its status already counts.
+
+    The last pod that succeeded is always decoded, because it resets the failure backoff.
+    """
     times = snapshot.get_or_compute_summaries(_finish_time_of_counted_succeeded_pod, owned)
     last = times.index(max(filter(None, times))) if any(times) else None
     return [

@@ -50,9 +50,9 @@ if TYPE_CHECKING:
 class _NodeEvictionState(msgspec.Struct):
     """The eviction state of the pods on a node that is unreachable or tainted `NoExecute`.
 
-    `tolerating_since` is the start of each pod's `tolerationSeconds`. `marked_not_ready` has the
-    `resourceVersion` at which each pod was marked. Only that version is marked again, after a
-    failed write, so that a kubelet that still works can report the pod as ready.
+    `tolerating_since` is the start of each pod's `tolerationSeconds`. `marked_not_ready` has each
+    pod's `resourceVersion` when it was marked not ready. A failed write is retried only for that
+    version, so that a kubelet that still works can report the pod as ready.
     """
 
     tolerating_since: dict[str, datetime] = msgspec.field(default_factory=dict)

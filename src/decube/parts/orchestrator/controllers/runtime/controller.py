@@ -51,7 +51,7 @@ KeyT = TypeVar("KeyT", bound=Hashable)
 
 
 class ControllerContext:
-    """The registry, watch caches, clock and event recorder of one running controller."""
+    """What a running controller uses: API access, watch caches, a clock and an event recorder."""
 
     def __init__(
         self, registry: Registry, caches: WatchCacheManager, clock: Clock, event_source: str

@@ -35,7 +35,7 @@ _ValueT = TypeVar("_ValueT", bound="Hashable")
 
 
 class ObjectIndex(Generic[AnyObjectT, _ValueT]):
-    """Finds the objects of a kind by values that depend only on the object itself.
+    """A cache index over one kind, like `IndexField`. Index values depend only on the object.
 
     The namespace "" stands for the whole cluster.
     """
@@ -51,7 +51,7 @@ class ObjectIndex(Generic[AnyObjectT, _ValueT]):
     def find(
         self, snapshot: CacheSnapshot, value: _ValueT, namespace: str = ""
     ) -> list[CachedObject[AnyObjectT]]:
-        """Return the objects with a value, without decoding them."""
+        """Return the objects that are indexed under a value, without decoding them."""
         index = snapshot.get_refreshed_index(
             self.kind, self._index_values_of_cache_entry, namespace
         )
@@ -60,11 +60,11 @@ class ObjectIndex(Generic[AnyObjectT, _ValueT]):
     def find_keys(
         self, snapshot: CacheSnapshot, value: _ValueT, namespace: str = ""
     ) -> list[ObjectKey]:
-        """Return the keys of the objects with a value."""
+        """Return the namespace and name of each object that is indexed under a value."""
         return [cached.key for cached in self.find(snapshot, value, namespace)]
 
     def count_by_value(self, snapshot: CacheSnapshot, namespace: str = "") -> dict[_ValueT, int]:
-        """Return the distinct values, each with its number of objects."""
+        """Return the number of objects that are indexed under each value."""
         index = snapshot.get_refreshed_index(
             self.kind, self._index_values_of_cache_entry, namespace
         )
@@ -79,8 +79,8 @@ class ObjectIndex(Generic[AnyObjectT, _ValueT]):
 class SelectorOwnerIndex:
     """Finds the objects whose label selector matches another object, such as a pod's Services.
 
-    A selector is indexed by all the labels that it requires together. The selectors of a namespace
-    use few combinations of label keys, and each combination takes one lookup.
+    A selector's index value is the tuple of its required labels. A search takes one lookup per
+    distinct set of label keys, and a namespace has few of those.
     """
 
     def __init__(
@@ -94,7 +94,7 @@ class SelectorOwnerIndex:
     def find_keys_by_matching_selector(
         self, selected: CachedObject, snapshot: CacheSnapshot
     ) -> Iterator[ObjectKey]:
-        """Yield the keys of the objects that select an object of their namespace."""
+        """Yield the keys of the objects in `selected`'s namespace whose selector matches it."""
         labels, namespace = selected.labels, selected.namespace
         for label_keys in self._by_label_keys.count_by_value(snapshot, namespace):
             required = tuple([(key, labels.get(key, "")) for key in label_keys])

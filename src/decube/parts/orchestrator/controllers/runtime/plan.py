@@ -67,7 +67,7 @@ def warning_event(reason: str, message: str) -> EventToRecord:
 class CreateStep(msgspec.Struct, Generic[AnyObjectT], frozen=True):
     """A planned API write that creates an object, or several `copies` with `generateName`.
 
-    The write is skipped unless its plan has created or deleted all objects named in `depends_on`.
+    It is skipped unless the same reconciliation created or deleted all objects in `depends_on`.
     """
 
     kind: ResourceKind[AnyObjectT]
@@ -126,9 +126,9 @@ class ReconcilePlan(msgspec.Struct):
     """The result of a reconciliation: API writes (steps), an optional requeue delay, and Events.
 
     `events` describe a state, such as a claim that waits for a volume. They are recorded only when
-    they differ from the events of the previous plan for the same object. `debounce_s` batches watch
-    events for longer than the controller usually does. `replan` is for writes that need a lock: the
-    runner enters it, and sends the steps that it yields instead of `steps`.
+    they differ from those of the object's previous reconciliation. `debounce_s` batches watch
+    events for longer than the controller usually does. `replan` is for writes that need a lock: a
+    context manager that holds the lock and yields the writes to send instead of `steps`.
     """
 
     steps: list[Step] = msgspec.field(default_factory=list)
@@ -347,7 +347,7 @@ async def _send_api_writes_concurrently(
 async def _split_bulk_create_if_needed(
     registry: Registry, step: CreateStep[Any]
 ) -> list[CreateStep[Any]]:
-    """Split a batch create into one request per object, if admission must see each of them."""
+    """Split a create of several `copies` into single ones if a quota, webhook or policy applies."""
     if step.copies == 1 or await registry.can_create_in_bulk(step.kind, namespace_of(step.obj)):
         return [step]
     return [

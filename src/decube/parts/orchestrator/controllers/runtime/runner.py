@@ -151,7 +151,7 @@ class ControllerRunner(CustomQueueController[ObjectKey]):
         kind: ResourceKind,
         handle: Callable[[Iterable[EntryChange[IndexedObjectFields]]], None],
     ) -> None:
-        """Handle only changes: a list would enqueue each object many times, and lacks deletions."""
+        """Watch a kind without listing it: a list would enqueue duplicates, and miss deletions."""
         cache = context.watch_cache_of_kind(kind)
         seen = cache.revision
         while True:
@@ -298,7 +298,7 @@ class ControllerRunner(CustomQueueController[ObjectKey]):
 def _earliest_next_reconcile_time_s(
     controller: ObjectController[Any], snapshot: CacheSnapshot, clock: Clock
 ) -> float:
-    """Return the earliest time of the next reconciliation, or 0 if this one was cheap."""
+    """Return until when to delay the next reconciliation, or 0 if this one read few objects."""
     if max(snapshot.decode_count, snapshot.summary_count) <= _PAUSE_OBJECTS_MIN:
         return 0.0
     return clock.monotonic_s() + max(

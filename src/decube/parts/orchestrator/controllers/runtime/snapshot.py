@@ -68,7 +68,7 @@ class Indexer(Protocol):
     def lazy_index(
         self, values_of: IndexFunction[IndexedObjectFields], scope: IndexScope
     ) -> LazyIndex[Entry[IndexedObjectFields]]:
-        """Return the index of a function, creating it if necessary."""
+        """Return the index for an index function, building it on first use."""
         ...
 
 
@@ -118,7 +118,7 @@ class CachedObject(msgspec.Struct, Generic[_ObjectT_co], frozen=True, eq=False, 
         return text in self.entry.row.value
 
     def decode(self) -> _ObjectT_co:
-        """Decode the whole object. Plans use `CacheSnapshot.decode_full_object`, which counts."""
+        """Decode the whole object. Reconcilers use `decode_full_object`, which tracks the cost."""
         return decode_stored_object(self.kind, self.entry.row.value, self.resource_version)
 
     def decode_selected_fields(self, decoder: PartialDecoder[_PartialT]) -> _PartialT:
@@ -147,9 +147,9 @@ def _index_by_label(entry: Entry[IndexedObjectFields]) -> ItemsView[str, str]:
 class CacheSnapshot:
     """The listers of all kinds for one reconciliation, and the time at which it started.
 
-    `last_rejection` is the API error that rejected the previous plan for the same object, or "".
-    The cost of a plan is measured by `decode_count`, the number of objects decoded so far, and by
-    `summary_count`, the number of summaries read.
+    `last_rejection` is the API error of the same object's previous reconciliation, or "".
+    `decode_count` (objects decoded) and `summary_count` (results of `get_or_compute_summaries`)
+    measure the cost of the reconciliation.
     """
 
     def __init__(
@@ -257,7 +257,7 @@ class CacheSnapshot:
     def get_refreshed_index(
         self, kind: ResourceKind, values_of: IndexFunction[IndexedObjectFields], namespace: str
     ) -> LazyIndex[Entry[IndexedObjectFields]]:
-        """Return a current index of a namespace, or of all. Controllers use `ObjectIndex`."""
+        """Return an up-to-date index of a namespace ("" for all). Controllers use `ObjectIndex`."""
         index = self._indexer_of(kind).lazy_index(values_of, _namespace_index_scope(namespace))
         index.refresh()
         return index
@@ -281,9 +281,10 @@ class CacheSnapshot:
         summary_of: Callable[[CachedObject[AnyObjectT]], _PartialT],
         objects: Iterable[CachedObject[AnyObjectT]],
     ) -> list[_PartialT]:
-        """Return `summary_of` each object, from the previous reconciliation if it is unchanged.
+        """Return `summary_of(obj)` for each object, memoized across reconciliations.
 
-        So a summary must be immutable, and equal functions must return equal summaries.
+        Only changed objects are recomputed. So results must be immutable, and functions that
+        compare equal must return equal results.
         """
         previous, current = self._previous_summaries.get(summary_of, {}), {}
         for cached in objects:

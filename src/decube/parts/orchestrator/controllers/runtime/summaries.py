@@ -25,7 +25,7 @@ IDLE_S: Final = 60.0
 
 
 class SummaryCache:
-    """The summaries of a controller's recently reconciled objects."""
+    """Caches summaries (fields extracted from pods or nodes) between reconciliations."""
 
     def __init__(self) -> None:
         self._summaries: dict[ObjectKey, Summaries] = {}
@@ -34,14 +34,14 @@ class SummaryCache:
         self._has_summaries = asyncio.Event()
 
     def pop(self, key: ObjectKey) -> Summaries:
-        """Remove and return the summaries of an object's previous reconciliation."""
+        """Remove and return the summaries that an object's previous reconciliation cached."""
         summaries = self._summaries.pop(key, {})
         self._count -= _count_summaries(summaries)
         self._idle_keys.discard(key)
         return summaries
 
     def put(self, key: ObjectKey, summaries: Summaries) -> None:
-        """Keep the summaries of a popped key, unless they are few. Evicts the oldest others."""
+        """Cache an object's summaries after `pop`, unless they are few. Evicts the oldest keys."""
         if (count := _count_summaries(summaries)) < SUMMARIES_MIN:
             return
         while self._summaries and self._count + count > SUMMARIES_MAX:

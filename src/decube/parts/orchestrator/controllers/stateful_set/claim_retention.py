@@ -63,7 +63,10 @@ def is_claim_owner_up_to_date(
 def is_retention_policy_overridden(
     claim: PersistentVolumeClaim, stateful_set: StatefulSet, pod: Pod
 ) -> bool:
-    """Return whether a policy `Delete` is ignored for a PVC, like `hasUnexpectedController`."""
+    """Return whether `Delete` is ignored because another controller owns the PVC.
+
+    Like `hasUnexpectedController`.
+    """
     policy = stateful_set["spec"].get("persistentVolumeClaimRetentionPolicy", {})
     owner = controller_of(claim)
     is_foreign = owner is not None and owner["uid"] not in map(uid_of, (stateful_set, pod))

@@ -258,7 +258,7 @@ class _StatefulSetRolloutPlanner:
         return [*claims, self._with_pod_event_recording(create, "create")]
 
     def plan_identity_update(self, pod: PodSummary) -> Step:
-        """Plan restoring the labels by which a Service selects a single pod."""
+        """Plan restoring a pod's `pod-name` and `pod-index` labels, like `updateIdentity`."""
         update = plan_update(pod.object_reference, with_identity_labels)
         return self._with_pod_event_recording(update, "update")
 

@@ -21,9 +21,9 @@ if TYPE_CHECKING:
 def find_reserved_volume(
     claim: PersistentVolumeClaim, snapshot: CacheSnapshot
 ) -> PersistentVolume | None:
-    """Return a volume whose `claimRef` points to the claim, and that satisfies it.
+    """Return a PV that is pre-bound to a PVC by its `claimRef`, and that satisfies the PVC.
 
-    The class may differ: a claim without one has been given the default class.
+    Ignores the storage class, because a PVC without one has been given the default class.
     """
     for volume in map(snapshot.decode_full_object, VOLUMES_BY_CLAIM.find(snapshot, key_of(claim))):
         if is_terminating(volume) or not is_reserved_for_claim(volume, claim):

@@ -108,8 +108,8 @@ class ClaimProtectionController(Controller[PersistentVolumeClaim]):
 def _is_claim_in_use(claim: PersistentVolumeClaim, snapshot: CacheSnapshot) -> bool:
     """Return whether a scheduled pod needs a claim, like `podUsesPVCForDeletion`.
 
-    A deleted pod that has stopped gives up its ephemeral claims, because in a foreground deletion
-    it waits for them.
+    A terminating pod that has stopped no longer uses its ephemeral PVCs. Otherwise, its foreground
+    deletion would deadlock: the pod waits for these PVCs to be deleted.
     """
     for cached in scheduled_pods_using_claim(key_of(claim), snapshot):
         pod = snapshot.decode_full_object(cached)
@@ -121,7 +121,7 @@ def _is_claim_in_use(claim: PersistentVolumeClaim, snapshot: CacheSnapshot) -> b
 
 
 def _plan_deleted_pvc_annotation_on_pv(claim: PersistentVolumeClaim) -> list[Step]:
-    """Plan annotating a local PersistentVolume with the uid of its deleted claim."""
+    """Plan recording a deleted PVC's uid on its local PV, which permits deleting the PV's files."""
 
     def mutate(volume: PersistentVolume) -> PersistentVolume:
         if is_local_path_volume(volume) and is_volume_bound_to_claim(volume, claim):

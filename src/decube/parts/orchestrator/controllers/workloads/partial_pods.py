@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 
 def decode_partial_pod(pod: CachedObject[Pod]) -> Pod:
-    """Return a pod with at least the fields of `_PartialPod`."""
+    """Decode only the pod fields that controllers need (`_PartialPod`), or else the whole pod."""
     with suppress(msgspec.ValidationError):
         partial = pod.decode_selected_fields(_PARTIAL_POD)
         if partial.get("spec", {}).get("containers"):

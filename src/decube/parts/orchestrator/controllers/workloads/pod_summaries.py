@@ -35,7 +35,7 @@ _PHASE_RANKS: Final = {"Unknown": 1, "Running": 2}
 
 
 class PodSummary(msgspec.Struct, frozen=True, kw_only=True, gc=False):
-    """The state of a pod, in flat fields that are small to keep and fast to read."""
+    """The pod fields that workload controllers need, in a compact form that is cheap to cache."""
 
     namespace: str
     name: str
@@ -102,7 +102,7 @@ class PodSummary(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
 
 def summarize_pod(cached: CachedObject[Pod]) -> PodSummary:
-    """Summarize a pod of the watch cache, for `CacheSnapshot.get_or_compute_summaries`."""
+    """Extract the fields that workload controllers need from a cached pod."""
     return PodSummary.from_pod(decode_partial_pod(cached))
 
 

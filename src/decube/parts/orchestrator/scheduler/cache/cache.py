@@ -140,7 +140,7 @@ class SchedulerCache:
         return pod
 
     def set_namespace_labels(self, name: str, labels: Mapping[str, str] | None) -> None:
-        """Update a namespace, None if deleted. To a `namespaceSelector`, its pods come or go."""
+        """Set a namespace's labels (None if deleted). Counts as a pod change, for pod affinity."""
         if self.pod_counts.namespace_labels.get(name) != labels:
             self.pod_counts.set_namespace_labels(name, labels)
             self.pods_version += 1

@@ -42,7 +42,7 @@ _NO_NODE: Final = Node()
 
 
 class NodeTable:
-    """All nodes and their resources, in arrays indexed by node. `version` counts node changes."""
+    """The scheduler's nodes and their resources, as NumPy arrays. `version` counts node changes."""
 
     def __init__(self) -> None:
         self.node_array_length = _INITIAL_ROWS

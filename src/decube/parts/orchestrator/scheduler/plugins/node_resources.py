@@ -41,7 +41,7 @@ class _PodRequestsForScoring(NamedTuple):
 
 @dataclass(slots=True)
 class _CachedFitAndScores:
-    """The results for pods of one size: the nodes short of each resource, and the scores."""
+    """The filter results and node scores, cached for all pods with the same resource requests."""
 
     nodes_version: int
     log_position: int

@@ -250,7 +250,7 @@ class VolumeBindingPlugin:
     def _candidate_node_names_by_labels(
         self, required_labels: Iterable[tuple[str, str]]
     ) -> list[str] | None:
-        """Return the names of the nodes with the rarest of some labels; None without labels."""
+        """Return the nodes that have the most selective of the labels, or None if none is given."""
         labeled = (self._nodes.node_names_with_label(*label) for label in required_labels)
         return min(labeled, key=len, default=None)
 
