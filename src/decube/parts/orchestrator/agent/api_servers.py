@@ -69,7 +69,7 @@ class ApiServerAddressTracker:
 
 
 def _api_server_addresses_in_slice(endpoint_slice: EndpointSlice) -> list[ServerAddress]:
-    """Return the API server addresses in an EndpointSlice, which never lists loopback servers."""
+    """Return the addresses in the `kubernetes` EndpointSlice, which never has loopback IPs."""
     port = next((entry["port"] for entry in endpoint_slice.get("ports") or ()), _DEFAULT_PORT)
     endpoints = endpoint_slice.get("endpoints") or ()
     return [ServerAddress(host, port) for endpoint in endpoints for host in endpoint["addresses"]]

@@ -92,7 +92,7 @@ class NodePressureTracker:
         self._last_observed_s: dict[str, float] = {}
 
     def check_eviction_thresholds(self) -> set[str]:
-        """Return the conditions whose threshold is met now."""
+        """Return the pressure conditions, such as `DiskPressure`, whose threshold is met now."""
         conditions = set()
         if read_host_memory_usage().available_bytes < _AVAILABLE_MEMORY_BYTES_MIN:
             conditions.add(MEMORY_PRESSURE)
@@ -105,9 +105,10 @@ class NodePressureTracker:
         return conditions
 
     def node_conditions(self) -> frozenset[str]:
-        """Return the conditions of the last five minutes, like `evictionPressureTransitionPeriod`.
+        """Return the pressure conditions that were observed in the last five minutes.
 
-        Otherwise the replacement of an evicted pod would come straight back.
+        Like `evictionPressureTransitionPeriod`, this keeps an evicted pod's replacement from being
+        scheduled straight back onto the node.
         """
         self.check_eviction_thresholds()
         since_s = self._clock.monotonic_s() - _PRESSURE_TRANSITION_PERIOD_S

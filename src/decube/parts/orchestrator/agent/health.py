@@ -32,7 +32,7 @@ _log = structlog.get_logger("decube.agent")
 
 
 def legacy_heartbeat_interval_s(environment: Mapping[str, str]) -> float:
-    """Parse `MUBELET_HEARTBEAT_INTERVAL`, the period of heartbeats to a legacy node registry.
+    """Parse `MUBELET_HEARTBEAT_INTERVAL`, the heartbeat period of DeCube's predecessor Mube.
 
     An invalid value yields the default.
     """
@@ -46,7 +46,10 @@ def legacy_heartbeat_interval_s(environment: Mapping[str, str]) -> float:
 def legacy_status_overrides_from_env(
     environment: Mapping[str, str],
 ) -> dict[str, str | int]:
-    """Return the `/status` fields that `MUBELET_*` variables override, ignoring invalid values."""
+    """Return the fields of the agent's `/status` endpoint that are set by valid env vars.
+
+    The variables are named `MUBELET_*`, as in DeCube's predecessor Mube.
+    """
     overrides: dict[str, str | int] = {
         name: value
         for name in ("runtime", "version")
@@ -77,7 +80,7 @@ async def respond_to_health_request(
 async def send_legacy_node_heartbeats(
     server: str, status: dict[str, Any], interval_s: float, clock: Clock
 ) -> None:
-    """Send node heartbeats to the legacy node registry API (Mube), until cancelled."""
+    """Send heartbeats to the node registry API of DeCube's predecessor Mube, until cancelled."""
     http = HttpClient(RestClient(server, _TIMEOUT_S).destination)
     identity = {"name": status["node"]}
     body = msgspec.json.encode(

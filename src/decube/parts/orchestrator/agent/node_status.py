@@ -74,7 +74,7 @@ class NodeStatusUpdater:
         events: NodeEventRecorder,
         images: Callable[[], list[ContainerImage] | None],
     ) -> None:
-        """`nodes` is an informer of this node only. While `images` is None, the old ones stay."""
+        """`nodes` watches only this Node. If `images` returns None, `status.images` is kept."""
         self._api = api.with_timeout(_REQUEST_S_MAX)
         self._nodes = nodes
         self._runtime = runtime
@@ -248,7 +248,10 @@ class NodeStatusUpdater:
         self._record_node_problem_events()
 
     async def _restore_os_and_arch_labels(self) -> None:
-        """Like the kubelet's `updateNode`. A policy may deny it, so a heartbeat does it last."""
+        """Reset the Node's OS and architecture labels, like the kubelet's `updateNode`.
+
+        This is the last step of a heartbeat, because an admission policy may deny it.
+        """
         labels = {key: self._host.labels()[key] for key in (LABEL_OS, LABEL_ARCH)}
         if (node := self._cached_node()) and not labels.items() <= labels_of(node).items():
             await self._api.patch(NODES, "", self._host.name, {"metadata": {"labels": labels}})
@@ -336,7 +339,7 @@ def _ready_condition_status(status: NodeStatus) -> str | None:
 
 
 def _extended_resources_patch(node: Node) -> dict[str, str | None]:
-    """Return the changes that make `allocatable` follow what users have put into `capacity`."""
+    """Return the patch that copies extended resources from `capacity` to `allocatable`."""
     status = node.get("status", {})
     capacity, allocatable = status.get("capacity", {}), status.get("allocatable", {})
     return {

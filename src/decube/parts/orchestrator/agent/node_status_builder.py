@@ -132,7 +132,7 @@ class NodeStatusBuilder(NamedTuple):
 
 
 def new_condition_timestamps(now: datetime) -> NodeCondition:
-    """Return the times of a condition that changes now."""
+    """Return a Node condition's `lastHeartbeatTime` and `lastTransitionTime`, both set to now."""
     return {"lastHeartbeatTime": rfc3339(now), "lastTransitionTime": rfc3339(now)}
 
 

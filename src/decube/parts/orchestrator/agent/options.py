@@ -16,8 +16,8 @@ class AgentOptions(msgspec.Struct, frozen=True, kw_only=True):
 
     `addresses` are those of `--ip`; `NodeAddressTracker` has the current ones.
     `health` is the address of the kubelet API and of the health endpoints.
-    `heartbeats` is the address of a legacy node registry (Mube) to which the node sends heartbeats.
-    `reported` overrides fields of the node's status in that registry.
+    `heartbeats` is the address of a node registry of DeCube's predecessor Mube, to which the node
+    sends heartbeats. `reported` overrides fields of the node's status in that registry.
     """
 
     name: str

@@ -411,7 +411,7 @@ async def _run_tasks_with_restart(loops: Mapping[str, Loop], events: NodeEventRe
 def _build_legacy_status_endpoint_body(
     options: AgentOptions, version: str, client_config: ClientConfig
 ) -> dict[str, Any]:
-    """Return the body of the health endpoint `/status`, in the legacy (Mube) agent's format."""
+    """Return the body of the agent's `/status`, in the format of DeCube's predecessor Mube."""
     return {
         "node": options.name,
         "runtime": version.partition("://")[0],

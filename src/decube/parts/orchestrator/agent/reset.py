@@ -103,7 +103,7 @@ async def reset_node(paths: AgentPaths) -> None:
 
 
 async def remove_node_network(paths: AgentPaths) -> None:
-    """Remove a podless node's firewall rules, routes and network devices. Raises `Unavailable`."""
+    """Remove a node's firewall rules, routes and devices, after its pods. Raises `Unavailable`."""
     shutil.rmtree(paths.data / RULES_DIRECTORY, ignore_errors=True)
     await remove_service_proxy_rules()
     await remove_pod_network_from_host(paths.cni, read_saved_network_config(paths.data))
@@ -127,7 +127,7 @@ async def remove_pods(paths: AgentPaths) -> None:
 
 
 async def _stop_containers(paths: AgentPaths) -> None:
-    """Let the containers of pods save their data, because removing a sandbox kills them."""
+    """Stop all pods' containers gracefully, because removing a sandbox would kill them."""
     await ManagedContainerd(paths.containerd).ensure()
     runtime = ContainerRuntime(paths.containerd)
 

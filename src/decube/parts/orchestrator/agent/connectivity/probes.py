@@ -79,7 +79,7 @@ async def temporary_client_and_server_pods(
 def _create_socket_in_test_pod(
     pod: ConnectivityTestPod, address: str, kind: socket.SocketKind = socket.SOCK_STREAM
 ) -> socket.socket:
-    """Return a socket in a test pod, of the IP family of an address."""
+    """Return a socket in a test pod's network namespace, in the IP family of `address`."""
     return namespaces.create_socket_in_namespace(pod.namespace, kind, socket_family_of(address))
 
 

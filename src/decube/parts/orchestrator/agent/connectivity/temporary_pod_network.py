@@ -169,7 +169,7 @@ async def _run_in_new_network_namespace(function: Callable[[], Coroutine[Any, An
 
 
 async def _dump_host_firewall_rules(*, has_firewalld: bool) -> list[tuple[str, str]]:
-    """Return the host's firewall as pairs of a restore command and its input."""
+    """Return (restore command, its stdin) pairs that reproduce the host's firewall rules."""
     rulesets: list[tuple[str, str]] = []
     with suppress(Unavailable):
         for line in (await run_program("nft", "list", "tables")).splitlines():

@@ -32,7 +32,7 @@ def is_final_error(error: DecubeError) -> bool:
 
 
 class CsiDriverClient:
-    """The node service of one CSI driver. All methods raise `DecubeError`."""
+    """A gRPC client for a CSI driver's Node service. All methods raise `DecubeError`."""
 
     def __init__(self, socket: Path) -> None:
         self._client = SocketClient(socket)

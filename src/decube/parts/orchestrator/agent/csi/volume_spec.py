@@ -57,7 +57,7 @@ _NO_NODE_EXPANSION_ANNOTATION: Final = "volume.kubernetes.io/node-expansion-not-
 
 
 class CsiVolumeSpec(NamedTuple):
-    """A CSI volume as one pod mounts it, with the keys of the Secrets for each CSI call."""
+    """A pod's CSI volume: its source, mount options, and the Secret to pass to each CSI call."""
 
     record: CsiVolumeData
     source: CSIVolumeSource | CSIPersistentVolumeSource
@@ -206,6 +206,6 @@ def pending_node_expansion_size(bound: ClaimWithBoundVolume) -> str:
 
 
 def needs_expansion_on_each_node(claim: PersistentVolumeClaim) -> bool:
-    """Return whether a node expands a volume even after another has, like `runPreCheck`."""
+    """Return whether a `ReadWriteMany` PVC needs expansion on every node, like `runPreCheck`."""
     is_shared = "ReadWriteMany" in claim["spec"].get("accessModes", ())
     return is_shared and _NO_NODE_EXPANSION_ANNOTATION not in annotations_of(claim)

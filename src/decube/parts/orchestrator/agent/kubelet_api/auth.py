@@ -142,7 +142,7 @@ class DelegatingAuthorizer:
 
 
 def _new_node_access_review(user: UserInfo, node: str, subresource: str) -> SubjectAccessReview:
-    """Return a review of whether a user may get a subresource of a Node."""
+    """Build a SubjectAccessReview that asks whether a user may `get` a Node's subresource."""
     spec: SubjectAccessReviewSpec = {
         "user": user["username"],
         "resourceAttributes": {

@@ -36,7 +36,7 @@ _TEXT: Final = "text/plain; charset=utf-8"
 
 
 class KubeletApiHandler:
-    """Serves the paths of the kubelet's `Server` that monitoring tools use."""
+    """Serves the kubelet's monitoring endpoints, such as `/metrics` and `/stats/summary`."""
 
     def __init__(self, sources: KubeletApiDataSources) -> None:
         self._node, self._pods, self._options = sources

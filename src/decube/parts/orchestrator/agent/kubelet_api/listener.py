@@ -44,7 +44,7 @@ _log = structlog.get_logger("decube.agent")
 
 
 class KubeletPortListener:
-    """Accepts the connections of the agent's port, and serves each with or without TLS."""
+    """Serves the kubelet API over TLS and the health endpoints in plain HTTP, on one port."""
 
     def __init__(
         self,

@@ -35,7 +35,7 @@ class _ServingCertificate(NamedTuple):
 
 
 class ServingCertificateManager:
-    """Requests and renews the certificate of port 10250."""
+    """Requests and renews the TLS serving certificate of the kubelet API (port 10250)."""
 
     def __init__(self, api: KubernetesClient, node: PodWorkerDependencies) -> None:
         self._api = api.with_timeout(_REQUEST_S_MAX)

@@ -223,7 +223,7 @@ class _SummaryBuilder:
         return entries
 
     def _build_filesystem_stats(self, stats: FilesystemStats, *, is_shared: bool = False) -> _Json:
-        """Return the summary's `FsStats`, without `inodesUsed` if the filesystem `is_shared`."""
+        """Return `FsStats`. `is_shared` marks only a part of a filesystem: no `inodesUsed`."""
         return {
             "time": self._time,
             "availableBytes": stats.available_bytes,
@@ -236,7 +236,7 @@ class _SummaryBuilder:
 
 
 def _ephemeral_storage_bytes(pod: MeasuredPodStats, disks: _DiskUsage) -> int:
-    """Return what counts against a pod's limit: writable layers, logs, and `emptyDir` on disk."""
+    """Return a pod's ephemeral storage usage: writable layers, logs, and `emptyDir` on disk."""
     uid = pod.sandbox.uid
     logs = (disks.logs.get((uid, usage.instance.name)) for usage in pod.containers)
     volumes = (disks.volumes.get((uid, name)) for name in disk_backed_empty_dir_names(pod.pod))

@@ -41,7 +41,7 @@ class FilesystemStats(NamedTuple):
 
 
 class PvcVolumeStats(NamedTuple):
-    """The filesystem of a PersistentVolumeClaim, and the kubelet's name of its volume plugin."""
+    """The capacity and usage of a mounted PVC, with its name and its volume plugin's name."""
 
     namespace: str
     claim: str
@@ -118,7 +118,7 @@ class VolumeStatsCache:
 
 
 def read_filesystem_stats(path: Path) -> FilesystemStats:
-    """Return the stats of the filesystem with a path, or of a block device. Raises `OSError`."""
+    """Return the stats of a path's filesystem, or a block device's size. Raises `OSError`."""
     if path.is_block_device():
         with path.open("rb", buffering=0) as device:
             return FilesystemStats(device.seek(0, os.SEEK_END))

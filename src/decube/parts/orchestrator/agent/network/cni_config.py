@@ -67,7 +67,10 @@ def build_cni_config(paths: CniPaths, pod_cidrs: Sequence[str], mtu: int) -> Con
 
 
 def _build_ipam_range(pod_cidr: str) -> dict[str, str]:
-    """Return a pod CIDR's `host-local` range, without the last IP, kept for probing other nodes."""
+    """Return a pod CIDR's `host-local` IPAM range.
+
+    An IPv6 range omits the last IP, from which this node probes the reachability of other nodes.
+    """
     if ip_family_of(pod_cidr) == IPV4:
         return {"subnet": pod_cidr}
     return {"subnet": pod_cidr, "rangeEnd": str(ip_network(pod_cidr).broadcast_address - 1)}

@@ -95,7 +95,7 @@ class Neighbour(Struct, frozen=True):
 
 
 class FdbEntry(Struct, frozen=True):
-    """An entry in the forwarding database of a VXLAN device: the host that has a MAC address."""
+    """A VXLAN forwarding database entry, which maps a MAC address to a remote node's IP."""
 
     link: str
     mac: str

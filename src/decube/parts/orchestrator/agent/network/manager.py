@@ -157,7 +157,7 @@ class NetworkManager:
                 tasks.create_task(run_supervised(task, clock, on_failure=report), name=task_name)
 
     async def _run_and_clear_crash_condition(self, crash: NodeProblemType, run: Runnable) -> None:
-        """Run a network component, and clear the Node condition of its crash once it is stable."""
+        """Run a network task, and once it stays up, clear the Node condition set by its crash."""
         recovery = asyncio.get_running_loop().call_later(_RECOVERY_S, self._problems.clear, crash)
         try:
             await run()

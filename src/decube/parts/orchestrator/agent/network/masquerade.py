@@ -69,7 +69,7 @@ class MasqueradeController:
 
 
 async def load_masquerade_rules(pod_cidrs: Sequence[str], networks: ClusterNetworks) -> None:
-    """Replace the rules for a node's pod CIDRs in one transaction. Raises `Unavailable`."""
+    """Atomically replace the masquerade rules for a node's pod CIDRs. Raises `Unavailable`."""
     await commit_transaction([_nft_masquerade_script(cidr, networks) for cidr in pod_cidrs])
 
 

@@ -65,7 +65,7 @@ class PodNetworkConfig(NamedTuple):
 
 
 def plan_loopback_cluster_ips(networks: ClusterNetworks) -> DesiredNetwork:
-    """Return the desired state with the API and DNS cluster IPs on the loopback interface."""
+    """Plan to add the cluster IPs of `kubernetes.default` and DNS to the loopback interface."""
     ips = (networks.api_address, networks.dns_address)
     is_ipv6 = ip_family_of(networks.api_address) == IPV6
     return DesiredNetwork(

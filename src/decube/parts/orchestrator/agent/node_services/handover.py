@@ -25,7 +25,8 @@ _TIMEOUT_S: Final = 10.0
 class InheritedListeningSockets(NamedTuple):
     """The DNS and API proxy sockets that a new agent inherits from the standby process.
 
-    The standby serves them while no agent runs, until it is dismissed through `connection`.
+    The standby process serves cluster DNS and `kubernetes.default` while the agent is down, until
+    it is told to exit through `connection`.
     """
 
     connection: socket.socket

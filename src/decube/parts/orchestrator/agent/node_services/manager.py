@@ -60,7 +60,7 @@ class DnsAndApiProxyManager:
         *,
         handover: InheritedListeningSockets | None,
     ) -> None:
-        """`handover` has the sockets of the previous agent's standby."""
+        """`handover` has the sockets inherited from the process that served during a restart."""
         self._networks = networks
         self._servers = servers
         self._directory = data_directory.absolute()

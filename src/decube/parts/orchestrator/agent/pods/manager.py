@@ -111,7 +111,7 @@ class PodManager:
         return [worker.allocated_pod for worker in workers if not worker.is_static]
 
     def list_terminal_pods(self) -> list[Pod]:
-        """Return the node's pods whose result the API server has stored."""
+        """Return the node's pods whose phase in the API server is `Succeeded` or `Failed`."""
         return list(filter(is_terminal, self._informer.objects.values()))
 
     def list_pod_workers(self) -> list[PodWorker]:
@@ -157,7 +157,7 @@ class PodManager:
         return PodAdmitResult(check_pod_fits_resources(pod, admitted, allocatable))
 
     def _select_workers_to_preempt(self, pod: Pod, others: list[PodWorker]) -> list[PodWorker]:
-        """Return the workers whose pods make room for a critical pod, if that is possible."""
+        """Return the workers of the pods to preempt for a critical pod; none if it cannot fit."""
         staying = [other for other in others if not other.is_stopping]
         shortages = find_resource_shortages(
             pod, (other.allocated_pod for other in staying), self._allocatable()
@@ -176,9 +176,9 @@ class PodManager:
         return resize_deferral_reason(pod, allocations, self._allocatable())
 
     async def _require_no_orphan_pod_uses_pvcs(self, pod: Pod) -> None:
-        """Raise `Unavailable` while a pod that is gone from the API may write to a pod's claims.
+        """Raise `Unavailable` while a deleted but still running pod may write to `pod`'s PVCs.
 
-        After a restore or a forced deletion, no controller can wait for such a pod.
+        After a backup restore or a forced deletion, no controller can wait for such a pod.
         """
         if not (claims := _pvc_names_of_pod(pod)):
             return

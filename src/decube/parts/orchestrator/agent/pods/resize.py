@@ -193,7 +193,7 @@ class PodResizer:
         self._retry_at_s = self._node.clock.monotonic_s() + self._backoff.next_delay_s()
 
     def _record_event(self, pod: Pod, reason: str, outcome: str, error: str = "") -> None:
-        """Record an event with the pod's resources, like `podResizeMessage`."""
+        """Record a resize Event that lists the containers' resources, like `podResizeMessage`."""
         summary: dict[str, object] = {
             field: [
                 {"name": item["name"], "resources": item.get("resources", {})} for item in items

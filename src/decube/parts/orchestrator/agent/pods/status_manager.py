@@ -37,7 +37,7 @@ _log = structlog.get_logger("decube.agent")
 
 
 class PodStateProvider(Protocol):
-    """What the status depends on in a `PodWorker`. Each write replaces `pod`."""
+    """The part of `PodWorker` that the status manager uses. Each status write updates `pod`."""
 
     pod: Pod
     is_gone: bool
@@ -74,7 +74,7 @@ class PodStatusManager:
         self._writer: asyncio.Task[None] | None = None
 
     def close(self) -> None:
-        """Stop writing."""
+        """Stop writing the pod's status to the API server."""
         if self._writer is not None:
             self._writer.cancel()
 
@@ -97,7 +97,7 @@ class PodStatusManager:
         )
 
     def queue_status_update(self, state: PodRuntimeState, *, is_forced: bool = False) -> None:
-        """Have the status for a runtime state written if it has changed, with retries."""
+        """Queue a background write of the pod's status, if it has changed. Failures are retried."""
         self._pending = (state, is_forced)
         self._pending_changed.set()
         if self._writer is None or self._writer.done():
@@ -106,27 +106,27 @@ class PodStatusManager:
             )
 
     async def wait_for_status_update(self) -> None:
-        """Wait briefly until the reported status is written."""
+        """Wait briefly for the queued status update to reach the API server."""
         if self._writer is not None and not self._writer.done():
             await asyncio.wait([self._writer], timeout=_WRITE_WAIT_S_MAX)
 
     async def update_status_and_wait(
         self, state: PodRuntimeState, *, is_forced: bool = False
     ) -> None:
-        """Report a state with its IPs, and wait briefly for the write. Raises `DecubeError`."""
+        """Update the pod's IPs and status, and wait briefly for the write. Raises `DecubeError`."""
         await self.determine_pod_ips(state)
         self.queue_status_update(state, is_forced=is_forced)
         await self.wait_for_status_update()
 
     def set_final_runtime_state(self, state: PodRuntimeState) -> None:
-        """Record the state for `write_final_status`, and end the writes in the background."""
+        """Save the stopped pod's state for `write_final_status`, and drop queued status updates."""
         self.final_state, self._written_final_status, self._pending = state, None, None
         self._pending_changed.set()
 
     async def write_final_status(self, failure: PodKillRequest | None) -> None:
-        """Write the final status, again if a restore has undone it. Raises `DecubeError`.
+        """Write a stopped pod's status, again if a backup restore undid it. Raises `DecubeError`.
 
-        `failure` fails a pod that has no terminal phase yet.
+        With `failure`, a pod that has no terminal phase yet is marked `Failed`.
         """
         if (state := self.final_state) is None or self._worker.is_gone:
             return

@@ -122,7 +122,10 @@ class PodSyncer:
             PodCgroup(uid_of(pod)).remove()
 
     def containers_with_uncached_config(self, pod: Pod, state: PodRuntimeState) -> list[Container]:
-        """Return the containers of an earlier agent that cannot restart without the API server."""
+        """Return running containers whose env vars are not cached, as after an agent restart.
+
+        They cannot restart while the API server is unreachable.
+        """
         running = {instance.name for instance in state.containers if instance.state == "running"}
         names = running - self._variables.keys()
         return [item for item in init_and_regular_containers(pod["spec"]) if item["name"] in names]
@@ -130,7 +133,7 @@ class PodSyncer:
     async def prefetch_container_config(
         self, pod: Pod, containers: list[Container], pod_ips: list[str]
     ) -> None:
-        """Cache what containers need from the API server to restart."""
+        """Cache env vars, pull Secrets and PVs, so containers can restart during an API outage."""
         node, spec = self._node, pod["spec"]
         for container in containers:
             with suppress(DecubeError):  # The next sync retries, and a restart reports the error.
@@ -285,9 +288,9 @@ class PodSyncer:
         return failure
 
     def _raise_if_in_start_backoff(self, pod: Pod, name: str) -> None:
-        """Raise the last `ContainerStartError` again, unless the pod's spec has changed.
+        """During a start backoff, raise the last `ContainerStartError` unless the spec changed.
 
-        Anything wakes the worker, even the status that reports this error.
+        Any pod update triggers a sync, even the status update that reports this error.
         """
         if failed := self._failed_starts.get(name):
             spec, waiting, retry_at_s = failed
@@ -358,7 +361,7 @@ class PodSyncer:
 
 
 def _failed_probe_message(pod: Pod, name: str, failure: str) -> str:
-    """Return the kubelet's message for the `Killing` event, which alerts match."""
+    """Return the `Killing` Event's message, in the kubelet's wording because alerts match it."""
     spec = pod["spec"]
     container = next(item for item in init_and_regular_containers(spec) if item["name"] == name)
     is_final = container.get("restartPolicy", spec.get("restartPolicy")) == "Never"

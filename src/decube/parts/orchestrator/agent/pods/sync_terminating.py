@@ -26,7 +26,7 @@ _UNREADABLE_REQUEUE_S: Final = 5.0
 
 
 class TerminatingPodWorker(PodStateProvider, Protocol):
-    """What the termination of a pod needs from its `PodWorker`."""
+    """The part of `PodWorker` that `TerminatingPodSyncer` uses."""
 
     is_static: bool
 
@@ -66,14 +66,17 @@ class TerminatingPodSyncer:
         """If so, a kill does not fail the pod, whose Job would otherwise run it again."""
 
     def reset(self) -> None:
-        """Forget an earlier termination, which a restore or an aborted shutdown has undone."""
+        """Forget a termination that a backup restore or a cancelled node shutdown has undone."""
         self._stop_started_s = self._status.final_state = None
         self.has_nothing_to_stop = False
         self.has_stopped.clear()
         self.has_reported_stop.clear()
 
     async def sync(self, state: PodRuntimeState) -> float | None:
-        """Return the seconds until the next sync, None or `POD_REMOVED`. Raises `DecubeError`."""
+        """Sync a terminating pod. Raises `DecubeError`.
+
+        Returns the seconds until the next sync, None if no requeue is needed, or `POD_REMOVED`.
+        """
         node, worker = self._node, self._worker
         may_exist = worker.is_gone and state.sandboxes and not worker.is_static
         if may_exist and await node.is_pod_corrupt_in_api_server(worker.pod):

@@ -101,7 +101,7 @@ async def stop_container(
 
 
 def pod_for_pre_stop_hooks(node: PodWorkerDependencies, pod: Pod, pod_ips: list[str]) -> Pod:
-    """Return a pod with the IPs of its sandbox, if they are known: its status may lag behind."""
+    """Return the pod with its sandbox's IPs, if known, because `status.podIPs` may lag behind."""
     return node.pod_with_ips_in_status(pod, pod_ips) if pod_ips else pod
 
 

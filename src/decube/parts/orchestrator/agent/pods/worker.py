@@ -317,7 +317,10 @@ class PodWorker:
     async def _prefetch_container_config_while_idle(
         self, state: PodRuntimeState, requeue_after_s: float | None
     ) -> float | None:
-        """Prefetch only while idle, since the API server may hang. Return the rest of the delay."""
+        """Cache the API objects that container restarts need. Return the remaining requeue delay.
+
+        Stops as soon as the next sync is due, because the API server may hang.
+        """
         if not (containers := self._syncer.containers_with_uncached_config(self.pod, state)):
             return requeue_after_s
         clock = self._node.clock
@@ -367,7 +370,7 @@ class PodWorker:
         await wait_until_pods_stop(victims, _PREEMPTION_WAIT_S_MAX)
 
     async def report_status_until_cancelled(self) -> None:
-        """Report the readiness and the exits of containers, in place of syncs while they stop."""
+        """Keep reporting container readiness and exits while the pod stops and no sync runs."""
         while True:
             self._needs_sync.clear()
             retry_after_s = None

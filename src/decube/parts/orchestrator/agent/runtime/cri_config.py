@@ -167,7 +167,7 @@ def container_config(
 
 
 def _kubelet_container_annotations(container: Container, attempt: int) -> dict[str, str]:
-    """Return the kubelet's annotations that only other programs read, such as cAdvisor."""
+    """Return the `io.kubernetes.container.*` annotations that only tools like cAdvisor read."""
     path = container.get("terminationMessagePath", "/dev/termination-log")
     annotations = {
         "io.kubernetes.container.restartCount": str(attempt),

@@ -78,7 +78,7 @@ def pod_dns_config(
 
 
 def dns_limit_warnings(pod: Pod, cluster_dns: tuple[str, ...], domain: str) -> Iterator[str]:
-    """Yield the kubelet's message for each limit of resolvers that a pod's settings exceed."""
+    """Yield the kubelet's warnings if a pod has too many nameservers or search domains."""
     desired = _untruncated_pod_dns_config(pod, cluster_dns, domain, None)
     applied = _truncate_dns_config_to_limits(desired)
     if applied.servers != desired.servers:
@@ -121,7 +121,7 @@ def _untruncated_pod_dns_config(
 
 
 def _truncate_dns_config_to_limits(config: DnsConfig) -> DnsConfig:
-    """Omit what resolvers do not accept, like the kubelet's `formDNSConfigFitsLimits`."""
+    """Drop excess nameservers and search domains, like the kubelet's `formDNSConfigFitsLimits`."""
     first = config.searches[:_SEARCH_DOMAINS_MAX]
     searches = [domain for domain in first if len(domain) <= _DOMAIN_LENGTH_MAX]
     while len(" ".join(searches)) > _SEARCH_LINE_LENGTH_MAX:

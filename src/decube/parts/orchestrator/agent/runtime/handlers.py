@@ -66,7 +66,7 @@ async def run_probe_or_hook(
 ) -> str:
     """Run a probe or hook. Return its failure message, "" on success. Raises `DecubeError`.
 
-    `warn` is called for a success that proves little: a redirect that is not followed.
+    `warn` is called if an `httpGet` succeeds only with a redirect that is not followed.
     """
     if command := handler.get("exec"):
         code, output = await target.runtime.exec_sync(
@@ -110,7 +110,7 @@ def _resolve_container_port(port: int | str, container: Container) -> int:
 async def _open_tcp_connection(
     address: Address, *, is_tls: bool = False
 ) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-    """Open a connection. A refusal has the kubelet's words, for which people search."""
+    """Open a connection. "Connection refused" has the kubelet's wording, which users search for."""
     try:
         return await asyncio.open_connection(
             address.host, address.port, ssl=insecure_tls_context() if is_tls else None

@@ -33,7 +33,7 @@ _DOUBLINGS_MAX: Final = 5
 
 
 class _ImageRepository(NamedTuple):
-    """An image repository, or a pattern for some: a host with globs, and a prefix of the path."""
+    """An image repository, or a pull Secret's pattern for one: a host glob and a path prefix."""
 
     host: str
     port: str
@@ -210,7 +210,7 @@ def _parse_pull_secret(data: Mapping[str, str]) -> list[tuple[_ImageRepository, 
 
 
 def _parse_docker_config_key(key: str) -> _ImageRepository:
-    """Parse a key such as `https://index.docker.io/v1/`, whose API version is not its path."""
+    """Parse an `auths` key such as `https://index.docker.io/v1/`, ignoring its API version."""
     pattern = _parse_repository(re.sub(r"^https?://", "", key))
     return pattern._replace(path=re.sub(r"^v[12](?:/|$)", "", pattern.path))
 

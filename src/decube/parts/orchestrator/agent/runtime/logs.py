@@ -31,7 +31,7 @@ def pod_log_directory(pod: AnyObject, log_root: Path) -> Path:
 def ensure_log_links(
     pod: AnyObject, instances: Iterable[ContainerInstance], log_root: Path
 ) -> None:
-    """Link the existing logs of a pod's containers, like the kubelet's `legacyLogSymlink`."""
+    """Symlink a pod's existing logs into `/var/log/containers`, like `legacyLogSymlink`."""
     links, logs = log_root.parent / _LINKS_DIRECTORY, pod_log_directory(pod, log_root).absolute()
     # Instances share a name that is cut before the id. The newest one gets it.
     for instance in sorted(instances, key=lambda instance: instance.attempt):
@@ -46,7 +46,7 @@ def ensure_log_links(
 
 
 def remove_dangling_log_links(log_root: Path) -> None:
-    """Remove the links to logs that are gone, but no file or link of another program."""
+    """Remove symlinks to deleted container logs, leaving other programs' files and links alone."""
     for link in (log_root.parent / _LINKS_DIRECTORY).glob("*.log"):
         with suppress(OSError):
             if not link.exists() and link.readlink().is_relative_to(log_root.absolute()):

@@ -25,14 +25,14 @@ ROUND_ANNOTATION: Final = "agent.decube.io/restart-round"
 
 
 class RestartAllContainersRound(NamedTuple):
-    """How many times `RestartAllContainers` has restarted a pod's containers; initially 0."""
+    """The period between two `RestartAllContainers` restarts of a pod, numbered from 0."""
 
     number: int = 0
     trigger: ContainerInstance | None = None
     """The instance whose exit has begun this round, until a container has started in it."""
 
     def includes_container(self, instance: ContainerInstance) -> bool:
-        """Return whether a container instance was started in this round."""
+        """Return whether a container instance was started after this `RestartAllContainers`."""
         return _restart_all_round_of_container(instance) == self.number
 
     def without_containers_of_earlier_rounds(self, state: PodRuntimeState) -> PodRuntimeState:

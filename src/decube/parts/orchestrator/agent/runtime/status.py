@@ -129,10 +129,10 @@ def generate_pod_status(
 
 
 def status_delay_for_kubectl_attach_s(pod: Pod, state: PodRuntimeState, now_ns: int) -> float:
-    """Return how long to wait before reporting that a pod of `kubectl run -i` has started.
+    """Return how long to delay reporting that a `kubectl run -i` pod has started.
 
-    kubectl shows the log of a completed pod, but attaches to a running one and misses its earlier
-    output. A kubelet notices a start up to a second later, when a short command has ended.
+    kubectl prints the log of a completed pod, but attaches to a running one and misses its earlier
+    output. The delay lets a short command finish first, as a kubelet's lag of up to a second does.
     """
     if phase_of(pod) != "Pending":
         return 0.0

@@ -159,7 +159,7 @@ class LogFormatter:
 
 
 def _pad_timestamp_to_nanoseconds(timestamp: bytes) -> bytes:
-    """Restore the zeros that the runtime omits, so that timestamps sort as text."""
+    """Pad a log timestamp's fraction to nine digits, so that timestamps sort as text."""
     seconds, rest = timestamp[:_SECONDS_END], timestamp[_SECONDS_END:].removeprefix(b".")
     zone = rest.lstrip(b"0123456789")
     return seconds + b"." + rest.removesuffix(zone).ljust(9, b"0") + zone

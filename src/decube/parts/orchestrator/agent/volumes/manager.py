@@ -79,7 +79,7 @@ class ContainerMountContext(NamedTuple):
 
 
 class MountedClaim(NamedTuple):
-    """The host path of a claim's volume, and the kubelet's name of its volume plugin."""
+    """The host path of a mounted PVC, and its volume plugin's name as the kubelet reports it."""
 
     path: Path
     plugin: str
@@ -155,7 +155,7 @@ class VolumeManager:
     async def _expand_volume_if_pending(
         self, pod: Pod, volume: Volume, bound: ClaimWithBoundVolume
     ) -> None:
-        """Expand a mounted CSI or `local` volume. A failure leaves it usable, and is an event."""
+        """Expand a mounted CSI or `local` volume. On failure, record an Event and keep using it."""
         if is_volume_read_only(volume):
             return
         try:
@@ -247,7 +247,7 @@ class VolumeManager:
     async def _set_up_node_local_pv(
         self, pod: Pod, volume: Volume, persistent: PersistentVolume
     ) -> None:
-        """Prepare a `local` or `hostPath` PV, and apply its first pod's `fsGroup`."""
+        """Prepare a node-local PV. Apply its first pod's `fsGroup`, except to plain `hostPath`."""
         if is_local_path_volume(persistent):
             await self._local.prepare_volume_for_pod(name_of(persistent), uid_of(pod))
         containers = [container["name"] for container in all_containers(pod["spec"])]

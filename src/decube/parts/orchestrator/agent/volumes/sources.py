@@ -70,7 +70,7 @@ def pod_volumes_using_pvc(pod: Pod, claim: str | None) -> list[Volume]:
 
 
 def verify_claim_owner(pod: Pod, volume: Volume, claim: PersistentVolumeClaim) -> None:
-    """Raise `PodConfigError` for an `ephemeral` volume's foreign claim, like `VolumeIsForPod`."""
+    """Raise `PodConfigError` unless a pod owns its `ephemeral` PVC, like `VolumeIsForPod`."""
     owner, namespace = controller_of(claim), namespace_of(pod)
     if "ephemeral" in volume and (owner is None or owner["uid"] != uid_of(pod)):
         raise PodConfigError(
@@ -179,9 +179,10 @@ def ensure_empty_dir(pod: Pod, volume: Volume, path: Path) -> None:
 
 
 def huge_page_size_of_medium(pod: Pod, medium: str) -> int:
-    """Return the page size of `HugePages` or `HugePages-2Mi`, like `getPageSizeMountOption`.
+    """Return the page size for an `emptyDir` medium like `HugePages` or `HugePages-2Mi`.
 
-    Raises `PodConfigError` unless the pod requests exactly one size that fits.
+    Like `getPageSizeMountOption`, raises `PodConfigError` unless the pod requests exactly one
+    matching size.
     """
     sizes = set(huge_page_bytes_by_page_size(pod_requests(pod["spec"])))
     if named := medium.partition("-")[2]:

@@ -49,7 +49,7 @@ class FilterTable(NamedTuple):
 
 
 def find_iptables_programs(snapshot: HostFirewallSnapshot) -> Iterator[tuple[str, IpFamily]]:
-    """Yield the installed iptables program for each table `filter` that the kernel has."""
+    """Yield the installed iptables program and IP family for each `filter` table in the kernel."""
     in_nftables = {chain.family for chain in snapshot.chains if chain.table == "filter"}
     for family in IP_FAMILIES:
         name = "iptables" if family == IPV4 else "ip6tables"
@@ -126,7 +126,7 @@ def plan_iptables_restore_lines(table: FilterTable, traffic: AllowedPodTraffic |
 def list_default_drop_chains(
     table: FilterTable, traffic: AllowedPodTraffic
 ) -> Iterator[DefaultDropChain]:
-    """Yield the built-in chains that drop by default."""
+    """Yield the built-in iptables chains that drop every packet that no rule accepts."""
     if not (pods := first_of_family(traffic.cluster_cidrs, table.family)):
         return
     port = traffic.tunnel_port

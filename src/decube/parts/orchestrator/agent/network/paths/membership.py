@@ -105,7 +105,7 @@ class PeerNodeTracker:
             self._adopt_tunnel_mode_from_config_map()
 
     def _parse_peer_node(self, name: str, node: Node | None) -> PeerNode | None:
-        """Parse a Node as a peer; None if it is simulated, invalid, or lacks IPs or pod CIDRs."""
+        """Parse a Node; None if it is fake (as in KWOK), invalid, or lacks IPs or pod CIDRs."""
         self._invalid_nodes.pop(f"node {name}", None)
         if node is None or is_simulated(node):
             return None

@@ -64,7 +64,7 @@ def tunnel_overhead_bytes(mode: TunnelMode, address: str) -> int:
 def set_pod_interface_mtu(ports: Iterable[str], mtu: int) -> None:
     """Set the MTU on both ends of the pods' veth pairs. Blocks. Raises `OSError`.
 
-    CNI sets it only for new pods, and a bridge silently drops what does not fit into a port.
+    CNI sets it only for new pods, and a bridge silently drops packets above a port's MTU.
     """
     with NetlinkClient(NETLINK_ROUTE) as kernel:
         # By the kernel's id of the pod's namespace: the indexes of the port and of its other end.
@@ -88,7 +88,7 @@ def set_pod_interface_mtu(ports: Iterable[str], mtu: int) -> None:
 
 
 def _list_network_namespaces() -> Iterator[Path]:
-    """Yield the path of each network namespace that is named or used by a process."""
+    """Yield the path of each network namespace that is in `/run/netns` or used by a process."""
     seen = set()
     processes = (Path("/proc", name, "ns/net") for name in os.listdir("/proc") if name.isdecimal())  # noqa: PTH208
     for path in chain(Path("/run/netns").glob("*"), processes):
