@@ -14,7 +14,7 @@ from decube.parts.orchestrator.agent.network.overlaps import read_host_subnets
 from decube.parts.orchestrator.registry.networks import (
     load_or_initialize_cluster_networks,
     read_cluster_networks,
-    read_cluster_networks_on_standby,
+    read_cluster_networks_from_replica,
 )
 
 if TYPE_CHECKING:
@@ -32,7 +32,7 @@ async def open_networks(node: NodeState, store: Store, *, is_standby: bool) -> C
     # A standby that starts together with its primary leaves the choice to the primary.
     deadline_s = _CLOCK.monotonic_s() + _STANDBY_WAIT_S_MAX
     while is_standby and _CLOCK.monotonic_s() < deadline_s:
-        if await read_cluster_networks_on_standby(store):
+        if await read_cluster_networks_from_replica(store):
             break
         await _CLOCK.sleep(_STANDBY_POLL_S)
     values = {name: getattr(node.settings.orchestrator, name) for name in ClusterNetworks._fields}

@@ -38,7 +38,7 @@ from decube.parts.orchestrator.apiserver.http.limits import CONNECTION_LIMITS
 from decube.parts.orchestrator.connection_details import ConnectionDetailsPart
 from decube.parts.orchestrator.identity.files import CredentialFileWriter
 from decube.parts.orchestrator.identity.renewal import CertificateRenewer
-from decube.parts.orchestrator.node_registry.configuration import read_node_inventory
+from decube.parts.orchestrator.node_registry.configuration import read_node_heartbeat_config
 from decube.parts.orchestrator.options import ControlPlaneOptions
 from decube.parts.orchestrator.part import KubernetesControlPlanePart
 from decube.serving.part import Task
@@ -84,7 +84,7 @@ class Orchestrator:
         self._networks = networks
         self._directory = data_directory
         self._agent: asyncio.Task[None] | None = None
-        node_inventory = read_node_inventory(os.environ)
+        node_heartbeat_config = read_node_heartbeat_config(os.environ)
         self._address = settings.address
         self._host, self._port = self._advertised_host(self._address), 0
         self._own_address = self._create_address_tracker()
@@ -109,7 +109,7 @@ class Orchestrator:
                     self.files.cluster_secret_and_ca().ca_pem,
                     self._running_servers,
                 ),
-                node_inventory=node_inventory,
+                node_heartbeat_config=node_heartbeat_config,
                 node_grace_s=settings.node_timeout.seconds,
                 pod_tunnel=settings.pod_tunnel,
                 networks=networks,
@@ -207,7 +207,9 @@ class Orchestrator:
 
         # The fence rejects these writes as soon as there is a leader.
         fenced = QuotaCheckedStore(FencedStore(store, NO_TERM), lambda: True)
-        work = restart_on_error("kubernetes-deletions", self.part.run_deletion_controllers)
+        work = restart_on_error(
+            "kubernetes-deletions", self.part.run_deletion_controllers_while_etcd_full
+        )
         run = functools.partial(run_on_primary, work, fenced, is_unneeded)
         return [*tasks, Task("kubernetes-deletions", run)]
 

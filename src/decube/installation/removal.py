@@ -26,7 +26,7 @@ from decube.kit.errors import Conflict, DecubeError, Invalid, Unavailable
 from decube.kit.net.unix_sockets import OWNER_SOCKET
 from decube.parts.orchestrator.agent.mounts import mount_points_below
 from decube.parts.orchestrator.agent.node_name import NODE_NAME_FILE
-from decube.parts.orchestrator.agent.reset import AgentPaths, reset_node
+from decube.parts.orchestrator.agent.reset import NodeResetPaths, reset_node
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -134,7 +134,7 @@ def _reset_node(layout: Layout) -> None:
         with suppress(Unavailable):
             systemd.start(CONTAINERD_UNIT)
             wait_until_working(CONTAINERD_UNIT, timeout_s=_RUNTIME_START_S_MAX)
-    paths = AgentPaths(CONTAINERD_SOCKET, layout.agent_data, _POD_LOGS, _CNI_CONFIGURATION)
+    paths = NodeResetPaths(CONTAINERD_SOCKET, layout.agent_data, _POD_LOGS, _CNI_CONFIGURATION)
     try:
         asyncio.run(reset_node(paths))
     except Unavailable:

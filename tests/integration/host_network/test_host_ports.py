@@ -61,7 +61,7 @@ def machines(tmp_path: Path) -> Iterator[dict[str, LoopbackOnly]]:
         asyncio.run(
             reconcile_host_network_once(
                 partial(pod_network.plan_pod_bridge, config),
-                lambda _: pod_network.plan_loopback_cluster_ips(NETWORKS),
+                lambda _: pod_network.plan_api_and_dns_ips_on_loopback(NETWORKS),
                 lambda _: pod_network.plan_br_netfilter_sysctls(),
             )
         )

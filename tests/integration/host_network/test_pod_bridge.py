@@ -18,7 +18,7 @@ from decube.parts.orchestrator.agent.network.masquerade import load_masquerade_r
 from decube.parts.orchestrator.agent.network.pod_cidrs import PodCidrTracker
 from decube.parts.orchestrator.agent.network.pod_network import (
     PodNetworkConfig,
-    plan_loopback_cluster_ips,
+    plan_api_and_dns_ips_on_loopback,
     plan_pod_bridge,
 )
 from decube.parts.orchestrator.agent.network.reconciler import reconcile_host_network_once
@@ -43,7 +43,7 @@ def host() -> Iterator[None]:
 
 def ensure(directory: Path, cidrs: tuple[str, ...] = CIDRS) -> None:
     config = PodNetworkConfig(cidrs, NETWORKS, CniPaths(directory, directory))
-    cluster_ips = plan_loopback_cluster_ips(NETWORKS)
+    cluster_ips = plan_api_and_dns_ips_on_loopback(NETWORKS)
     asyncio.run(
         reconcile_host_network_once(lambda _: cluster_ips, partial(plan_pod_bridge, config))
     )

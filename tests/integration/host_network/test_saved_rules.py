@@ -41,7 +41,7 @@ def test_only_missing_tables_of_this_boot_are_restored(tmp_path: Path) -> None:
         old.write_text(old.read_text().replace(read_boot_id(), "another"))
         shell("nft add table ip intact")
         tasks = [
-            asyncio.create_task(each.restore_rules_until_synced(never.wait()))
+            asyncio.create_task(each.enforce_saved_rules_during_startup(never.wait()))
             for each in tables.values()
         ]
         await until(lambda: clock.sleepers == len(tasks))

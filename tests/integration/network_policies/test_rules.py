@@ -17,7 +17,7 @@ from decube.parts.orchestrator.agent.network.policy_chains import (
     plan_chains_for_isolated_pods,
 )
 from decube.parts.orchestrator.agent.network.policy_table import (
-    Ipv6BlockingTable,
+    BlockPodIpv6NftablesTable,
     NetworkPolicyNftablesTable,
 )
 from decube.parts.orchestrator.apiserver.policy_addresses.groups import (
@@ -195,7 +195,7 @@ def test_a_rejected_rule_allows_nothing_and_the_others_work(
     cluster.apply(of_web(named, {"from": [app("friend")]}))
     assert cluster.sources() == "friend"
     assert len(cluster.rules.rejected) == 1
-    block = Ipv6BlockingTable()
+    block = BlockPodIpv6NftablesTable()
     with cluster.machine.entered():
         asyncio.run(block.sync())
     assert "not supported" in block.error

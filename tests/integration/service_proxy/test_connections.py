@@ -18,7 +18,7 @@ from decube.model.cluster_networks import ClusterNetworks
 from decube.parts.orchestrator.model.nftables_syntax import nft_delete_table_script
 from decube.parts.orchestrator.service_proxy.netlink import (
     list_session_affinity_entries,
-    service_table_exists,
+    proxy_nft_table_exists,
 )
 from decube.parts.orchestrator.service_proxy.nft import (
     commit_transaction,
@@ -226,9 +226,9 @@ def test_removed_rules_are_set_up_again(cluster: Cluster) -> None:
     cluster.apply(service(), slices=(slice_of("web", *cluster.endpoints(0)),))
     machine, rules = cluster.network.machines[0], cluster.proxies[0].rules
     with machine.entered():
-        assert service_table_exists(IPV4)
+        assert proxy_nft_table_exists(IPV4)
         asyncio.run(remove_service_proxy_rules())
-        assert not service_table_exists(IPV4)
+        assert not proxy_nft_table_exists(IPV4)
     rules.is_synced = False
     cluster.apply()
     assert ask(cluster.pods[1], ADDRESS, 80)[0] == cluster.pods[0].address
@@ -244,7 +244,7 @@ def test_an_interrupted_transaction_changes_nothing(cluster: Cluster) -> None:
     with cluster.network.machines[0].entered():
         with pytest.raises(InterruptedError):
             asyncio.run(commit_transaction(interrupted()))
-        assert service_table_exists(IPV4)
+        assert proxy_nft_table_exists(IPV4)
 
 
 @pytest.fixture

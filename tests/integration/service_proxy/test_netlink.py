@@ -18,7 +18,7 @@ from decube.parts.orchestrator.service_proxy.change_set import NftablesChangeSet
 from decube.parts.orchestrator.service_proxy.desired_state import DesiredProxyState
 from decube.parts.orchestrator.service_proxy.frontends import ServiceFrontend
 from decube.parts.orchestrator.service_proxy.netlink import (
-    can_send_elements_by_netlink,
+    can_commit_nftables_changes_by_netlink,
     encode_nftables_batch,
     send_netlink_batch,
 )
@@ -97,7 +97,7 @@ def test_a_rejected_change_changes_nothing(machine: LoopbackOnly) -> None:
         parts[1].update_service_frontend(
             "10.96.5.6 . 6 . 80", ServiceFrontend(("10.244.1.2 . 80",)), None
         )
-        assert all(map(can_send_elements_by_netlink, parts))
+        assert all(map(can_commit_nftables_changes_by_netlink, parts))
         with pytest.raises(Unavailable, match="No such file"):
             send_netlink_batch(encode_nftables_batch(parts))
         assert elements() == before

@@ -21,7 +21,7 @@ from decube.parts.orchestrator.registry.cache.listers import ObjectLister
 from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
 from decube.parts.orchestrator.registry.service import Registry
 from decube.parts.orchestrator.registry.storage.rows import decode_stored_object
-from decube.parts.orchestrator.scheduler.start import run_scheduler_lazily
+from decube.parts.orchestrator.scheduler.start import run_scheduler_once_node_or_pod_exists
 from decube.reconcile.supervisor import Supervisor
 from decube.store.types import Put, Txn
 
@@ -54,7 +54,7 @@ class ControlPlane:
                     all_controllers(self.caches, self.api.aggregator), *dependencies
                 ),
                 "aggregator": lambda _: self.api.aggregator.run(),
-                "scheduler": partial(run_scheduler_lazily, *dependencies),
+                "scheduler": partial(run_scheduler_once_node_or_pod_exists, *dependencies),
             }
         )
 

@@ -122,7 +122,7 @@ def agent(
     from decube.client.kubernetes.kubeconfig import load_client_config
     from decube.parts.orchestrator.agent.health import (
         legacy_heartbeat_interval_s,
-        legacy_status_overrides_from_env,
+        status_endpoint_overrides_from_env,
     )
     from decube.parts.orchestrator.agent.options import AgentOptions
     from decube.parts.orchestrator.agent.process import run
@@ -151,7 +151,7 @@ def agent(
         health=_parse_health_address(os.environ.get("MUBELET_HEALTH_LISTEN") or ":10250"),
         heartbeats=os.environ.get("MUBE_API_SERVER", ""),
         heartbeat_s=legacy_heartbeat_interval_s(os.environ),
-        reported=legacy_status_overrides_from_env(os.environ),
+        reported=status_endpoint_overrides_from_env(os.environ),
         kubeconfig=file,
         has_joined=file == data_dir / "kubeconfig",
     )
@@ -278,12 +278,12 @@ def reset(
         decube agent reset
     """
     from decube.kit.process.directory_lock import lock_directory
-    from decube.parts.orchestrator.agent.reset import AgentPaths, reset_node
+    from decube.parts.orchestrator.agent.reset import NodeResetPaths, reset_node
 
     _reject_dev_node()
     confirm("remove all pods from this machine, and its access to the cluster", yes=yes)
     with lock_directory(data_dir, "an agent"):
-        asyncio.run(reset_node(AgentPaths(containerd, data_dir, log_dir, cni_dir)))
+        asyncio.run(reset_node(NodeResetPaths(containerd, data_dir, log_dir, cni_dir)))
     if output in ("json", "yaml"):
         print_object({"reset": True}, output)
     else:

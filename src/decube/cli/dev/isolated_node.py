@@ -35,7 +35,7 @@ from decube.containers.types import CONTAINERD_SOCKET
 from decube.kit.errors import Conflict, DecubeError, Unavailable, system_reason
 from decube.kit.process.interpreter import python_command
 from decube.kit.process.libc import LIBC, check_libc_result
-from decube.parts.orchestrator.agent.reset import AgentPaths, remove_node_network, remove_pods
+from decube.parts.orchestrator.agent.reset import NodeResetPaths, remove_node_network, remove_pods
 
 STOP_S_MAX: Final = 30.0
 """The time for init to remove the pods in order, which also releases their host ports."""
@@ -53,9 +53,9 @@ class NodeDirectory(NamedTuple):
     path: Path
 
     @property
-    def agent(self) -> AgentPaths:
+    def agent(self) -> NodeResetPaths:
         """The paths that the agent uses. The socket is that inside the mount namespace."""
-        return AgentPaths(
+        return NodeResetPaths(
             CONTAINERD_SOCKET, self.path / "agent", self.path / "pod-logs", self.path / "cni"
         )
 

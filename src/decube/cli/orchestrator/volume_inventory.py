@@ -9,8 +9,8 @@ from decube.parts.orchestrator.model.kinds import NODES, PERSISTENT_VOLUMES
 from decube.parts.orchestrator.model.local_volumes import (
     OnDiskVolumeRecord,
     VolumeDirectoryState,
-    is_data_deletion_requested,
     is_local_path_volume,
+    is_local_pv_data_deletion_requested,
     local_volume_path_and_affinity,
     new_local_volume_metadata,
     node_name_of_local_volume,
@@ -42,7 +42,7 @@ class LocalVolume(NamedTuple):
         """`Orphaned`, `Deleting`, `Missing`, or the phase of its PersistentVolume."""
         if self.volume is None:
             return "Orphaned"
-        if is_data_deletion_requested(self.volume):
+        if is_local_pv_data_deletion_requested(self.volume):
             return "Deleting"
         if volume_directory_state(self.volume) == VolumeDirectoryState.MISSING:
             return "Missing"

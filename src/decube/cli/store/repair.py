@@ -32,7 +32,7 @@ from decube.parts.jobs.runs.storage import FINISHED_RUNS, RUNS
 from decube.parts.jobs.schedules.types import SCHEDULES
 from decube.parts.leases.service import LEASES
 from decube.parts.orchestrator.identity.revocations import REVOCATIONS
-from decube.parts.orchestrator.registry.reservations import find_orphaned_reservations
+from decube.parts.orchestrator.registry.reservations import find_leaked_ip_and_port_allocations
 from decube.store.pages import read_all
 from decube.store.types import Delete, KeyRange, Put, Txn, has_revision
 
@@ -96,7 +96,9 @@ async def find_damaged_rows(store: Store) -> list[DamagedRow]:
         async for row in read_all(store, KeyRange.prefix(ROOT.encode()))
         if (problem := _decode_error_message(row))
     ]
-    orphans = await find_orphaned_reservations(store, {damage.row.key for damage in damaged})
+    orphans = await find_leaked_ip_and_port_allocations(
+        store, {damage.row.key for damage in damaged}
+    )
     problem = "reserved for a Service or node that is damaged or gone"
     return [*damaged, *(DamagedRow(row, problem, None) for row in orphans)]
 

@@ -63,7 +63,7 @@ class RowCollector:
         if not (key.startswith(_PREFIXES) or key in self._results) or self._is_skipped_pod_key(key):
             return
         if key.startswith(kubernetes.SUMMARIZED):
-            value = kubernetes.encode_token_bound_object_identity(key, value, self._encryption)
+            value = kubernetes.fingerprint_token_bound_object(key, value, self._encryption)
         self.rows[key] = b"" if key.startswith(_JOBS) else value
 
     def _is_skipped_pod_key(self, key: bytes) -> bool:
@@ -103,7 +103,7 @@ def plan_recovery(rollback: Rollback, *, end_tokens: bool = False) -> RecoveryPl
         access.plan_revocations(rollback, plan)
         kubernetes.plan_post_restore_auth_cleanup(rollback, plan)
     if end_tokens:
-        kubernetes.plan_revoking_all_tokens(rollback, plan)
+        kubernetes.plan_revoking_all_service_account_tokens(rollback, plan)
     if any(key.startswith(_JOB_PREFIXES) for key in (*rollback.restored, *plan.writes)):
         timeline = Timeline(rolled_back_at=rfc3339(rollback.now), cause=rollback.cause)
         plan.writes[TIMELINE_KEY] = msgspec.json.encode(timeline)

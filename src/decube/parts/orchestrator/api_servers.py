@@ -6,7 +6,7 @@ A second key on the same lease has the address of DeCube's REST API, for job exe
 It also tells the others that the server reads forwarded renewals of node Leases:
 
     /decube/kubernetes/servers/HOST/PORT        HOST PORT
-    /decube/kubernetes/servers-info/HOST/PORT   a `_PublishedApiServerRecord` in JSON
+    /decube/kubernetes/servers-info/HOST/PORT   a `_ApiServerInfoAndLeaderStatus` in JSON
 
 Release a9347073 publishes only the first key, and fails on any other value below `servers/`.
 """
@@ -44,7 +44,7 @@ _RENEWAL_S: Final = 5.0
 _log = structlog.get_logger("decube.kubernetes")
 
 
-class _PublishedApiServerRecord(msgspec.Struct, frozen=True):
+class _ApiServerInfoAndLeaderStatus(msgspec.Struct, frozen=True):
     """The record that an API server publishes for its peers: its addresses and leader status."""
 
     info: ServerInfo
@@ -62,7 +62,7 @@ class PeerApiServerTracker:
         self._store = store
         self._clock = clock
         self._is_leader = is_leader
-        self._published: _PublishedApiServerRecord | None = None
+        self._published: _ApiServerInfoAndLeaderStatus | None = None
         self._can_forward_until_s = -math.inf
         self._addresses: tuple[ServerAddress, ...] = ()
         self._own_info: ServerInfo | None = None
@@ -105,7 +105,7 @@ class PeerApiServerTracker:
             if self.own is not None and self._own_info is not None:
                 try:
                     await self._publish_own_address(
-                        self.own, _PublishedApiServerRecord(self._own_info, self._is_leader())
+                        self.own, _ApiServerInfoAndLeaderStatus(self._own_info, self._is_leader())
                     )
                     await self._refresh_cached_server_list()
                 except DecubeError as error:
@@ -113,7 +113,7 @@ class PeerApiServerTracker:
             await self._clock.sleep(_RENEWAL_S)
 
     async def _publish_own_address(
-        self, own: ServerAddress, record: _PublishedApiServerRecord
+        self, own: ServerAddress, record: _ApiServerInfoAndLeaderStatus
     ) -> None:
         """Write this API server's address to etcd under an etcd lease, and keep the lease alive."""
         try:
@@ -141,12 +141,12 @@ class PeerApiServerTracker:
         results = (await self._store.txn(_READ_SERVERS)).results
         rows = [row for result in results if isinstance(result, RangeResult) for row in result.kvs]
         addresses: list[ServerAddress] = []
-        records: dict[LeaseId, _PublishedApiServerRecord] = {}
+        records: dict[LeaseId, _ApiServerInfoAndLeaderStatus] = {}
         for row in rows:
             with suppress(msgspec.DecodeError, ValueError):  # A damaged row fails alone.
                 if row.key.startswith(_RECORDS):
                     records[row.lease] = msgspec.json.decode(
-                        row.value, type=_PublishedApiServerRecord
+                        row.value, type=_ApiServerInfoAndLeaderStatus
                     )
                 else:
                     host, port = row.value.decode().split()

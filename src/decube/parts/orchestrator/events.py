@@ -79,7 +79,7 @@ class EventSink(Protocol):
         ...
 
 
-class _WrittenEventInfo(NamedTuple):
+class _EventAggregationEntry(NamedTuple):
     """The key, count and creation time of an existing Event, so that repeats update its `count`."""
 
     key: ObjectKey
@@ -95,7 +95,7 @@ class EventRecorder:
         self._clock = clock
         self._queue: deque[tuple[PendingEvent, datetime]] = deque()
         self._has_events = asyncio.Event()
-        self._written: OrderedDict[PendingEvent, _WrittenEventInfo] = OrderedDict()
+        self._written: OrderedDict[PendingEvent, _EventAggregationEntry] = OrderedDict()
 
     def record(self, record: PendingEvent) -> None:
         """Enqueue an event, or drop it if the queue is full."""
@@ -140,7 +140,7 @@ class EventRecorder:
         now_s = self._clock.monotonic_s()
         for (record, event), name in zip(new.items(), names, strict=True):
             key = (event["metadata"]["namespace"], name)
-            self._written[record] = _WrittenEventInfo(key, event["count"], now_s)
+            self._written[record] = _EventAggregationEntry(key, event["count"], now_s)
             if len(self._written) > _WRITTEN_MAX:
                 self._written.popitem(last=False)
 

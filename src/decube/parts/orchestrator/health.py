@@ -130,13 +130,13 @@ class ApiServerReadinessTracker:
             await self._caches.for_kind(kind).cache.wait_until_loaded()
             self.finished_hooks.add(hook)
         for hook, key in _KEYS_BY_HOOK.items():
-            await self._wait_until_object_stored(key)
+            await self._wait_until_storage_key_exists(key)
             self.finished_hooks.add(hook)
         if self._has_default_account:
-            await self._wait_until_object_stored(_DEFAULT_ACCOUNT_KEY)
+            await self._wait_until_storage_key_exists(_DEFAULT_ACCOUNT_KEY)
         self._ready.set()
 
-    async def _wait_until_object_stored(self, key: bytes) -> None:
+    async def _wait_until_storage_key_exists(self, key: bytes) -> None:
         request = RangeRequest(range=KeyRange(key), count_only=True)
         while True:
             with suppress(DecubeError):

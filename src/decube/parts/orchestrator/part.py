@@ -37,7 +37,7 @@ from decube.parts.orchestrator.registry.service import Registry
 from decube.parts.orchestrator.registry.storage.encryption import EncryptingStore
 from decube.parts.orchestrator.registry.storage.node_leases import NodeLeaseStore
 from decube.parts.orchestrator.renewal_forwarding import LeaseRenewalForwarder
-from decube.parts.orchestrator.scheduler.start import run_scheduler_lazily
+from decube.parts.orchestrator.scheduler.start import run_scheduler_once_node_or_pod_exists
 from decube.parts.orchestrator.usage.reports import ResourceUsageCache
 from decube.reconcile.supervisor import Supervisor
 from decube.serving.part import Part, Task
@@ -51,7 +51,7 @@ if TYPE_CHECKING:
     from decube.kit.crypto.encryption import Encryption
     from decube.parts.orchestrator.apiserver.handlers.machine_join import MachineRegistrar
     from decube.parts.orchestrator.controllers.runtime.controller import AnyController
-    from decube.parts.orchestrator.node_registry.configuration import NodeInventory
+    from decube.parts.orchestrator.node_registry.configuration import NodeHeartbeatConfig
     from decube.parts.orchestrator.registry.quotas.enforcer import QuotaEnforcer
     from decube.serving.node_info import NodeInfoSource
     from decube.serving.rest.asgi import ASGIApp
@@ -73,14 +73,14 @@ class KubernetesControlPlanePart(Part):
         encryption: Encryption,
         server: NodeInfoSource | None,
         registrar: MachineRegistrar | None,
-        node_inventory: NodeInventory | None = None,
+        node_heartbeat_config: NodeHeartbeatConfig | None = None,
         node_grace_s: float = NODE_MONITOR_GRACE_S,
         pod_tunnel: str = "",
         networks: ClusterNetworks = DEFAULT_NETWORKS,
         options: ControlPlaneOptions = DEFAULT_OPTIONS,
         is_store_remote: Callable[[], bool] = lambda: False,
     ) -> None:
-        """With a `node_inventory`, also serves the legacy node heartbeat API (Mube).
+        """With a `node_heartbeat_config`, also serves the legacy node heartbeat API (Mube).
 
         A node without a heartbeat for `node_grace_s` is marked as not ready. While etcd is not in
         this process (`is_store_remote`), the watch caches also serve GETs of single objects.
@@ -91,7 +91,7 @@ class KubernetesControlPlanePart(Part):
         self._options = options
         self._is_store_remote = is_store_remote
         self._guard = guard
-        self._node_inventory = node_inventory
+        self._node_heartbeat_config = node_heartbeat_config
         self._encryption = encryption
         self._identity = identity
         self._clock = SystemClock()
@@ -176,13 +176,13 @@ class KubernetesControlPlanePart(Part):
         from decube.serving.rest.routing import RestRoutes  # noqa: PLC0415 - envtest has no REST
 
         mounts = {"/kubernetes": cast("ASGIApp", self.api)}
-        if self._node_inventory is None:
+        if self._node_heartbeat_config is None:
             return RestRoutes(mounts=mounts)
         # Most servers do not need this module.
         from decube.parts.orchestrator.node_registry.rest import LegacyNodeHeartbeatRoutes  # noqa: PLC0415
 
         return RestRoutes(
-            LegacyNodeHeartbeatRoutes(self._node_inventory, self._registry, self._clock),
+            LegacyNodeHeartbeatRoutes(self._node_heartbeat_config, self._registry, self._clock),
             mounts=mounts,
         )
 
@@ -240,7 +240,7 @@ class KubernetesControlPlanePart(Part):
             finally:
                 self._is_leading = False
 
-    async def run_deletion_controllers(self, store: Store) -> None:
+    async def run_deletion_controllers_while_etcd_full(self, store: Store) -> None:
         """Run only the controllers that complete deletions, until cancelled.
 
         When etcd is out of space, no leader can be elected, but deletions must still free space.
@@ -318,7 +318,9 @@ class KubernetesControlPlanePart(Part):
         watch_caches, clock = self._watch_caches, self._clock
         tasks = controller_task_factories(self._new_controllers(), registry, watch_caches, clock)
         if self._options.is_controller_enabled(SCHEDULER):
-            tasks[SCHEDULER] = partial(run_scheduler_lazily, registry, watch_caches, clock)
+            tasks[SCHEDULER] = partial(
+                run_scheduler_once_node_or_pod_exists, registry, watch_caches, clock
+            )
         tasks["bootstrap"] = lambda _: bootstrap_cluster(
             registry, store, clock, tunnel, has_dns=has_dns
         )

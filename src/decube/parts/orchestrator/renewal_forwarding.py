@@ -57,7 +57,7 @@ class LeaseRenewalForwarder:
         self._clock = clock
 
     @property
-    def _outgoing_batch_store_key(self) -> bytes:
+    def _storage_key_for_sent_renewals(self) -> bytes:
         return _KEY_PREFIX + format_lease_id(self._servers.lease).encode()
 
     async def run_sender(self) -> None:
@@ -71,7 +71,7 @@ class LeaseRenewalForwarder:
                     _log.debug("renewals of node leases cannot be sent now", error=error.message)
 
     async def _write_renewal_batches(self, renewals: list[PeerLeaseRenewal]) -> None:
-        key, lease = self._outgoing_batch_store_key, self._servers.lease
+        key, lease = self._storage_key_for_sent_renewals, self._servers.lease
         for start in range(0, len(renewals), _BATCH_RENEWALS_MAX):
             batch = _LeaseRenewalBatch(renewals[start : start + _BATCH_RENEWALS_MAX])
             await self._store.txn(Txn(success=(Put(key, msgspec.json.encode(batch), lease),)))
@@ -87,15 +87,18 @@ class LeaseRenewalForwarder:
                     async for change in changes:
                         backoff.reset()
                         for event in change.events:
-                            if not event.deleted and event.kv.key != self._outgoing_batch_store_key:
-                                self._merge_received_batch(event.kv)
+                            if (
+                                not event.deleted
+                                and event.kv.key != self._storage_key_for_sent_renewals
+                            ):
+                                self._merge_renewals_received_from_peer(event.kv)
             except Closed:
                 return
             except DecubeError as error:
                 _log.debug("renewals of node leases cannot be received now", error=error.message)
             await backoff.pause()
 
-    def _merge_received_batch(self, row: KeyValue) -> None:
+    def _merge_renewals_received_from_peer(self, row: KeyValue) -> None:
         try:
             batch = msgspec.json.decode(row.value, type=_LeaseRenewalBatch)
         except (msgspec.DecodeError, UnicodeDecodeError) as error:

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from decube.kit.errors import Invalid
-from decube.parts.orchestrator.manifests.applying import choose_newer_manifest_source
+from decube.parts.orchestrator.manifests.applying import choose_newer_manifest_file
 from decube.parts.orchestrator.manifests.files import ManifestSourceFileInfo, read_manifest_file
 
 if TYPE_CHECKING:
@@ -25,6 +25,6 @@ def test_a_syntax_error_does_not_quote_a_password(tmp_path: Path) -> None:
 def test_an_old_copy_on_another_server_does_not_undo_a_change() -> None:
     old = ManifestSourceFileInfo("a:app.yaml", "2026-01-01T00:00:00.000000Z", "first")
     new = ManifestSourceFileInfo("b:app.yaml", "2026-01-02T00:00:00.000000Z", "second")
-    assert choose_newer_manifest_source(old, stored=new) is None
-    assert choose_newer_manifest_source(new, stored=old) == new
-    assert choose_newer_manifest_source(new._replace(digest="first"), stored=old) == old
+    assert choose_newer_manifest_file(old, stored=new) is None
+    assert choose_newer_manifest_file(new, stored=old) == new
+    assert choose_newer_manifest_file(new._replace(digest="first"), stored=old) == old

@@ -68,10 +68,10 @@ class ClientCertificateManager:
                     cause = self.explain_certificate_error(error).message
                     problems.report(_RENEWAL_FAILED, f"the certificate cannot be renewed: {cause}")
                     next_renewal_s = now_s + _RENEWAL_INTERVAL_S_MIN
-            self._report_certificate_validity(problems)
+            self._report_if_clock_outside_cert_validity(problems)
             await self._clock.sleep(_CHECK_INTERVAL_S)
 
-    def _report_certificate_validity(self, problems: NodeProblemTracker) -> None:
+    def _report_if_clock_outside_cert_validity(self, problems: NodeProblemTracker) -> None:
         """Report in a Node condition that the clock is outside the certificate's validity."""
         validity = self._validity
         if validity is None or validity.is_valid(self._clock.now()):

@@ -13,7 +13,7 @@ import structlog
 from decube.kit.errors import DecubeError
 from decube.parts.orchestrator.agent.host_stats import has_inode_pressure, image_gc_bytes_to_free
 from decube.parts.orchestrator.agent.runtime.cri_config import POD_UID_LABEL, NodeConfig
-from decube.parts.orchestrator.agent.runtime.logs import remove_dangling_log_links
+from decube.parts.orchestrator.agent.runtime.logs import remove_dangling_log_symlinks
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -70,7 +70,7 @@ class ImageAndLogGarbageCollector:
             await self._clock.sleep(_INTERVAL_S)
             failure = ""
             try:
-                await asyncio.to_thread(remove_dangling_log_links, self._log_root)
+                await asyncio.to_thread(remove_dangling_log_symlinks, self._log_root)
                 await self._rotate_logs()
                 if missing := image_gc_bytes_to_free(await self._runtime.images.directory()):
                     if await self.remove_unused_images(missing):

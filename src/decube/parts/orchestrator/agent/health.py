@@ -43,7 +43,7 @@ def legacy_heartbeat_interval_s(environment: Mapping[str, str]) -> float:
     return seconds if seconds > 0 else _DEFAULT_INTERVAL_S
 
 
-def legacy_status_overrides_from_env(
+def status_endpoint_overrides_from_env(
     environment: Mapping[str, str],
 ) -> dict[str, str | int]:
     """Return the fields of the agent's `/status` endpoint that are set by valid env vars.

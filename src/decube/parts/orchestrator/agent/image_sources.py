@@ -108,7 +108,7 @@ class ImageRegistryAndArchiveManager:
                 errors = {
                     self._directory.name_of(file): error for file, error in self._errors.items()
                 }
-                self._problems.report_or_clear_object_errors(_IMPORT_FAILED, errors)
+                self._problems.report_or_clear_problem_with_details(_IMPORT_FAILED, errors)
             finally:
                 self._has_imported.set()
             if is_retry:

@@ -241,7 +241,7 @@ def _select_node_ip_for_family(
             ip
             for source in sources
             if source in usable
-            for ip in _stable_ips_for_route_source(source, usable)
+            for ip in _replace_temporary_ip_with_stable_ips(source, usable)
         ]
         if routed:  # The order of the servers changes with each failover.
             return next((ip for ip in previous if ip in routed), routed[0])
@@ -253,7 +253,9 @@ def _select_node_ip_for_family(
     return next(iter((*(ip for ip in previous if ip in usable), *others)), "")
 
 
-def _stable_ips_for_route_source(source: str, usable: Mapping[str, InterfaceAddress]) -> list[str]:
+def _replace_temporary_ip_with_stable_ips(
+    source: str, usable: Mapping[str, InterfaceAddress]
+) -> list[str]:
     """Return a route's source IP, or if that is temporary, the stable IPs of its interface."""
     if usable[source].is_stable:
         return [source]

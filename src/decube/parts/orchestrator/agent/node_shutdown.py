@@ -145,7 +145,7 @@ class NodeShutdownManager:
             "Shutdown", "Shutdown manager detected shutdown cancellation"
         )
         for worker in self._pods.list_pod_workers():
-            worker.cancel_temporary_kill()
+            worker.resume_after_cancelled_node_shutdown()
 
     def _set_shutting_down(self, *, is_shutting_down: bool) -> None:
         self._pods.is_shutting_down = is_shutting_down

@@ -13,7 +13,7 @@ from decube.parts.orchestrator.agent.node_status_builder import (
     NodeStatusBuilder,
     new_condition_timestamps,
 )
-from decube.parts.orchestrator.agent.runtime.node_features import read_runtime_feature_status
+from decube.parts.orchestrator.agent.runtime.node_features import read_runtime_handlers_and_features
 from decube.parts.orchestrator.model.conditions import find_condition, is_condition_true
 from decube.parts.orchestrator.model.kinds import NODES
 from decube.parts.orchestrator.model.metadata import labels_of
@@ -241,7 +241,7 @@ class NodeStatusUpdater:
         is_current &= status.get("images") == self._reported_images
         is_current &= not _extended_resources_patch(node)
         if not is_current or now_s - self._reported_at_s >= _REPORT_INTERVAL_S:
-            status |= await read_runtime_feature_status(self._runtime)
+            status |= await read_runtime_handlers_and_features(self._runtime)
             await self._patch_node_status(status, node)
             self._reported_conditions, self._reported_at_s = conditions, now_s
             self._reported_images = status.get("images")

@@ -64,7 +64,7 @@ async def run_preflight_checks(
         PreflightResult("root", is_root, "yes" if is_root else "no", "run the agent as root")
     ]
     with _hold_preflight_lock():
-        runtime_config, runtime_results = await _check_runtime_host_and_sandbox(socket)
+        runtime_config, runtime_results = await _check_runtime_and_host_and_start_test_pod(socket)
         results += runtime_results
         if is_root and _check_cni_plugins(runtime_config).is_met:
             async for name, outcome, remedy in run_connectivity_checks(
@@ -108,7 +108,7 @@ def _hold_preflight_lock() -> Iterator[None]:
         yield
 
 
-async def _check_runtime_host_and_sandbox(
+async def _check_runtime_and_host_and_start_test_pod(
     socket: Path,
 ) -> tuple[_ContainerRuntimeConfig, list[PreflightResult]]:
     """Check the container runtime and the host, temporarily starting containerd if needed."""

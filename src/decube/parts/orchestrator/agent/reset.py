@@ -31,7 +31,7 @@ from decube.parts.orchestrator.agent.runtime.cri_config import (
 )
 from decube.parts.orchestrator.agent.runtime.logs import (
     pod_log_directory,
-    remove_dangling_log_links,
+    remove_dangling_log_symlinks,
 )
 from decube.parts.orchestrator.agent.volumes.pod_directories import (
     list_pod_directories,
@@ -50,7 +50,7 @@ _GRACE_S_MAX: Final = 30.0
 """As long as ordinary pods have when their machine shuts down."""
 
 
-class AgentPaths(NamedTuple):
+class NodeResetPaths(NamedTuple):
     """The containerd socket, and the data, log and CNI directories that a reset cleans up."""
 
     containerd: Path
@@ -59,7 +59,7 @@ class AgentPaths(NamedTuple):
     cni: Path
 
 
-async def reset_node(paths: AgentPaths) -> None:
+async def reset_node(paths: NodeResetPaths) -> None:
     """Remove the node's pods, firewall rules, routes and files. Raises `Unavailable`.
 
     Continues after errors.
@@ -102,14 +102,14 @@ async def reset_node(paths: AgentPaths) -> None:
     (paths.data / NETWORKS_FILE).unlink(missing_ok=True)  # Last: a repetition needs the addresses.
 
 
-async def remove_node_network(paths: AgentPaths) -> None:
+async def remove_node_network(paths: NodeResetPaths) -> None:
     """Remove a node's firewall rules, routes and devices, after its pods. Raises `Unavailable`."""
     shutil.rmtree(paths.data / RULES_DIRECTORY, ignore_errors=True)
     await remove_service_proxy_rules()
     await remove_pod_network_from_host(paths.cni, read_saved_network_config(paths.data))
 
 
-async def remove_pods(paths: AgentPaths) -> None:
+async def remove_pods(paths: NodeResetPaths) -> None:
     """Remove the sandboxes of all pods, with their containers and logs. Raises `DecubeError`."""
     await ManagedContainerd(paths.containerd).ensure()
     runtime = ContainerRuntime(paths.containerd)
@@ -121,12 +121,12 @@ async def remove_pods(paths: AgentPaths) -> None:
             PodCgroup(sandbox.uid).remove()
             metadata = {"namespace": sandbox.namespace, "name": sandbox.name, "uid": sandbox.uid}
             shutil.rmtree(pod_log_directory({"metadata": metadata}, paths.logs), ignore_errors=True)
-        remove_dangling_log_links(paths.logs)
+        remove_dangling_log_symlinks(paths.logs)
     finally:
         await runtime.close()
 
 
-async def _stop_containers(paths: AgentPaths) -> None:
+async def _stop_containers(paths: NodeResetPaths) -> None:
     """Stop all pods' containers gracefully, because removing a sandbox would kill them."""
     await ManagedContainerd(paths.containerd).ensure()
     runtime = ContainerRuntime(paths.containerd)

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import APIService
     from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
     from decube.parts.orchestrator.registry.webhooks.service_resolver import (
-        ServiceResolverBackend,
+        ServiceListerAndPodDialer,
     )
 
 
@@ -42,7 +42,7 @@ class Aggregator:
     def __init__(
         self,
         caches: WatchCacheManager,
-        backend: ServiceResolverBackend,
+        backend: ServiceListerAndPodDialer,
         secret: str,
         clock: Clock,
     ) -> None:

@@ -33,7 +33,7 @@ from decube.parts.orchestrator.identity.front_proxy import (
 from decube.parts.orchestrator.model.errors import bad_request
 from decube.parts.orchestrator.registry.webhooks.service_resolver import (
     EndpointDialer,
-    ServiceResolverBackend,
+    ServiceListerAndPodDialer,
     resolve_service_to_endpoint,
 )
 
@@ -98,7 +98,7 @@ class ExtensionServerClient:
     def __init__(
         self,
         target: ApiServiceBackend,
-        backend: ServiceResolverBackend,
+        backend: ServiceListerAndPodDialer,
         secret: str,
         clock: Clock,
     ) -> None:

@@ -42,7 +42,7 @@ from decube.parts.orchestrator.apiserver.handlers.token_requests import TokenReq
 from decube.parts.orchestrator.apiserver.handlers.writes import WriteHandler
 from decube.parts.orchestrator.apiserver.http.content import (
     decode_body,
-    representation_from_accept_header,
+    negotiate_object_table_or_metadata,
 )
 from decube.parts.orchestrator.apiserver.http.limits import DEFAULT_LIMITS, InFlightLimits
 from decube.parts.orchestrator.apiserver.http.options import parse_write_options
@@ -325,7 +325,7 @@ class Router:
     async def _serve_auth_review_or_token_request(
         self, target: ResourceRequest, request: ApiRequest, user: User, options: WriteOptions
     ) -> Response:
-        if representation_from_accept_header(request.header(b"accept")) == "Table":
+        if negotiate_object_table_or_metadata(request.header(b"accept")) == "Table":
             raise StatusError(
                 "NotAcceptable", "a review or token request cannot be returned as a table"
             )

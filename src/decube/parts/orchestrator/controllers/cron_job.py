@@ -20,10 +20,10 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
     EventToRecord,
     ReconcilePlan,
     Step,
+    attach_events_to_api_write,
     plan_delete,
     plan_status_update,
     warning_event,
-    with_success_and_failure_events,
 )
 from decube.parts.orchestrator.controllers.workloads.counts import omit_empty_fields
 from decube.parts.orchestrator.model.api import CronJob, CronJobStatus, Job
@@ -216,7 +216,7 @@ def _plan_job_history_cleanup(
 
 
 def _plan_job_delete(job: Job) -> Step:
-    return with_success_and_failure_events(
+    return attach_events_to_api_write(
         plan_delete(job), on_success=_DELETED, on_failure=_DELETE_FAILED
     )
 

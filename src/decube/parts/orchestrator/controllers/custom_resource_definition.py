@@ -168,7 +168,7 @@ def _status_with_accepted_names(
         taken = _names_claimed_by_crds((sibling["acceptedNames"] for sibling in siblings), fields)
         for field in fields:
             if conflicts := [
-                name for name in _field_value_as_list(requested, field) if name in taken
+                name for name in _crd_names_in_field(requested, field) if name in taken
             ]:
                 reason = f"{field[0].upper()}{field[1:]}Conflict"
                 message = ", ".join(f'"{name}" is already in use' for name in conflicts)
@@ -206,11 +206,11 @@ def _names_claimed_by_crds(
         name
         for names in names_of_crds
         for field in fields
-        for name in _field_value_as_list(names, field)
+        for name in _crd_names_in_field(names, field)
     }
 
 
-def _field_value_as_list(names: Mapping[str, object], field: str) -> list[object]:
+def _crd_names_in_field(names: Mapping[str, object], field: str) -> list[object]:
     value = names.get(field) or []
     return value if isinstance(value, list) else [value]
 

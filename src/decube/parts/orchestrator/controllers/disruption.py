@@ -14,7 +14,7 @@ from typing_extensions import override
 from decube.model.selector import read_selector
 from decube.parts.orchestrator.controllers.runtime.controller import Controller
 from decube.parts.orchestrator.controllers.runtime.indexes import (
-    SelectorOwnerIndex,
+    ReverseLabelSelectorIndex,
     label_selector_of,
 )
 from decube.parts.orchestrator.controllers.runtime.plan import (
@@ -82,7 +82,7 @@ _CUSTOM_SCALE_POLL_S: Final = 5.0
 """Custom resources that own pods are not watched."""
 _DELETION_TIMEOUT: Final = timedelta(minutes=2)
 """An entry of `disruptedPods` expires after this time if its pod is still not terminating."""
-_BUDGETS: Final = SelectorOwnerIndex(POD_DISRUPTION_BUDGETS, label_selector_of)
+_BUDGETS: Final = ReverseLabelSelectorIndex(POD_DISRUPTION_BUDGETS, label_selector_of)
 
 
 def _map_workload_to_pdbs(workload: CachedObject, snapshot: CacheSnapshot) -> Iterator[ObjectKey]:
@@ -122,7 +122,7 @@ class DisruptionController(Controller[PodDisruptionBudget]):
             selected = snapshot.list_undecoded_by_selector(
                 PODS, namespace_of(budget), read_selector(selector)
             )
-        summaries = snapshot.get_or_compute_summaries(_summarize_pod_unless_containerless, selected)
+        summaries = snapshot.get_or_compute_summaries(_extract_pod_fields_for_pdb, selected)
         pods = list(filter(None, summaries))
         by_owner = {cached.controller_reference: cached for cached in compress(selected, summaries)}
         one_per_owner = [snapshot.decode_full_object(cached) for cached in by_owner.values()]
@@ -221,7 +221,7 @@ def _pdb_status_events(
         )
 
 
-def _summarize_pod_unless_containerless(cached: CachedObject[Pod]) -> PodSummary | None:
+def _extract_pod_fields_for_pdb(cached: CachedObject[Pod]) -> PodSummary | None:
     pod = decode_partial_pod(cached)
     return None if has_no_containers(pod) else PodSummary.from_pod(pod)
 

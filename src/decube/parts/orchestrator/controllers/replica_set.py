@@ -9,7 +9,7 @@ from typing_extensions import override
 
 from decube.model.selector import Selector
 from decube.parts.orchestrator.controllers.runtime.controller import Controller
-from decube.parts.orchestrator.controllers.runtime.indexes import map_selector_of
+from decube.parts.orchestrator.controllers.runtime.indexes import equality_based_selector_of
 from decube.parts.orchestrator.controllers.runtime.plan import (
     ReconcilePlan,
     Step,
@@ -71,7 +71,9 @@ class ReplicationControllerController(Controller[ReplicationController]):
     event_source = "replication-controller"
     kind = REPLICATION_CONTROLLERS
     owns = (PODS,)
-    watches = (watch_orphans_for_adoption(PODS, REPLICATION_CONTROLLERS, map_selector_of),)
+    watches = (
+        watch_orphans_for_adoption(PODS, REPLICATION_CONTROLLERS, equality_based_selector_of),
+    )
 
     @override
     def plan(self, controller: ReplicationController, snapshot: CacheSnapshot) -> ReconcilePlan:

@@ -140,12 +140,12 @@ class ResourceQuotaController(Controller[ResourceQuota]):
     async def _recalculate_quota_usage(
         self, quota: ResourceQuota, snapshot: CacheSnapshot, context: ControllerContext
     ) -> AsyncIterator[list[Step]]:
-        async with self._pause_quota_admission_rate_limited(namespace_of(quota), context):
+        async with self._pause_quota_admission_unless_throttled(namespace_of(quota), context):
             current = await self._read_quota_and_sync_caches(context.registry, key_of(quota))
             yield self.plan(current, snapshot).steps if current else []
 
     @asynccontextmanager
-    async def _pause_quota_admission_rate_limited(
+    async def _pause_quota_admission_unless_throttled(
         self, namespace: str, context: ControllerContext
     ) -> AsyncIterator[None]:
         """Block quota admission in a namespace, unless it was already blocked too recently."""

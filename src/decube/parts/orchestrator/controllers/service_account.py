@@ -75,7 +75,7 @@ _ACCOUNT_CACHE_GRACE: Final = timedelta(seconds=10)
 _ACCOUNT_POLL_S: Final = 1.0
 
 
-def _map_to_namespace_if_name_matches(name: str) -> MapFunc:
+def _map_named_object_to_its_namespace(name: str) -> MapFunc:
     """Return a watch handler that enqueues the Namespace of each changed object with this name."""
     return lambda changed, _: [("", changed.namespace)] if changed.name == name else []
 
@@ -86,7 +86,7 @@ class DefaultServiceAccountController(Controller[Namespace]):
     name = "serviceaccount-controller"
     kind = NAMESPACES
     watches = (
-        Watch(SERVICE_ACCOUNTS, _map_to_namespace_if_name_matches(_DEFAULT_SERVICE_ACCOUNT)),
+        Watch(SERVICE_ACCOUNTS, _map_named_object_to_its_namespace(_DEFAULT_SERVICE_ACCOUNT)),
     )
 
     @override
@@ -107,7 +107,7 @@ class RootCaPublisherController(Controller[Namespace]):
 
     name = "root-ca-certificate-publisher-controller"
     kind = NAMESPACES
-    watches = (Watch(CONFIG_MAPS, _map_to_namespace_if_name_matches(ROOT_CA_CONFIG_MAP)),)
+    watches = (Watch(CONFIG_MAPS, _map_named_object_to_its_namespace(ROOT_CA_CONFIG_MAP)),)
 
     def __init__(self, ca_bundle: str) -> None:
         self._data = {"ca.crt": ca_bundle}

@@ -39,7 +39,7 @@ def diagnose_node(view: UserScopedLister, node: Node) -> Finding | None:
     return None
 
 
-def diagnose_claim(view: UserScopedLister, claim: PersistentVolumeClaim) -> Finding | None:
+def diagnose_pvc(view: UserScopedLister, claim: PersistentVolumeClaim) -> Finding | None:
     """Return a finding if a PVC is lost or cannot bind, but not if it awaits its first pod."""
     subject = DiagnosedObjectRef.from_object(PERSISTENT_VOLUME_CLAIMS, claim)
     phase = claim["status"].get("phase")
@@ -47,10 +47,10 @@ def diagnose_claim(view: UserScopedLister, claim: PersistentVolumeClaim) -> Find
         return None
     if phase == "Lost":
         return Finding(subject, "ClaimLost", "has lost its volume", "restore the PersistentVolume")
-    return _diagnose_pending_claim(view, subject, claim)
+    return _diagnose_pending_pvc(view, subject, claim)
 
 
-def _diagnose_pending_claim(
+def _diagnose_pending_pvc(
     view: UserScopedLister, subject: DiagnosedObjectRef, claim: PersistentVolumeClaim
 ) -> Finding | None:
     name = storage_class_of(claim)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from itertools import islice
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.diagnosis.cluster import diagnose_claim, diagnose_node
+from decube.parts.orchestrator.diagnosis.cluster import diagnose_node, diagnose_pvc
 from decube.parts.orchestrator.diagnosis.findings import DiagnosedObjectRef, Finding
 from decube.parts.orchestrator.model import kinds, pods
 from decube.parts.orchestrator.model.conditions import find_condition
@@ -112,13 +112,13 @@ def _diagnose_unscheduled_pod(view: UserScopedLister, pod: Pod) -> Finding | Non
     finding = Finding(subject, "Unschedulable", f"cannot be scheduled: {detail}", step, since=since)
     if "volume" not in detail.lower():
         return finding
-    finding = finding.with_cause(lambda: next(_diagnose_pod_claims(view, pod), None))
+    finding = finding.with_cause(lambda: next(_diagnose_pod_pvcs(view, pod), None))
     are_claims_healthy = not finding.cause and not finding.stopped
     is_provisioning = "unbound" in detail and are_claims_healthy and view.is_recently_created(pod)
     return None if is_provisioning else finding
 
 
-def _diagnose_pod_claims(view: UserScopedLister, pod: Pod) -> Iterator[Finding]:
+def _diagnose_pod_pvcs(view: UserScopedLister, pod: Pod) -> Iterator[Finding]:
     for volume in pod["spec"].get("volumes", ()):
         if name := pods.pvc_name_of_pod_volume(pod, volume):
             claim = view.get(kinds.PERSISTENT_VOLUME_CLAIMS, namespace_of(pod), name)
@@ -126,7 +126,7 @@ def _diagnose_pod_claims(view: UserScopedLister, pod: Pod) -> Iterator[Finding]:
                 yield view.diagnose_missing_object(
                     DiagnosedObjectRef(kinds.PERSISTENT_VOLUME_CLAIMS, namespace_of(pod), name)
                 )
-            elif finding := diagnose_claim(view, claim):
+            elif finding := diagnose_pvc(view, claim):
                 yield finding
 
 
@@ -213,7 +213,7 @@ def _diagnose_pending_pod(view: UserScopedLister, pod: Pod) -> Finding | None:
 def _diagnose_unready_pod(view: UserScopedLister, pod: Pod) -> Finding | None:
     subject, ready = DiagnosedObjectRef.from_object(kinds.PODS, pod), pods.ready_condition(pod)
     since = ready.get("lastTransitionTime") or ""
-    if view.is_within_startup_time(since, _startup_time_allowed_by_probes_s(pod)):
+    if view.is_within_startup_grace_period(since, _startup_time_allowed_by_probes_s(pod)):
         return None
     probe = view.last_warning_event_message(pod, "Unhealthy")
     message = f"is not ready: {probe or ready.get('message', 'its node reports no reason')}"

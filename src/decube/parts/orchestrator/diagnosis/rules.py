@@ -119,9 +119,7 @@ def _failing_conditions(obj: Object) -> Iterator[Object]:
                     yield condition
 
 
-def _diagnose_autoscaler(
-    view: UserScopedLister, scaler: api.HorizontalPodAutoscaler
-) -> Finding | None:
+def _diagnose_hpa(view: UserScopedLister, scaler: api.HorizontalPodAutoscaler) -> Finding | None:
     subject = DiagnosedObjectRef.from_object(kinds.HORIZONTAL_POD_AUTOSCALERS, scaler)
     for condition_type, step in (
         ("AbleToScale", "correct its `scaleTargetRef`"),
@@ -130,7 +128,7 @@ def _diagnose_autoscaler(
         condition = find_condition(scaler.get("status", {}).get("conditions"), condition_type)
         reason, since = condition.get("reason", ""), condition.get("lastTransitionTime") or ""
         is_failing = condition.get("status") == "False" and reason != "ScalingDisabled"
-        if is_failing and not view.is_within_startup_time(since):
+        if is_failing and not view.is_within_startup_grace_period(since):
             message = f"cannot scale: {condition.get('message')}"
             return Finding(subject, reason, message, step, "warning", since)
     return None
@@ -161,8 +159,8 @@ RULES: Final[Mapping[ResourceKind, Callable[[UserScopedLister, Any], Finding | N
     kinds.PODS: pods.diagnose_pod,
     kinds.SERVICES: services.diagnose_service,
     services.INGRESSES: services.diagnose_ingress,
-    kinds.PERSISTENT_VOLUME_CLAIMS: cluster.diagnose_claim,
-    kinds.HORIZONTAL_POD_AUTOSCALERS: _diagnose_autoscaler,
+    kinds.PERSISTENT_VOLUME_CLAIMS: cluster.diagnose_pvc,
+    kinds.HORIZONTAL_POD_AUTOSCALERS: _diagnose_hpa,
     kinds.POD_DISRUPTION_BUDGETS: _diagnose_disruption_budget,
     **{
         kind: partial(services.diagnose_webhook_configuration, kind)

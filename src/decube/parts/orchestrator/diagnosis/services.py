@@ -52,7 +52,7 @@ def diagnose_service(view: UserScopedLister, service: api.Service) -> Finding | 
             lambda: diagnose_first_failing_pod(view, chain([pod], unready))
         )
         return finding if finding.cause else None
-    if owners := list(_diagnose_selected_workloads(view, subject.namespace, selector)):
+    if owners := list(_diagnose_workloads_behind_service(view, subject.namespace, selector)):
         finding = finding.with_cause(lambda: next(filter(None, owners), None))
         return finding if finding.cause else None  # They are starting, or scaled to zero.
     message = f"has no endpoints: no pod has the labels {format_label_selector(selector)}"
@@ -60,7 +60,7 @@ def diagnose_service(view: UserScopedLister, service: api.Service) -> Finding | 
     return Finding(subject, "NoMatchingPods", message, step)
 
 
-def _diagnose_selected_workloads(
+def _diagnose_workloads_behind_service(
     view: UserScopedLister, namespace: str, selector: dict[str, str]
 ) -> Iterator[Finding | None]:
     """Diagnose each workload whose pod template matches a Service's selector."""

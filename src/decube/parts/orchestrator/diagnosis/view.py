@@ -84,13 +84,13 @@ class UserScopedLister:
         """Return the seconds since an RFC 3339 timestamp, or 0 if the timestamp is unset."""
         return (self.now - datetime.fromisoformat(timestamp)).total_seconds() if timestamp else 0
 
-    def is_within_startup_time(self, timestamp: str | None, extra_s: float = 0) -> bool:
+    def is_within_startup_grace_period(self, timestamp: str | None, extra_s: float = 0) -> bool:
         """Return whether a timestamp is within the grace period in which objects may be unready."""
         return self.allows_startup and self.seconds_since(timestamp) < STARTUP_S + extra_s
 
     def is_recently_created(self, obj: AnyObject) -> bool:
         """Return whether an object was created so recently that it may still be starting."""
-        return self.is_within_startup_time(metadata_of(obj).get("creationTimestamp"))
+        return self.is_within_startup_grace_period(metadata_of(obj).get("creationTimestamp"))
 
     def get(self, kind: ResourceKind[AnyObjectT], namespace: str, name: str) -> AnyObjectT | None:
         """Return an object, or None if it does not exist or is corrupt."""

@@ -60,7 +60,11 @@ def diagnose_deployment(view: UserScopedLister, deployment: api.Deployment) -> F
 
     finding = _unavailable_replicas_finding(subject, ready, desired).with_cause(failing_replica_set)
     has_unknown_cause = finding.stopped and ready < desired
-    if _is_rollout_held_by_pause(deployment) and not finding.cause and not has_unknown_cause:
+    if (
+        _is_rollout_paused_and_incomplete(deployment)
+        and not finding.cause
+        and not has_unknown_cause
+    ):
         message = f"is paused, with {updated} of {desired} pods updated"
         step = f"continue with `decube rollout resume {subject}`"
         return Finding(subject, "Paused", message, step, "warning", stopped=finding.stopped)
@@ -162,7 +166,7 @@ def diagnose_cron_job(view: UserScopedLister, cron_job: api.CronJob) -> Finding 
     return Finding(subject, "MissedSchedule", message, step, "warning").with_cause(failing_job)
 
 
-def _is_rollout_held_by_pause(deployment: api.Deployment) -> bool:
+def _is_rollout_paused_and_incomplete(deployment: api.Deployment) -> bool:
     """Return whether a Deployment is paused, and has outdated pods or none though it wants some."""
     spec, status = deployment["spec"], deployment.get("status", {})
     is_outdated = status.get("updatedReplicas", 0) < max(1, status.get("replicas", 0))

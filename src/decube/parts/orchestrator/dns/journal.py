@@ -31,7 +31,7 @@ _APPENDED_LINES_MIN: Final = 1000
 """The file is rewritten after this many lines, or as many as there are Services."""
 
 
-class ZoneJournal:
+class DnsRecordsFile:
     """Saves the DNS records of all Services in a file, so that DNS works right after a restart.
 
     The file always holds a complete zone.

@@ -14,7 +14,7 @@ from decube.kit.net.addresses import Address
 from decube.kit.tasks import cooperative_batches, wait_at_most
 from decube.model.cluster_networks import DEFAULT_NETWORKS
 from decube.parts.orchestrator.dns.forwarder import Forwarder
-from decube.parts.orchestrator.dns.journal import ZoneJournal
+from decube.parts.orchestrator.dns.journal import DnsRecordsFile
 from decube.parts.orchestrator.dns.listeners import (
     SocketBinder,
     TcpListener,
@@ -88,7 +88,7 @@ class ClusterDnsServer:
         self._clock = clock
         self._problems = problems
         zone = ClusterDnsZone(domain, address)
-        journal = None if zone_file is None else ZoneJournal(zone_file, zone)
+        journal = None if zone_file is None else DnsRecordsFile(zone_file, zone)
         if journal is not None:
             journal.load()
         self._updater = _ZoneUpdater(informers, zone, problems, journal)
@@ -139,7 +139,7 @@ class _ZoneUpdater:
         informers: ServiceAndEndpointInformers,
         zone: ClusterDnsZone,
         problems: NodeProblemTracker,
-        journal: ZoneJournal | None,
+        journal: DnsRecordsFile | None,
     ) -> None:
         self._informers = informers
         self._journal = journal
@@ -189,7 +189,7 @@ class _ZoneUpdater:
             changed: list[ObjectKey] = []
             async for batch in cooperative_batches(dirty, _BATCH_SIZE):
                 changed += filter(self._update_service_records, batch)
-            self._problems.report_or_clear_object_errors(_INVALID_SERVICE, self._errors)
+            self._problems.report_or_clear_problem_with_details(_INVALID_SERVICE, self._errors)
             if changed or not (is_saved and self.has_synced.is_set()):
                 self._zone.has_synced = True
                 is_saved = await self._try_save_zone_to_file(changed)

@@ -27,19 +27,19 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.registry.patches.managed.entries import ManagedEntry, Managers
 
 
-class WriteManagerAndTime(NamedTuple):
+class FieldManagerAndTime(NamedTuple):
     """The field manager and the time of a write, each "" if it is not known."""
 
     manager: str = ""
     time: str = ""
 
 
-_UNKNOWN: Final = WriteManagerAndTime()
+_UNKNOWN: Final = FieldManagerAndTime()
 
 
-def infer_write_manager_and_time(
+def infer_field_manager_and_time_of_write(
     kind: ResourceKind, before: Object | None, after: Object | None
-) -> WriteManagerAndTime:
+) -> FieldManagerAndTime:
     """Infer the field manager and the time of a write from the object before and after it.
 
     Without `before`, uses the latest `managedFields` entry that is not for `status`.
@@ -50,16 +50,20 @@ def infer_write_manager_and_time(
     if before is None:
         entries = [entry for entry in managers.values() if entry.get("subresource") != "status"]
         created = after["metadata"].get("creationTimestamp") or ""
-        return _latest_manager_and_time(entries) if entries else WriteManagerAndTime(time=created)
+        return (
+            _latest_field_manager_and_time(entries)
+            if entries
+            else FieldManagerAndTime(time=created)
+        )
     if is_terminating(after) and not is_terminating(before):
-        return WriteManagerAndTime(time=_time_of_deletion_request(after["metadata"]))
+        return FieldManagerAndTime(time=_time_of_deletion_request(after["metadata"]))
     earlier = _managed_fields_by_manager(before)
     renewed = [
         entry
         for name, entry in managers.items()
         if name not in earlier or entry.get("time") != earlier[name].get("time")
     ]
-    return _latest_manager_and_time(
+    return _latest_field_manager_and_time(
         renewed or _managers_of_changed_fields(kind, before, after, managers)
     )
 
@@ -91,9 +95,9 @@ def _managed_fields_by_manager(obj: Object) -> Managers:
         return {}
 
 
-def _latest_manager_and_time(entries: list[ManagedEntry]) -> WriteManagerAndTime:
+def _latest_field_manager_and_time(entries: list[ManagedEntry]) -> FieldManagerAndTime:
     entry = max(entries, key=lambda entry: entry.get("time") or "", default={})
-    return WriteManagerAndTime(entry.get("manager", ""), entry.get("time") or "")
+    return FieldManagerAndTime(entry.get("manager", ""), entry.get("time") or "")
 
 
 def _time_of_deletion_request(metadata: Object) -> str:

@@ -120,7 +120,7 @@ def _diff_values(
     if before == after:
         return
     is_whole = depth >= _DEPTH_MAX or len(path) > _PATH_LENGTH_MAX
-    children = None if is_whole else _zip_old_and_new_fields(path, before, after)
+    children = None if is_whole else _pair_old_and_new_child_values(path, before, after)
     if children is None:
         yield path, before, after
         return
@@ -128,7 +128,7 @@ def _diff_values(
         yield from _diff_values(*child, depth + 1)
 
 
-def _zip_old_and_new_fields(
+def _pair_old_and_new_child_values(
     path: str, before: JsonValue, after: JsonValue
 ) -> list[_Difference] | None:
     """Return the path, old value and new value of each child of two maps or two lists.

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from decube.parts.orchestrator.history.attribution import infer_write_manager_and_time
+from decube.parts.orchestrator.history.attribution import infer_field_manager_and_time_of_write
 from decube.parts.orchestrator.history.changes import field_changes, normalize_for_diff
 from decube.parts.orchestrator.history.types import TimelineEntry
 from decube.parts.orchestrator.model import kinds
@@ -60,7 +60,7 @@ def watch_event_to_timeline_entry(
     if old == new and not error:
         return None
     changes, omitted_changes = field_changes(kind, old, new)
-    manager, time = infer_write_manager_and_time(kind, before, after)
+    manager, time = infer_field_manager_and_time_of_write(kind, before, after)
     namespace, name = kind.parse_key(event.kv.key)
     return TimelineEntry(
         revision=event.kv.mod_revision,

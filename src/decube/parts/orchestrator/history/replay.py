@@ -101,7 +101,7 @@ class WatchHistoryReader:
             await self._replay_key_ranges_concurrently(
                 self._watched[start : start + _WATCHES_MAX], window
             )
-        if self._exceeds_read_budget(window):
+        if self._has_read_too_many_bytes(window):
             return ReplayedWatchEvents(
                 [], self._cost, StoreRevisionRange(window.last, max(1, window.span // _SPAN_FACTOR))
             )
@@ -112,7 +112,7 @@ class WatchHistoryReader:
             self._events, self._cost, StoreRevisionRange(window.last - window.span, span)
         )
 
-    def _exceeds_read_budget(self, window: StoreRevisionRange) -> bool:
+    def _has_read_too_many_bytes(self, window: StoreRevisionRange) -> bool:
         return self._cost > COST_MAX and window.span > 1
 
     async def _replay_key_ranges_concurrently(
@@ -132,14 +132,14 @@ class WatchHistoryReader:
             range=keys, start_revision=Revision(reached + 1), prev_kv=True, progress=True
         )
         async with self._store.watch(request) as watch:
-            while reached < window.last and not self._exceeds_read_budget(window):
+            while reached < window.last and not self._has_read_too_many_bytes(window):
                 batch = await _next_watch_batch(watch)
                 reached = batch.revision
                 for event in batch.events:
                     if event.kv.mod_revision <= window.last:
-                        self._collect_matching_event(event)
+                        self._collect_watch_event_if_selected(event)
 
-    def _collect_matching_event(self, event: Event) -> None:
+    def _collect_watch_event_if_selected(self, event: Event) -> None:
         key, previous = event.kv.key, event.previous
         if previous is None and event.kv.version != 1:
             # As kube-apiserver concludes: a compaction has overtaken this watch.

@@ -157,9 +157,9 @@ def _with_reverted_spec_and_metadata(
     kind: ResourceKind, current: Object, earlier: Object
 ) -> Object:
     """Return `current` with the spec, data, labels and user annotations of `earlier`."""
-    annotations = _user_or_controller_annotations(
+    annotations = _filter_annotations_by_controller_managed(
         earlier, of_status=False
-    ) | _user_or_controller_annotations(current, of_status=True)
+    ) | _filter_annotations_by_controller_managed(current, of_status=True)
     metadata = {**current["metadata"], "labels": labels_of(earlier), "annotations": annotations}
     reverted = {**earlier, "metadata": metadata}
     reverted.pop("status", None)
@@ -173,7 +173,7 @@ def _with_reverted_spec_and_metadata(
 
 def _prepare_for_recreation(kind: ResourceKind, earlier: Object) -> Object:
     """Return a deleted object prepared for re-creation: without status, uid and owners."""
-    annotations = _user_or_controller_annotations(earlier, of_status=False)
+    annotations = _filter_annotations_by_controller_managed(earlier, of_status=False)
     # A claim that says that it is bound would be lost for good.
     annotations.pop(BIND_COMPLETED, None)
     annotations.pop(BOUND_BY_CONTROLLER, None)
@@ -190,7 +190,7 @@ def _prepare_for_recreation(kind: ResourceKind, earlier: Object) -> Object:
     return obj
 
 
-def _user_or_controller_annotations(obj: Object, *, of_status: bool) -> dict[str, str]:
+def _filter_annotations_by_controller_managed(obj: Object, *, of_status: bool) -> dict[str, str]:
     annotations = annotations_of(obj).items()
     return {
         name: value

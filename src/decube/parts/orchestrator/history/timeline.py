@@ -86,8 +86,10 @@ class _TimelinePageReader:
         current = await self._times.sample_current_revision()
         window = _parse_continue_token(self._query.continue_token, current)
         oldest = await replay.oldest_readable_revision(self._store, current)
-        window = await self._collect_entries_backwards(window, oldest)
-        has_more = window.last > oldest or not await self._add_oldest_known_object_versions(oldest)
+        window = await self._collect_entries_newest_first(window, oldest)
+        has_more = window.last > oldest or not await self._add_oldest_uncompacted_object_versions(
+            oldest
+        )
         is_compacted = oldest > 1
         return Timeline(
             items=self._entries,
@@ -101,7 +103,7 @@ class _TimelinePageReader:
     def _is_page_full(self) -> bool:
         return len(self._entries) >= self._query.limit or self._size_bytes >= _PAGE_BYTES_MAX
 
-    async def _collect_entries_backwards(
+    async def _collect_entries_newest_first(
         self, window: StoreRevisionRange, oldest: int
     ) -> StoreRevisionRange:
         """Fill the page with history entries, newest first, starting in the revisions of `window`.
@@ -111,7 +113,7 @@ class _TimelinePageReader:
         reader = WatchHistoryReader(
             self._store,
             [source.storage_key_range for source in self._sources],
-            self._passes_status_only_update_filter,
+            self._should_include_watch_event,
             reports_progress=(await self._store.status()).reports_progress,
         )
         spent = 0
@@ -127,12 +129,12 @@ class _TimelinePageReader:
             window, spent = next_window, spent + cost
         return window
 
-    def _passes_status_only_update_filter(self, event: Event) -> bool:
+    def _should_include_watch_event(self, event: Event) -> bool:
         if self._query.shown.with_status or event.deleted or event.previous is None:
             return True
         return not differ_only_in_status(event.previous.value, event.kv.value)
 
-    async def _add_oldest_known_object_versions(self, oldest: int) -> bool:
+    async def _add_oldest_uncompacted_object_versions(self, oldest: int) -> bool:
         """Append each named object as it was at the oldest revision that etcd has not compacted.
 
         Returns whether all of them fit on this page of the change history.

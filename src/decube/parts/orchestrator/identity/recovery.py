@@ -70,7 +70,7 @@ class _PartialTokenBoundObject(msgspec.Struct):
     encrypted: str = ""
 
 
-class _TokenBoundObjectIdentity(msgspec.Struct, array_like=True):
+class _TokenBoundObjectFingerprint(msgspec.Struct, array_like=True):
     """Identifies a ServiceAccount, Secret, Pod or Node, to detect if it changed since a backup."""
 
     identity: str
@@ -80,10 +80,10 @@ class _TokenBoundObjectIdentity(msgspec.Struct, array_like=True):
 
 
 _OBJECTS: Final = msgspec.json.Decoder(_PartialTokenBoundObject)
-_SUMMARIES: Final = msgspec.json.Decoder(_TokenBoundObjectIdentity)
+_SUMMARIES: Final = msgspec.json.Decoder(_TokenBoundObjectFingerprint)
 
 
-def encode_token_bound_object_identity(
+def fingerprint_token_bound_object(
     key: bytes, value: bytes, encryption: Encryption | None
 ) -> bytes:
     """Encode an object's UID, node name and token hash, to detect changes since an etcd backup."""
@@ -99,7 +99,7 @@ def encode_token_bound_object_identity(
     node = stored.spec.node_name if stored.spec is not None else ""
     identity = identity or hashlib.sha256(value).hexdigest()
     return msgspec.json.encode(
-        _TokenBoundObjectIdentity(identity, node, is_token, bool(stored.metadata.uid))
+        _TokenBoundObjectFingerprint(identity, node, is_token, bool(stored.metadata.uid))
     )
 
 
@@ -117,7 +117,7 @@ def plan_post_restore_auth_cleanup(rollback: Rollback, plan: RecoveryPlan) -> No
             message = "is deleted: `decube nodes token create` creates a new one"
             plan.report("join-token", key_suffix(key, _JOIN_TOKENS), "revoked", message)
     if is_related:
-        _plan_keeping_nodes_deleted(restored, later, plan)
+        _plan_deleting_nodes_revived_by_restore(restored, later, plan)
         _plan_revoking_tokens_revived_by_restore(rollback, later, plan)
     if rollback.is_complete:
         _plan_orphaned_rbac_removal(restored, later, plan)
@@ -134,7 +134,7 @@ def plan_post_restore_auth_cleanup(rollback: Rollback, plan: RecoveryPlan) -> No
                 plan.report(kind, key_suffix(key, prefix), "valid", f"its {credential} is valid")
 
 
-def plan_revoking_all_tokens(rollback: Rollback, plan: RecoveryPlan) -> None:
+def plan_revoking_all_service_account_tokens(rollback: Rollback, plan: RecoveryPlan) -> None:
     """Add the revocation of all service account tokens to the plan of a backup restore."""
     for key in rows_with_prefix(_ACCOUNTS, rollback.restored):
         _plan_revoking_bound_tokens(key, rollback, plan)
@@ -155,7 +155,7 @@ def _plan_keeping_token_revocations(rollback: Rollback, plan: RecoveryPlan) -> N
         plan.writes[key] = value if exists else None
 
 
-def _plan_keeping_nodes_deleted(
+def _plan_deleting_nodes_revived_by_restore(
     restored: Mapping[bytes, bytes], later: Mapping[bytes, bytes], plan: RecoveryPlan
 ) -> None:
     deleted = {

@@ -25,7 +25,7 @@ _FRESH_S, _FRESH_S_MAX = 1.0, 60.0
 _CACHED_MAX: Final = 16_384
 
 
-class _CachedRevocationCutoff(NamedTuple):
+class _CachedTokenRevocationTime(NamedTuple):
     """A cache entry: tokens bound to an object are revoked if issued before `revoked_before_s`."""
 
     row: KeyValue
@@ -49,7 +49,7 @@ class TokenRevocationCache:
     def __init__(self, store: Store, clock: Clock) -> None:
         self._store = store
         self._clock = clock
-        self._lookups: dict[bytes, _CachedRevocationCutoff] = {}
+        self._lookups: dict[bytes, _CachedTokenRevocationTime] = {}
 
     async def revocation_cutoff_time_s(self, row: KeyValue) -> float:
         """Return the revocation time of the tokens bound to an object, or 0 if none are revoked.
@@ -74,7 +74,7 @@ class TokenRevocationCache:
         if len(self._lookups) >= _CACHED_MAX:
             self._lookups.clear()
         fresh_s = min(max(_FRESH_S, (now_s - first_read_s) / 10), _FRESH_S_MAX)
-        self._lookups[row.key] = _CachedRevocationCutoff(
+        self._lookups[row.key] = _CachedTokenRevocationTime(
             row, first_read_s, now_s + fresh_s, before_s
         )
         return before_s

@@ -27,7 +27,7 @@ FIELD_MANAGER: Final = "decube-manifests"
 _REASONS_THAT_QUOTE_VALUES: Final = ("BadRequest", "InternalError", "Invalid")
 
 
-def choose_newer_manifest_source(
+def choose_newer_manifest_file(
     own: ManifestSourceFileInfo, stored: ManifestSourceFileInfo
 ) -> ManifestSourceFileInfo | None:
     """Decide whether the local manifest file wins over the file last applied to the same object.
@@ -53,8 +53,8 @@ async def apply_manifest_unless_outdated(
     if not isinstance(namespace, str) or not isinstance(annotations or {}, dict):
         raise bad_request("metadata.namespace must be a string, and metadata.annotations a map")
     key = (namespace if kind.is_namespaced else "", metadata["name"])
-    stored = await _source_file_info_of_live_object(registry, kind, key)
-    origin = choose_newer_manifest_source(manifest.origin, stored)
+    stored = await _read_applied_manifest_annotations(registry, kind, key)
+    origin = choose_newer_manifest_file(manifest.origin, stored)
     if origin is None:
         return stored.source
 
@@ -92,7 +92,7 @@ def _resolve_manifest_kind(kinds: Iterable[ResourceKind], item: Object) -> Resou
     )
 
 
-async def _source_file_info_of_live_object(
+async def _read_applied_manifest_annotations(
     registry: Registry, kind: ResourceKind, key: ObjectKey
 ) -> ManifestSourceFileInfo:
     try:

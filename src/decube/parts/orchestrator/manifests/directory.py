@@ -126,7 +126,7 @@ class ManifestDirectoryApplier:
         for file, manifest in sorted(work, key=lambda entry: entry[1].apply_order):
             await self._apply_manifest_object(file, due[file], manifest)
         for file, pending in due.items():
-            self._finish_or_retry_file(file, pending)
+            self._report_apply_result_or_schedule_retry(file, pending)
 
     async def _read_pending_manifest_file(self, file: Path, pending: _PendingManifestFile) -> None:
         name = self._directory.name_of(file)
@@ -153,7 +153,9 @@ class ManifestDirectoryApplier:
             _log.warning(message, hint="copy the newer file here, or touch this one to apply it")
             self._record_event(file, "ManifestOutdated", message, "Warning")
 
-    def _finish_or_retry_file(self, file: Path, pending: _PendingManifestFile) -> None:
+    def _report_apply_result_or_schedule_retry(
+        self, file: Path, pending: _PendingManifestFile
+    ) -> None:
         """Report that a manifest file was applied, or report its errors and schedule a retry."""
         if not pending.errors:
             del self._pending[file]

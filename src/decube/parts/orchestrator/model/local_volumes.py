@@ -114,7 +114,7 @@ def to_on_disk_volume_record(volume: PersistentVolume) -> OnDiskVolumeRecord:
     )
 
 
-def is_data_deletion_requested(volume: PersistentVolume) -> bool:
+def is_local_pv_data_deletion_requested(volume: PersistentVolume) -> bool:
     """Return whether a user asked to delete a local volume's files, by deleting the PV or PVC.
 
     Returns False if the volume is bound, if its reclaim policy is not `Delete`, or if it is only

@@ -57,10 +57,10 @@ def huge_page_bytes_by_page_size(resources: ResourceList) -> dict[int, int]:
 
 def add_resources(left: ResourceList, right: ResourceList) -> ResourceList:
     """Add two resource lists. Each sum has the suffix format of its first non-zero operand."""
-    return left | _sum_resources_in_right_list(left, right)
+    return left | _add_resources_keeping_only_right_keys(left, right)
 
 
-def _sum_resources_in_right_list(left: ResourceList, right: ResourceList) -> ResourceList:
+def _add_resources_keeping_only_right_keys(left: ResourceList, right: ResourceList) -> ResourceList:
     """Add two resource lists, omitting the resources that only `left` has."""
     sums = {}
     for name, quantity in right.items():
@@ -172,12 +172,12 @@ def _peak_total_container_resources(
     running: ResourceList = {}
     init_peak: ResourceList = {}
     for container in spec.get("initContainers", ()):
-        with_container = _sum_resources_in_right_list(running, resources_of(container))
+        with_container = _add_resources_keeping_only_right_keys(running, resources_of(container))
         if is_sidecar(container):
             running |= with_container
         _max_resource_list_in_place(init_peak, with_container)
     for container in spec.get("containers") or ():
-        running |= _sum_resources_in_right_list(running, resources_of(container))
+        running |= _add_resources_keeping_only_right_keys(running, resources_of(container))
     return max_resource_list(running, init_peak)
 
 

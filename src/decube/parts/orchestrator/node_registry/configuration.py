@@ -21,7 +21,7 @@ TIMEOUT: Final = "MUBE_NODE_NOTREADY_TIMEOUT"
 _DEFAULT_TIMEOUT_S: Final = 30.0
 
 
-class ConfiguredNode(msgspec.Struct, frozen=True):
+class AllowedHeartbeatNode(msgspec.Struct, frozen=True):
     """The name, IP and port of a node that the configuration file allows to send heartbeats."""
 
     name: str = ""
@@ -29,38 +29,38 @@ class ConfiguredNode(msgspec.Struct, frozen=True):
     port: int = 0
 
 
-class _NodeInventoryFile(msgspec.Struct, frozen=True, rename="camel"):
+class _NodeHeartbeatConfigFile(msgspec.Struct, frozen=True, rename="camel"):
     listen_address: str = ""
-    nodes: tuple[ConfiguredNode, ...] = ()
+    nodes: tuple[AllowedHeartbeatNode, ...] = ()
 
 
-class NodeInventory(msgspec.Struct, frozen=True):
+class NodeHeartbeatConfig(msgspec.Struct, frozen=True):
     """The settings of the legacy node heartbeat API: allowed nodes by name, and the timeout."""
 
-    nodes: dict[str, ConfiguredNode]
+    nodes: dict[str, AllowedHeartbeatNode]
     timeout_s: float = _DEFAULT_TIMEOUT_S
 
 
-def read_node_inventory(environment: Mapping[str, str]) -> NodeInventory | None:
+def read_node_heartbeat_config(environment: Mapping[str, str]) -> NodeHeartbeatConfig | None:
     """Read which nodes may use the legacy heartbeat API; None if unset. Raises `Invalid`."""
     path = environment.get(FILE, "")
     if not path:
         return None
     try:
-        config = msgspec.yaml.decode(read_text(Path(path)), type=_NodeInventoryFile)
+        config = msgspec.yaml.decode(read_text(Path(path)), type=_NodeHeartbeatConfigFile)
     except (OSError, ValueError, msgspec.DecodeError) as error:
         raise Invalid(f"cannot read the nodes in {path}, which {FILE} names: {error}") from error
     if not config.nodes:
         raise Invalid(f"{path} has no nodes")
     for index, node in enumerate(config.nodes):
-        if problem := _invalid_node_entry_reason(node):
+        if problem := _validate_node_name_ip_and_port(node):
             raise Invalid(f"{path}: nodes[{index}].{problem}")
-    return NodeInventory(
+    return NodeHeartbeatConfig(
         {node.name: node for node in config.nodes}, _heartbeat_timeout_s(environment)
     )
 
 
-def _invalid_node_entry_reason(node: ConfiguredNode) -> str:
+def _validate_node_name_ip_and_port(node: AllowedHeartbeatNode) -> str:
     """Validate a node in the configuration file. Return the error message, or "" if valid."""
     if problem := formats.subdomain(node.name):
         return f"name: {problem}"

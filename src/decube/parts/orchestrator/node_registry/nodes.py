@@ -18,7 +18,7 @@ from decube.parts.orchestrator.model.nodes import LABEL_HOSTNAME
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import Node, NodeCondition, NodeStatus, NodeSystemInfo
     from decube.parts.orchestrator.model.metadata import Object
-    from decube.parts.orchestrator.node_registry.configuration import ConfiguredNode
+    from decube.parts.orchestrator.node_registry.configuration import AllowedHeartbeatNode
 
 NEVER: Final = "0001-01-01T00:00:00Z"
 _TAINT: Final = {"key": "decube.io/heartbeats-only", "effect": "NoSchedule"}
@@ -67,7 +67,7 @@ def last_heartbeat_timestamp(node: Node) -> str:
 
 
 def to_legacy_node_status_response(
-    node: Node, registered: ConfiguredNode, state: str
+    node: Node, registered: AllowedHeartbeatNode, state: str
 ) -> NodeStatusResponse:
     """Convert a Node and its configured address to a response of the legacy node registry API."""
     status = node.get("status", {})
@@ -85,7 +85,7 @@ def to_legacy_node_status_response(
     )
 
 
-def new_heartbeat_only_node(registered: ConfiguredNode) -> Object:
+def new_tainted_node_from_config(registered: AllowedHeartbeatNode) -> Object:
     """Build the Node for a machine that only sends heartbeats, tainted because it runs no pods."""
     labels = {LABEL_HOSTNAME: registered.name}
     return {
@@ -95,7 +95,7 @@ def new_heartbeat_only_node(registered: ConfiguredNode) -> Object:
 
 
 def node_with_heartbeat_status(
-    node: Node, registered: ConfiguredNode, heartbeat: Heartbeat, now: datetime
+    node: Node, registered: AllowedHeartbeatNode, heartbeat: Heartbeat, now: datetime
 ) -> Node:
     """Return a Node with its status updated by a heartbeat."""
     timestamp, status = rfc3339(now), node.get("status", {})

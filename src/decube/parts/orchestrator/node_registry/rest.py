@@ -15,7 +15,7 @@ from decube.parts.orchestrator.node_registry.nodes import (
     Heartbeat,
     NodeStatusResponse,
     last_heartbeat_timestamp,
-    new_heartbeat_only_node,
+    new_tainted_node_from_config,
     node_with_heartbeat_status,
     readiness_from_last_heartbeat,
     to_legacy_node_status_response,
@@ -32,8 +32,8 @@ if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.model.api import Node
     from decube.parts.orchestrator.node_registry.configuration import (
-        ConfiguredNode,
-        NodeInventory,
+        AllowedHeartbeatNode,
+        NodeHeartbeatConfig,
     )
     from decube.parts.orchestrator.registry.service import Registry
 
@@ -45,8 +45,8 @@ _MANAGER: Final = "heartbeat"
 class LegacyNodeHeartbeatRoutes:
     """Serves the API of Mube, the node registry that DeCube replaces: health, nodes, heartbeats."""
 
-    def __init__(self, inventory: NodeInventory, registry: Registry, clock: Clock) -> None:
-        self._inventory = inventory
+    def __init__(self, config: NodeHeartbeatConfig, registry: Registry, clock: Clock) -> None:
+        self._config = config
         self._registry = registry
         self._clock = clock
         self._started = clock.now()
@@ -59,7 +59,7 @@ class LegacyNodeHeartbeatRoutes:
     @get("/api/v1/nodes", needs("list", "nodes", group=""), documented=False, ignores_query=True)
     async def list_nodes(self) -> ASGIApp:
         """Return all registered nodes, sorted by name."""
-        nodes = [self._inventory.nodes[name] for name in sorted(self._inventory.nodes)]
+        nodes = [self._config.nodes[name] for name in sorted(self._config.nodes)]
         items = [
             self._build_legacy_status_response(
                 await self._get_object_or_empty(NODES, "", node.name), node
@@ -80,7 +80,7 @@ class LegacyNodeHeartbeatRoutes:
             sent = msgspec.json.decode(body, type=Heartbeat)
         except (msgspec.DecodeError, UnicodeDecodeError) as error:
             return _json_response(_BAD_REQUEST, {"error": str(error)})
-        registered = self._inventory.nodes.get(sent.name)
+        registered = self._config.nodes.get(sent.name)
         if registered is None:
             message = f'node "{sent.name}" is not registered in apiserver config'
             return _json_response(_FORBIDDEN, {"error": message})
@@ -92,7 +92,7 @@ class LegacyNodeHeartbeatRoutes:
         return _json_response(_ACCEPTED, self._build_legacy_status_response(node, registered))
 
     async def _write_heartbeat_to_node_status(
-        self, user: User, registered: ConfiguredNode, sent: Heartbeat
+        self, user: User, registered: AllowedHeartbeatNode, sent: Heartbeat
     ) -> Node:
         """Update a Node's status from a heartbeat, as the given user. Raises `StatusError`."""
         if await self._get_object_or_empty(LEASES, NODE_LEASE_NAMESPACE, sent.name):
@@ -107,10 +107,10 @@ class LegacyNodeHeartbeatRoutes:
         options = WriteOptions(user=user, manager=_MANAGER, subresource="status")
         return await self._registry.update(NODES, ("", sent.name), change, options)
 
-    async def _create_node_if_missing(self, user: User, registered: ConfiguredNode) -> None:
+    async def _create_node_if_missing(self, user: User, registered: AllowedHeartbeatNode) -> None:
         try:
             options = WriteOptions(user=user, manager=_MANAGER)
-            await self._registry.create(NODES, new_heartbeat_only_node(registered), options)
+            await self._registry.create(NODES, new_tainted_node_from_config(registered), options)
         except StatusError as error:
             if error.reason != "AlreadyExists":
                 raise
@@ -127,11 +127,11 @@ class LegacyNodeHeartbeatRoutes:
             return cast(ObjectT, {})
 
     def _build_legacy_status_response(
-        self, node: Node, registered: ConfiguredNode
+        self, node: Node, registered: AllowedHeartbeatNode
     ) -> NodeStatusResponse:
         timestamp = last_heartbeat_timestamp(node)
         last_heartbeat = datetime.fromisoformat(timestamp) if timestamp else None
-        now, timeout_s = self._clock.now(), self._inventory.timeout_s
+        now, timeout_s = self._clock.now(), self._config.timeout_s
         return to_legacy_node_status_response(
             node,
             registered,

@@ -63,7 +63,7 @@ class PodRejection(NamedTuple):
         }
 
 
-class ResourceShortage(NamedTuple):
+class InsufficientResource(NamedTuple):
     """A request that exceeds what is left of a node's `allocatable`. CPU is in millicores."""
 
     resource: str
@@ -107,15 +107,15 @@ def check_pod_fits_resources(
     """Reject a pod whose requests do not fit, unless it is critical: that one preempts others."""
     if has_critical_priority(pod):
         return None
-    shortages = find_resource_shortages(pod, active_pods, allocatable)
+    shortages = find_insufficient_resources(pod, active_pods, allocatable)
     return (
         PodRejection(f"OutOf{shortages[0].resource}", shortages[0].message) if shortages else None
     )
 
 
-def find_resource_shortages(
+def find_insufficient_resources(
     pod: Pod, active_pods: Iterable[Pod], allocatable: Mapping[str, str]
-) -> list[ResourceShortage]:
+) -> list[InsufficientResource]:
     """Return a pod's requests that do not fit. Resources unknown to the node are ignored."""
     requests, in_use = (
         pod_requests_with_pod_count(pod),
@@ -123,7 +123,7 @@ def find_resource_shortages(
     )
     capacities = resource_list_to_integers(parse_resources(allocatable))
     candidates = (
-        ResourceShortage(
+        InsufficientResource(
             name, requests[name], sum(usage.get(name, 0) for usage in in_use), capacities[name]
         )
         for name in sorted(requests.keys() & capacities.keys())

@@ -93,7 +93,7 @@ class NodeProblemTracker:
         if self.messages.pop(problem, None) is not None:
             self.changed.set()
 
-    def report_or_clear_object_errors(
+    def report_or_clear_problem_with_details(
         self, problem: NodeProblemType, details: Mapping[str, str], remedy: str = ""
     ) -> None:
         """Report a node problem that lists an error per object, or clear it if there are none."""

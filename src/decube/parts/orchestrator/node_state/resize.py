@@ -21,7 +21,7 @@ from decube.parts.orchestrator.model.resource_lists import (
     resource_list_to_integers,
 )
 from decube.parts.orchestrator.node_state.admission import (
-    ResourceShortage,
+    InsufficientResource,
     pod_requests_with_pod_count,
 )
 
@@ -73,7 +73,7 @@ def resize_deferral_reason(
         growth = Counter({name: desired.get(name, 0) for name in RESIZABLE_RESOURCES})
         growth -= Counter(allocated)
         shortages = (
-            ResourceShortage(
+            InsufficientResource(
                 name, desired[name], used[name] - allocated.get(name, 0), capacities[name]
             )
             for name in growth

@@ -33,7 +33,7 @@ class PeerPodSelector(NamedTuple):
         return "pods_" + sha256(msgspec.json.encode(self)).hexdigest()[:20]
 
 
-class PeerIpUpdate(msgspec.Struct, rename="camel", omit_defaults=True):
+class PeerPodIpUpdate(msgspec.Struct, rename="camel", omit_defaults=True):
     """Changes to the IPs of the pods that NetworkPolicy peers select, as sent to one node.
 
     The first update of a stream is a full snapshot. A later update deletes the IP sets in `gone`,

@@ -30,6 +30,8 @@ async def estimate_validation_cpu_cost(
         # Even a small definition can have patterns that are slow to compile.
         return weight + LARGE if kind is CUSTOM_RESOURCE_DEFINITIONS else weight
     schema = get_compiled_schema(custom)
-    if not schema.are_derived_schemas_cached:
-        await offload(LARGE + len(custom.schema_json) // 100, schema.precompute_derived_schemas)
+    if not schema.are_structural_and_ssa_schemas_built:
+        await offload(
+            LARGE + len(custom.schema_json) // 100, schema.build_structural_and_ssa_schemas
+        )
     return weight * schema.validation_cpu_cost

@@ -131,13 +131,13 @@ class ObjectCreator:
                 attributes.new = admitted = allocated
                 await self._admission.validate(attributes)
             if options.is_dry_run:
-                return await self._finish_dry_run(store, kind, key, allocated)
+                return await self._check_and_return_dry_run_create(store, kind, key, allocated)
             # In Kubernetes this is an error of the storage: it comes last, and not in a dry run.
             if metadata.pop("resourceVersion", "") not in ("", "0"):
                 message = "resourceVersion should not be set on objects to be created"
                 raise StatusError("InternalError", message)
             value = require_size_within_limit(encode_for_storage(kind, allocated))
-            put = Put(key, value, await self._event_leases.get_or_grant_lease_if_event(kind))
+            put = Put(key, value, await self._event_leases.get_or_grant_etcd_lease_if_event(kind))
             txn = Txn(
                 compares=(is_absent(key), *namespace_conditions, *extra.compares),
                 success=(put, *extra.writes),
@@ -153,7 +153,7 @@ class ObjectCreator:
                 written = await convert_written_object_for_response(store, allocated)
                 return with_crd_status_defaults(kind, written)
             if not (existing := stored_object_after_conflict(result.results)):
-                self._prepare_retry_or_raise_conflict(kind, allocated)
+                self._handle_failed_create_transaction(kind, allocated)
             elif not is_generated:
                 raise _name_in_use_error(kind, existing)
             elif generated_count == _GENERATED_NAMES_MAX:
@@ -167,7 +167,7 @@ class ObjectCreator:
             )
         raise _create_retries_exhausted_error(kind)
 
-    async def _finish_dry_run(
+    async def _check_and_return_dry_run_create(
         self, store: Store, kind: ResourceKind, key: bytes, item: Object
     ) -> Object:
         """Check a dry-run create's quota and name; return its response. Raises `StatusError`."""
@@ -177,7 +177,7 @@ class ObjectCreator:
         unwritten = await convert_dry_run_object_for_response(store, item)
         return with_crd_status_defaults(kind, unwritten)
 
-    def _prepare_retry_or_raise_conflict(self, kind: ResourceKind, item: Object) -> None:
+    def _handle_failed_create_transaction(self, kind: ResourceKind, item: Object) -> None:
         """Prepare to retry a failed create transaction, by dropping the cached namespace.
 
         For a Node, raises a 409 `StatusError` instead, because its pod CIDR is already taken.
@@ -188,7 +188,7 @@ class ObjectCreator:
         if kind.is_namespaced:
             self._namespaces.invalidate_cached_namespace(item["metadata"]["namespace"])
 
-    async def can_create_in_bulk(self, kind: ResourceKind, namespace: str) -> bool:
+    async def can_replicas_share_admission(self, kind: ResourceKind, namespace: str) -> bool:
         """Return whether replicas may share one admission: no quota, webhook or policy applies."""
         if self._listers is not None and await self._listers.list_objects(
             RESOURCE_QUOTAS, namespace
@@ -196,7 +196,7 @@ class ObjectCreator:
             return False
         return not await self._admission.intercepts_controller_writes(kind)
 
-    async def create_many_from_template(
+    async def create_replicas_from_template(
         self, kind: ResourceKind, body: Object, options: WriteOptions, count: int
     ) -> tuple[int, list[str]]:
         """Create `count` objects from one template, each with its own generated name and uid.
@@ -214,7 +214,7 @@ class ObjectCreator:
 
         async def store_copy() -> None:
             try:
-                name, revision = await self._store_copy_with_generated_name(kind, item)
+                name, revision = await self._create_replica_with_generated_name(kind, item)
                 revisions[name] = revision
             except (StatusError, DecubeError) as error:
                 errors.append(error)
@@ -230,7 +230,7 @@ class ObjectCreator:
             self._listers.record_write_revision(kind, last_revision)
         return last_revision, list(revisions)
 
-    async def _store_copy_with_generated_name(
+    async def _create_replica_with_generated_name(
         self, kind: ResourceKind, item: Object
     ) -> tuple[str, int]:
         """Create one replica in its own transaction (see `batches.py`); return name, revision."""
@@ -255,7 +255,7 @@ class ObjectCreator:
         now = rfc3339(self._clock.now())
         for item in items:
             init_system_metadata(item["metadata"], self._ids.uid(), now)
-        lease = await self._event_leases.get_or_grant_lease_if_event(kind)
+        lease = await self._event_leases.get_or_grant_etcd_lease_if_event(kind)
         return await create_many(self._store, self._namespaces, kind, items, lease)
 
     async def _default_mutate_and_validate(

@@ -26,7 +26,7 @@ from decube.parts.orchestrator.registry.full_store import is_store_full_error
 from decube.parts.orchestrator.registry.options import DeleteOptions
 from decube.parts.orchestrator.registry.reservations import (
     plan_ip_and_port_release,
-    plan_release_for_unreadable_object,
+    plan_ip_and_port_release_if_unreadable,
 )
 from decube.parts.orchestrator.registry.storage.rows import (
     decode_stored_object,
@@ -140,7 +140,7 @@ class ObjectDeleter:
         item = decode_stored_object(kind, row.value, row.mod_revision)
         check_preconditions(kind, item, options)
         await request.admit(item)
-        write = self._plan_removal_or_mark_terminating(kind, row, item, options)
+        write = self._build_delete_or_terminating_write(kind, row, item, options)
         if write is None or options.dry_run:
             return DeleteOutcome(item, is_gone=isinstance(write, Delete))
         if not isinstance(write, Put):
@@ -153,8 +153,8 @@ class ObjectDeleter:
             await request.prepare_removal(item)
             extra = await plan_ip_and_port_release(self._store, kind, item)
             result = await compare_and_swap(store, row, Delete(KeyRange(row.key)), extra)
-            return _delete_outcome_or_conflict(result, item, is_gone=True)
-        return _delete_outcome_or_conflict(result, item, write.value, is_gone=False)
+            return _delete_outcome_from_txn_result(result, item, is_gone=True)
+        return _delete_outcome_from_txn_result(result, item, write.value, is_gone=False)
 
     async def _remove_from_store(
         self, store: Store, kind: ResourceKind, row: KeyValue, item: Object
@@ -171,19 +171,19 @@ class ObjectDeleter:
         if result is None and marked is not None:
             # An update has removed it as soon as its grace period was over.
             return DeleteOutcome(item, is_gone=True)
-        return _delete_outcome_or_conflict(result, item, stored_json, is_gone=True)
+        return _delete_outcome_from_txn_result(result, item, stored_json, is_gone=True)
 
     async def _remove_unreadable_object(
         self, store: Store, request: DeleteRequest, row: KeyValue, reason: str
     ) -> DeleteOutcome | KeyValue | None:
         item = _stub_for_undecodable_object(request.kind, row, reason, request.options)
         await request.admit(item, is_readable=False)
-        extra = await plan_release_for_unreadable_object(self._store, request.kind, request.key)
+        extra = await plan_ip_and_port_release_if_unreadable(self._store, request.kind, request.key)
         if request.options.dry_run:
             return DeleteOutcome(item, is_gone=True)
         write = Delete(KeyRange(row.key))
         result = await compare_and_swap(store, row, write, extra, frees_space=True)
-        return _delete_outcome_or_conflict(result, item, is_gone=True)
+        return _delete_outcome_from_txn_result(result, item, is_gone=True)
 
     async def _persist_zero_grace_period(
         self, store: Store, kind: ResourceKind, row: KeyValue, item: Object
@@ -204,7 +204,7 @@ class ObjectDeleter:
             return None
         return msgspec.structs.replace(row, value=write.value, mod_revision=Revision(outcome))
 
-    def _plan_removal_or_mark_terminating(
+    def _build_delete_or_terminating_write(
         self, kind: ResourceKind, row: KeyValue, item: Object, options: DeleteOptions
     ) -> Operation | None:
         """Return the write that removes the object or marks it as terminating; None for a no-op."""
@@ -237,7 +237,7 @@ class ObjectDeleter:
         return Put(row.key, encode_update_for_storage(kind, item, row), row.lease)
 
 
-def _delete_outcome_or_conflict(
+def _delete_outcome_from_txn_result(
     result: int | KeyValue | None, item: Object, stored_json: bytes = b"", *, is_gone: bool
 ) -> DeleteOutcome | KeyValue | None:
     """Return a `DeleteOutcome` if a deletion's compare-and-swap succeeded.

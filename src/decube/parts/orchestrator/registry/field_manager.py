@@ -18,7 +18,9 @@ from decube.parts.orchestrator.registry.patches.managed.entries import (
 )
 from decube.parts.orchestrator.registry.patches.managed.field_sets import MEMBER, FieldSet
 from decube.parts.orchestrator.registry.patches.managed.shapes import merge_schema_of_type
-from decube.parts.orchestrator.registry.patches.managed.typed_values import RootMergeSchema
+from decube.parts.orchestrator.registry.patches.managed.typed_values import (
+    ServerSideApplyKindSchema,
+)
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.kinds import ResourceKind
@@ -76,7 +78,7 @@ def is_noop_update(new: Object, old: Object) -> bool:
     return {**new, "metadata": metadata} == old
 
 
-def merge_schema_of_kind(kind: ResourceKind) -> RootMergeSchema:
+def merge_schema_of_kind(kind: ResourceKind) -> ServerSideApplyKindSchema:
     """Return the schema by which the `managedFields` of a kind are computed."""
     return (
         _built_in_merge_schema(kind)
@@ -86,9 +88,9 @@ def merge_schema_of_kind(kind: ResourceKind) -> RootMergeSchema:
 
 
 @cache
-def _built_in_merge_schema(kind: ResourceKind) -> RootMergeSchema:
+def _built_in_merge_schema(kind: ResourceKind) -> ServerSideApplyKindSchema:
     struct = go_struct_name_of_kind(kind.api_version, kind.kind)
-    return RootMergeSchema(
+    return ServerSideApplyKindSchema(
         merge_schema_of_type(struct),
         normalize_json_as_go_struct({}, struct, UnknownFieldCollector()),
     )

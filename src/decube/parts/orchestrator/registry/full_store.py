@@ -14,8 +14,8 @@ from decube.parts.orchestrator.model.finalizers import FOREGROUND
 from decube.parts.orchestrator.model.kinds import PERSISTENT_VOLUMES, ResourceKind
 from decube.parts.orchestrator.model.local_volumes import (
     DELETED_CLAIM,
-    is_data_deletion_requested,
     is_local_path_volume,
+    is_local_pv_data_deletion_requested,
     volume_directory_state,
 )
 from decube.parts.orchestrator.model.metadata import Object, annotations_of
@@ -70,7 +70,7 @@ def _update_deletes_local_pv_data(attributes: AdmissionAttributes) -> bool:
         return False
     if attributes.options.user is None:
         return DELETED_CLAIM in annotations_of(new)
-    return is_data_deletion_requested(old) and volume_directory_state(
+    return is_local_pv_data_deletion_requested(old) and volume_directory_state(
         new
     ) != volume_directory_state(old)
 
@@ -82,7 +82,7 @@ def _count_finalizers_and_owners(metadata: dict[str, Any]) -> int:
     return len(metadata.get("finalizers", ())) + len(owners) + blocked
 
 
-def require_no_blocking_finalizer(kind: ResourceKind, item: Object) -> None:
+def require_only_skippable_finalizers(kind: ResourceKind, item: Object) -> None:
     """Raise `StatusError` if a finalizer forbids removing an object at once from a full store.
 
     A full etcd cannot store a `deletionTimestamp`, so a deletion there has to skip finalizers.

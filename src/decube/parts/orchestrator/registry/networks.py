@@ -66,7 +66,9 @@ async def load_or_initialize_cluster_networks(
     """
     try:
         recorded = await (
-            read_cluster_networks_on_standby(store) if is_standby else read_cluster_networks(store)
+            read_cluster_networks_from_replica(store)
+            if is_standby
+            else read_cluster_networks(store)
         )
     except _CorruptClusterNetworks as damage:
         recorded = await _infer_networks_from_ips_in_use(store, configured, damage)
@@ -107,7 +109,7 @@ async def read_cluster_networks(store: Store, *, is_local: bool = False) -> Clus
         ) from error
 
 
-async def read_cluster_networks_on_standby(store: Store) -> ClusterNetworks | None:
+async def read_cluster_networks_from_replica(store: Store) -> ClusterNetworks | None:
     """Read the pod CIDR, Service CIDR and DNS domain from a read-only replica of the store.
 
     Returns None if they are not stored yet or unavailable. Raises `Invalid` if they are corrupt.

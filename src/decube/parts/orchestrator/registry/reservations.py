@@ -80,7 +80,9 @@ async def plan_ip_and_port_reservations(  # noqa: PLR0913 - a write, and where i
         return item, NO_EXTRA_OPERATIONS
     service = cast("Service", item)
     held = (
-        await _reservations_held_by_service(store, cast("Service", old_item)) if old_item else set()
+        await _ips_and_ports_allocated_to_service(store, cast("Service", old_item))
+        if old_item
+        else set()
     )
     taken = await _read_reserved_ips_and_ports(store) if read_all else set()
     ranges = ClusterIpRanges(networks)
@@ -126,39 +128,41 @@ async def plan_ip_and_port_release(
         keys = _pod_cidr_reservation_keys(cast("Node", item))
         return ExtraTxnOperations((), tuple(Delete(KeyRange(key)) for key in keys))
     if kind is SERVICES:
-        names = sorted(await _reservations_held_by_service(store, cast("Service", item)))
+        names = sorted(await _ips_and_ports_allocated_to_service(store, cast("Service", item)))
         return ExtraTxnOperations((), _operations_to_delete_reservations(names))
     return NO_EXTRA_OPERATIONS
 
 
-async def plan_release_for_unreadable_object(
+async def plan_ip_and_port_release_if_unreadable(
     store: Store, kind: ResourceKind, key: ObjectKey
 ) -> ExtraTxnOperations:
     """Return the writes that free the IPs, ports or pod CIDR of an undecodable Service or node."""
     if kind not in (NODES, SERVICES):
         return NO_EXTRA_OPERATIONS
-    names = await _read_reservations_by_holder(store, key)
+    names = await _read_ips_and_ports_allocated_to(store, key)
     return ExtraTxnOperations((), _operations_to_delete_reservations(names))
 
 
-async def _reservations_held_by_service(store: Store, service: Service) -> set[str]:
+async def _ips_and_ports_allocated_to_service(store: Store, service: Service) -> set[str]:
     """Return the cluster IPs and node ports that are allocated to a stored Service."""
     spec = service["spec"]
     names_node_ports = any("nodePort" in port for port in spec.get("ports", ()))
     if spec.get("type") == "ExternalName" and names_node_ports:
         # Earlier releases kept these reserved if the Service had another type before.
-        return set(await _read_reservations_by_holder(store, key_of(service)))
+        return set(await _read_ips_and_ports_allocated_to(store, key_of(service)))
     return _cluster_ips_and_node_ports_in_spec(service)
 
 
-async def _read_reservations_by_holder(store: Store, key: ObjectKey) -> list[str]:
+async def _read_ips_and_ports_allocated_to(store: Store, key: ObjectKey) -> list[str]:
     holder = "/".join(filter(None, key)).encode()
     result = await store.range(RangeRequest(range=KeyRange.prefix(_KEY_PREFIX.encode())))
     names = [_reserved_ip_or_port_from_key(row.key) for row in result.kvs if row.value == holder]
     return names[:_RESERVATIONS_MAX]
 
 
-async def find_orphaned_reservations(store: Store, deleted: Container[bytes]) -> list[KeyValue]:
+async def find_leaked_ip_and_port_allocations(
+    store: Store, deleted: Container[bytes]
+) -> list[KeyValue]:
     """Return the IP, port and pod CIDR allocations and IPAddresses whose Service or Node is gone.
 
     Objects whose storage keys are in `deleted` count as gone.
@@ -171,7 +175,7 @@ async def find_orphaned_reservations(store: Store, deleted: Container[bytes]) ->
             if row.key not in deleted:
                 holders.add(row.key.removeprefix(kind.key_prefix.encode()))
                 # A damaged reservation no longer names its holder.
-                for key in _reservation_keys_of_stored_object(kind, row):
+                for key in _allocation_keys_of_service_or_node(kind, row):
                     orphans.pop(key, None)
     found: list[KeyValue] = []
     for key, row in orphans.items():
@@ -186,7 +190,7 @@ async def find_orphaned_reservations(store: Store, deleted: Container[bytes]) ->
     return [row for row in found if row.key not in deleted]
 
 
-def _reservation_keys_of_stored_object(kind: ResourceKind, row: KeyValue) -> list[bytes]:
+def _allocation_keys_of_service_or_node(kind: ResourceKind, row: KeyValue) -> list[bytes]:
     """Return the keys that reserve a Service's or Node's IPs, ports or CIDRs; `[]` if corrupt."""
     try:
         item = msgspec.json.decode(row.value)

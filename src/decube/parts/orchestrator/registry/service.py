@@ -39,7 +39,7 @@ from decube.parts.orchestrator.registry.deletion import (
 )
 from decube.parts.orchestrator.registry.full_store import (
     delete_namespace_contents,
-    require_no_blocking_finalizer,
+    require_only_skippable_finalizers,
 )
 from decube.parts.orchestrator.registry.options import (
     DeleteOptions,
@@ -175,11 +175,11 @@ class Registry:
         """Create an object whose `metadata.namespace` is set. Raises `StatusError`."""
         return cast("ObjectT", await self._creator.create(kind, cast("Object", item), options))
 
-    async def can_create_in_bulk(self, kind: ResourceKind, namespace: str) -> bool:
+    async def can_replicas_share_admission(self, kind: ResourceKind, namespace: str) -> bool:
         """Return whether replicas may share one admission: no quota, webhook or policy applies."""
-        return await self._creator.can_create_in_bulk(kind, namespace)
+        return await self._creator.can_replicas_share_admission(kind, namespace)
 
-    async def create_many_from_template(
+    async def create_replicas_from_template(
         self,
         kind: ResourceKind[ObjectT],
         template: ObjectT | Object,
@@ -187,7 +187,7 @@ class Registry:
         count: int,
     ) -> tuple[int, list[str]]:
         """Create `count` objects from one template, each with its own generated name and uid."""
-        return await self._creator.create_many_from_template(
+        return await self._creator.create_replicas_from_template(
             kind, cast("Object", template), options, count
         )
 
@@ -248,9 +248,9 @@ class Registry:
             await self._admission.validate(attributes)
 
         async def prepare_removal(item: Object) -> None:
-            require_no_blocking_finalizer(kind, item)
+            require_only_skippable_finalizers(kind, item)
             if kind is NAMESPACES:
-                await self._empty_namespace_in_full_store(name)
+                await self._purge_namespace_when_etcd_is_full(name)
 
         # Other controllers replace pods, which is only safe after their agents have stopped them.
         can_skip_grace = client.user is not None or client.is_cleanup
@@ -268,7 +268,7 @@ class Registry:
             deleted, is_gone, client.stored_json = await self._deleter.delete(request, cached)
         return cast("ObjectT", deleted), is_gone
 
-    async def _empty_namespace_in_full_store(self, namespace: str) -> None:
+    async def _purge_namespace_when_etcd_is_full(self, namespace: str) -> None:
         """Delete a namespace's objects directly, when etcd is too full to mark it terminating."""
 
         def delete(kind: ResourceKind, name: str) -> Awaitable[object]:
@@ -321,9 +321,9 @@ class Registry:
         """Create already defaulted objects in batches, without admission; return how many."""
         return await self._creator.create_many(kind, cast("Sequence[Object]", items))
 
-    async def labels_for_pods_of_node(self, node: str) -> dict[str, str]:
+    async def pod_topology_labels_for_node(self, node: str) -> dict[str, str]:
         """Return the node's zone and region labels, for pods that are bound without admission."""
-        return await self._admission.labels_for_pods_of_node(node)
+        return await self._admission.pod_topology_labels_for_node(node)
 
     async def bind_pod_to_node(
         self, key: ObjectKey, binding: Binding, options: WriteOptions

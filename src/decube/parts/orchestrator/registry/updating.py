@@ -56,7 +56,7 @@ from decube.parts.orchestrator.registry.storage.unreadable import require_readab
 from decube.parts.orchestrator.registry.storage.versioned_store import (
     convert_dry_run_object_for_response,
     convert_written_object_for_response,
-    has_read_outdated_storage_version,
+    needs_storage_version_migration,
     store_with_version_conversion,
 )
 from decube.store.types import Delete, KeyRange, KeyValue, Operation, Put
@@ -200,7 +200,7 @@ class ObjectUpdater:
             now = rfc3339(self._clock.now())
             new = await self._mutate_and_validate_update(attributes, now, weight)
             await next_stage()
-            is_noop = is_noop_update(new, old) and not has_read_outdated_storage_version(
+            is_noop = is_noop_update(new, old) and not needs_storage_version_migration(
                 store, kind, row
             )
             read_all = is_retry or options.is_dry_run
@@ -219,7 +219,7 @@ class ObjectUpdater:
             if options.is_dry_run:
                 await self._quotas.check_dry_run_against_quotas(kind, new, old)
                 return await convert_dry_run_object_for_response(store, new)
-            lease = await self._event_leases.get_or_grant_lease_if_event(kind) or row.lease
+            lease = await self._event_leases.get_or_grant_etcd_lease_if_event(kind) or row.lease
             write: Operation = Put(row.key, value, lease)
             if should_delete_during_update(new):
                 write, extra = (

@@ -63,7 +63,7 @@ class Binder:
         """Bind pods to nodes. Return each pod's new `resourceVersion`, 0 if its binding failed."""
         now = rfc3339(self._clock.now())
         together = atomic and len(bindings) <= BATCH_SIZE_MAX  # The limit of one transaction.
-        labels_for = self._registry.labels_for_pods_of_node
+        labels_for = self._registry.pod_topology_labels_for_node
         try:
             updates = [
                 _new_pod_binding_update(binding, await labels_for(binding.node), now)

@@ -65,7 +65,7 @@ class _AssumedPod:
     node: str
     revision: int = _BINDING_IN_FLIGHT
 
-    def differs_only_by_binding(self, row: KeyValue) -> bool:
+    def is_binding_the_only_pod_update(self, row: KeyValue) -> bool:
         """Return whether the binding is the only write to the stored pod since it was queued.
 
         If so, the pod is not decoded again. The cached pod then lacks the topology labels that the
@@ -136,7 +136,7 @@ class SchedulerEventHandler:
         assumed = self._assumed.get(key)
         if row is None:
             self._remove_pod(key)
-        elif assumed is not None and assumed.differs_only_by_binding(row):
+        elif assumed is not None and assumed.is_binding_the_only_pod_update(row):
             del self._assumed[key]
             pod = assumed.pod
             self._cache.add_pod(key, AssignedPod(pod.info, assumed.node, pod.uid, pod.start_time))

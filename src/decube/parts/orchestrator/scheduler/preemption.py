@@ -97,7 +97,7 @@ def find_best_preemption_candidate(
         if not potential:
             reasons[_NO_VICTIMS] += 1
             continue
-        victims, node_reasons = _select_victims_by_requests(framework, pod, row, potential)
+        victims, node_reasons = _select_victims_by_resource_requests(framework, pod, row, potential)
         if needs_dry_run and not node_reasons:
             dry_runs += 1
             victims, node_reasons = _select_victims_by_dry_run(framework, pod, row, potential)
@@ -170,7 +170,7 @@ def _select_victims_by_dry_run(
     many as possible.
     """
     cache = framework.cache
-    with cache.preserve_change_counters():
+    with cache.preserve_generations_during_dry_run():
         for key, _ in potential:
             cache.remove_pod(key)
         diagnosis = framework.run_filters(pod)
@@ -185,7 +185,7 @@ def _select_victims_by_dry_run(
     return victims, diagnosis.rejection_reasons_for_node(row)
 
 
-def _select_victims_by_requests(
+def _select_victims_by_resource_requests(
     framework: Framework, pod: PodInfo, row: int, potential: Victims
 ) -> tuple[Victims, list[str]]:
     """Select the pods to preempt on a node by adding up requests, without running the filters."""

@@ -57,7 +57,7 @@ class QueuedPod:
     """The cache's `free_capacity_generation` when that search began."""
 
 
-class _EarlyRetryRateLimiter:
+class _PopFromBackoffQueueRateLimiter:
     """Limits how often an idle scheduler retries pods before their backoff has ended.
 
     The pause between two rounds of retries is a multiple of the last round's duration.
@@ -98,7 +98,7 @@ class SchedulingQueue:
         self._backoff: list[tuple[float, int, QueuedPod]] = []
         self._unschedulable: dict[ObjectKey, QueuedPod] = {}
         self._sequence = itertools.count()
-        self._early_retries = _EarlyRetryRateLimiter()
+        self._early_retries = _PopFromBackoffQueueRateLimiter()
         self._flushed_s = clock.monotonic_s()
 
     def __len__(self) -> int:

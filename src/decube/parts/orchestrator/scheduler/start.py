@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from decube.reconcile.supervisor import ControllerStatus
 
 
-async def run_scheduler_lazily(
+async def run_scheduler_once_node_or_pod_exists(
     registry: Registry,
     caches: WatchCacheManager,
     clock: Clock,

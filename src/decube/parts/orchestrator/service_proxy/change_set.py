@@ -12,7 +12,7 @@ from decube.parts.orchestrator.service_proxy.table import (
     EXTERNAL_OFFSET,
     load_balancing_chain_name,
     nft_load_balancing_chain_script,
-    service_table_name,
+    proxy_nft_table_name,
 )
 
 if TYPE_CHECKING:
@@ -60,7 +60,10 @@ class NftablesChangeSet:
         old, new = old or _NO_FRONTEND, new or _NO_FRONTEND
         self._update_endpoint_maps(address, 0, old, new)
         if old.external_endpoints is not None or new.external_endpoints is not None:
-            views = _frontend_for_external_traffic(old), _frontend_for_external_traffic(new)
+            views = (
+                _frontend_for_external_traffic_policy_local(old),
+                _frontend_for_external_traffic_policy_local(new),
+            )
             verdicts = (_nft_verdict_for_frontend(view, is_external=True) for view in views)
             self._update_verdict_map("services_for_others", address, *verdicts)
             self._update_endpoint_maps(
@@ -80,7 +83,7 @@ class NftablesChangeSet:
 
     def to_nft_script(self) -> str:
         """Return these changes as `nft` commands, or "" if there are none."""
-        lines, table = [self.new_chains_script], service_table_name(self.family)
+        lines, table = [self.new_chains_script], proxy_nft_table_name(self.family)
         removed = [f"{address} . {index}" for address, index, _ in self.removed_slots]
         added = [f"{address} . {index} : {target}" for address, index, target in self.added_slots]
         for action, sets in (
@@ -171,7 +174,9 @@ def _nft_elements_for_endpoints(
     )
 
 
-def _frontend_for_external_traffic(frontend: ServiceFrontend) -> ServiceFrontend | None:
+def _frontend_for_external_traffic_policy_local(
+    frontend: ServiceFrontend,
+) -> ServiceFrontend | None:
     """Return the endpoints and settings for external clients (`externalTrafficPolicy: Local`).
 
     Returns None if external clients use the same endpoints as all other clients.

@@ -16,9 +16,9 @@ from decube.parts.orchestrator.service_proxy.frontends import (
     ProxyNodeConfig,
     build_service_frontends,
     canonical_ips_of_family,
-    find_source_range_error,
+    load_balancer_source_ranges_error,
     proxied_cluster_ip,
-    validate_frontends,
+    validate_frontend_ips_and_ports,
 )
 
 if TYPE_CHECKING:
@@ -147,7 +147,7 @@ class DesiredProxyState:
         """Whether any Service changed since its addresses and endpoints were last computed."""
         return bool(self._dirty)
 
-    def process_next_dirty_services(self) -> KeysView[str]:
+    def recompute_next_batch_of_changed_services(self) -> KeysView[str]:
         """Recompute the endpoints of a batch of changed Services. Return the changed addresses."""
         changed: dict[str, None] = {}
         for key in list(islice(self._dirty, _BATCH_SIZE)):
@@ -195,8 +195,8 @@ class DesiredProxyState:
         service, slices = self._services.get(key), self._slices.slices_of_service(key)
         try:
             frontends, local_ips = build_service_frontends(service, slices, self.node)
-            validate_frontends(frontends, self.family)
-            if service is not None and (message := find_source_range_error(service)):
+            validate_frontend_ips_and_ports(frontends, self.family)
+            if service is not None and (message := load_balancer_source_ranges_error(service)):
                 self.invalid[key] = message
         except ValueError as error:
             self.invalid[key] = str(error)

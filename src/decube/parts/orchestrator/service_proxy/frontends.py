@@ -105,7 +105,9 @@ def build_service_frontends(
     return frontends, local_ips
 
 
-def validate_frontends(frontends: Mapping[str, ServiceFrontend], family: IpFamily) -> None:
+def validate_frontend_ips_and_ports(
+    frontends: Mapping[str, ServiceFrontend], family: IpFamily
+) -> None:
     """Raise `ValueError` for an IP or port that would be invalid in an nftables rule."""
     is_valid = _ADDRESS[family].fullmatch
     for address, frontend in frontends.items():
@@ -115,7 +117,7 @@ def validate_frontends(frontends: Mapping[str, ServiceFrontend], family: IpFamil
                 raise ValueError(f"{host} with port {port} is not a valid {family} address")
 
 
-def find_source_range_error(service: Service) -> str:
+def load_balancer_source_ranges_error(service: Service) -> str:
     """Return why a load balancer's source ranges cannot be enforced, "" if they can."""
     if service["spec"].get("type") != "LoadBalancer":
         return ""
@@ -174,7 +176,7 @@ def _external_frontends(
     if not (cidrs := _load_balancer_source_ranges(service)):
         yield from ((ip + suffix, frontend) for ip in ips)
         return
-    if find_source_range_error(service):
+    if load_balancer_source_ranges_error(service):
         cidrs = []
     ranges = tuple(cidr.strip() for cidr in cidrs if ip_family_of(cidr) == node.family)
     networks = [ip_network(cidr, strict=False) for cidr in ranges]

@@ -73,11 +73,11 @@ class NetlinkBatch(NamedTuple):
     last_sequence: int
 
 
-def service_table_exists(family: IpFamily) -> bool:
+def proxy_nft_table_exists(family: IpFamily) -> bool:
     """Return whether the nftables table of Services exists. Blocks. Raises `Unavailable`."""
     with _convert_os_errors_to_unavailable(), NetlinkClient(NETLINK_NETFILTER) as kernel:
         try:
-            return bool(kernel.request(_NFT_MSG_GETTABLE, _encode_table_message_header(family)))
+            return bool(kernel.request(_NFT_MSG_GETTABLE, _encode_nftables_table_header(family)))
         except FileNotFoundError:
             return False
 
@@ -87,7 +87,7 @@ def list_session_affinity_entries(family: IpFamily) -> dict[str, list[str]]:
 
     Blocks. Raises `Unavailable`.
     """
-    table, clients = _encode_table_message_header(family), {}
+    table, clients = _encode_nftables_table_header(family), {}
     with _convert_os_errors_to_unavailable(), NetlinkClient(NETLINK_NETFILTER) as kernel:
         sets = [
             decode_attributes(set_, _FIELD_BYTES) for set_ in kernel.dump(_NFT_MSG_GETSET, table)
@@ -103,7 +103,7 @@ def list_session_affinity_entries(family: IpFamily) -> dict[str, list[str]]:
     return clients
 
 
-def can_send_elements_by_netlink(delta: NftablesChangeSet) -> bool:
+def can_commit_nftables_changes_by_netlink(delta: NftablesChangeSet) -> bool:
     """Return whether nftables changes can be sent by netlink instead of the `nft` command.
 
     Changes to interval sets (sets of IP ranges) need the command.
@@ -193,7 +193,7 @@ def _decode_session_affinity_entries(payloads: Iterable[bytes]) -> Iterator[tupl
             yield client, f"timeout {left_ms // 1000 + 1}s : {endpoint_id}"
 
 
-def _encode_table_message_header(family: IpFamily) -> bytes:
+def _encode_nftables_table_header(family: IpFamily) -> bytes:
     """Encode the netlink header and attribute that identify the nftables table of Services."""
     nfgenmsg = struct.pack("=B3x", _SOCKET_FAMILIES[family])
     return nfgenmsg + encode_string_attribute(_NFTA_TABLE_NAME, TABLE_NAME)
@@ -203,7 +203,7 @@ def _chunk_set_elements(
     family: IpFamily, set_name: str, elements: Sequence[bytes]
 ) -> Iterator[bytes]:
     """Split the encoded elements of an nftables set into payloads that each fit one message."""
-    prefix = _encode_table_message_header(family) + encode_string_attribute(
+    prefix = _encode_nftables_table_header(family) + encode_string_attribute(
         _NFTA_SET_NAME, set_name
     )
     for start in range(0, len(elements), _ELEMENTS_PER_MESSAGE):
@@ -220,7 +220,9 @@ def _encode_set_element(set_name: str, element: str) -> bytes:
         address, _, index = key_text.rpartition(" . ")
         key = _encode_service_address(address) + _encode_endpoint_index(int(index))
         data = (
-            _encode_map_value_header(_FIELD_BYTES) + struct.pack("=L", int(value)) if value else b""
+            _encode_nft_map_value_header(_FIELD_BYTES) + struct.pack("=L", int(value))
+            if value
+            else b""
         )
     else:
         key = _encode_service_address(key_text)
@@ -240,7 +242,7 @@ def _encode_nft_endpoint_deletions(family: IpFamily, slots: Iterable[Slot]) -> l
 def _encode_nft_endpoint_additions(family: IpFamily, slots: Iterable[Slot]) -> list[bytes]:
     """Encode the elements to add to the nftables map of Service endpoints."""
     ip_bytes, socket_family, elements = _IP_BYTES[family], _SOCKET_FAMILIES[family], []
-    data_header = _encode_map_value_header(ip_bytes + _FIELD_BYTES)
+    data_header = _encode_nft_map_value_header(ip_bytes + _FIELD_BYTES)
     data_bytes = len(data_header) + ip_bytes + _FIELD_BYTES
     prefix = _encode_set_element_header(ip_bytes + 3 * _FIELD_BYTES, data_bytes)
     for address, index, endpoint in slots:
@@ -264,7 +266,7 @@ def _encode_set_element_header(key_bytes: int, data_bytes: int) -> bytes:
 
 
 @lru_cache
-def _encode_map_value_header(value_bytes: int) -> bytes:
+def _encode_nft_map_value_header(value_bytes: int) -> bytes:
     """Return the two nested attribute headers that precede the value of a map element."""
     header = ATTRIBUTE_HEADER
     data = header.pack(2 * header.size + value_bytes, _NFTA_SET_ELEM_DATA | NLA_F_NESTED)

@@ -20,7 +20,7 @@ from decube.parts.orchestrator.service_proxy.nftables_monitor import (
 )
 from decube.parts.orchestrator.service_proxy.table import (
     TABLE_NAME,
-    OptionalServiceFeature,
+    KernelDependentProxyFeature,
     nft_script_for_empty_table,
 )
 
@@ -99,25 +99,25 @@ async def delete_ipv4_and_ipv6_tables(name: str) -> None:
 
 async def find_unsupported_nftables_features(
     family: IpFamily = IPV4,
-) -> dict[OptionalServiceFeature, str]:
+) -> dict[KernelDependentProxyFeature, str]:
     """Return the Service features, like session affinity, that nftables rejects, with the errors.
 
     Raises `Unavailable` if even the table without these features is rejected.
     """
     if not await _dry_run_error_message(nft_script_for_empty_table(family)):
         return {}
-    features = set(OptionalServiceFeature)
+    features = set(KernelDependentProxyFeature)
     await commit_transaction([nft_script_for_empty_table(family, features)], is_dry_run=True)
     errors = {
         feature: await _dry_run_error_message(
             nft_script_for_empty_table(family, features - {feature})
         )
-        for feature in OptionalServiceFeature
+        for feature in KernelDependentProxyFeature
     }
     return {feature: error for feature, error in errors.items() if error}
 
 
-async def find_rejected_items_by_bisection(
+async def bisect_rules_rejected_by_nft(
     items: Sequence[ItemT], script_of: Callable[[Sequence[ItemT]], str]
 ) -> dict[ItemT, str]:
     """Find the items (such as Service addresses) whose rules `nft` rejects, by bisection.

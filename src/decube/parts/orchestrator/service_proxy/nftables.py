@@ -21,15 +21,15 @@ from decube.parts.orchestrator.service_proxy.conntrack import (
     set_conntrack_sysctls,
 )
 from decube.parts.orchestrator.service_proxy.netlink import (
-    can_send_elements_by_netlink,
+    can_commit_nftables_changes_by_netlink,
     encode_nftables_batch,
     list_session_affinity_entries,
+    proxy_nft_table_exists,
     send_netlink_batch,
-    service_table_exists,
 )
 from decube.parts.orchestrator.service_proxy.nft import (
+    bisect_rules_rejected_by_nft,
     commit_transaction,
-    find_rejected_items_by_bisection,
     find_unsupported_nftables_features,
 )
 from decube.parts.orchestrator.service_proxy.nftables_monitor import (
@@ -38,12 +38,12 @@ from decube.parts.orchestrator.service_proxy.nftables_monitor import (
 from decube.parts.orchestrator.service_proxy.table import (
     INITIAL_CHAINS,
     REMEMBERED_CLIENTS_MAX,
-    OptionalServiceFeature,
-    features_required_by_frontend,
+    KernelDependentProxyFeature,
+    kernel_features_required_by_frontend,
     nft_script_for_empty_table,
-    service_table_name,
+    proxy_nft_table_name,
     session_affinity_map_name,
-    strip_unsupported_features,
+    strip_features_unsupported_by_kernel,
 )
 
 if TYPE_CHECKING:
@@ -69,7 +69,7 @@ class NftablesProxier:
         self._stale_udp: set[str] = set()
         """UDP frontends whose conntrack entries may point to removed endpoints."""
         self._conntrack_error = ""
-        self._missing_features: dict[OptionalServiceFeature, str] = {}
+        self._missing_features: dict[KernelDependentProxyFeature, str] = {}
         self._rejected: dict[str, str] = {}
 
     async def sync(self, desired: DesiredProxyState) -> None:
@@ -82,7 +82,7 @@ class NftablesProxier:
                 await self._sync_rules_once(desired)
         except Unavailable:
             while desired.is_dirty:
-                desired.process_next_dirty_services()
+                desired.recompute_next_batch_of_changed_services()
             await self._find_and_exclude_rejected_rules(desired, desired.frontends)
             await self._sync_rules_once(desired)
         if self._stale_udp:
@@ -103,7 +103,7 @@ class NftablesProxier:
         )
         missing = self._missing_features
         for address, frontend in desired.frontends.items() if missing else ():
-            for feature in sorted(features_required_by_frontend(frontend) & missing.keys()):
+            for feature in sorted(kernel_features_required_by_frontend(frontend) & missing.keys()):
                 errors[address] = f"{feature} is not available: {missing[feature]}"
         errors |= self._rejected
         return {address: errors[address] for address in errors if address in desired.frontends}
@@ -134,7 +134,7 @@ class NftablesProxier:
         if not is_full_sync:
             await _commit_nftables_change_sets([*deltas])
         # In a thread, because the kernel can be busy with a large transaction.
-        elif await asyncio.to_thread(service_table_exists, family):
+        elif await asyncio.to_thread(proxy_nft_table_exists, family):
             clients = await asyncio.to_thread(_try_list_session_affinity_entries, family)
             # One transaction, so that the old rules apply until all new ones are loaded.
             await commit_transaction(self._render_full_sync_scripts(family, deltas, clients))
@@ -157,10 +157,10 @@ class NftablesProxier:
         """Yield `nft` scripts that replace the table, keeping its session affinity entries."""
         yield nft_script_for_empty_table(family, self._missing_features)
         yield from (delta.to_nft_script() for delta in deltas if not delta.is_empty)
-        if OptionalServiceFeature.AFFINITY not in self._missing_features:
+        if KernelDependentProxyFeature.AFFINITY not in self._missing_features:
             for name in clients.keys() & map(session_affinity_map_name, self._chains):
                 if elements := ", ".join(clients[name][:REMEMBERED_CLIENTS_MAX]):
-                    yield f"add element {service_table_name(family)} {name} {{ {elements} }}\n"
+                    yield f"add element {proxy_nft_table_name(family)} {name} {{ {elements} }}\n"
 
     def _drain_pending_nftables_changes(
         self, desired: DesiredProxyState, *, is_full_sync: bool
@@ -171,20 +171,22 @@ class NftablesProxier:
             self._stale_udp.update(address for address in addresses if _UDP in address)
             self._frontends, self._sets, self._chains = {}, {}, set(INITIAL_CHAINS)
         node = desired.node
-        yield self._diff_and_cache_nft_sets(
+        yield self._diff_nft_sets_against_last_sync(
             desired.family,
             pod_ranges=node.pod_cidrs,
             pod_network=node.pod_network,
             service_network=node.service_network,
         )
         if is_full_sync:
-            yield self._diff_and_cache_frontends(desired.frontends, desired)
+            yield self._diff_frontends_against_last_sync(desired.frontends, desired)
         while desired.is_dirty:
-            yield self._diff_and_cache_frontends(desired.process_next_dirty_services(), desired)
+            yield self._diff_frontends_against_last_sync(
+                desired.recompute_next_batch_of_changed_services(), desired
+            )
         hairpins = (f"{ip} . {ip}" for ip in desired.local_ips)
-        yield self._diff_and_cache_nft_sets(desired.family, local_endpoints=hairpins)
+        yield self._diff_nft_sets_against_last_sync(desired.family, local_endpoints=hairpins)
 
-    def _diff_and_cache_nft_sets(
+    def _diff_nft_sets_against_last_sync(
         self, family: IpFamily, **sets: Iterable[str]
     ) -> NftablesChangeSet:
         """Diff nftables sets against their last synced elements, and remember the new ones."""
@@ -194,7 +196,7 @@ class NftablesProxier:
             delta.update_set(name, old, self._sets[name])
         return delta
 
-    def _diff_and_cache_frontends(
+    def _diff_frontends_against_last_sync(
         self, addresses: Iterable[str], desired: DesiredProxyState
     ) -> NftablesChangeSet:
         """Return the nftables changes that bring the given Service addresses up to date.
@@ -207,7 +209,7 @@ class NftablesProxier:
             if address in self._rejected:
                 new = None
             elif self._missing_features and new is not None:
-                new = strip_unsupported_features(new, self._missing_features)
+                new = strip_features_unsupported_by_kernel(new, self._missing_features)
             delta.update_service_frontend(address, old, new)
             # A new frontend can have stale entries too, from packets sent before it had a rule.
             if _UDP in address and (
@@ -226,7 +228,7 @@ class NftablesProxier:
         """Find out by dry runs which features, and which Service addresses, `nft` rejects."""
         missing = await find_unsupported_nftables_features(desired.family)
         frontends = {
-            address: strip_unsupported_features(desired.frontends[address], missing)
+            address: strip_features_unsupported_by_kernel(desired.frontends[address], missing)
             for address in addresses
             if address in desired.frontends
         }
@@ -237,7 +239,7 @@ class NftablesProxier:
                 delta.update_service_frontend(address, None, frontends[address])
             return nft_script_for_empty_table(desired.family, missing) + delta.to_nft_script()
 
-        rejected = await find_rejected_items_by_bisection(list(frontends), nft_script_for_addresses)
+        rejected = await bisect_rules_rejected_by_nft(list(frontends), nft_script_for_addresses)
         if (
             missing.keys() != self._missing_features.keys()
             or rejected.keys() != self._rejected.keys()
@@ -284,7 +286,7 @@ async def _commit_nftables_change_sets(deltas: list[NftablesChangeSet]) -> None:
     """
     if not (deltas := [delta for delta in deltas if not delta.is_empty]):
         return
-    if not all(map(can_send_elements_by_netlink, deltas)):
+    if not all(map(can_commit_nftables_changes_by_netlink, deltas)):
         await commit_transaction(delta.to_nft_script() for delta in deltas)
         return
     if new_chains := "".join(delta.new_chains_script for delta in deltas):

@@ -119,7 +119,7 @@ class _NftablesMonitor:
             now_s = self._loop.time()
             due_s = max(now_s, self._next_suspicion_s)
             self._next_suspicion_s = due_s + _SUSPICION_PAUSE_FACTOR * (now_s - self._paused_at_s)
-            self._suspicion = self._loop.call_at(due_s, self._on_possible_external_change)
+            self._suspicion = self._loop.call_at(due_s, self._on_possible_change_by_other_process)
 
     def _on_nftables_notification(self, notification: NetlinkMessage) -> None:
         attributes = decode_attributes(notification.payload, _NFGENMSG_BYTES)
@@ -132,7 +132,7 @@ class _NftablesMonitor:
             if table in names:
                 on_change()
 
-    def _on_possible_external_change(self) -> None:
+    def _on_possible_change_by_other_process(self) -> None:
         self._suspicion = None
         self._notify_all_watchers()
 

@@ -113,7 +113,7 @@ class ServiceProxy:
                     tasks.create_task(watch, name="proxy-watch")
                 tasks.create_task(self._retry_and_resync_loop(), name="proxy-resync")
                 tasks.create_task(self._saved.run_save_loop(), name="proxy-save")
-                await self._saved.restore_rules_until_synced(self._has_synced.wait())
+                await self._saved.enforce_saved_rules_during_startup(self._has_synced.wait())
                 for proxy in self._proxies:
                     tasks.create_task(self._sync_loop(proxy), name="proxy-sync")
 
@@ -130,7 +130,7 @@ class ServiceProxy:
 
     async def _listen_on_proxy_health_ports(self) -> None:
         await self._health.listen()
-        self._problems.report_or_clear_object_errors(
+        self._problems.report_or_clear_problem_with_details(
             _HEALTH_PORT_BUSY,
             self._health.errors_by_port,
             "Services work, but load balancers cannot check this proxy until the port is free",
@@ -200,7 +200,7 @@ class ServiceProxy:
             for proxy in self._proxies
             for (namespace, name), message in proxy.errors_by_service.items()
         }
-        self._problems.report_or_clear_object_errors(_NOT_SERVED, errors)
+        self._problems.report_or_clear_problem_with_details(_NOT_SERVED, errors)
 
 
 class _SingleStackProxy:

@@ -64,9 +64,13 @@ class NftablesRulesFile:
         # One thread keeps the writes in order, and the process waits for it at exit.
         self._writer = ThreadPoolExecutor(1, thread_name_prefix="decube-rules")
 
-    async def restore_rules_until_synced(self, has_desired_state: Awaitable[object]) -> None:
+    async def enforce_saved_rules_during_startup(
+        self, has_desired_state: Awaitable[object]
+    ) -> None:
         """At startup, restore missing or changed rules from the file, until `has_desired_state`."""
-        restoring = asyncio.create_task(self._restore_rules_when_modified(), name="restore-rules")
+        restoring = asyncio.create_task(
+            self._restore_saved_rules_on_table_change(), name="restore-rules"
+        )
         try:
             await has_desired_state
         finally:
@@ -126,7 +130,7 @@ class NftablesRulesFile:
                 return file.read()
         return ""
 
-    async def _restore_rules_when_modified(self) -> None:
+    async def _restore_saved_rules_on_table_change(self) -> None:
         await self._clock.sleep(_PAUSE_S)
         if not (script := await asyncio.to_thread(self._read_rules_file)):
             return

@@ -55,7 +55,7 @@ INITIAL_CHAINS: Final = frozenset({"refuse", "drop", *_RANDOM_CHAINS, _AFFINITY_
 """The verdict targets that exist in an empty table."""
 
 
-class OptionalServiceFeature(StrEnum):
+class KernelDependentProxyFeature(StrEnum):
     """A Service feature, such as session affinity, that the kernel or `nft` may not support."""
 
     AFFINITY = "session affinity"
@@ -64,19 +64,19 @@ class OptionalServiceFeature(StrEnum):
     REJECTION = "rejecting connections without endpoints"
 
 
-def service_table_name(family: IpFamily) -> str:
+def proxy_nft_table_name(family: IpFamily) -> str:
     """Return the family and name of the proxy's nftables table, such as `ip6 decube_services`."""
     return f"{NFTABLES_SYNTAX[family].ip} {TABLE_NAME}"
 
 
 def nft_script_for_empty_table(
-    family: IpFamily, missing: Collection[OptionalServiceFeature] = ()
+    family: IpFamily, missing: Collection[KernelDependentProxyFeature] = ()
 ) -> str:
     """Return the `nft` script that recreates the proxy's nftables table without any Services.
 
     Omits the rules for the `missing` features, which this node does not support.
     """
-    features = _nft_scripts_for_optional_features(family)
+    features = _nft_scripts_for_kernel_dependent_features(family)
     return "".join(
         (
             nft_delete_table_script(family, TABLE_NAME),
@@ -106,7 +106,7 @@ def session_affinity_map_name(chain: str) -> str:
 
 def nft_load_balancing_chain_script(family: IpFamily, chain: str) -> str:
     """Return the `nft` commands that create a chain that selects a Service's endpoint."""
-    syntax, table = NFTABLES_SYNTAX[family], service_table_name(family)
+    syntax, table = NFTABLES_SYNTAX[family], proxy_nft_table_name(family)
     _, slots, *timeout_s = chain.removeprefix(_EXTERNAL_PREFIX).split("_")
     offset = f" offset {EXTERNAL_OFFSET}" if chain.startswith(_EXTERNAL_PREFIX) else ""
     mark = "meta mark set meta mark | 0x4000"
@@ -134,30 +134,32 @@ def nft_load_balancing_chain_script(family: IpFamily, chain: str) -> str:
     return "".join((*commands, *(f"add rule {table} {chain} {rule}\n" for rule in rules)))
 
 
-def features_required_by_frontend(frontend: ServiceFrontend) -> set[OptionalServiceFeature]:
+def kernel_features_required_by_frontend(
+    frontend: ServiceFrontend,
+) -> set[KernelDependentProxyFeature]:
     """Return the optional features, such as session affinity, that a Service address needs."""
     needs = {
-        OptionalServiceFeature.AFFINITY: frontend.affinity_timeout_s,
-        OptionalServiceFeature.LOCAL_TRAFFIC: frontend.external_endpoints is not None,
-        OptionalServiceFeature.SOURCE_RANGES: frontend.source_ranges,
-        OptionalServiceFeature.REJECTION: not frontend.endpoints
+        KernelDependentProxyFeature.AFFINITY: frontend.affinity_timeout_s,
+        KernelDependentProxyFeature.LOCAL_TRAFFIC: frontend.external_endpoints is not None,
+        KernelDependentProxyFeature.SOURCE_RANGES: frontend.source_ranges,
+        KernelDependentProxyFeature.REJECTION: not frontend.endpoints
         and not frontend.has_cluster_endpoints,
     }
     return {feature for feature, is_needed in needs.items() if is_needed}
 
 
-def strip_unsupported_features(
-    frontend: ServiceFrontend, missing: Collection[OptionalServiceFeature]
+def strip_features_unsupported_by_kernel(
+    frontend: ServiceFrontend, missing: Collection[KernelDependentProxyFeature]
 ) -> ServiceFrontend:
     """Return a Service address's settings without the features that this node's nftables lacks.
 
     If `loadBalancerSourceRanges` cannot be enforced, all traffic to the address is dropped.
     """
-    if frontend.source_ranges and OptionalServiceFeature.SOURCE_RANGES in missing:
+    if frontend.source_ranges and KernelDependentProxyFeature.SOURCE_RANGES in missing:
         return DROPPING_FRONTEND
-    if OptionalServiceFeature.AFFINITY in missing:
+    if KernelDependentProxyFeature.AFFINITY in missing:
         frontend = frontend._replace(affinity_timeout_s=0)
-    if OptionalServiceFeature.LOCAL_TRAFFIC in missing:
+    if KernelDependentProxyFeature.LOCAL_TRAFFIC in missing:
         frontend = frontend._replace(external_endpoints=None)
     return frontend
 
@@ -165,7 +167,7 @@ def strip_unsupported_features(
 def _nft_base_table_script(family: IpFamily) -> str:
     syntax = NFTABLES_SYNTAX[family]
     ip, address, frontend = syntax.ip, syntax.address_type, syntax.ip_protocol_port_set_type
-    return f"""table {service_table_name(family)} {{
+    return f"""table {proxy_nft_table_name(family)} {{
   map services {{ type {frontend} : verdict; }}
   map services_for_others {{ type {frontend} : verdict; }}
   map endpoints {{ type {frontend} . classid : {address} . inet_service; }}
@@ -196,30 +198,32 @@ def _nft_base_table_script(family: IpFamily) -> str:
 """
 
 
-def _nft_scripts_for_optional_features(family: IpFamily) -> dict[OptionalServiceFeature, str]:
+def _nft_scripts_for_kernel_dependent_features(
+    family: IpFamily,
+) -> dict[KernelDependentProxyFeature, str]:
     """Return the `nft` commands that set up each optional feature, such as session affinity.
 
     Their order matters, because `insert rule` prepends to a chain.
     """
-    syntax, table = NFTABLES_SYNTAX[family], service_table_name(family)
+    syntax, table = NFTABLES_SYNTAX[family], proxy_nft_table_name(family)
     ip, frontend = syntax.ip, syntax.ip_protocol_port_set_type
     frontend_and_client = f"{ip} daddr . {syntax.header_protocol} . th dport . {ip} saddr"
     firewall = f"{syntax.destination_expression} @restricted {frontend_and_client} != @sources drop"
     return {
-        OptionalServiceFeature.AFFINITY: (
+        KernelDependentProxyFeature.AFFINITY: (
             f"add map {table} endpoint_ids {{ type {frontend} . classid : classid; }}\n"
             + nft_load_balancing_chain_script(family, _AFFINITY_CHAIN)
         ),
-        OptionalServiceFeature.LOCAL_TRAFFIC: (
+        KernelDependentProxyFeature.LOCAL_TRAFFIC: (
             f"insert rule {table} arriving {ip} saddr != @pod_ranges {ip} saddr != @pod_network"
             f" fib saddr type != local {syntax.destination_expression} vmap @services_for_others\n"
         ),
-        OptionalServiceFeature.SOURCE_RANGES: (
+        KernelDependentProxyFeature.SOURCE_RANGES: (
             f"add set {table} restricted {{ type {frontend}; }}\n"
             f"add set {table} sources"
             f" {{ type {frontend} . {syntax.address_type}; flags interval; }}\n"
             f"insert rule {table} arriving {firewall}\n"
             f"insert rule {table} own {firewall}\n"
         ),
-        OptionalServiceFeature.REJECTION: f"insert rule {table} refuse reject\n",
+        KernelDependentProxyFeature.REJECTION: f"insert rule {table} refuse reject\n",
     }

@@ -49,7 +49,7 @@ class UserspaceProxier:
     async def sync(self, desired: DesiredProxyState) -> None:
         """Listen on exactly the Service addresses that have endpoints. Raises `Unavailable`."""
         while desired.is_dirty:
-            desired.process_next_dirty_services()
+            desired.recompute_next_batch_of_changed_services()
         served = {address for address, frontend in desired.frontends.items() if frontend.endpoints}
         for address in self._listeners.keys() - served:
             self._listeners.pop(address).close()

@@ -29,7 +29,7 @@ from decube.parts.orchestrator.simulation.kubelet import SimulatedKubelet
 from decube.parts.orchestrator.simulation.metrics import report_usage_periodically
 from decube.parts.orchestrator.simulation.nodes import (
     SimulatedNodeTemplate,
-    allocate_pod_cidr_indexes,
+    allocate_node_ip_and_pod_cidr_indexes,
     healthy_node_status,
     new_node,
     node_name,
@@ -88,7 +88,7 @@ class SimulatedNodePool:
             self._shape, ip_families=await self._fetch_cluster_ip_families()
         )
         existing, _ = await self._api.list(NODES, {})
-        self._indexes = allocate_pod_cidr_indexes(self._names, existing)
+        self._indexes = allocate_node_ip_and_pod_cidr_indexes(self._names, existing)
         names = iter(self._names)
 
         async def run_node_registration_worker() -> None:

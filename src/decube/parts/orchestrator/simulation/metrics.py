@@ -82,15 +82,15 @@ def _pod_usage_report(pod: Pod) -> PodUsage:
     containers = tuple(
         ContainerUsage(
             name=container["name"],
-            cpu_nano_cores=_container_usage_nano_units(pod, container, CPU),
-            memory_bytes=_container_usage_nano_units(pod, container, MEMORY) // _NANO,
+            cpu_nano_cores=_simulated_container_usage_nano(pod, container, CPU),
+            memory_bytes=_simulated_container_usage_nano(pod, container, MEMORY) // _NANO,
         )
         for container in pod["spec"]["containers"]
     )
     return PodUsage(namespace_of(pod), name_of(pod), containers)
 
 
-def _container_usage_nano_units(pod: Pod, container: Container, resource: str) -> int:
+def _simulated_container_usage_nano(pod: Pod, container: Container, resource: str) -> int:
     """Return a container's usage of a resource, in billionths of a core or byte."""
     annotated = annotations_of(pod).get(f"simulation.decube.io/{resource}")
     if annotated is not None:

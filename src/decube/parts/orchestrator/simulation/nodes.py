@@ -49,7 +49,9 @@ def node_name(shape: SimulatedNodeTemplate, number: int) -> str:
     return f"{shape.name}-{number}"
 
 
-def allocate_pod_cidr_indexes(names: Iterable[str], existing: Iterable[Node]) -> dict[str, int]:
+def allocate_node_ip_and_pod_cidr_indexes(
+    names: Iterable[str], existing: Iterable[Node]
+) -> dict[str, int]:
     """Give each simulated node a unique number, from which its IP and pod CIDR are computed.
 
     An existing Node keeps its number, which is read from its pod CIDR.
@@ -68,7 +70,7 @@ def node_ip_for_index(index: int) -> str:
     return f"172.{16 + index // 62_500}.{index // 250 % 250}.{index % 250 + 1}"
 
 
-def pod_ip_prefix(index: int) -> str:
+def pod_cidr_first_three_octets(index: int) -> str:
     """Return the first three octets of a simulated node's pod CIDR."""
     return f"10.{128 + index // 256}.{index % 256}"
 
@@ -86,7 +88,9 @@ def new_node(shape: SimulatedNodeTemplate, name: str, index: int, now: datetime)
     zone = shape.zones[index % len(shape.zones)]
     pod_cidrs = [
         f"{address}/{64 if ':' in address else 24}"
-        for address in ipv4_to_dual_stack_ips(f"{pod_ip_prefix(index)}.0", shape.ip_families)
+        for address in ipv4_to_dual_stack_ips(
+            f"{pod_cidr_first_three_octets(index)}.0", shape.ip_families
+        )
     ]
     return {
         "metadata": {

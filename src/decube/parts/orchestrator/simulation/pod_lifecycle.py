@@ -94,7 +94,7 @@ def _sync_terminating_pod(pod: Pod, now: datetime) -> PodSyncResult:
     default_s = _DEFAULT_STOP_S if phase_of(pod) == "Running" else 0.0
     stop_s = (
         grace_s
-        if _is_pod_annotated_to_hang(pod)
+        if _has_simulated_hang_annotation(pod)
         else min(_parse_seconds_annotation(pod, _STOP_SECONDS, default_s), grace_s)
     )
     remaining_s = (deadline - now).total_seconds() - grace_s + stop_s
@@ -104,7 +104,7 @@ def _sync_terminating_pod(pod: Pod, now: datetime) -> PodSyncResult:
 
 
 def _sync_pending_pod(pod: Pod, addresses: PodAddresses, now: datetime) -> PodSyncResult:
-    if _is_pod_annotated_to_hang(pod):
+    if _has_simulated_hang_annotation(pod):
         return PodSyncResult(
             _pod_with_simulated_status(pod, addresses, SimulatedPodState("Pending"), now)
         )
@@ -208,7 +208,7 @@ def _simulated_exit_code(pod: Pod) -> int:
     return predicted.code if predicted else 0
 
 
-def _is_pod_annotated_to_hang(pod: Pod) -> bool:
+def _has_simulated_hang_annotation(pod: Pod) -> bool:
     return annotations_of(pod).get(_OUTCOME) == "hang"
 
 

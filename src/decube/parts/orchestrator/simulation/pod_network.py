@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from decube.parts.orchestrator.simulation.nodes import PODS_MAX, pod_ip_prefix
+from decube.parts.orchestrator.simulation.nodes import PODS_MAX, pod_cidr_first_three_octets
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.metadata import ObjectKey
@@ -28,12 +28,12 @@ class PodIPAllocator:
             order = [*range(last + 1, PODS_MAX + 1), *range(1, last + 1)]
             octets[pod] = next((octet for octet in order if octet not in taken), PODS_MAX)
             self._last_allocated[node] = octets[pod]
-        return f"{pod_ip_prefix(node)}.{octets[pod]}"
+        return f"{pod_cidr_first_three_octets(node)}.{octets[pod]}"
 
     def reserve_existing_ip(self, node: int, pod: ObjectKey, ip: str) -> None:
         """Reserve the IP that an existing pod has in its status."""
         prefix, _, octet = ip.rpartition(".")
-        if prefix == pod_ip_prefix(node):
+        if prefix == pod_cidr_first_three_octets(node):
             self._last_octets.setdefault(node, {}).setdefault(pod, int(octet))
 
     def release(self, node: int, pod: ObjectKey) -> None:

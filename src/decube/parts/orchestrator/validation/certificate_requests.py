@@ -80,7 +80,7 @@ def common_names_in_csr(encoded: str) -> list[str]:
     return [str(name.value) for name in subject.get_attributes_for_oid(NameOID.COMMON_NAME)]
 
 
-def issued_certificate_error(encoded: str) -> str:
+def csr_status_certificate_error(encoded: str) -> str:
     """Return why a `status.certificate` is not a chain of PEM certificates, or ""."""
     pem = base64.b64decode(encoded)
     labels = _PEM_LABEL.findall(pem)

@@ -24,7 +24,7 @@ _ACCESS_MODES: Final = frozenset(
 VOLUME_MODES: Final = frozenset({"Block", "Filesystem"})
 
 
-def set_claim_spec_defaults(spec: PersistentVolumeClaimSpec) -> None:
+def set_pvc_spec_defaults(spec: PersistentVolumeClaimSpec) -> None:
     """Set the defaults of the spec of a PersistentVolumeClaim or a volume claim template."""
     spec.setdefault("volumeMode", "Filesystem")
     round_up_requests_and_limits(spec.get("resources", {}))
@@ -39,7 +39,7 @@ def validate_access_modes(modes: list[str], path: str, errors: FieldErrorList) -
         errors.forbidden(path, "may not use ReadWriteOncePod with other access modes")
 
 
-def validate_claim_spec(spec: PersistentVolumeClaimSpec, path: str, errors: FieldErrorList) -> None:
+def validate_pvc_spec(spec: PersistentVolumeClaimSpec, path: str, errors: FieldErrorList) -> None:
     """Validate the spec of a PVC or PVC template, like `ValidatePersistentVolumeClaimSpec`."""
     modes = spec.get("accessModes", [])
     if not modes:

@@ -32,10 +32,12 @@ def validate_container_state_transitions(pod: Pod, old: Pod, errors: FieldErrorL
     for field in _STATUS_LISTS:
         if old_statuses := old_status.get(field):
             statuses = status.get(field) or ()
-            _validate_no_forbidden_restarts(statuses, old_statuses, old, f"status.{field}", errors)
+            _validate_terminated_container_restarts(
+                statuses, old_statuses, old, f"status.{field}", errors
+            )
 
 
-def _validate_no_forbidden_restarts(
+def _validate_terminated_container_restarts(
     statuses: Sequence[ContainerStatus],
     old_statuses: Sequence[ContainerStatus],
     old: Pod,

@@ -85,7 +85,7 @@ def _env_var_name_error(name: str) -> str:
     )
 
 
-def _env_source_name_error(name: str) -> str:
+def _env_from_ref_name_error(name: str) -> str:
     """Return why a ConfigMap or Secret name in `envFrom` is invalid, or "". It may end in `-`."""
     return formats.subdomain(f"{name[:-2]}a" if len(name) > 1 and name.endswith("-") else name)
 
@@ -116,7 +116,7 @@ def validate_env(
                 references += 1
                 name_path = f"{source_path}.{field}.name"
                 validate_required_string_format(
-                    source[field].get("name"), _env_source_name_error, name_path, errors
+                    source[field].get("name"), _env_from_ref_name_error, name_path, errors
                 )
         if not references:
             detail = "must specify one of: `configMapRef` or `secretRef`"

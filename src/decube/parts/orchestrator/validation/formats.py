@@ -170,7 +170,7 @@ def domain_prefixed_path_error(value: str) -> str:
     return subdomain(domain)
 
 
-def predicate_from_parser(parse: Callable[[str], object]) -> Callable[[str], bool]:
+def make_is_valid_check_from_parser(parse: Callable[[str], object]) -> Callable[[str], bool]:
     """Turn a parser that raises `ValueError` into a function that says if a string is valid."""
 
     def check(text: str) -> bool:

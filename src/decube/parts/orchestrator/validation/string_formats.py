@@ -12,7 +12,7 @@ from urllib.parse import urlsplit
 from decube.kit.documents.go_base64 import decode_base64
 from decube.kit.patterns import compile_pattern
 from decube.parts.orchestrator.validation import formats
-from decube.parts.orchestrator.validation.formats import predicate_from_parser
+from decube.parts.orchestrator.validation.formats import make_is_valid_check_from_parser
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -52,9 +52,9 @@ def _uuid_matcher(version: str = "[0-9a-f]", variant: str = "[0-9a-f]") -> Forma
 
 
 def _is_date_time(text: str) -> bool:
-    return bool(_DATE_TIME.fullmatch(text)) and predicate_from_parser(datetime.fromisoformat)(
-        text.upper()
-    )
+    return bool(_DATE_TIME.fullmatch(text)) and make_is_valid_check_from_parser(
+        datetime.fromisoformat
+    )(text.upper())
 
 
 def _is_hostname(text: str) -> bool:
@@ -98,17 +98,17 @@ def _is_credit_card(text: str) -> bool:
 
 FORMAT_CHECKS: Final[dict[str, FormatCheck]] = {
     "bsonobjectid": _regex_matcher(r"[0-9a-f]{24}"),
-    "byte": predicate_from_parser(_is_base64),
-    "cidr": lambda text: "/" in text and predicate_from_parser(ip_interface)(text),
+    "byte": make_is_valid_check_from_parser(_is_base64),
+    "cidr": lambda text: "/" in text and make_is_valid_check_from_parser(ip_interface)(text),
     "creditcard": _is_credit_card,
-    "date": predicate_from_parser(date.fromisoformat),
+    "date": make_is_valid_check_from_parser(date.fromisoformat),
     "datetime": _is_date_time,
     "duration": lambda text: len(text) <= _DURATION_MAX and _DURATION.fullmatch(text),
     "email": lambda text: len(text) <= _EMAIL_MAX and "@" in parseaddr(text)[1],
     "hexcolor": _regex_matcher(r"#?(?:[0-9a-f]{3}|[0-9a-f]{6})"),
     "hostname": _is_hostname,
-    "ipv4": predicate_from_parser(IPv4Address),
-    "ipv6": predicate_from_parser(IPv6Address),
+    "ipv4": make_is_valid_check_from_parser(IPv4Address),
+    "ipv6": make_is_valid_check_from_parser(IPv6Address),
     "isbn": _is_isbn,
     "isbn10": lambda text: _is_isbn(text, (10,)),
     "isbn13": lambda text: _is_isbn(text, (13,)),
@@ -120,7 +120,7 @@ FORMAT_CHECKS: Final[dict[str, FormatCheck]] = {
     "password": lambda _: True,
     "rgbcolor": re.compile(rf"rgb\({','.join([_COLOR_CHANNEL] * 3)}\)", re.ASCII).fullmatch,
     "ssn": _regex_matcher(r"\d{3}[- ]\d{2}[- ]\d{4}"),
-    "uri": predicate_from_parser(_is_uri),
+    "uri": make_is_valid_check_from_parser(_is_uri),
     "uuid": _uuid_matcher(),
     "uuid3": _uuid_matcher("3"),
     "uuid4": _uuid_matcher("4", "[89ab]"),

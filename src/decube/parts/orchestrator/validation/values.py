@@ -227,12 +227,12 @@ def validate_at_most_100_percent(value: IntOrPercent, path: str, errors: FieldEr
     if (
         isinstance(value, str)
         and _PERCENT.fullmatch(value)
-        and unscaled_int_or_percent(value) > _PERCENT_MAX
+        and get_int_or_percent_value(value) > _PERCENT_MAX
     ):
         errors.invalid(path, value, "must not be greater than 100%")
 
 
-def unscaled_int_or_percent(value: IntOrPercent) -> int:
+def get_int_or_percent_value(value: IntOrPercent) -> int:
     """Return the number in an int-or-percent value: 25 for 25 or "25%"; 0 if unset or malformed."""
     if isinstance(value, str):
         return int(value[:-1]) if _PERCENT.fullmatch(value) else 0

@@ -11,7 +11,7 @@ from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.certificate_projections import (
     validate_certificate_projection,
 )
-from decube.parts.orchestrator.validation.claims import set_claim_spec_defaults, validate_claim_spec
+from decube.parts.orchestrator.validation.claims import set_pvc_spec_defaults, validate_pvc_spec
 from decube.parts.orchestrator.validation.environment import (
     VOLUME_FIELD_PATHS,
     validate_field_ref,
@@ -86,7 +86,7 @@ def set_volume_defaults(volume: Volume) -> None:
         image = volume["image"]
         image.setdefault("pullPolicy", default_pull_policy(image.get("reference", "")))
     if template := volume.get("ephemeral", {}).get("volumeClaimTemplate"):
-        set_claim_spec_defaults(template["spec"])
+        set_pvc_spec_defaults(template["spec"])
 
 
 def _set_downward_api_defaults(source: DownwardAPIVolumeSource | DownwardAPIProjection) -> None:
@@ -189,7 +189,7 @@ def _validate_projected_volume(
                 projection["downwardAPI"], f"{projection_path}.downwardAPI", errors
             )
         if "serviceAccountToken" in projection:
-            _validate_token_projection(
+            _validate_service_account_token_projection(
                 projection["serviceAccountToken"], path, projection_path, errors
             )
         files = [
@@ -204,7 +204,7 @@ def _validate_projected_volume(
             paths.add(file_path)
 
 
-def _validate_token_projection(
+def _validate_service_account_token_projection(
     token: ServiceAccountTokenProjection, path: str, projection_path: str, errors: FieldErrorList
 ) -> None:
     expiration_s, expiration_path = (
@@ -235,7 +235,7 @@ def _validate_ephemeral_volume(
         return
     labels = template.get("metadata", {}).get("labels")
     validate_labels(labels, f"{field_path}.metadata.labels", errors)
-    validate_claim_spec(template["spec"], f"{field_path}.spec", errors)
+    validate_pvc_spec(template["spec"], f"{field_path}.spec", errors)
 
 
 def _validate_image_volume(source: ImageVolumeSource, path: str, errors: FieldErrorList) -> None:

@@ -6,7 +6,7 @@ import pytest
 
 from decube.parts.orchestrator.agent.health import (
     legacy_heartbeat_interval_s,
-    legacy_status_overrides_from_env,
+    status_endpoint_overrides_from_env,
 )
 
 
@@ -22,4 +22,4 @@ def test_an_interval_has_the_notation_of_go() -> None:
 
 @pytest.mark.parametrize("text", ["", "many", "0", "-3"])
 def test_a_wrong_capacity_is_ignored(text: str) -> None:
-    assert not legacy_status_overrides_from_env({"MUBELET_CAPACITY": text, "MUBELET_RUNTIME": ""})
+    assert not status_endpoint_overrides_from_env({"MUBELET_CAPACITY": text, "MUBELET_RUNTIME": ""})

@@ -32,7 +32,7 @@ async def test_a_stopped_bundled_containerd_is_named_and_its_settings_are_not_ju
     monkeypatch.setattr(preflight, "CONTAINERD_SOCKET", socket)
     monkeypatch.setattr(preflight, "_BUNDLED_CONTAINERD_UNIT", unit)
     monkeypatch.setattr(preflight, "find_cgroup_problem", lambda _: None)  # It writes to the host.
-    _, results = await preflight._check_runtime_host_and_sandbox(socket)
+    _, results = await preflight._check_runtime_and_host_and_start_test_pod(socket)
     assert results[0].remedy == "systemctl start decube-containerd"
     assert not {"oom_score_adj", "CNI plugins"} & {result.name for result in results}
 

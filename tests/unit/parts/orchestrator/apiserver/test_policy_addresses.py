@@ -13,7 +13,7 @@ from decube.parts.orchestrator.apiserver.policy_addresses.publisher import (
     NetworkPolicyPeerIpPublisher,
 )
 from decube.parts.orchestrator.model.kinds import NAMESPACES, NETWORK_POLICIES, PODS
-from decube.parts.orchestrator.policies.protocol import PeerIpUpdate
+from decube.parts.orchestrator.policies.protocol import PeerPodIpUpdate
 from decube.parts.orchestrator.policies.rules import peer_pod_selectors
 from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
 from decube.parts.orchestrator.registry.storage.rows import encode_for_storage
@@ -64,12 +64,12 @@ class Cluster:
         found = peer_pod_selectors({"metadata": {"namespace": "default"}, "spec": item})
         return sorted(group.nftables_set_name for group in found)
 
-    async def next(self) -> PeerIpUpdate:
+    async def next(self) -> PeerPodIpUpdate:
         """Return the next news."""
         async with asyncio.timeout(10):
             async for line in self._lines:
                 if line != b"\n":
-                    return msgspec.json.decode(line, type=PeerIpUpdate)
+                    return msgspec.json.decode(line, type=PeerPodIpUpdate)
         raise AssertionError("there are no more news")
 
 
@@ -92,12 +92,14 @@ async def cluster() -> AsyncIterator[Cluster]:
 async def test_a_changed_pod_is_one_address(cluster: Cluster) -> None:
     await cluster.pod("web-1", "10.240.2.2")
     (group,) = await cluster.policy("p", {"from": [WEB]})
-    assert await cluster.next() == PeerIpUpdate(is_first=True, added={group: ["10.240.2.2"]})
+    assert await cluster.next() == PeerPodIpUpdate(is_first=True, added={group: ["10.240.2.2"]})
     await cluster.pod("web-2", "10.240.2.3")
-    assert await cluster.next() == PeerIpUpdate(added={group: ["10.240.2.3"]})
+    assert await cluster.next() == PeerPodIpUpdate(added={group: ["10.240.2.3"]})
     await cluster.pod("other", "10.240.2.4")
     await cluster.pod("web-1", "10.240.2.2", phase="Succeeded")
-    assert await cluster.next() == PeerIpUpdate(removed={group: ["10.240.2.2"]}, added={group: []})
+    assert await cluster.next() == PeerPodIpUpdate(
+        removed={group: ["10.240.2.2"]}, added={group: []}
+    )
 
 
 async def test_an_address_stays_while_a_pod_has_it(cluster: Cluster) -> None:
@@ -108,18 +110,18 @@ async def test_an_address_stays_while_a_pod_has_it(cluster: Cluster) -> None:
     assert (await cluster.next()).added == {group: ["10.240.2.2"]}
     await cluster.delete(PODS, "default", "web-1")
     await cluster.pod("web-3", "10.240.2.3")
-    assert await cluster.next() == PeerIpUpdate(added={group: ["10.240.2.3"]})
+    assert await cluster.next() == PeerPodIpUpdate(added={group: ["10.240.2.3"]})
 
 
 async def test_a_node_gets_the_groups_of_its_own_pods(cluster: Cluster) -> None:
     """It gets another one when a pod comes that has such a policy."""
     await cluster.policy("p", {"from": [WEB]}, podSelector={"matchLabels": {"app": "mail"}})
-    assert await cluster.next() == PeerIpUpdate(is_first=True)
+    assert await cluster.next() == PeerPodIpUpdate(is_first=True)
     await cluster.pod("mail-1", "10.240.2.2", node="two")
     await cluster.pod("mail-2", "10.240.1.3", node="one")
     (group,) = (await cluster.next()).added
     await cluster.delete(PODS, "default", "mail-2")
-    assert await cluster.next() == PeerIpUpdate(gone=[group])
+    assert await cluster.next() == PeerPodIpUpdate(gone=[group])
 
 
 async def test_namespaces_are_selected_by_their_labels(cluster: Cluster) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from decube.parts.orchestrator.dns.journal import ZoneJournal
+from decube.parts.orchestrator.dns.journal import DnsRecordsFile
 from decube.parts.orchestrator.dns.zone import ClusterDnsZone, service_dns_records_by_name
 
 if TYPE_CHECKING:
@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 def load(file: Path) -> ClusterDnsZone:
     zone = ClusterDnsZone("cluster.local", "10.96.0.10")
-    ZoneJournal(file, zone).load()
+    DnsRecordsFile(file, zone).load()
     return zone
 
 
@@ -21,7 +21,7 @@ async def test_the_file_has_the_last_records_and_stays_small(tmp_path: Path) -> 
     file = tmp_path / "zone"
     zone = load(file)
     assert not zone.has_synced
-    journal = ZoneJournal(file, zone)
+    journal = DnsRecordsFile(file, zone)
     for number in range(1100):
         key = ("default", f"web{number % 3}")
         spec = {"clusterIP": f"10.96.1.{number % 250}", "ports": [{"name": "http", "port": 80}]}

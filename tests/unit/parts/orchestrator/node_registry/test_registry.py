@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from decube.kit.errors import Invalid
-from decube.parts.orchestrator.node_registry.configuration import read_node_inventory
+from decube.parts.orchestrator.node_registry.configuration import read_node_heartbeat_config
 from decube.parts.orchestrator.node_registry.nodes import readiness_from_last_heartbeat
 
 if TYPE_CHECKING:
@@ -42,7 +42,7 @@ def test_a_wrong_timeout_has_no_effect(tmp_path: Path, text: str, seconds: float
     file = tmp_path / "nodes.yaml"
     file.write_text("nodes: [{name: a, ip: 10.0.0.1, port: 1}]")
     variables = {"MUBE_APISERVER_CONFIG": str(file), "MUBE_NODE_NOTREADY_TIMEOUT": text}
-    found = read_node_inventory(variables)
+    found = read_node_heartbeat_config(variables)
     assert found is not None
     assert (list(found.nodes), found.timeout_s) == (["a"], seconds)
 
@@ -61,8 +61,8 @@ def test_a_wrong_list_is_rejected(tmp_path: Path, content: str, problem: str) ->
     file = tmp_path / "nodes.yaml"
     file.write_text(content)
     with pytest.raises(Invalid, match=problem):
-        read_node_inventory({"MUBE_APISERVER_CONFIG": str(file)})
+        read_node_heartbeat_config({"MUBE_APISERVER_CONFIG": str(file)})
 
 
 def test_without_a_file_there_is_no_registry() -> None:
-    assert read_node_inventory({}) is None
+    assert read_node_heartbeat_config({}) is None

@@ -37,7 +37,7 @@ async def test_copies_differ_in_name_uid_and_version(registry: Registry, size: i
     """They shared a version, so a watch that resumed after the first never got the others."""
     count = 300 if size == 1 else 5
     body = config_map(x="x" * size)
-    revision, names = await registry.create_many_from_template(
+    revision, names = await registry.create_replicas_from_template(
         CONFIG_MAPS, body, WriteOptions(), count
     )
     created = [await registry.get(CONFIG_MAPS, "default", name) for name in names]
@@ -49,7 +49,7 @@ async def test_copies_differ_in_name_uid_and_version(registry: Registry, size: i
 
 async def test_copies_need_a_namespace(registry: Registry) -> None:
     with pytest.raises(StatusError, match='namespaces "other" not found'):
-        await registry.create_many_from_template(
+        await registry.create_replicas_from_template(
             CONFIG_MAPS, config_map("other"), WriteOptions(), 3
         )
 

@@ -34,7 +34,7 @@ from decube.parts.orchestrator.registry.storage.rows import (
     read_stored_object,
 )
 from decube.parts.orchestrator.scheduler.pod_info import GROUP_LABEL, GROUP_SIZE_LABEL
-from decube.parts.orchestrator.scheduler.start import run_scheduler_lazily
+from decube.parts.orchestrator.scheduler.start import run_scheduler_once_node_or_pod_exists
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
@@ -119,7 +119,7 @@ async def cluster(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Cluster]:
         await registry.create(NAMESPACES, {"metadata": {"name": "default"}}, WriteOptions())
         tasks = [
             asyncio.create_task(caches.run()),
-            asyncio.create_task(run_scheduler_lazily(registry, caches, clock)),
+            asyncio.create_task(run_scheduler_once_node_or_pod_exists(registry, caches, clock)),
         ]
         yield Cluster(store, registry, caches)
         for task in tasks:

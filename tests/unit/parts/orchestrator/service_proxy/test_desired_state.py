@@ -37,15 +37,15 @@ def desired() -> DesiredProxyState:
 
 def test_only_changed_addresses_are_reported(desired: DesiredProxyState) -> None:
     desired.update_services(changes(service(), service("other", "10.96.0.11")))
-    assert desired.process_next_dirty_services() == {WEB, "10.96.0.11 . 6 . 80"}
+    assert desired.recompute_next_batch_of_changed_services() == {WEB, "10.96.0.11 . 6 . 80"}
     assert desired.frontends[WEB].endpoints == (f"{OWN} . 8080", f"{OTHER} . 8080")
     desired.update_services(changes(service()))
-    assert not desired.process_next_dirty_services()
+    assert not desired.recompute_next_batch_of_changed_services()
     desired.update_endpoint_slices([Change(("default", "web-a"), None)])
-    assert desired.process_next_dirty_services() == {WEB}
+    assert desired.recompute_next_batch_of_changed_services() == {WEB}
     assert desired.frontends[WEB] == ServiceFrontend(())
     desired.update_services([Change(("default", "web"), None)])
-    assert desired.process_next_dirty_services() == {WEB}
+    assert desired.recompute_next_batch_of_changed_services() == {WEB}
     assert WEB not in desired.frontends
 
 
@@ -59,7 +59,7 @@ def test_only_changed_addresses_are_reported(desired: DesiredProxyState) -> None
 )
 def test_some_services_need_no_rules(desired: DesiredProxyState, made: dict[str, object]) -> None:
     desired.update_services(changes(made))
-    assert not desired.process_next_dirty_services()
+    assert not desired.recompute_next_batch_of_changed_services()
 
 
 def test_endpoints_of_several_slices_and_named_ports_are_joined(desired: DesiredProxyState) -> None:
@@ -69,7 +69,7 @@ def test_endpoints_of_several_slices_and_named_ports_are_joined(desired: Desired
     second["ports"] = [{"name": "a", "port": 3}]
     desired.update_endpoint_slices(changes(first, second))
     desired.update_services(changes(service(ports=ports)))
-    desired.process_next_dirty_services()
+    desired.recompute_next_batch_of_changed_services()
     found = {address: frontend.endpoints for address, frontend in desired.frontends.items()}
     assert found == {
         f"{ADDRESS} . 6 . 80": (f"{OWN} . 1", f"{OTHER} . 3"),
@@ -83,11 +83,11 @@ def test_an_address_belongs_to_the_older_of_two_services(desired: DesiredProxySt
     new["spec"] |= {"clusterIP": "10.96.0.11", "clusterIPs": ["10.96.0.11"]}
     new["metadata"]["creationTimestamp"] = "2026-01-02T00:00:00Z"
     desired.update_services(changes(new, old))
-    desired.process_next_dirty_services()
+    desired.recompute_next_batch_of_changed_services()
     assert desired.frontends[shared].endpoints
     desired.update_services([Change(("default", "web"), None)])
-    assert desired.process_next_dirty_services() == {WEB, shared}
-    assert desired.process_next_dirty_services() == {shared}
+    assert desired.recompute_next_batch_of_changed_services() == {WEB, shared}
+    assert desired.recompute_next_batch_of_changed_services() == {shared}
     assert desired.frontends[shared] == ServiceFrontend(())
     assert not desired.is_dirty
 
@@ -100,7 +100,7 @@ def test_a_recreated_service_loses_a_shared_address(desired: DesiredProxyState) 
         made["metadata"]["creationTimestamp"] = f"2026-01-0{day}T00:00:00Z"
         desired.update_services(changes(made))
         while desired.is_dirty:
-            desired.process_next_dirty_services()
+            desired.recompute_next_batch_of_changed_services()
     assert desired.service_owning_address(shared) == ("default", "other")
     assert desired.frontends[shared] == ServiceFrontend(())
 
@@ -108,9 +108,9 @@ def test_a_recreated_service_loses_a_shared_address(desired: DesiredProxyState) 
 def test_the_ips_of_removed_local_endpoints_are_forgotten(desired: DesiredProxyState) -> None:
     """Each sync iterated over the IPs of all pods that the node had ever had."""
     desired.update_services(changes(service()))
-    desired.process_next_dirty_services()
+    desired.recompute_next_batch_of_changed_services()
     desired.update_endpoint_slices(changes(slice_of("web", endpoint("10.244.1.3", "one"))))
-    desired.process_next_dirty_services()
+    desired.recompute_next_batch_of_changed_services()
     assert list(desired.local_ips) == ["10.244.1.3"]
 
 
@@ -125,9 +125,9 @@ def test_a_node_address_with_a_zone_is_ignored() -> None:
 def test_a_new_address_of_the_node_moves_node_ports(desired: DesiredProxyState) -> None:
     ports = [{"port": 80, "nodePort": 30080}]
     desired.update_services(changes(service(type="NodePort", ports=ports)))
-    assert desired.process_next_dirty_services() == {WEB, "10.99.0.1 . 6 . 30080"}
+    assert desired.recompute_next_batch_of_changed_services() == {WEB, "10.99.0.1 . 6 . 30080"}
     desired.update_node(changes(node("one", "10.99.0.7", "10.244.1.0/24")))
-    assert desired.process_next_dirty_services() == {
+    assert desired.recompute_next_batch_of_changed_services() == {
         "10.99.0.1 . 6 . 30080",
         "10.99.0.7 . 6 . 30080",
     }
@@ -156,11 +156,11 @@ def test_hints_narrow_the_endpoints(
     endpoints = (endpoint(f"10.244.3.{index}") | extra for index, extra in enumerate(all_hints))
     desired.update_endpoint_slices(changes(slice_of("web", *endpoints)))
     desired.update_services(changes(service()))
-    desired.process_next_dirty_services()
+    desired.recompute_next_batch_of_changed_services()
     own = node("one", "10.99.0.1", "10.244.1.0/24")
     own["metadata"]["labels"] = {"topology.kubernetes.io/zone": "a"}
     desired.update_node(changes(own))
-    desired.process_next_dirty_services()
+    desired.recompute_next_batch_of_changed_services()
     assert desired.frontends[WEB].endpoints == tuple(f"10.244.3.{at} . 8080" for at in expected)
 
 
@@ -177,7 +177,7 @@ def test_each_family_has_its_own_frontends_and_source_ranges() -> None:
         desired.update_node(changes(own))
         desired.update_services(changes(both, single))
         desired.update_endpoint_slices(changes(*slices))
-        desired.process_next_dirty_services()
+        desired.recompute_next_batch_of_changed_services()
         frontends[family] = desired.frontends
     assert frontends[IPV4].keys() == {WEB, "10.99.0.1 . 6 . 80", "10.96.0.21 . 6 . 80"}
     assert frontends[IPV4][WEB].endpoints == (f"{OWN} . 8080",)
@@ -192,7 +192,7 @@ def test_a_slice_that_is_labelled_as_headless_is_ignored(desired: DesiredProxySt
     headless["metadata"]["labels"]["service.kubernetes.io/headless"] = ""
     desired.update_services(changes(service()))
     desired.update_endpoint_slices(changes(headless))
-    desired.process_next_dirty_services()
+    desired.recompute_next_batch_of_changed_services()
     assert desired.frontends[WEB] == ServiceFrontend(())
 
 
@@ -200,9 +200,9 @@ def test_two_services_can_give_up_an_address_at_once(desired: DesiredProxyState)
     """The proxy crashed if the owner was processed first."""
     ips = {"a": "10.96.0.11", "b": "10.96.0.12"}
     desired.update_services(changes(*(service(*item, type="LoadBalancer") for item in ips.items())))
-    desired.process_next_dirty_services()
+    desired.recompute_next_batch_of_changed_services()
     desired.update_services([Change(("default", name), None) for name in ips])
-    desired.process_next_dirty_services()
+    desired.recompute_next_batch_of_changed_services()
     assert not desired.frontends
 
 
@@ -214,7 +214,7 @@ def test_source_ranges_can_be_an_annotation(desired: DesiredProxyState) -> None:
         "service.beta.kubernetes.io/load-balancer-source-ranges": "10.1.0.0/16, 10.99.0.0/24"
     }
     desired.update_services(changes(made))
-    desired.process_next_dirty_services()
+    desired.recompute_next_batch_of_changed_services()
     ranges = desired.frontends["192.0.2.1 . 6 . 80"].source_ranges
     assert ranges == ("10.1.0.0/16", "10.99.0.0/24", "192.0.2.1")
 
@@ -229,7 +229,7 @@ def test_an_invalid_source_range_closes_only_the_load_balancer(
         "service.beta.kubernetes.io/load-balancer-source-ranges": f"10.1.0.0/16,{invalid}"
     }
     desired.update_services(changes(made))
-    desired.process_next_dirty_services()
+    desired.recompute_next_batch_of_changed_services()
     assert desired.frontends[WEB].endpoints
     assert desired.frontends["10.99.0.1 . 6 . 80"] == DROPPING_FRONTEND
     assert invalid in desired.invalid["default", "web"]

@@ -11,7 +11,7 @@ from decube.parts.orchestrator.service_proxy.frontends import ServiceFrontend
 from decube.parts.orchestrator.service_proxy.table import (
     INITIAL_CHAINS,
     nft_script_for_empty_table,
-    service_table_name,
+    proxy_nft_table_name,
 )
 
 WEB = "10.96.0.10 . 6 . 80"
@@ -24,7 +24,8 @@ def check(old: ServiceFrontend | None, new: ServiceFrontend | None, *expected: s
     changes.update_service_frontend(WEB, old, new)
     lines = [line for line in changes.to_nft_script().splitlines() if " element " in line]
     assert [
-        line.replace(f"element {service_table_name(IPV4)} ", "").replace(WEB, "W") for line in lines
+        line.replace(f"element {proxy_nft_table_name(IPV4)} ", "").replace(WEB, "W")
+        for line in lines
     ] == [*expected]
 
 

@@ -26,8 +26,8 @@ from decube.parts.orchestrator.service_proxy.change_set import NftablesChangeSet
 from decube.parts.orchestrator.service_proxy.frontends import ServiceFrontend
 from decube.parts.orchestrator.service_proxy.netlink import (
     encode_nftables_batch,
+    proxy_nft_table_exists,
     send_netlink_batch,
-    service_table_exists,
 )
 from decube.parts.orchestrator.service_proxy.table import INITIAL_CHAINS
 
@@ -205,7 +205,7 @@ async def probe_service_cluster_ip(
 async def _create_and_probe_test_service(
     client: ConnectivityTestPod, address: str, pod_ip: str
 ) -> str:
-    if not service_table_exists(ip_family_of(address)):
+    if not proxy_nft_table_exists(ip_family_of(address)):
         raise Unavailable("the rules of Services are not loaded")
     frontend = ServiceFrontend((f"{pod_ip} . {PORT}",))
     _remove_test_service(address, frontend)  # It exists only after a killed check.

@@ -42,7 +42,7 @@ from decube.parts.orchestrator.agent.network.policy_chains import (
     plan_chains_for_isolated_pods,
 )
 from decube.parts.orchestrator.agent.network.policy_table import (
-    Ipv6BlockingTable,
+    BlockPodIpv6NftablesTable,
     NetworkPolicyNftablesTable,
 )
 from decube.parts.orchestrator.agent.network.reconciler import reconcile_host_network_once
@@ -82,7 +82,7 @@ async def check_nftables_support() -> str:
         await load_masquerade_rules([_SAMPLE_CIDR], DEFAULT_NETWORKS)
         if missing := await find_unsupported_nftables_features():
             raise Unavailable("; ".join(f"{name}: {reason}" for name, reason in missing.items()))
-        rules, ipv6_block = NetworkPolicyNftablesTable(), Ipv6BlockingTable()
+        rules, ipv6_block = NetworkPolicyNftablesTable(), BlockPodIpv6NftablesTable()
         pod = PodLabelsAndIps("default", {}, (_SAMPLE_ADDRESS,))
         await rules.sync(
             plan_chains_for_isolated_pods([pod], [*filter(None, [parse_network_policy(_POLICY)])])
@@ -134,7 +134,7 @@ async def _set_up_pod_network(networks: ClusterNetworks, directory: Path) -> Non
     config = pod_network.PodNetworkConfig(_pod_cidrs_for_test_node(networks), networks, cni)
     await pod_network.load_bridge_netfilter()
     await reconcile_host_network_once(
-        lambda _: pod_network.plan_loopback_cluster_ips(networks),
+        lambda _: pod_network.plan_api_and_dns_ips_on_loopback(networks),
         lambda _: pod_network.plan_br_netfilter_sysctls(),
         partial(pod_network.plan_pod_bridge, config),
     )

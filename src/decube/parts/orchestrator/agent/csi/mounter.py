@@ -227,7 +227,7 @@ class CsiMounter:
             secrets=await self._references.get_decoded_secret_data(spec.stage_secret),
             volume_context=spec.source.get("volumeAttributes", {}),
         )
-        was_staged = self._may_volume_be_staged(spec.record)
+        was_staged = self._is_volume_possibly_staged(spec.record)
         _create_staging_directories(staging_path)
         try:
             await driver.node_stage_volume(request)
@@ -260,7 +260,7 @@ class CsiMounter:
             )
             self._mounted_sizes[uid, record.spec_vol_id] = size
 
-    async def expand_shared_volume(self, pod: Pod, bound: ClaimWithBoundVolume) -> None:
+    async def expand_read_write_many_volume(self, pod: Pod, bound: ClaimWithBoundVolume) -> None:
         """Repeat another node's expansion of a `ReadWriteMany` volume. Raises `DecubeError`."""
         size = bound.claim["status"].get("capacity", {}).get("storage")
         if not size or not needs_expansion_on_each_node(bound.claim):
@@ -295,7 +295,7 @@ class CsiMounter:
                 (user_uid, used) != (uid, record) and self._paths.staging_path(used) == staging_path
                 for user_uid, used in self._paths.read_volume_data_files()
             )
-            if is_last and self._may_volume_be_staged(record):
+            if is_last and self._is_volume_possibly_staged(record):
                 await self._unstage_volume(record)
             self._paths.remove_volume_data_file(uid, record)
             self._mounted_sizes.pop((uid, record.spec_vol_id), None)
@@ -315,7 +315,7 @@ class CsiMounter:
                 raise
         _remove_staging_directories(staging_path)
 
-    def _may_volume_be_staged(self, record: CsiVolumeData) -> bool:
+    def _is_volume_possibly_staged(self, record: CsiVolumeData) -> bool:
         path = self._paths.staging_path(record)
         # Block volumes share the parent. `stat` of a dead network filesystem would hang.
         return path.parent.exists() and (not record.is_block or path in path.parent.iterdir())

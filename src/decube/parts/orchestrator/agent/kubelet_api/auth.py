@@ -113,7 +113,7 @@ class DelegatingAuthorizer:
             "kind": "TokenReview",
             "spec": {"token": token},
         }
-        status = (await self._create_auth_review(review))["status"]
+        status = (await self._create_token_or_access_review(review))["status"]
         return status["user"] if status.get("authenticated") else {}
 
     async def _review_subject_access(
@@ -121,7 +121,7 @@ class DelegatingAuthorizer:
     ) -> _AuthorizationDecision:
         name, is_allowed = user.get("username", ""), False
         for subresource in subresources if name else ():
-            review = await self._create_auth_review(
+            review = await self._create_token_or_access_review(
                 _new_node_access_review(user, self._node, subresource)
             )
             if is_allowed := bool(review["status"].get("allowed")):
@@ -129,7 +129,7 @@ class DelegatingAuthorizer:
         ttl_s = _ALLOWED_TTL_S if is_allowed else _DENIED_TTL_S
         return _AuthorizationDecision(name, is_allowed, self._clock.monotonic_s() + ttl_s)
 
-    async def _create_auth_review(self, review: _ReviewT) -> _ReviewT:
+    async def _create_token_or_access_review(self, review: _ReviewT) -> _ReviewT:
         """Create a TokenReview or SubjectAccessReview, and return it with its status."""
         kind = review["kind"]
         path = f"/apis/{review['apiVersion']}/{kind.lower()}s"

@@ -15,7 +15,7 @@ from decube.parts.orchestrator.agent.network.desired import (
 from decube.parts.orchestrator.agent.network.diff import NetworkChange
 from decube.parts.orchestrator.agent.network.firewall.controller import remove_firewall_rules
 from decube.parts.orchestrator.agent.network.host_port_table import remove_host_port_rules
-from decube.parts.orchestrator.agent.network.pod_network import plan_loopback_cluster_ips
+from decube.parts.orchestrator.agent.network.pod_network import plan_api_and_dns_ips_on_loopback
 from decube.parts.orchestrator.agent.network.reconciler import (
     apply_network_changes,
     read_host_network_state,
@@ -52,7 +52,7 @@ def _find_agent_routes_and_interfaces(
     observed: ObservedNetwork, networks: ClusterNetworks
 ) -> list[NetworkObject]:
     protocols = (PEER_ROUTE_PROTOCOL, BRIDGE_ROUTE_PROTOCOL)
-    cluster_ips = plan_loopback_cluster_ips(networks).addresses
+    cluster_ips = plan_api_and_dns_ips_on_loopback(networks).addresses
     return [
         *(route for route in observed.routes if route.protocol in protocols),
         *(address for address in observed.addresses if address in cluster_ips),

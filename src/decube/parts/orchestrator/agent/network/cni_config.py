@@ -92,14 +92,14 @@ def has_no_third_party_cni_config(directory: Path) -> bool:
         for file in directory.glob("*")
         if file.suffix in _CONFIG_SUFFIXES
         and file.name != CNI_CONFIG_FILE
-        and not _is_multus_delegating_to_agent(file)
+        and not _is_multus_delegating_to_own_cni_config(file)
     )
     if foreign:
         _log.info("a third-party CNI plugin provides the pod network", file=str(foreign[0]))
     return not foreign
 
 
-def _is_multus_delegating_to_agent(file: Path) -> bool:
+def _is_multus_delegating_to_own_cni_config(file: Path) -> bool:
     """Return whether Multus delegates the primary network to the agent's CNI file, or a copy."""
     try:
         config = json.loads(file.read_bytes())

@@ -97,7 +97,9 @@ class HostPortController:
 
     async def run(self) -> None:
         """Keep the `hostPort` rules loaded until cancelled, and leave them in place."""
-        await self._saved.restore_rules_until_synced(self._wait_until_running_pods_tracked())
+        await self._saved.enforce_saved_rules_during_startup(
+            self._wait_until_running_pods_tracked()
+        )
         await run_all(self._watch_nftables_and_sync_rules(), self._saved.run_save_loop())
 
     async def _watch_nftables_and_sync_rules(self) -> None:

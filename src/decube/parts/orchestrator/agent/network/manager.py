@@ -151,12 +151,14 @@ class NetworkManager:
             for crash, run in components.items():
                 task_name = "agent-" + crash.reason.removesuffix("Crashed").lower()
                 task = NamedTask(
-                    task_name, partial(self._run_and_clear_crash_condition, crash, run)
+                    task_name, partial(self._run_task_and_clear_condition_when_stable, crash, run)
                 )
                 report = partial(problems.report, crash)
                 tasks.create_task(run_supervised(task, clock, on_failure=report), name=task_name)
 
-    async def _run_and_clear_crash_condition(self, crash: NodeProblemType, run: Runnable) -> None:
+    async def _run_task_and_clear_condition_when_stable(
+        self, crash: NodeProblemType, run: Runnable
+    ) -> None:
         """Run a network task, and once it stays up, clear the Node condition set by its crash."""
         recovery = asyncio.get_running_loop().call_later(_RECOVERY_S, self._problems.clear, crash)
         try:
@@ -189,15 +191,17 @@ class NetworkManager:
             )
         impact = "pods cannot reach DNS and the API"
         self._reconciler.add_desired_state_provider(
-            DesiredNetworkProvider(_LOCAL_ADDRESSES_FAILED, impact, self._plan_loopback_cluster_ips)
+            DesiredNetworkProvider(
+                _LOCAL_ADDRESSES_FAILED, impact, self._plan_api_and_dns_ips_on_loopback
+            )
         )
         with suppress(Unavailable):  # It fails again as a component, which is reported.
             await self._reconciler.reconcile()
 
-    def _plan_loopback_cluster_ips(self, observed: ObservedNetwork) -> DesiredNetwork:
+    def _plan_api_and_dns_ips_on_loopback(self, observed: ObservedNetwork) -> DesiredNetwork:
         ips = (self._networks.api_address, self._networks.dns_address)
         HostIpConflictChecker(self._addresses.addresses, observed).verify_no_cidr_conflict(ips)
-        return pod_network.plan_loopback_cluster_ips(self._networks)
+        return pod_network.plan_api_and_dns_ips_on_loopback(self._networks)
 
     def _plan_bridge(self, observed: ObservedNetwork) -> DesiredNetwork:
         HostIpConflictChecker(self._addresses.addresses, observed).verify_no_cidr_conflict(

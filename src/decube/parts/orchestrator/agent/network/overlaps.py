@@ -106,13 +106,13 @@ class NetworkOverlapDetector:
                 for local, overlap in overlaps.items()
                 if any(_cidr_contains(local.cidr, address) for address in node_addresses)
             }
-        self._problems.report_or_clear_object_errors(
+        self._problems.report_or_clear_problem_with_details(
             _NETWORKS_OVERLAP,
             {str(local): f"it overlaps {overlap}" for local, overlap in overlaps.items()},
             "pods cannot reach the machines there: renumber it, or create the cluster with another "
             "orchestrator.pod_network or orchestrator.service_network",
         )
-        self._problems.report_or_clear_object_errors(
+        self._problems.report_or_clear_problem_with_details(
             _POD_CIDR_OVERLAPS,
             {
                 str(local): f"it is in this node's podCIDR {', '.join(pod_cidrs)}"

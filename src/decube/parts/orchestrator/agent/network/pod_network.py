@@ -64,7 +64,7 @@ class PodNetworkConfig(NamedTuple):
     """Of the bridge and new pods. 0 is that of Ethernet."""
 
 
-def plan_loopback_cluster_ips(networks: ClusterNetworks) -> DesiredNetwork:
+def plan_api_and_dns_ips_on_loopback(networks: ClusterNetworks) -> DesiredNetwork:
     """Plan to add the cluster IPs of `kubernetes.default` and DNS to the loopback interface."""
     ips = (networks.api_address, networks.dns_address)
     is_ipv6 = ip_family_of(networks.api_address) == IPV6

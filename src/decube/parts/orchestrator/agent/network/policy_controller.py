@@ -28,7 +28,7 @@ from decube.parts.orchestrator.agent.network.policy_chains import (
 )
 from decube.parts.orchestrator.agent.network.policy_table import (
     TABLE_NAME,
-    Ipv6BlockingTable,
+    BlockPodIpv6NftablesTable,
     NetworkPolicyNftablesTable,
 )
 from decube.parts.orchestrator.agent.runtime.cri_config import POD_UID_LABEL
@@ -39,7 +39,7 @@ from decube.parts.orchestrator.node_state.problems import (
     NodeProblemTracker,
     NodeProblemType,
 )
-from decube.parts.orchestrator.policies.protocol import PeerIpUpdate
+from decube.parts.orchestrator.policies.protocol import PeerPodIpUpdate
 from decube.parts.orchestrator.service_proxy.nftables_monitor import watch_nftables_tables
 from decube.parts.orchestrator.service_proxy.saved_rules import NftablesRulesFile
 
@@ -93,7 +93,7 @@ class NetworkPolicyController:
         self._policies: dict[ObjectKey, ParsedNetworkPolicy] = {}
         self._pods: dict[str, PodLabelsAndIps] = {}
         self._tables = [NetworkPolicyNftablesTable(family) for family in families]
-        self._ipv6_block = None if IPV6 in families else Ipv6BlockingTable()
+        self._ipv6_block = None if IPV6 in families else BlockPodIpv6NftablesTable()
         self._desired: dict[IpFamily, PodChains] = {}
         """Cleared after pods or policies have changed."""
         self._needs_full_sync = False
@@ -126,7 +126,7 @@ class NetworkPolicyController:
         if uid not in self._pods:
             return  # it uses the host network
         if can_wait:
-            await self._wait_for_data_sources_synced()
+            await self._wait_for_pod_and_policy_cache_sync()
         if not self._has_synced.is_set():
             return
         try:
@@ -164,7 +164,7 @@ class NetworkPolicyController:
                 await asyncio.Future()
             await self._clock.sleep(_RETRY_PERIOD_S)
 
-    async def _wait_for_data_sources_synced(self) -> None:
+    async def _wait_for_pod_and_policy_cache_sync(self) -> None:
         try:
             async with asyncio.timeout(_INITIAL_SYNC_TIMEOUT_S):
                 await self._has_synced.wait()
@@ -186,7 +186,7 @@ class NetworkPolicyController:
                 _log.warning("the pods of this node are unknown", error=error.message)
                 await backoff.pause()
             else:
-                self._mark_data_source_synced("pods")
+                self._mark_cache_synced("pods")
                 self._invalidate_desired_chains()
                 return
 
@@ -196,7 +196,7 @@ class NetworkPolicyController:
                 self._policies.pop(key, None)
                 if policy is not None and (parsed := parse_network_policy(policy, self._families)):
                     self._policies[key] = parsed
-            self._mark_data_source_synced("policies")
+            self._mark_cache_synced("policies")
             self._invalidate_desired_chains()
 
     async def _watch_policy_peer_ips(self) -> None:
@@ -206,7 +206,7 @@ class NetworkPolicyController:
                 async for update in self._stream_policy_peer_ip_updates():
                     for table in self._tables:
                         table.update_peer_pod_ips(update)
-                    self._mark_data_source_synced("addresses")
+                    self._mark_cache_synced("addresses")
                     self._needs_sync.set()
                     self._problems.clear(_ADDRESSES_UNAVAILABLE)
                     backoff.reset()
@@ -218,7 +218,7 @@ class NetworkPolicyController:
                     self._problems.report(_ADDRESSES_UNAVAILABLE, message)
             await backoff.pause()
 
-    async def _stream_policy_peer_ip_updates(self) -> AsyncIterator[PeerIpUpdate]:
+    async def _stream_policy_peer_ip_updates(self) -> AsyncIterator[PeerPodIpUpdate]:
         """Yield changes to the IPs of pods that NetworkPolicies select. Raises `DecubeError`."""
         http = HttpClient(self._config.destination)
         try:
@@ -229,11 +229,11 @@ class NetworkPolicyController:
                     raise Unavailable(f"the server responded with status {response.status}")
                 async for lines in batches:
                     for line in lines:
-                        yield msgspec.json.decode(line, type=PeerIpUpdate)
+                        yield msgspec.json.decode(line, type=PeerPodIpUpdate)
         finally:
             http.close()
 
-    def _mark_data_source_synced(self, source: str) -> None:
+    def _mark_cache_synced(self, source: str) -> None:
         self._unsynced.discard(source)
         if not self._unsynced:
             self._has_synced.set()
@@ -250,7 +250,7 @@ class NetworkPolicyController:
         """Sync the nftables rules after each change. Changes during a sync are batched."""
         backoff = Backoff(_BACKOFF, clock=self._clock)
         async with self._table_lock:
-            await self._saved.restore_rules_until_synced(self._has_synced.wait())
+            await self._saved.enforce_saved_rules_during_startup(self._has_synced.wait())
         while True:
             await self._needs_sync.wait()
             self._needs_sync.clear()
@@ -264,7 +264,7 @@ class NetworkPolicyController:
             else:
                 backoff.reset()
                 self._problems.clear(_RULES_FAILED)
-                self._problems.report_or_clear_object_errors(
+                self._problems.report_or_clear_problem_with_details(
                     _RULE_SKIPPED, self._errors_by_network_policy()
                 )
 

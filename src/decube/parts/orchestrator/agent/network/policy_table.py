@@ -21,8 +21,8 @@ from decube.kit.net.ip_families import IPV4, IPV6
 from decube.parts.orchestrator.agent.network.cni_config import BRIDGE
 from decube.parts.orchestrator.model.nftables_syntax import NFTABLES_SYNTAX, nft_delete_table_script
 from decube.parts.orchestrator.service_proxy.nft import (
+    bisect_rules_rejected_by_nft,
     commit_transaction,
-    find_rejected_items_by_bisection,
 )
 
 if TYPE_CHECKING:
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
     from decube.kit.net.ip_families import IpFamily
     from decube.parts.orchestrator.agent.network.policy_chains import NetworkPolicyChain, PodChains
-    from decube.parts.orchestrator.policies.protocol import PeerIpUpdate, PeerPodSelector
+    from decube.parts.orchestrator.policies.protocol import PeerPodIpUpdate, PeerPodSelector
 
 TABLE_NAME: Final = "decube_policies"
 _IPV6_SYSCTLS: Final = Path("/proc/sys/net/ipv6")
@@ -51,7 +51,7 @@ _LINK_LOCAL_RULES: Final = f"""\
 """Pods may discover their neighbours, but not bypass policies with link-local addresses."""
 
 
-class Ipv6BlockingTable:
+class BlockPodIpv6NftablesTable:
     """Blocks IPv6 between the pods of an IPv4 cluster, whose link-local IPs bypass policies."""
 
     def __init__(self) -> None:
@@ -95,19 +95,19 @@ class NetworkPolicyNftablesTable:
         self._chains: dict[str, NetworkPolicyChain] = {}
         self._pod_elements: dict[str, dict[str, str]] = {}
 
-    def update_peer_pod_ips(self, update: PeerIpUpdate) -> None:
+    def update_peer_pod_ips(self, update: PeerPodIpUpdate) -> None:
         """Record changes to the IPs of pods that NetworkPolicies select, for the next `sync`."""
         groups = self._group_elements
         removed, added = update.removed_and_added_ips(self.family)
         for group in list(groups if update.is_first else update.gone):
-            self._mark_peer_ips_changed(group, groups.pop(group, set()))
+            self._record_pending_peer_ip_set_changes(group, groups.pop(group, set()))
         for group in removed.keys() | added.keys():
             current = groups.setdefault(group, set())
             leaving = current.intersection(removed.get(group, ()))
             joining = set(added.get(group, ())) - current
             current -= leaving
             current |= joining
-            self._mark_peer_ips_changed(group, leaving | joining)
+            self._record_pending_peer_ip_set_changes(group, leaving | joining)
 
     async def sync(self, desired: PodChains) -> None:
         """Apply all pending rule changes in one nftables transaction. Raises `Unavailable`."""
@@ -133,7 +133,7 @@ class NetworkPolicyNftablesTable:
         empty_table = _nft_empty_table_script(self.family)
         return itertools.chain([empty_table], copy._nft_update_commands(desired))
 
-    def _mark_peer_ips_changed(self, group: str, elements: set[str]) -> None:
+    def _record_pending_peer_ip_set_changes(self, group: str, elements: set[str]) -> None:
         self._toggled[group] = self._toggled.get(group, set()) ^ elements
 
     async def _commit_nftables_changes(self, desired: PodChains) -> None:
@@ -163,7 +163,7 @@ class NetworkPolicyNftablesTable:
             return "".join((empty_table, *sets, rules))
 
         expressions = sorted({expression for chain in chains for expression in chain.expressions})
-        rejected = await find_rejected_items_by_bisection(expressions, build_nft_dry_run_script)
+        rejected = await bisect_rules_rejected_by_nft(expressions, build_nft_dry_run_script)
         if rejected.keys() != self.rejected.keys():
             self.is_synced = False
         self.rejected = rejected
@@ -187,10 +187,10 @@ class NetworkPolicyNftablesTable:
             current = self._group_elements.get(name, set())
             if name not in self._sets:
                 yield self._nft_add_set_command(group)
-                yield from self._nft_add_or_delete_elements("add", name, current)
+                yield from self._nft_set_or_map_element_commands("add", name, current)
             elif changed := toggled.get(name):
-                yield from self._nft_add_or_delete_elements("delete", name, changed - current)
-                yield from self._nft_add_or_delete_elements("add", name, changed & current)
+                yield from self._nft_set_or_map_element_commands("delete", name, changed - current)
+                yield from self._nft_set_or_map_element_commands("add", name, changed & current)
         for name, chain in chains.items():
             if name not in self._chains:
                 yield from self._nft_add_chain_commands(name, self._rules_accepted_by_nft(chain))
@@ -215,8 +215,8 @@ class NetworkPolicyNftablesTable:
         for name, new in pod_elements.items():
             old = self._pod_elements.get(name, {})
             stale_keys = [old[ip].partition(" : ")[0] for ip in old if new.get(ip) != old[ip]]
-            yield from self._nft_add_or_delete_elements("delete", name, stale_keys)
-            yield from self._nft_add_or_delete_elements(
+            yield from self._nft_set_or_map_element_commands("delete", name, stale_keys)
+            yield from self._nft_set_or_map_element_commands(
                 "add", name, set(new.values()) - set(old.values())
             )
         self._pod_elements = pod_elements
@@ -234,7 +234,7 @@ class NetworkPolicyNftablesTable:
             yield f"add rule {self._table} {chain} {expression} accept\n"
         yield f"add rule {self._table} {chain} drop\n"
 
-    def _nft_add_or_delete_elements(
+    def _nft_set_or_map_element_commands(
         self, action: str, name: str, elements: Iterable[str]
     ) -> Iterator[str]:
         if listed := ", ".join(sorted(elements)):

@@ -122,10 +122,12 @@ class HostNetworkReconciler:
             self._has_failed = False
             for provider, diff in zip(providers, diffs, strict=True):
                 if diff.desired is not None or diff.errors:
-                    await self._run_provider_configure_hook(provider, diff.errors)
-            self._update_watched_files_and_interfaces([diff for diff in diffs if diff.desired])
+                    await self._run_post_sync_hook_and_report_errors(provider, diff.errors)
+            self._record_files_and_links_to_check_for_drift(
+                [diff for diff in diffs if diff.desired]
+            )
 
-    async def _run_provider_configure_hook(
+    async def _run_post_sync_hook_and_report_errors(
         self, provider: DesiredNetworkProvider, errors: list[str]
     ) -> None:
         """Run a network component's `configure` hook, and set or clear its failure condition.
@@ -145,7 +147,7 @@ class HostNetworkReconciler:
         else:
             self._problems.clear(provider.problem)
 
-    def _update_watched_files_and_interfaces(self, diffs: Iterable[_NetworkDiff]) -> None:
+    def _record_files_and_links_to_check_for_drift(self, diffs: Iterable[_NetworkDiff]) -> None:
         """Record which files, and which interfaces' ARP/NDP and FDB entries, to watch for drift."""
         self._polled_contents, self._links_with_neighbours = {}, set()
         for diff in diffs:

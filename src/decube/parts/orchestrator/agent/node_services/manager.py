@@ -142,7 +142,7 @@ class DnsAndApiProxyManager:
                 self._problems.clear(_NO_STANDBY)
                 self._stop_previous_standby_process()
                 loop.add_reader(exited.fileno(), self._is_standby_outdated.set)
-                loop.add_reader(control.fileno(), _reject_socket_handover, control)
+                loop.add_reader(control.fileno(), _reject_request_for_listening_sockets, control)
                 try:
                     await wait_for_any(
                         self._is_standby_outdated.wait(), self._servers.wait_for_change(servers)
@@ -223,6 +223,6 @@ class DnsAndApiProxyManager:
             inherited.close()
 
 
-def _reject_socket_handover(control: socket.socket) -> None:
+def _reject_request_for_listening_sockets(control: socket.socket) -> None:
     with suppress(OSError):
         control.accept()[0].close()

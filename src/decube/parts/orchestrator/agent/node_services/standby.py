@@ -25,7 +25,7 @@ from decube.parts.orchestrator.agent.node_services.handover import (
     socket_from_inherited_fd,
 )
 from decube.parts.orchestrator.dns.forwarder import Forwarder
-from decube.parts.orchestrator.dns.journal import ZONE_FILE, ZoneJournal
+from decube.parts.orchestrator.dns.journal import ZONE_FILE, DnsRecordsFile
 from decube.parts.orchestrator.dns.listeners import TcpListener, UdpListener
 from decube.parts.orchestrator.dns.resolv_conf import HOST_RESOLV_CONF, ResolvConfReloader
 from decube.parts.orchestrator.dns.resolver import Resolver
@@ -72,14 +72,14 @@ class _StandbyDnsAndApiProxy:
             asyncio.create_task(self._serve_inherited_socket(shared, resolver))
             for shared in self._sockets
         ]
-        tasks.append(asyncio.create_task(self._wait_for_new_agent_or_empty_node()))
+        tasks.append(asyncio.create_task(self._wait_until_agent_restarts_or_no_pods_left()))
         dismissal = asyncio.create_task(self._is_dismissed.wait())
         await asyncio.wait((*tasks, dismissal), return_when=asyncio.FIRST_COMPLETED)
         await cancel_and_wait(*tasks, dismissal)
 
     def _create_dns_resolver(self) -> Resolver:
         zone = ClusterDnsZone(self._config.cluster_domain, self._config.dns_address)
-        ZoneJournal(self._directory / ZONE_FILE, zone).load()
+        DnsRecordsFile(self._directory / ZONE_FILE, zone).load()
         upstreams, own = (
             ResolvConfReloader(HOST_RESOLV_CONF, _CLOCK),
             (self._config.dns_address, DNS_PORT),
@@ -115,7 +115,7 @@ class _StandbyDnsAndApiProxy:
                 connection.detach()  # It stays open, so that its end shows this process's exit.
                 self._is_dismissed.set()
 
-    async def _wait_for_new_agent_or_empty_node(self) -> None:
+    async def _wait_until_agent_restarts_or_no_pods_left(self) -> None:
         """Wait until the node has no pods, or a new agent runs without requesting a handover.
 
         In a handover, an agent inherits this process's DNS and API proxy sockets.

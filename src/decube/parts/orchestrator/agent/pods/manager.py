@@ -31,7 +31,7 @@ from decube.parts.orchestrator.node_state.admission import (
     PodRejection,
     check_kubelet_admission,
     check_pod_fits_resources,
-    find_resource_shortages,
+    find_insufficient_resources,
     pod_requests_with_pod_count,
 )
 from decube.parts.orchestrator.node_state.resize import (
@@ -159,7 +159,7 @@ class PodManager:
     def _select_workers_to_preempt(self, pod: Pod, others: list[PodWorker]) -> list[PodWorker]:
         """Return the workers of the pods to preempt for a critical pod; none if it cannot fit."""
         staying = [other for other in others if not other.is_stopping]
-        shortages = find_resource_shortages(
+        shortages = find_insufficient_resources(
             pod, (other.allocated_pod for other in staying), self._allocatable()
         )
         candidates = (other.allocated_pod for other in staying if not other.is_static)
@@ -175,7 +175,7 @@ class PodManager:
         ]
         return resize_deferral_reason(pod, allocations, self._allocatable())
 
-    async def _require_no_orphan_pod_uses_pvcs(self, pod: Pod) -> None:
+    async def _raise_if_deleted_pod_still_uses_pvcs(self, pod: Pod) -> None:
         """Raise `Unavailable` while a deleted but still running pod may write to `pod`'s PVCs.
 
         After a backup restore or a forced deletion, no controller can wait for such a pod.
@@ -185,7 +185,9 @@ class PodManager:
         await self._has_found_orphans.wait()
         for worker in self._workers.values():
             other = worker.pod
-            if not worker.is_running_orphan or namespace_of(other) != namespace_of(pod):
+            if not worker.is_gone_from_api_but_still_running or namespace_of(other) != namespace_of(
+                pod
+            ):
                 continue
             is_spec_unknown = not other["spec"]["containers"]
             if is_spec_unknown or claims & _pvc_names_of_pod(other):
@@ -219,7 +221,7 @@ class PodManager:
             pod,
             self._admit_pod,
             self._reason_to_defer_resize,
-            self._require_no_orphan_pod_uses_pvcs,
+            self._raise_if_deleted_pod_still_uses_pvcs,
             is_gone=is_gone,
         )
 

@@ -15,13 +15,13 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
     from decube.parts.orchestrator.model.api import Pod
-    from decube.parts.orchestrator.node_state.admission import ResourceShortage
+    from decube.parts.orchestrator.node_state.admission import InsufficientResource
 
 _QOS_CLASSES: Final = ("Guaranteed", "Burstable", "BestEffort")
 
 
 def select_pods_to_preempt(
-    pod: Pod, shortages: Iterable[ResourceShortage], candidates: Iterable[Pod]
+    pod: Pod, shortages: Iterable[InsufficientResource], candidates: Iterable[Pod]
 ) -> list[Pod]:
     """Return the pods to preempt so that a critical pod fits; empty if that is impossible."""
     amount_to_free = {shortage.resource: shortage.amount_to_free for shortage in shortages}

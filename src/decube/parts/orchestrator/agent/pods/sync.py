@@ -12,7 +12,10 @@ from decube.containers.features import RuntimeFeatures
 from decube.kit.errors import DecubeError, Internal, Unavailable
 from decube.kit.tasks import delay_cancellation
 from decube.parts.orchestrator.agent.pods.sandbox_backoff import SandboxBackoff
-from decube.parts.orchestrator.agent.pods.termination import pod_for_pre_stop_hooks, stop_container
+from decube.parts.orchestrator.agent.pods.termination import (
+    pod_with_sandbox_ips_if_known,
+    stop_container,
+)
 from decube.parts.orchestrator.agent.references import CACHE_REFRESH_S_MAX, PodConfigError
 from decube.parts.orchestrator.agent.runtime.cri_config import (
     ResolvedContainerEnvAndMounts,
@@ -42,10 +45,10 @@ from decube.parts.orchestrator.agent.runtime.state import (
     ContainerStartError,
     PodRuntimeState,
     WaitingReason,
-    next_container_attempt,
+    next_container_restart_count,
 )
 from decube.parts.orchestrator.agent.volumes.manager import ContainerMountContext
-from decube.parts.orchestrator.agent.volumes.sources import mounts_need_runtime_features
+from decube.parts.orchestrator.agent.volumes.sources import uses_image_volume_or_recursive_read_only
 from decube.parts.orchestrator.model.metadata import uid_of
 from decube.parts.orchestrator.model.pods import (
     init_and_regular_containers,
@@ -113,7 +116,7 @@ class PodSyncer:
                 message = _failed_probe_message(pod, name, failure)
             node.events.record_pod_event(pod, "Killing", message, container=name)
             grace_s = termination_grace_period_s(pod) if action.grace_s is None else action.grace_s
-            pod = pod_for_pre_stop_hooks(node, pod, pod_ips)
+            pod = pod_with_sandbox_ips_if_known(node, pod, pod_ips)
             await stop_container(node, pod, name, action.instance.id, grace_s)
         else:
             # Unmount now, so that other pods can use the volumes of a finished pod.
@@ -121,7 +124,9 @@ class PodSyncer:
             await node.runtime.stop_sandbox(action.sandbox_id)
             PodCgroup(uid_of(pod)).remove()
 
-    def containers_with_uncached_config(self, pod: Pod, state: PodRuntimeState) -> list[Container]:
+    def running_containers_without_cached_env(
+        self, pod: Pod, state: PodRuntimeState
+    ) -> list[Container]:
         """Return running containers whose env vars are not cached, as after an agent restart.
 
         They cannot restart while the API server is unreachable.
@@ -130,7 +135,7 @@ class PodSyncer:
         names = running - self._variables.keys()
         return [item for item in init_and_regular_containers(pod["spec"]) if item["name"] in names]
 
-    async def prefetch_container_config(
+    async def cache_api_objects_for_container_restart(
         self, pod: Pod, containers: list[Container], pod_ips: list[str]
     ) -> None:
         """Cache env vars, pull Secrets and PVs, so containers can restart during an API outage."""
@@ -309,9 +314,9 @@ class PodSyncer:
         environment = await self._resolve_environment(pod, container)
         running = {instance.name for instance in state.containers if instance.state == "running"}
         features = RuntimeFeatures()
-        if mounts_need_runtime_features(pod, container):
+        if uses_image_volume_or_recursive_read_only(pod, container):
             features = await node.runtime.features(self._runtime_handler or "")
-        attempt = next_container_attempt(action.previous)
+        attempt = next_container_restart_count(action.previous)
         context = ContainerMountContext(environment, features, running, attempt)
         mounts = await node.volumes.prepare_container_mounts(pod, container, context)
         target_id = _ephemeral_container_target_id(action.target_container_name, state)

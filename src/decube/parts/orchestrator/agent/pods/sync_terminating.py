@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 from decube.kit.errors import DecubeError
 from decube.kit.tasks import cancel_and_wait
 from decube.parts.orchestrator.agent.pods.status_manager import PodStateProvider
-from decube.parts.orchestrator.agent.pods.termination import pod_for_pre_stop_hooks, stop_pod
+from decube.parts.orchestrator.agent.pods.termination import pod_with_sandbox_ips_if_known, stop_pod
 from decube.parts.orchestrator.agent.runtime.plan import has_pod_succeeded
 
 if TYPE_CHECKING:
@@ -107,7 +107,7 @@ class TerminatingPodSyncer:
             self._stop_started_s = asyncio.get_running_loop().time()
             self._has_succeeded_before_stop = has_pod_succeeded(worker.pod, state)
         deadline_s = self._stop_started_s + worker.grace_period_s()
-        pod = pod_for_pre_stop_hooks(self._node, worker.pod, self._status.pod_ips)
+        pod = pod_with_sandbox_ips_if_known(self._node, worker.pod, self._status.pod_ips)
         reporter = asyncio.create_task(self._report_status_while_stopping(state), name="pod-status")
         try:
             await stop_pod(self._node, pod, state, deadline_s)

@@ -100,7 +100,7 @@ async def stop_container(
     await node.runtime.stop_container(container_id, max(grace_s_min, deadline_s - loop.time()))
 
 
-def pod_for_pre_stop_hooks(node: PodWorkerDependencies, pod: Pod, pod_ips: list[str]) -> Pod:
+def pod_with_sandbox_ips_if_known(node: PodWorkerDependencies, pod: Pod, pod_ips: list[str]) -> Pod:
     """Return the pod with its sandbox's IPs, if known, because `status.podIPs` may lag behind."""
     return node.pod_with_ips_in_status(pod, pod_ips) if pod_ips else pod
 

@@ -22,7 +22,7 @@ from decube.parts.orchestrator.agent.pods.status_manager import PodStatusManager
 from decube.parts.orchestrator.agent.pods.sync import PodSyncer
 from decube.parts.orchestrator.agent.pods.sync_terminating import POD_REMOVED, TerminatingPodSyncer
 from decube.parts.orchestrator.agent.pods.termination import PodKillRequest, deletion_grace_period_s
-from decube.parts.orchestrator.agent.runtime.logs import ensure_log_links
+from decube.parts.orchestrator.agent.runtime.logs import ensure_container_log_symlinks
 from decube.parts.orchestrator.agent.runtime.plan import (
     PodAction,
     is_non_restartable_pod_missing_sandbox,
@@ -139,7 +139,7 @@ class PodWorker:
         return self.is_deleted or self.kill_request is not None
 
     @property
-    def is_running_orphan(self) -> bool:
+    def is_gone_from_api_but_still_running(self) -> bool:
         """Whether the pod is gone from the API, but its containers have yet to stop."""
         is_over = self._terminating.has_nothing_to_stop or self.has_stopped.is_set()
         return self.is_gone and not is_over
@@ -161,7 +161,7 @@ class PodWorker:
         self.kill_request = first._replace(grace_s_max=min(first.grace_s_max, request.grace_s_max))
         self._request_sync(is_urgent=self.grace_period_s() < old_grace_s)
 
-    def cancel_temporary_kill(self) -> None:
+    def resume_after_cancelled_node_shutdown(self) -> None:
         """Restart the pod after a temporary stop, such as for a node shutdown that was aborted."""
         if self.kill_request is not None and self.kill_request.is_temporary:
             self.kill_request = None
@@ -263,7 +263,7 @@ class PodWorker:
         Returns None if no requeue is needed, and `POD_REMOVED` once nothing is left of the pod.
         """
         state = await self.read_runtime_state()
-        self._link_logs_of_new_containers(state)
+        self._symlink_logs_of_new_containers(state)
         if self.is_stopping:
             return await self._terminating.sync(state)
         self._terminating.reset()
@@ -279,10 +279,10 @@ class PodWorker:
         after_s = await self._sync_admitted_pod(self._resizer.mark_containers_to_restart(state))
         return min((s for s in (after_s, resize_after_s) if s is not None), default=None)
 
-    def _link_logs_of_new_containers(self, state: PodRuntimeState) -> None:
+    def _symlink_logs_of_new_containers(self, state: PodRuntimeState) -> None:
         started = [instance for instance in state.containers if instance.state != "created"]
         if new := [instance for instance in started if instance.id not in self._linked_ids]:
-            ensure_log_links(self.pod, new, self._node.config.log_root)
+            ensure_container_log_symlinks(self.pod, new, self._node.config.log_root)
             self._linked_ids = {instance.id for instance in started}
 
     async def _sync_admitted_pod(self, state: PodRuntimeState) -> float | None:
@@ -304,7 +304,7 @@ class PodWorker:
             await self._status.update_status_and_wait(state)
             if is_terminal(self.pod) and not self.is_static:
                 await node.volumes.tear_down(self.pod)
-            return await self._prefetch_container_config_while_idle(state, plan.requeue_after_s)
+            return await self._cache_api_objects_for_restart_while_idle(state, plan.requeue_after_s)
         # Actions are slow, so the status that the previous sync produced is written meanwhile.
         self._status.queue_status_update(state)
         retry_after_s = await self._execute_sync_plan(plan.actions, state)
@@ -314,19 +314,19 @@ class PodWorker:
         await self._status.update_status_and_wait(await self.read_runtime_state())
         return min(retry_after_s, plan.requeue_after_s or retry_after_s)
 
-    async def _prefetch_container_config_while_idle(
+    async def _cache_api_objects_for_restart_while_idle(
         self, state: PodRuntimeState, requeue_after_s: float | None
     ) -> float | None:
         """Cache the API objects that container restarts need. Return the remaining requeue delay.
 
         Stops as soon as the next sync is due, because the API server may hang.
         """
-        if not (containers := self._syncer.containers_with_uncached_config(self.pod, state)):
+        if not (containers := self._syncer.running_containers_without_cached_env(self.pod, state)):
             return requeue_after_s
         clock = self._node.clock
         started_s = clock.monotonic_s()
         await wait_for_any(
-            self._syncer.prefetch_container_config(
+            self._syncer.cache_api_objects_for_container_restart(
                 self.allocated_pod, containers, self._status.pod_ips
             ),
             self._wait_for_next_sync(requeue_after_s),

@@ -31,7 +31,7 @@ from decube.parts.orchestrator.agent.runtime.state import (
     IMAGE_ANNOTATION,
     RECURSIVE_READ_ONLY_ANNOTATION,
     count_consecutive_container_exits,
-    next_container_attempt,
+    next_container_restart_count,
 )
 from decube.parts.orchestrator.model.metadata import name_of, namespace_of, uid_of
 from decube.parts.orchestrator.model.pods import host_ports_of, termination_grace_period_s
@@ -125,7 +125,7 @@ def container_config(
 ) -> ContainerConfig:
     """Return the CRI configuration for starting a container, like `generateContainerConfig`."""
     environment = inputs.environment
-    name, attempt = container["name"], next_container_attempt(previous)
+    name, attempt = container["name"], next_container_restart_count(previous)
     has_exited = previous is not None and previous.state == "exited"
     failures = (
         count_consecutive_container_exits(previous) if previous is not None and has_exited else 0

@@ -28,7 +28,7 @@ def pod_log_directory(pod: AnyObject, log_root: Path) -> Path:
     return log_root / f"{namespace_of(pod)}_{name_of(pod)}_{uid_of(pod)}"
 
 
-def ensure_log_links(
+def ensure_container_log_symlinks(
     pod: AnyObject, instances: Iterable[ContainerInstance], log_root: Path
 ) -> None:
     """Symlink a pod's existing logs into `/var/log/containers`, like `legacyLogSymlink`."""
@@ -45,7 +45,7 @@ def ensure_log_links(
                 link.symlink_to(log)
 
 
-def remove_dangling_log_links(log_root: Path) -> None:
+def remove_dangling_log_symlinks(log_root: Path) -> None:
     """Remove symlinks to deleted container logs, leaving other programs' files and links alone."""
     for link in (log_root.parent / _LINKS_DIRECTORY).glob("*.log"):
         with suppress(OSError):

@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import NodeStatus
 
 
-async def read_runtime_feature_status(runtime: ContainerRuntime) -> NodeStatus:
+async def read_runtime_handlers_and_features(runtime: ContainerRuntime) -> NodeStatus:
     """Return `status.runtimeHandlers` and `status.features`, or nothing if the runtime is down."""
     try:
         handlers = await runtime.features_by_handler()

@@ -145,7 +145,7 @@ class _ContainerActionPlanner:
         self._pod = pod
         self._state = state
         self._round = current_restart_all_containers_round(pod, state)
-        self._state_of_round = self._round.without_containers_of_earlier_rounds(state)
+        self._state_of_round = self._round.without_containers_before_last_restart_all(state)
         self._sandbox_id = sandbox_id
         self._probe_result = probe_result
         self._now_ns = now_ns
@@ -263,9 +263,9 @@ def is_pod_finished(pod: Pod, state: PodRuntimeState) -> bool:
     if is_terminal(pod):
         return True  # A controller can set the phase while containers still run.
     spec = pod["spec"]
-    state = current_restart_all_containers_round(pod, state).without_containers_of_earlier_rounds(
-        state
-    )
+    state = current_restart_all_containers_round(
+        pod, state
+    ).without_containers_before_last_restart_all(state)
     policy = spec.get("restartPolicy", "Always")
     for container in spec.get("initContainers", ()):
         instance = state.latest_container_instance(container["name"])
@@ -279,9 +279,9 @@ def is_pod_finished(pod: Pod, state: PodRuntimeState) -> bool:
 def finished_container_names(pod: Pod, state: PodRuntimeState) -> set[str]:
     """Return the regular containers that have exited and will not restart."""
     policy = pod["spec"].get("restartPolicy", "Always")
-    state = current_restart_all_containers_round(pod, state).without_containers_of_earlier_rounds(
-        state
-    )
+    state = current_restart_all_containers_round(
+        pod, state
+    ).without_containers_before_last_restart_all(state)
     return {
         container["name"]
         for container in pod["spec"]["containers"]

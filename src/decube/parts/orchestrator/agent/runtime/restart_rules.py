@@ -33,9 +33,9 @@ class RestartAllContainersRound(NamedTuple):
 
     def includes_container(self, instance: ContainerInstance) -> bool:
         """Return whether a container instance was started after this `RestartAllContainers`."""
-        return _restart_all_round_of_container(instance) == self.number
+        return _restart_all_containers_count_at_start(instance) == self.number
 
-    def without_containers_of_earlier_rounds(self, state: PodRuntimeState) -> PodRuntimeState:
+    def without_containers_before_last_restart_all(self, state: PodRuntimeState) -> PodRuntimeState:
         """Return a pod's state without the containers from before `RestartAllContainers`."""
         return state._replace(containers=list(filter(self.includes_container, state.containers)))
 
@@ -48,7 +48,7 @@ def current_restart_all_containers_round(
     Includes a restart that a container's exit has just made due, like `ShouldAllContainersRestart`.
     """
     latest = RestartAllContainersRound(
-        max(map(_restart_all_round_of_container, state.containers), default=0)
+        max(map(_restart_all_containers_count_at_start, state.containers), default=0)
     )
     for container in init_and_regular_containers(pod["spec"]):
         instance = state.latest_container_instance(container["name"])
@@ -63,5 +63,5 @@ def current_restart_all_containers_round(
     return latest
 
 
-def _restart_all_round_of_container(instance: ContainerInstance) -> int:
+def _restart_all_containers_count_at_start(instance: ContainerInstance) -> int:
     return int(instance.annotations.get(ROUND_ANNOTATION, "0"))

@@ -87,7 +87,7 @@ class ContainerStartError(Exception):
         self.retry_after_s = retry_after_s
 
 
-def next_container_attempt(previous: ContainerInstance | None) -> int:
+def next_container_restart_count(previous: ContainerInstance | None) -> int:
     """Return the restart count of the container instance that follows `previous`."""
     return 0 if previous is None else previous.attempt + 1
 

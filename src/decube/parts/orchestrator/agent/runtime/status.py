@@ -81,7 +81,7 @@ def generate_pod_status(
     spec, old = pod["spec"], pod.get("status", {})
     terminal_phase = _terminal_pod_phase_or_empty(pod, state, inputs)
     is_over = bool(terminal_phase) or inputs.is_stopping
-    restarting = [] if is_over else _containers_pending_in_place_restart(pod, state)
+    restarting = [] if is_over else _containers_awaiting_restart_all_containers(pod, state)
     waiting_reasons = {**dict.fromkeys(restarting, _RESTARTING_ALL), **inputs.waiting_reasons}
     for name in finished_container_names(pod, state) if waiting_reasons else ():
         waiting_reasons.pop(name, None)  # Its start has failed, and is not retried.
@@ -153,7 +153,7 @@ def crash_loop_backoff_reason(instance: ContainerInstance, pod: Pod) -> WaitingR
     return WaitingReason("CrashLoopBackOff", message)
 
 
-def _containers_pending_in_place_restart(pod: Pod, state: PodRuntimeState) -> list[str]:
+def _containers_awaiting_restart_all_containers(pod: Pod, state: PodRuntimeState) -> list[str]:
     """Return the containers that have yet to start again after `RestartAllContainers`."""
     if not has_restart_all_containers_rule(pod):
         return []

@@ -123,12 +123,13 @@ class PodStreamingServer:
         if len(self._running) >= _CONCURRENT_STREAMS_MAX:
             return
         task = asyncio.create_task(
-            self._dial_back_and_serve_request(request, config), name=f"agent-{request.kind}"
+            self._connect_to_api_server_and_serve_request(request, config),
+            name=f"agent-{request.kind}",
         )
         self._running.add(task)
         task.add_done_callback(self._running.discard)
 
-    async def _dial_back_and_serve_request(
+    async def _connect_to_api_server_and_serve_request(
         self, request: PodStreamRequest, config: ClientConfig
     ) -> None:
         """Serve a `logs`, `exec` or proxy request on a new connection to the API server."""

@@ -31,8 +31,8 @@ from decube.parts.orchestrator.model.local_volumes import (
     STATE,
     OnDiskVolumeRecord,
     VolumeDirectoryState,
-    is_data_deletion_requested,
     is_local_path_volume,
+    is_local_pv_data_deletion_requested,
     local_pv_generation_annotation,
     node_name_of_local_volume,
     orphaned_volume_directories,
@@ -157,9 +157,11 @@ class LocalPathVolumeManager:
             name: f"no PersistentVolume (last claim: {record.claim or 'unknown'})"
             for name, record in self._orphans.items()
         }
-        self._problems.report_or_clear_object_errors(_ORPHANED, claims, _ORPHAN_REMEDY)
-        self._problems.report_or_clear_object_errors(_MISSING, self._missing, _MISSING_REMEDY)
-        self._problems.report_or_clear_object_errors(_FAILED, self._failures)
+        self._problems.report_or_clear_problem_with_details(_ORPHANED, claims, _ORPHAN_REMEDY)
+        self._problems.report_or_clear_problem_with_details(
+            _MISSING, self._missing, _MISSING_REMEDY
+        )
+        self._problems.report_or_clear_problem_with_details(_FAILED, self._failures)
 
     async def _reconcile_volume(self, name: str, pod_uid: str = "") -> None:
         """Fetch a PersistentVolume from the API server, and reconcile its local directory."""
@@ -188,7 +190,7 @@ class LocalPathVolumeManager:
         self, name: str, volume: PersistentVolume | None, pod_uid: str
     ) -> None:
         storage = self._storage
-        exists, record = self.volume_directory_exists(name), storage.read_volume_record(name)
+        exists, record = self.volume_directory_exists(name), storage.read_volume_metadata(name)
         self._orphans.pop(name, None)
         self._missing.pop(name, None)
         if volume is None:
@@ -211,7 +213,7 @@ class LocalPathVolumeManager:
             await self._api.patch(PERSISTENT_VOLUMES, "", name, {"metadata": patch})
         # Save the record last: a record that is newer than its volume indicates a restore.
         if plan.record is not None and plan.record != record:
-            await asyncio.to_thread(storage.save_volume_record, name, plan.record)
+            await asyncio.to_thread(storage.save_volume_metadata, name, plan.record)
 
     async def _annotate_node_with_orphaned_volumes(self, node: Node | None) -> None:
         """List the directories that have no PersistentVolume in an annotation of the Node."""
@@ -241,7 +243,7 @@ def compute_desired_directory_state(
     current = to_on_disk_volume_record(volume)
     last = record or replace(current, policy="Delete")
     is_restored = generation < last.generation
-    if is_data_deletion_requested(volume):
+    if is_local_pv_data_deletion_requested(volume):
         return DesiredVolumeDirectoryState(
             VolumeDirectoryState.KEPT if exists and is_restored else VolumeDirectoryState.DELETED
         )
@@ -301,7 +303,7 @@ class LocalVolumeDirectoryStore:
         elif path.exists():
             # Rename first, so that no pod finds a half-deleted volume after a crash.
             path.rename(self._volumes / f"{_DELETED_PREFIX}{name}")
-        self._volume_record_file(name).unlink(missing_ok=True)
+        self._volume_metadata_file(name).unlink(missing_ok=True)
         self.purge_deleted_volume_directories()
 
     def purge_deleted_volume_directories(self) -> None:
@@ -309,19 +311,19 @@ class LocalVolumeDirectoryStore:
         for path in self._volumes.glob(f"{_DELETED_PREFIX}*"):
             shutil.rmtree(path)
 
-    def read_volume_record(self, name: str) -> OnDiskVolumeRecord | None:
+    def read_volume_metadata(self, name: str) -> OnDiskVolumeRecord | None:
         """Return the saved metadata of a local volume, None if it is missing or unreadable."""
         try:
             return msgspec.json.decode(
-                self._volume_record_file(name).read_bytes(), type=OnDiskVolumeRecord
+                self._volume_metadata_file(name).read_bytes(), type=OnDiskVolumeRecord
             )
         except (FileNotFoundError, msgspec.DecodeError):
             return None
 
-    def save_volume_record(self, name: str, record: OnDiskVolumeRecord) -> None:
+    def save_volume_metadata(self, name: str, record: OnDiskVolumeRecord) -> None:
         """Replace the metadata file of a local volume."""
         self._records.mkdir(mode=0o700, exist_ok=True)
-        replace_file_durably(self._volume_record_file(name), msgspec.json.encode(record))
+        replace_file_durably(self._volume_metadata_file(name), msgspec.json.encode(record))
 
-    def _volume_record_file(self, name: str) -> Path:
+    def _volume_metadata_file(self, name: str) -> Path:
         return self._records / f"{name}.json"

@@ -161,7 +161,7 @@ class VolumeManager:
         try:
             if not (size := pending_node_expansion_size(bound)):
                 if "csi" in bound.volume["spec"]:
-                    await self._csi.expand_shared_volume(pod, bound)
+                    await self._csi.expand_read_write_many_volume(pod, bound)
                 return
             if "csi" in bound.volume["spec"]:
                 await self._csi.expand_volume(pod, bound.volume, size)
@@ -311,7 +311,9 @@ class VolumeManager:
         paths = {mount.path for mount in mounts}
         mounts += [
             default
-            for default in self._make_hosts_and_termination_mounts(pod, container, context.attempt)
+            for default in self._make_etc_hosts_and_termination_log_mounts(
+                pod, container, context.attempt
+            )
             if default.path not in paths
         ]
         for mount, outer in zip(container.get("volumeMounts", ()), mounts, strict=False):
@@ -353,7 +355,9 @@ class VolumeManager:
                 is_in_use = name in _volume_names_mounted_by_containers(
                     pod, context.running_containers
                 )
-                hold = self._projected.populate_and_lock_volume(pod, name, is_in_use=is_in_use)
+                hold = self._projected.write_volume_if_missing_and_block_updates(
+                    pod, name, is_in_use=is_in_use
+                )
                 await held.enter_async_context(hold)
             if not sub_path:
                 return replace(mount, source=str(source))
@@ -363,7 +367,7 @@ class VolumeManager:
             await self._directories.run_file_operation_in_thread(uid_of(pod), bind)
         return replace(mount, source=str(target))
 
-    def _make_hosts_and_termination_mounts(
+    def _make_etc_hosts_and_termination_log_mounts(
         self, pod: Pod, container: Container, attempt: int
     ) -> list[Mount]:
         """Return the mounts of the termination message file and of `/etc/hosts`."""

@@ -83,13 +83,15 @@ class PodDirectoryStore:
         """Unmount everything in a pod's directories. Raises `Internal`."""
         if pending := [task for task, owner in self._operations.items() if owner == uid]:
             await asyncio.wait(pending)
-        await self._run_on_directories_of_pod(uid, unmount_all_below)
+        await self._apply_to_pod_data_and_sub_path_dirs(uid, unmount_all_below)
 
     async def remove(self, uid: str) -> None:
         """Remove a pod's directories. Raises `Internal`."""
-        await self._run_on_directories_of_pod(uid, remove_pod_directory)
+        await self._apply_to_pod_data_and_sub_path_dirs(uid, remove_pod_directory)
 
-    async def _run_on_directories_of_pod(self, uid: str, change: Callable[[Path], None]) -> None:
+    async def _apply_to_pod_data_and_sub_path_dirs(
+        self, uid: str, change: Callable[[Path], None]
+    ) -> None:
         for root in _ROOTS:
             await self.run_file_operation_in_thread(uid, partial(change, self._data / root / uid))
 

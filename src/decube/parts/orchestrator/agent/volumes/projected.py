@@ -107,7 +107,8 @@ async def build_projected_volume_files(
     """
     sources, mode = _projection_sources_and_mode(volume)
     files = {
-        path: _credential_file_for_pod_user(pod, data, mode) for path, data in certificates.items()
+        path: _credential_file_with_pod_owner_and_mode(pod, data, mode)
+        for path, data in certificates.items()
     }
     for source in sources:
         files |= await _files_of_projection_source(pod, source, mode, references)
@@ -144,7 +145,11 @@ async def _files_of_projection_source(
         token = await references.get_service_account_token(
             pod, *_token_audience_and_expiration(request)
         )
-        return {request["path"]: _credential_file_for_pod_user(pod, token.token.encode(), mode)}
+        return {
+            request["path"]: _credential_file_with_pod_owner_and_mode(
+                pod, token.token.encode(), mode
+            )
+        }
     if "downwardAPI" in source:
         return {
             item["path"]: ProjectedFile(
@@ -167,7 +172,7 @@ async def _files_of_projection_source(
     if bundle := source.get("clusterTrustBundle"):
         found = await references.list_cluster_trust_bundles(_trust_bundle_field_selector(bundle))
         return {
-            bundle.get("path", ""): _credential_file_for_pod_user(
+            bundle.get("path", ""): _credential_file_with_pod_owner_and_mode(
                 pod, trust_bundles_to_pem(bundle, found), mode
             )
         }
@@ -178,7 +183,7 @@ async def _files_of_projection_source(
     return {}
 
 
-def _credential_file_for_pod_user(pod: Pod, data: bytes, mode: int) -> ProjectedFile:
+def _credential_file_with_pod_owner_and_mode(pod: Pod, data: bytes, mode: int) -> ProjectedFile:
     """Return a credential file whose owner and mode follow the pod's security context.
 
     It is not world-readable if all containers share a `runAsUser`, or the pod has an `fsGroup`.

@@ -145,7 +145,7 @@ class ProjectedVolumeManager:
             await self._fetch_sources_and_write_volume(volume, is_in_use=False)
 
     @asynccontextmanager
-    async def populate_and_lock_volume(
+    async def write_volume_if_missing_and_block_updates(
         self, pod: Pod, name: str, *, is_in_use: bool
     ) -> AsyncIterator[None]:
         """Block rewrites of a volume while a container's mount of it is prepared.
@@ -172,7 +172,7 @@ class ProjectedVolumeManager:
         async with asyncio.TaskGroup() as tasks:
             while True:
                 self._needs_sync.clear()
-                needed = self._desired_watch_and_renewal_tasks()
+                needed = self._source_watch_and_cert_renewal_tasks()
                 for source in running.keys() - needed.keys():
                     running.pop(source).cancel()
                 for source in needed.keys() - running.keys():
@@ -189,7 +189,7 @@ class ProjectedVolumeManager:
                 else:
                     await wait_at_most(self._needs_sync.wait(), backoff.next_delay_s())
 
-    def _desired_watch_and_renewal_tasks(
+    def _source_watch_and_cert_renewal_tasks(
         self,
     ) -> dict[Hashable, Callable[[], Coroutine[None, None, None]]]:
         """Return a task for each volume source: an API watch, or the renewal of a certificate."""

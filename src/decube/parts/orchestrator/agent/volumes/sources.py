@@ -107,7 +107,7 @@ def verify_node_affinity(persistent: PersistentVolume, node: Node) -> None:
         )
 
 
-def mounts_need_runtime_features(pod: Pod, container: Container) -> bool:
+def uses_image_volume_or_recursive_read_only(pod: Pod, container: Container) -> bool:
     """Return whether a container's mounts depend on optional features of the container runtime.
 
     True if the pod has an `image` volume, or one of the mounts sets `recursiveReadOnly`.

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 from decube.kit.errors import Unavailable
 from decube.parts.orchestrator.apiserver.http.request_info import (
     ResourceRequest,
-    resolve_stored_object_path,
+    parse_object_path_after_prefix,
 )
 from decube.parts.orchestrator.apiserver.http.responses import Response, json_response
 from decube.parts.orchestrator.diagnosis.evaluator import ObjectDiagnoser
@@ -45,7 +45,7 @@ class ObjectHealthDiagnosisHandler:
         """Respond with the diagnosis of the object that the URL names. Raises `StatusError`."""
         if request.method != "GET":
             raise StatusError("MethodNotAllowed", f"{WHY_PATH} only supports GET")
-        target = resolve_stored_object_path(self._catalogue, request.path, WHY_PATH)
+        target = parse_object_path_after_prefix(self._catalogue, request.path, WHY_PATH)
         request.audited_target = target
         self._access.authorize(user, target)
         may_read = partial(self._is_authorized_to_read, user)

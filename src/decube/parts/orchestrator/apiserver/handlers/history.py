@@ -19,7 +19,7 @@ import msgspec
 from decube.parts.orchestrator.apiserver.http.request_info import (
     QueryParameters,
     ResourceRequest,
-    resolve_stored_object_path,
+    parse_object_path_after_prefix,
 )
 from decube.parts.orchestrator.apiserver.http.responses import Response, json_response
 from decube.parts.orchestrator.history.entries import TimelineFilter
@@ -97,7 +97,7 @@ class ObjectChangeHistoryHandler:
         caches = self._watch_caches
         # The cache may not have a CustomResourceDefinition that was just created.
         await caches.definitions.wait_for_revision(await self._registry.current_store_revision())
-        target = resolve_stored_object_path(caches.catalogue, request.path, HISTORY_PATH)
+        target = parse_object_path_after_prefix(caches.catalogue, request.path, HISTORY_PATH)
         if "/" in target.namespace + target.name:
             raise bad_request('a name may not contain "/"')
         return target
@@ -107,7 +107,7 @@ class ObjectChangeHistoryHandler:
     ) -> Timeline:
         is_namespace = target.kind is NAMESPACES
         sources = [HistoryObjectSelector(target.kind, *target.key)]
-        sources += self._selectors_for_namespace_history(target.name) if is_namespace else []
+        sources += self._kinds_shown_in_namespace_history(target.name) if is_namespace else []
         denials = {source: self._history_authorization_error(user, source) for source in sources}
         allowed = [source for source in sources if denials[source] is None]
         if not allowed and (denial := denials[sources[0]]):
@@ -126,7 +126,7 @@ class ObjectChangeHistoryHandler:
         forbidden = [source.kind.group_resource for source in sources if denials[source]]
         return msgspec.structs.replace(timeline, forbidden_resources=sorted(forbidden))
 
-    def _selectors_for_namespace_history(self, namespace: str) -> list[HistoryObjectSelector]:
+    def _kinds_shown_in_namespace_history(self, namespace: str) -> list[HistoryObjectSelector]:
         """Return the kinds that a namespace's change history covers: all but Events and Leases."""
         catalogue = self._watch_caches.catalogue
         return [

@@ -8,8 +8,8 @@ import msgspec
 
 from decube.kit.offload import offload
 from decube.parts.orchestrator.apiserver.http.content import (
+    negotiate_object_table_or_metadata,
     prefers_protobuf,
-    representation_from_accept_header,
 )
 from decube.parts.orchestrator.apiserver.http.responses import (
     ChunkedResponse,
@@ -48,7 +48,7 @@ async def list_response(
     """Return a list response in the format of `Accept`, chunked if large. Raises `StatusError`."""
     encoder = _ListEncoder(kind, request, now)
     rows = await listing.next_chunk()
-    head, items = encoder.list_envelope_fields(), [await encoder.encode_items(rows)]
+    head, items = encoder.type_meta_and_column_definitions(), [await encoder.encode_items(rows)]
     if request.responds_in_protobuf:
         items = await _buffer_protobuf_list_items(listing, encoder, items[0])
     warnings = _unreadable_object_warnings(kind, listing.unreadable_object_reasons())
@@ -98,7 +98,7 @@ class _ListEncoder:
 
     def __init__(self, kind: ResourceKind, request: ApiRequest, now: datetime) -> None:
         self._kind = kind
-        self._representation = representation_from_accept_header(request.header(b"accept"))
+        self._representation = negotiate_object_table_or_metadata(request.header(b"accept"))
         self._prefers_protobuf = prefers_protobuf(request.header(b"accept"))
         self._include = request.query.get("includeObject", "")
         self._now = now
@@ -109,7 +109,7 @@ class _ListEncoder:
         field = "rows" if self._representation == "Table" else "items"
         return msgspec.json.encode({**head, field: []}).removesuffix(b"]}")
 
-    def list_envelope_fields(self) -> dict[str, Any]:
+    def type_meta_and_column_definitions(self) -> dict[str, Any]:
         """Return the top-level fields of the list, other than its items and `metadata`."""
         if self._representation == "Table":
             table = stored_objects_to_table(self._kind, (), self._include, self._now)

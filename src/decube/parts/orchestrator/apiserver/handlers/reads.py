@@ -9,7 +9,7 @@ import msgspec
 from decube.kit.offload import offload
 from decube.parts.orchestrator.apiserver.handlers.lists import list_response
 from decube.parts.orchestrator.apiserver.http.content import (
-    representation_from_accept_header,
+    negotiate_object_table_or_metadata,
 )
 from decube.parts.orchestrator.apiserver.http.limits import InFlightLimiter, InFlightLimits
 from decube.parts.orchestrator.apiserver.http.options import validate_list_options
@@ -87,7 +87,7 @@ class ReadHandler:
 
     async def get(self, target: ResourceRequest, query: QueryParameters, accept: str) -> Response:
         """Return one object in the format that `Accept` asks for. Raises `StatusError`."""
-        kind, representation = target.kind, representation_from_accept_header(accept)
+        kind, representation = target.kind, negotiate_object_table_or_metadata(accept)
         watch_cache = self._watch_caches.for_kind(kind)
         if revision_min := _parse_min_resource_version(query):
             await self._reject_too_large_resource_version(watch_cache, revision_min)
@@ -168,7 +168,7 @@ class ReadHandler:
         )
         revision, initial = await self._start_revision_and_initial_events(target, query, encoder)
         try:
-            await self._reject_stale_initial_events(watch_cache, query, revision)
+            await self._reject_watch_before_min_resource_version(watch_cache, query, revision)
             await self._reject_far_future_resource_version(watch_cache, revision)
             subscription = await watch_cache.subscribe(
                 target.namespace, encoder.selection, revision
@@ -220,7 +220,7 @@ class ReadHandler:
         initial = encoder.encode_initial_events(listing, rows) if sends_initial else None
         return listing.revision, initial
 
-    async def _reject_stale_initial_events(
+    async def _reject_watch_before_min_resource_version(
         self, watch_cache: WatchCache, query: QueryParameters, start_revision: int
     ) -> None:
         """Raise `StatusError` if a watch would start before the `resourceVersion` it asks for."""
@@ -265,7 +265,7 @@ class _WatchEncoder:
         self._reads = reads
         self._target = target
         self._query = request.query
-        self._representation = representation_from_accept_header(request.header(b"accept"))
+        self._representation = negotiate_object_table_or_metadata(request.header(b"accept"))
         self._is_protobuf = request.responds_in_protobuf and self._representation != "Table"
         self._sends_columns = True
         self.selection = _parse_selection_predicate(target, request.query)

@@ -13,7 +13,7 @@ import msgspec
 from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.apiserver.http.content import (
     decode_body,
-    representation_from_accept_header,
+    negotiate_object_table_or_metadata,
 )
 from decube.parts.orchestrator.apiserver.http.responses import (
     Response,
@@ -73,13 +73,13 @@ class ResourceMetricsHandler:
     async def handle(self, target: ResourceRequest, request: ApiRequest) -> Response:
         """Get or list node or pod metrics, or store those a kubelet pushes. Raises API errors."""
         if target.verb == "create":
-            reports = await _decode_usage_reports(
+            reports = await _decode_cpu_and_memory_usage_reports(
                 await request.read_body(), request.header(b"content-type")
             )
-            _restrict_usage_reports_to_own_node(reports, request.user_name)
+            _forbid_reporting_metrics_of_other_nodes(reports, request.user_name)
             self._usage.store_reports(reports)
             return json_response(success_status(), _CREATED)
-        representation = representation_from_accept_header(request.header(b"accept"))
+        representation = negotiate_object_table_or_metadata(request.header(b"accept"))
         items = await self._list_node_or_pod_metrics(target, request.query)
         if representation == "Table":
             return json_response(_metrics_table(items, self._clock.now(), request.query))
@@ -147,7 +147,7 @@ class ResourceMetricsHandler:
         }
 
 
-async def _decode_usage_reports(content: bytes, media_type: str) -> UsageReportList:
+async def _decode_cpu_and_memory_usage_reports(content: bytes, media_type: str) -> UsageReportList:
     """Decode the CPU and memory usage that a kubelet pushes. Raises `StatusError` or `Invalid`.
 
     Reports are large, so JSON is decoded straight into the structs, without an intermediate dict.
@@ -195,7 +195,7 @@ def _metrics_table(items: list[Object], now: datetime, query: QueryParameters) -
     return build_table_object(_COLUMNS, rows)
 
 
-def _restrict_usage_reports_to_own_node(reports: UsageReportList, user: str) -> None:
+def _forbid_reporting_metrics_of_other_nodes(reports: UsageReportList, user: str) -> None:
     """Raise `StatusError` if a kubelet reports the CPU and memory usage of another node."""
     node = user.removeprefix(NODE_USER_PREFIX)
     if node != user and any(report.name != node for report in reports.nodes):

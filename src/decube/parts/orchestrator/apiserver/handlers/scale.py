@@ -12,7 +12,7 @@ from decube.parts.orchestrator.apiserver.http.content import (
     APPLY_PATCH,
     decode_body,
     estimate_patch_cpu_cost,
-    representation_from_accept_header,
+    negotiate_object_table_or_metadata,
 )
 from decube.parts.orchestrator.apiserver.http.responses import Response, json_response
 from decube.parts.orchestrator.apiserver.tables.columns import (
@@ -59,7 +59,7 @@ class ScaleHandler:
         """Return the `Scale` of an object, or a table of it. Raises `StatusError`."""
         obj = await self._registry.get(target.kind, *target.key)
         scale = to_scale_subresource(obj, target.kind.custom)
-        if representation_from_accept_header(accept) != "Table":
+        if negotiate_object_table_or_metadata(accept) != "Table":
             return _scale_response(scale)
         cells = [column.cell(scale, self._clock.now()) for column in _COLUMNS]
         rows = [{"cells": cells, "object": partial_object_metadata(scale)}]

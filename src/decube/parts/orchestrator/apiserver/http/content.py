@@ -134,7 +134,7 @@ def prefers_protobuf(accept: str) -> bool:
     return accept.startswith(_PROTOBUF)
 
 
-def prefers_protobuf_metadata(accept: str) -> bool:
+def prefers_protobuf_partial_object_metadata(accept: str) -> bool:
     """Return whether `Accept` wants `PartialObjectMetadata` as protobuf, then JSON (client-go)."""
     preferred, _, fallbacks = accept.partition(",")
     return (
@@ -146,7 +146,7 @@ def prefers_protobuf_metadata(accept: str) -> bool:
 
 
 @lru_cache(_ACCEPT_HEADERS_MAX)
-def representation_from_accept_header(accept: str) -> Representation:
+def negotiate_object_table_or_metadata(accept: str) -> Representation:
     """Return what `Accept` asks for: objects, a `Table`, or `PartialObjectMetadata`.
 
     Raises a 406 `StatusError` if no media type is supported.

@@ -6,7 +6,9 @@ from contextlib import ExitStack
 from typing import TYPE_CHECKING, Any, Final, cast
 from urllib.parse import parse_qsl
 
-from decube.parts.orchestrator.apiserver.http.content import prefers_protobuf_metadata
+from decube.parts.orchestrator.apiserver.http.content import (
+    prefers_protobuf_partial_object_metadata,
+)
 from decube.parts.orchestrator.apiserver.http.request_info import ResourceRequest, parse_query
 from decube.parts.orchestrator.model.errors import StatusError, bad_request
 from decube.parts.orchestrator.model.schema.protobuf import MEDIA_TYPE
@@ -92,7 +94,7 @@ class ApiRequest:
         return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
     @property
-    def path_with_mount_prefix(self) -> str:
+    def path_with_url_prefix(self) -> str:
         """The full URL path, with any prefix that the API is served under, like `/kubernetes`."""
         return f"{self.scope.get('root_path', '')}{self.path}"
 
@@ -106,7 +108,9 @@ class ApiRequest:
             return target.kind.custom is None and target.subresource not in _OPAQUE_SUBRESOURCES
         # Writes respond with the whole object, which a metadata client can decode only as JSON.
         is_collection_read = target.verb in ("list", "watch") and not target.subresource
-        return is_collection_read and prefers_protobuf_metadata(self.header(b"accept"))
+        return is_collection_read and prefers_protobuf_partial_object_metadata(
+            self.header(b"accept")
+        )
 
     def replace_headers(self, headers: Mapping[bytes, bytes]) -> None:
         """Set headers, replacing all their previous values."""

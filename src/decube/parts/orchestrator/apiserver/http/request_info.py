@@ -129,7 +129,9 @@ def resolve_resource_request(
     return ResourceRequest(kind, verb, namespace, name, subresource)
 
 
-def resolve_stored_object_path(catalogue: KindCatalogue, path: str, prefix: str) -> ResourceRequest:
+def parse_object_path_after_prefix(
+    catalogue: KindCatalogue, path: str, prefix: str
+) -> ResourceRequest:
     """Parse `prefix` followed by an object's API path as a `get` of it. Raises `StatusError`."""
     target = resolve_resource_request(
         catalogue, "GET", path.removeprefix(prefix), QueryParameters()

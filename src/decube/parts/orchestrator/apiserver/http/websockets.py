@@ -58,7 +58,7 @@ def validate_handshake_and_extract_token(request: ApiRequest) -> None:
 
 def wrap_send_for_websocket_watch(request: ApiRequest, send: Send) -> Send:
     """Wrap the ASGI `send` to send watch events as WebSocket text messages, if requested."""
-    if not (offered := kubernetes_subprotocols(request)):
+    if not (offered := offered_websocket_subprotocols(request)):
         return send
     scope = cast("Scope", request.scope)
     return StreamSocket(scope, send, offered[0], WebSocket.send_lines).send
@@ -77,14 +77,14 @@ def wrap_send_for_websocket_log(request: ApiRequest, send: Send) -> Send:
 
 def select_log_subprotocol(request: ApiRequest) -> bytes | None:
     """Pick the WebSocket subprotocol for pod logs; None for plain HTTP. Raises `StatusError`."""
-    offered = kubernetes_subprotocols(request)
+    offered = offered_websocket_subprotocols(request)
     protocol = next((name for name in offered if name in _LOG_PROTOCOLS), None)
     if offered and protocol is None:
         raise bad_request("logs need the WebSocket protocol binary.k8s.io or base64.binary.k8s.io")
     return protocol
 
 
-def kubernetes_subprotocols(request: ApiRequest) -> list[bytes]:
+def offered_websocket_subprotocols(request: ApiRequest) -> list[bytes]:
     """Return the WebSocket subprotocols that the client offers; [] for plain HTTP.
 
     Also [] for DeCube's web UI, whose streams the REST server wraps in WebSocket frames itself.

@@ -35,7 +35,7 @@ _IMMUTABLE: Final = "public, immutable, max-age=31536000"
 
 
 @cache
-def _built_in_document_hashes() -> dict[str, str]:
+def _built_in_openapi_document_hashes() -> dict[str, str]:
     """Return the hash of each built-in OpenAPI document, by its path such as `apis/apps/v1`."""
     return {
         file.name.removesuffix(_SUFFIX).replace("_", "/"): compute_etag(file.read_bytes())
@@ -54,15 +54,18 @@ def openapi_v3_response(
     if not request.path.startswith(_V3_PATH):
         return None
     name = request.path.removeprefix(_V3_PATH).strip("/")
-    built_in, custom = _built_in_document_hashes(), crd_openapi_hashes(catalogue)
+    built_in, custom = _built_in_openapi_document_hashes(), crd_openapi_hashes(catalogue)
     if not name:
         hashes = sorted({**custom, **aggregated, **built_in}.items())
-        paths = {name: {"serverRelativeURL": _url_with_hash(name, tag)} for name, tag in hashes}
+        paths = {
+            name: {"serverRelativeURL": _openapi_v3_url_with_hash(name, tag)}
+            for name, tag in hashes
+        }
         return json_response({"paths": paths})
     if (tag := built_in.get(name) or custom.get(name)) is None:
         return None
     if (requested := request.query.get("hash")) and requested != tag:
-        location = (b"location", _url_with_hash(name, tag).encode())
+        location = (b"location", _openapi_v3_url_with_hash(name, tag).encode())
         return Response(301, b"", headers=[location, (b"cache-control", REVALIDATE.encode())])
 
     def build() -> Response:
@@ -77,5 +80,5 @@ def openapi_v3_response(
     return etag_conditional_response(request.header(b"if-none-match"), tag, cache_control, build)
 
 
-def _url_with_hash(name: str, tag: str) -> str:
+def _openapi_v3_url_with_hash(name: str, tag: str) -> str:
     return f"{_V3_PATH}/{name}?hash={tag}"

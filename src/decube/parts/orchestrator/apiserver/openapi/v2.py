@@ -53,7 +53,7 @@ _Fragment = tuple[bytes, ...]
 """The encoded and compressed members of each of `_SECTIONS`."""
 
 
-class _DocumentWireFormat(NamedTuple):
+class _OpenApiV2Serializer(NamedTuple):
     """The content type and encoder functions of one `/openapi/v2` format: JSON or protobuf."""
 
     content_type: bytes
@@ -75,16 +75,16 @@ def _encode_json_document(
     return msgspec.json.encode({**head, **joined})
 
 
-_JSON: Final = _DocumentWireFormat(
+_JSON: Final = _OpenApiV2Serializer(
     b"application/json", _encode_json_object_members, _encode_json_document
 )
-_PROTOBUF: Final = _DocumentWireFormat(
+_PROTOBUF: Final = _OpenApiV2Serializer(
     b"application/com.github.proto-openapi.spec.v2.v1.0+protobuf",
     v2_protobuf.encode_swagger_map_entries,
     v2_protobuf.encode_document,
 )
 _custom_fragments: Final[
-    WeakKeyDictionary[CustomResourceVersion, dict[_DocumentWireFormat, _Fragment]]
+    WeakKeyDictionary[CustomResourceVersion, dict[_OpenApiV2Serializer, _Fragment]]
 ] = WeakKeyDictionary()
 
 
@@ -116,7 +116,7 @@ async def openapi_v2_response(
 
 
 def _collect_partial_openapi_specs(
-    wire_format: _DocumentWireFormat, kinds: Iterable[ResourceKind], aggregated: tuple[bytes, ...]
+    wire_format: _OpenApiV2Serializer, kinds: Iterable[ResourceKind], aggregated: tuple[bytes, ...]
 ) -> list[_Fragment]:
     fragments = [_encode_built_in_kinds_openapi(wire_format)]
     for kind in kinds:
@@ -131,7 +131,7 @@ def _collect_partial_openapi_specs(
 
 
 def _merge_partial_openapi_specs(
-    wire_format: _DocumentWireFormat, fragments: Sequence[_Fragment]
+    wire_format: _OpenApiV2Serializer, fragments: Sequence[_Fragment]
 ) -> bytes:
     sections = {
         name: [zlib.decompress(fragment[index]) for fragment in fragments]
@@ -141,7 +141,7 @@ def _merge_partial_openapi_specs(
 
 
 def _encode_and_compress_partial_spec(
-    wire_format: _DocumentWireFormat, document: Mapping[str, Mapping[str, Any]]
+    wire_format: _OpenApiV2Serializer, document: Mapping[str, Mapping[str, Any]]
 ) -> _Fragment:
     return tuple(
         zlib.compress(wire_format.encode_swagger_map_entries(name, document.get(name, {})))
@@ -162,7 +162,7 @@ def _read_built_in_definitions() -> dict[str, msgspec.Raw]:
 
 
 @cache
-def _encode_built_in_kinds_openapi(wire_format: _DocumentWireFormat) -> _Fragment:
+def _encode_built_in_kinds_openapi(wire_format: _OpenApiV2Serializer) -> _Fragment:
     definitions = _read_built_in_definitions()
     names = {
         (f"{kind['group']}/{kind['version']}".removeprefix("/"), kind["kind"]): name
@@ -180,7 +180,7 @@ def _encode_built_in_kinds_openapi(wire_format: _DocumentWireFormat) -> _Fragmen
 
 
 def _encode_custom_resource_openapi(
-    wire_format: _DocumentWireFormat, kind: ResourceKind
+    wire_format: _OpenApiV2Serializer, kind: ResourceKind
 ) -> _Fragment:
     schemas = custom_resource_schemas(kind)
     name, list_name = schemas
@@ -204,7 +204,7 @@ class _ExtensionServerOpenApiDocument(msgspec.Struct):
 
 @lru_cache(maxsize=2)
 def _encode_extension_servers_openapi(
-    wire_format: _DocumentWireFormat, documents: tuple[bytes, ...]
+    wire_format: _OpenApiV2Serializer, documents: tuple[bytes, ...]
 ) -> list[_Fragment]:
     """Encode the OpenAPI paths and definitions of extension API servers, like `MergeSpecs`.
 

@@ -111,7 +111,7 @@ def _encode_schema_or_boolean(value: object) -> bytes:
     )
 
 
-def _value_or_reference_encoder(encode: _Encoder) -> _Encoder:
+def _inline_or_ref_item_encoder(encode: _Encoder) -> _Encoder:
     """Return a protobuf encoder for an OpenAPI item that is either inline or a `$ref`."""
     value, reference = (
         _length_delimited_field_encoder(1, encode),
@@ -221,10 +221,10 @@ _OPERATION: Final = _message_encoder(
         "produces": _repeated_field_encoder(_length_delimited_field_encoder(6)),
         "consumes": _repeated_field_encoder(_length_delimited_field_encoder(7)),
         "parameters": _repeated_field_encoder(
-            _length_delimited_field_encoder(8, _value_or_reference_encoder(_encode_parameter))
+            _length_delimited_field_encoder(8, _inline_or_ref_item_encoder(_encode_parameter))
         ),
         "responses": _length_delimited_field_encoder(
-            9, _name_value_pairs_encoder(1, _value_or_reference_encoder(_RESPONSE))
+            9, _name_value_pairs_encoder(1, _inline_or_ref_item_encoder(_RESPONSE))
         ),
         "schemes": _repeated_field_encoder(_length_delimited_field_encoder(10)),
         "deprecated": _integer_field_encoder(11),
@@ -239,7 +239,7 @@ _PATH_ITEM: Final = _message_encoder(
             for number, method in enumerate(_METHODS, 2)
         },
         "parameters": _repeated_field_encoder(
-            _length_delimited_field_encoder(9, _value_or_reference_encoder(_encode_parameter))
+            _length_delimited_field_encoder(9, _inline_or_ref_item_encoder(_encode_parameter))
         ),
     },
     10,

@@ -17,7 +17,7 @@ from decube.kit.errors import Invalid
 from decube.kit.net.ip_families import ip_family_of
 from decube.model.selector import LabelSelector, Operator, Requirement, Selector
 from decube.parts.orchestrator.model.protocols import PROTOCOLS
-from decube.parts.orchestrator.policies.protocol import PeerIpUpdate, PeerPodSelector
+from decube.parts.orchestrator.policies.protocol import PeerPodIpUpdate, PeerPodSelector
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
@@ -61,9 +61,9 @@ class NetworkPolicyPeerIpSubscription:
         self._dropped.add(group_id)
         self.has_update.set()
 
-    def pop_queued_ip_changes(self) -> PeerIpUpdate:
+    def pop_queued_ip_changes(self) -> PeerPodIpUpdate:
         """Return the queued changes of pod IPs as one message for the agent, and clear them."""
-        update = PeerIpUpdate(gone=sorted(self._dropped))
+        update = PeerPodIpUpdate(gone=sorted(self._dropped))
         for group_id, elements in self._pending.items():
             update.added[group_id] = []  # Older agents read only the groups that are listed here.
             for element, is_added in elements.items():

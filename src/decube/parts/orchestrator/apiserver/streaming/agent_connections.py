@@ -203,7 +203,7 @@ async def relay_agent_response_to_client(
         rest_scope = cast("RestScope", scope)
         if head.status == _SWITCHING:
             serve = on_upgrade or partial(_relay_upgraded_connection, fields)
-            await _serve_upgraded_client(serve, link, scope, send)
+            await _serve_client_after_protocol_upgrade(serve, link, scope, send)
             return
         on_disconnect(rest_scope, link.close)
         await send({"type": _START, "status": head.status, "headers": fields})
@@ -216,7 +216,7 @@ async def relay_agent_response_to_client(
         link.close()
 
 
-async def _serve_upgraded_client(
+async def _serve_client_after_protocol_upgrade(
     serve: UpgradeHandler, link: AgentConnection, scope: Scope, send: Send
 ) -> None:
     is_client_gone = asyncio.Event()

@@ -122,7 +122,7 @@ class PodStreamHandler:
             "method": request.method,
             "pod": pod_reference_for_agent(pod),
             "container": container,
-            "query": _query_for_agent(request),
+            "query": _canonical_query_for_node_agent(request),
             "headers": headers,
         }
         if translation := select_websocket_translation(target.subresource, request):
@@ -173,7 +173,7 @@ class PodStreamHandler:
         raise path_not_found_error()
 
 
-def _query_for_agent(request: ApiRequest) -> str:
+def _canonical_query_for_node_agent(request: ApiRequest) -> str:
     """Return the URL query in canonical form, so the kubelet parses it just as admission did."""
     query = request.query
     flags = {name: str(query.get_bool(name)).lower() for name in _BOOLEAN_OPTIONS if name in query}

@@ -91,7 +91,7 @@ class ProxyHandler:
         )
         if not path and request.method in ("GET", "HEAD") and not request.upgrade:
             # Relative links in the page need the slash.
-            location = f"{request.path_with_mount_prefix}/{query and '?'}{query}".encode("latin-1")
+            location = f"{request.path_with_url_prefix}/{query and '?'}{query}".encode("latin-1")
             return Response(_MOVED_PERMANENTLY, b"", b"text/plain", [(b"location", location)])
         body = await request.read_body()
         task: dict[str, Any] = {
@@ -110,7 +110,9 @@ class ProxyHandler:
         request.cleanup_callbacks.callback(link.close)
         if body:
             await link.write(body)
-        prefix = request.path_with_mount_prefix.removesuffix(_path_after_proxy(target, request))
+        prefix = request.path_with_url_prefix.removesuffix(
+            _url_path_after_proxy_subresource(target, request)
+        )
         return _link_rewriting_proxy_response(link, backend, prefix)
 
     async def _resolve_proxy_target(
@@ -185,10 +187,12 @@ def proxy_backend_path(target: ResourceRequest, request: ApiRequest) -> str:
 
     As in Kubernetes, `%2F` becomes `/`, because generated clients escape the slashes in the path.
     """
-    return _path_after_proxy(target, request).replace("%2F", "/").replace("%2f", "/")
+    return (
+        _url_path_after_proxy_subresource(target, request).replace("%2F", "/").replace("%2f", "/")
+    )
 
 
-def _path_after_proxy(target: ResourceRequest, request: ApiRequest) -> str:
+def _url_path_after_proxy_subresource(target: ResourceRequest, request: ApiRequest) -> str:
     slashes = 8 if target.namespace else 6
     return "".join(f"/{path}" for path in request.path.split("/", slashes)[slashes:])
 
@@ -199,7 +203,7 @@ def _headers_for_proxy_target(request: ApiRequest, body_bytes: int) -> dict[str,
         field = name.decode("latin-1")
         if field not in _DROPPED_HEADERS and not field.startswith("impersonate-"):
             headers.setdefault(field, []).append(value.decode("latin-1"))
-    headers["x-forwarded-uri"] = [request.path_with_mount_prefix]
+    headers["x-forwarded-uri"] = [request.path_with_url_prefix]
     if client := address_of(cast("Scope", request.scope)):
         headers["x-forwarded-for"] = [", ".join([*headers.get("x-forwarded-for", ()), client])]
     if body_bytes or request.method not in ("GET", "HEAD"):

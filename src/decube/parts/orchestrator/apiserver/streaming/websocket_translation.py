@@ -15,7 +15,7 @@ import msgspec
 
 from decube.kit.http.spdy import SpdyConnection, SpdyStream
 from decube.kit.tasks import cancel_and_wait, run_all, wait_at_most, wait_for_any
-from decube.parts.orchestrator.apiserver.http.websockets import kubernetes_subprotocols
+from decube.parts.orchestrator.apiserver.http.websockets import offered_websocket_subprotocols
 from decube.parts.orchestrator.apiserver.streaming.agent_connections import SLOW_READER_S_MAX
 from decube.serving.rest.websocket import NORMAL, WebSocket
 
@@ -56,7 +56,7 @@ def select_websocket_translation(
     subresource: str, request: ApiRequest
 ) -> WebSocketTranslation | None:
     """Pick the WebSocket-to-SPDY translation for exec, attach or port-forward; None if unneeded."""
-    offered = kubernetes_subprotocols(request)
+    offered = offered_websocket_subprotocols(request)
     if subresource == "portforward" and _TUNNEL_PROTOCOL in offered:
         return WebSocketTranslation("portforward.k8s.io", _tunnel_spdy_over_websocket)
     if subresource in ("exec", "attach") and _COMMAND_PROTOCOL in offered:

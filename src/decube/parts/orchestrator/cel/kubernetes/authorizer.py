@@ -77,7 +77,7 @@ class _AuthorizationDecision(OpaqueValue):
     is_allowed: bool
 
 
-def _declare_check_builder_method(
+def _declare_authorizer_builder_method(
     attribute: str, receiver: Type, result: type[_AuthorizationCheckBuilder]
 ) -> FunctionOverload:
     def set_check_attribute(
@@ -121,11 +121,11 @@ OVERLOADS: Final = (
     MemberOverload(
         "serviceAccount", [AUTHORIZER, STRING, STRING], AUTHORIZER, _authorizer_for_service_account
     ),
-    _declare_check_builder_method("path", AUTHORIZER, _NonResourceUrlCheckBuilder),
-    _declare_check_builder_method("group", AUTHORIZER, _ApiGroupCheckBuilder),
-    _declare_check_builder_method("resource", _GROUP_CHECK, ResourceCheckBuilder),
+    _declare_authorizer_builder_method("path", AUTHORIZER, _NonResourceUrlCheckBuilder),
+    _declare_authorizer_builder_method("group", AUTHORIZER, _ApiGroupCheckBuilder),
+    _declare_authorizer_builder_method("resource", _GROUP_CHECK, ResourceCheckBuilder),
     *(
-        _declare_check_builder_method(name, RESOURCE_CHECK, ResourceCheckBuilder)
+        _declare_authorizer_builder_method(name, RESOURCE_CHECK, ResourceCheckBuilder)
         for name in ("subresource", "namespace", "name")
     ),
     # RBAC does not look at selectors.

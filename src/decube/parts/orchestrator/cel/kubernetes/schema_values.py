@@ -245,7 +245,9 @@ class _ListTypeMapValue(ListWithCustomOperators):
     def _index_items_by_map_keys(self, items: list[Value]) -> dict[tuple[Value, ...], Value]:
         charge_cpu_budget(_STEPS_PER_VALUE * len(items) * len(self._keys))
         names = [escape_field_name(key) for key in self._keys]
-        return {tuple(_get_scalar_field(item, name) for name in names): item for item in items}
+        return {
+            tuple(_get_list_map_key_value(item, name) for name in names): item for item in items
+        }
 
     def equals(self, other: list[Value]) -> bool:
         """Return whether both lists have equal items, matched by `x-kubernetes-list-map-keys`."""
@@ -259,6 +261,6 @@ class _ListTypeMapValue(ListWithCustomOperators):
         )
 
 
-def _get_scalar_field(item: Value, name: str) -> Value:
+def _get_list_map_key_value(item: Value, name: str) -> Value:
     value = find_map_value(item, name) if isinstance(item, dict) else MISSING
     return MISSING if isinstance(value, (list, dict)) else value

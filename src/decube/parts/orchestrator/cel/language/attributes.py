@@ -58,7 +58,7 @@ def compile_field_or_index_access(
     operand: CompiledExpression, index: CompiledExpression
 ) -> CompiledExpression:
     """Compile `operand[index]`, and `operand.field`, which is treated as `operand["field"]`."""
-    operand = _add_attribute_access_cost(operand)
+    operand = _add_field_or_index_access_cost(operand)
     run_operand, run_index, name = operand.run, index.run, index.constant
 
     def evaluate_field_selection(frame: EvaluationState) -> Value:
@@ -68,10 +68,10 @@ def compile_field_or_index_access(
                 return container[name]
             except KeyError:
                 raise _missing_key_error(container, name) from None
-        return _get_element_or_raise(container, name)
+        return _get_map_value_or_list_item(container, name)
 
     def run(frame: EvaluationState) -> Value:
-        return _get_element_or_raise(run_operand(frame), run_index(frame))
+        return _get_map_value_or_list_item(run_operand(frame), run_index(frame))
 
     cost = operand.cost + 1 + index.cost_without_variable_lookup
     return CompiledExpression(
@@ -83,7 +83,7 @@ def compile_optional_field_or_index(
     operand: CompiledExpression, index: CompiledExpression
 ) -> CompiledExpression:
     """Compile `operand[?index]` or `operand.?field`, which is `optional.none()` if it is absent."""
-    operand = _add_attribute_access_cost(operand)
+    operand = _add_field_or_index_access_cost(operand)
     run_operand, run_index, index_cost = operand.run, index.run, index.cost_without_variable_lookup
 
     def run(frame: EvaluationState) -> Value:
@@ -111,16 +111,16 @@ def compile_field_presence_test(operand: CompiledExpression, name: str) -> Compi
             return False
         return _find_element_by_key_or_index(container, name) is not MISSING
 
-    return CompiledExpression(run, _add_attribute_access_cost(operand).cost, root_cost=0)
+    return CompiledExpression(run, _add_field_or_index_access_cost(operand).cost, root_cost=0)
 
 
-def _add_attribute_access_cost(plan: CompiledExpression) -> CompiledExpression:
+def _add_field_or_index_access_cost(plan: CompiledExpression) -> CompiledExpression:
     return (
         CompiledExpression(plan.run, plan.cost + 1, root_cost=1) if plan.root_cost is None else plan
     )
 
 
-def _get_element_or_raise(container: Value, key: Value) -> Value:
+def _get_map_value_or_list_item(container: Value, key: Value) -> Value:
     value = _find_element_by_key_or_index(container, key)
     if type(container) is OptionalValue:
         return NONE if value is MISSING else OptionalValue(value)

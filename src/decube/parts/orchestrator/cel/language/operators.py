@@ -118,7 +118,7 @@ def compile_in_constant_list(
     return CompiledExpression(run, item.cost)
 
 
-def compile_optional_fallback(
+def compile_optional_or_and_or_value(
     optional: CompiledExpression, default: CompiledExpression, *, unwraps: bool
 ) -> CompiledExpression:
     """Compile `optional.orValue(default)` if `unwraps` is true, and else `optional.or(default)`."""

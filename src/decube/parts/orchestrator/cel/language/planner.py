@@ -55,8 +55,8 @@ _OPERATORS: Final[Mapping[str, Callable[[list[CompiledExpression]], CompiledExpr
     ),
     syntax.OPTIONAL_SELECT: lambda operands: attributes.compile_optional_field_or_index(*operands),
     syntax.OPTIONAL_INDEX: lambda operands: attributes.compile_optional_field_or_index(*operands),
-    "or": lambda operands: operators.compile_optional_fallback(*operands, unwraps=False),
-    "orValue": lambda operands: operators.compile_optional_fallback(*operands, unwraps=True),
+    "or": lambda operands: operators.compile_optional_or_and_or_value(*operands, unwraps=False),
+    "orValue": lambda operands: operators.compile_optional_or_and_or_value(*operands, unwraps=True),
 }
 
 
@@ -82,7 +82,7 @@ class ExpressionCompiler:
             case FieldSelection(is_presence_test=True):
                 plan = attributes.compile_field_presence_test(self.plan(node.operand), node.field)
             case FieldSelection():
-                plan = _compile_plain_or_optional_access(
+                plan = _compile_field_selection_or_index(
                     node.operand, self.plan(node.operand), compile_constant(node.field)
                 )
             case Call():
@@ -110,7 +110,7 @@ class ExpressionCompiler:
         if call.function in _OPERATORS:
             return _OPERATORS[call.function](operands)
         if call.function == syntax.INDEX:
-            return _compile_plain_or_optional_access(call.operands[0], *operands)
+            return _compile_field_selection_or_index(call.operands[0], *operands)
         candidates = self._environment.candidate_overloads_for_call(call)
         if call.function == syntax.IN and len(candidates) == 1:
             item, items = operands
@@ -139,7 +139,7 @@ class ExpressionCompiler:
             fields: dict[Value, Value] = {}
             for key_plan, value_plan, is_optional in entries:
                 key, value = require_valid_map_key(key_plan.run(frame)), value_plan.run(frame)
-                fields[key] = _unwrap_optional_entry(value) if is_optional else value
+                fields[key] = _unwrap_optional_collection_entry(value) if is_optional else value
                 if fields[key] is MISSING:
                     del fields[key]
             if kind == "list":
@@ -190,7 +190,7 @@ class ExpressionCompiler:
         return self.local_count - 1
 
 
-def _compile_plain_or_optional_access(
+def _compile_field_selection_or_index(
     operand_node: SyntaxNode, operand: CompiledExpression, index: CompiledExpression
 ) -> CompiledExpression:
     if operand_node.type.is_optional:
@@ -202,7 +202,7 @@ def _evaluate_at_compile_time(plan: CompiledExpression) -> CompiledExpression:
     return compile_constant(plan.run(EvaluationState({}, 0, UNBOUNDED)))
 
 
-def _unwrap_optional_entry(value: Value) -> Value:
+def _unwrap_optional_collection_entry(value: Value) -> Value:
     if type(value) is not OptionalValue:
         message = "cannot initialize optional entry from non-optional value"
         raise EvaluationError(f"{message} {format_value_for_error(value)}")

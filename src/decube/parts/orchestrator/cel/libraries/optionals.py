@@ -46,7 +46,7 @@ def _optional_value_or_raise(optional: OptionalValue) -> Value:
     return optional.value
 
 
-def _unwrap_present_optionals(items: list[Value]) -> list[Value]:
+def _values_of_non_empty_optionals(items: list[Value]) -> list[Value]:
     charge_cpu_budget(len(items))
     for item in items:
         if type(item) is not OptionalValue:
@@ -59,9 +59,9 @@ OVERLOADS: Final = (
     FunctionOverload("optional.ofNonZeroValue", [A], _OPTIONAL, _optional_of_non_zero_value),
     FunctionOverload("optional.none", [], _OPTIONAL, lambda: NONE),
     FunctionOverload(
-        "optional.unwrap", [list_type_of(_OPTIONAL)], _LIST, _unwrap_present_optionals
+        "optional.unwrap", [list_type_of(_OPTIONAL)], _LIST, _values_of_non_empty_optionals
     ),
-    MemberOverload("unwrapOpt", [list_type_of(_OPTIONAL)], _LIST, _unwrap_present_optionals),
+    MemberOverload("unwrapOpt", [list_type_of(_OPTIONAL)], _LIST, _values_of_non_empty_optionals),
     MemberOverload("value", [_OPTIONAL], A, _optional_value_or_raise),
     MemberOverload("hasValue", [_OPTIONAL], BOOL, lambda optional: optional is not NONE),
     MemberOverload(

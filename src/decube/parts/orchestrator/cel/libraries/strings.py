@@ -163,7 +163,7 @@ def _estimate_quote_cost(operands: Sequence[CallArgument]) -> CallCostEstimate:
     )
 
 
-def _declare_method_overloads(
+def _declare_string_method_overloads(
     function: str,
     signatures: Sequence[Sequence[Type]],
     result: Type,
@@ -188,37 +188,39 @@ _SEARCHING: Final = (string_search_cost, estimate_string_traversal_cost)
 _WITH_STRING_AND_MAYBE_INT: Final = ([STRING, STRING], [STRING, STRING, INT])
 OVERLOADS: Final = (
     MemberOverload("charAt", [STRING, INT], STRING, _character_at),
-    *_declare_method_overloads("indexOf", _WITH_STRING_AND_MAYBE_INT, INT, _index_of, _SEARCHING),
-    *_declare_method_overloads(
+    *_declare_string_method_overloads(
+        "indexOf", _WITH_STRING_AND_MAYBE_INT, INT, _index_of, _SEARCHING
+    ),
+    *_declare_string_method_overloads(
         "lastIndexOf", _WITH_STRING_AND_MAYBE_INT, INT, _last_index_of, _SEARCHING
     ),
-    *_declare_method_overloads(
+    *_declare_string_method_overloads(
         "lowerAscii", [[STRING]], STRING, lambda text: text.translate(_LOWER), _COPYING
     ),
-    *_declare_method_overloads(
+    *_declare_string_method_overloads(
         "upperAscii", [[STRING]], STRING, lambda text: text.translate(_UPPER), _COPYING
     ),
-    *_declare_method_overloads(
+    *_declare_string_method_overloads(
         "trim", [[STRING]], STRING, lambda text: text.strip(_SPACES), _COPYING
     ),
-    *_declare_method_overloads(
+    *_declare_string_method_overloads(
         "substring", [[STRING, INT], [STRING, INT, INT]], STRING, _substring, _COPYING
     ),
-    *_declare_method_overloads(
+    *_declare_string_method_overloads(
         "replace",
         [[STRING, STRING, STRING], [STRING, STRING, STRING, INT]],
         STRING,
         _replace_substring,
         (_string_copy_cost, _estimate_replace_cost),
     ),
-    *_declare_method_overloads(
+    *_declare_string_method_overloads(
         "split",
         _WITH_STRING_AND_MAYBE_INT,
         _STRINGS,
         _split_string,
         (_string_copy_cost, _estimate_split_cost),
     ),
-    *_declare_method_overloads(
+    *_declare_string_method_overloads(
         "join",
         [[_STRINGS], [_STRINGS, STRING]],
         STRING,

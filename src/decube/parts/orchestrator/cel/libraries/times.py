@@ -92,7 +92,7 @@ def parse_timestamp(text: str) -> Timestamp:
         year, month, day, hour, minute, second = map(int, fields)
         with suppress(ValueError):
             local = datetime(year, month, day, hour, minute, second, tzinfo=UTC)
-            offset_s = _parse_zone_offset_s(zone) or 0
+            offset_s = _parse_time_zone_offset_s(zone) or 0
             seconds = (local - _EPOCH) // timedelta(seconds=1) - offset_s
             return _timestamp_from_nanoseconds(
                 seconds * SECOND + int(fraction.ljust(9, "0")), offset_s
@@ -116,7 +116,7 @@ def format_timestamp(timestamp: Timestamp) -> str:
     return f"{local}{fraction}{zone}"
 
 
-def _parse_zone_offset_s(zone: str) -> int | None:
+def _parse_time_zone_offset_s(zone: str) -> int | None:
     match = _ZONE_OFFSET.fullmatch(zone)
     return match and int(f"{match[1]}60") * (int(match[2]) * 60 + int(match[3]))
 
@@ -136,7 +136,7 @@ def _to_datetime(timestamp: Timestamp, offset_s: int) -> datetime:
 def _extract_timestamp_component(
     extract: Callable[[datetime], int], timestamp: Timestamp, zone: str = ""
 ) -> int:
-    offset_s = 0 if zone in ("", "UTC") else _parse_zone_offset_s(zone)
+    offset_s = 0 if zone in ("", "UTC") else _parse_time_zone_offset_s(zone)
     if offset_s is not None:
         return extract(_to_datetime(timestamp, offset_s))
     charge_cpu_budget(_ZONE_STEPS + len(zone))
@@ -148,7 +148,7 @@ def _extract_timestamp_component(
         raise EvaluationError(f"unknown time zone {format_value_for_error(zone)}") from None
 
 
-def _duration_in_whole_units(unit: str, duration: Duration) -> int:
+def _truncate_duration_to_unit(unit: str, duration: Duration) -> int:
     count = abs(duration.nanoseconds) // UNITS[unit]
     return -count if duration.nanoseconds < 0 else count
 
@@ -170,7 +170,9 @@ def _subtract_timestamps_or_durations(
     return Duration(check_int_overflow(left.nanoseconds - right.nanoseconds))
 
 
-def _validate_time_literal(parse: Callable[[Value], object], call: Call) -> CompileIssue | None:
+def _validate_duration_or_timestamp_literal(
+    parse: Callable[[Value], object], call: Call
+) -> CompileIssue | None:
     (argument,) = call.operands
     try:
         if isinstance(argument, Constant):
@@ -189,7 +191,7 @@ def _declare_date_part_getters() -> Iterator[FunctionOverload]:
             function, [TIMESTAMP, STRING], INT, partial(_extract_timestamp_component, extract)
         )
     for function, unit in _DURATION_PARTS.items():
-        yield MemberOverload(function, [DURATION], INT, partial(_duration_in_whole_units, unit))
+        yield MemberOverload(function, [DURATION], INT, partial(_truncate_duration_to_unit, unit))
 
 
 def _timestamp_from_seconds(seconds: int) -> Timestamp:
@@ -201,7 +203,11 @@ OVERLOADS: Final = (
     FunctionOverload("timestamp", [TIMESTAMP], TIMESTAMP, lambda timestamp: timestamp),
     *(
         FunctionOverload(
-            function, [source], result, parse, check_literals=partial(_validate_time_literal, parse)
+            function,
+            [source],
+            result,
+            parse,
+            check_literals=partial(_validate_duration_or_timestamp_literal, parse),
         )
         for function, source, result, parse in (
             ("duration", STRING, DURATION, parse_duration),

@@ -33,9 +33,9 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
     FIELD_MANAGER,
     EventToRecord,
     ReconcilePlan,
+    attach_events_to_api_write,
     plan_status_update,
     warning_event,
-    with_success_and_failure_events,
 )
 from decube.parts.orchestrator.controllers.runtime.watches import (
     Watch,
@@ -104,7 +104,7 @@ class HorizontalPodAutoscalerController(ObjectController[HorizontalPodAutoscaler
         failed = warning_event("FailedUpdateStatus", "{error}")
         return ReconcilePlan(
             [
-                with_success_and_failure_events(
+                attach_events_to_api_write(
                     plan_status_update(autoscaler, decision.status), on_failure=failed
                 )
             ]

@@ -83,7 +83,7 @@ def calculate_replica_proposal(
         for pod in pods
         if target.is_utilization
     }
-    ratio, average, utilization = _usage_ratio_average_utilization(usage, requests, target)
+    ratio, average, utilization = _usage_ratio_with_average_and_utilization(usage, requests, target)
     unchanged = ReplicaProposal(current_replicas, average, utilization)
 
     is_scale_up = ratio > 1
@@ -98,7 +98,7 @@ def calculate_replica_proposal(
             usage[name] = (
                 requests[name] * max(100, target.value) // 100 if requests else target.value
             )
-    new_ratio, _, _ = _usage_ratio_average_utilization(usage, requests, target)
+    new_ratio, _, _ = _usage_ratio_with_average_and_utilization(usage, requests, target)
     replicas = math.ceil(new_ratio * len(usage))
     has_reversed = (ratio < 1 < new_ratio) or (new_ratio < 1 < ratio)
     contradicts_ratio = (new_ratio - 1) * (replicas - current_replicas) < 0
@@ -107,7 +107,7 @@ def calculate_replica_proposal(
     return unchanged._replace(replicas=replicas)
 
 
-def _usage_ratio_average_utilization(
+def _usage_ratio_with_average_and_utilization(
     usage: Mapping[str, int], requests: Mapping[str, int], target: ParsedMetricTarget
 ) -> tuple[float, int, int | None]:
     """Return the ratio of usage to target, the average usage, and the utilization in percent."""

@@ -27,10 +27,10 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
     EventToRecord,
     ReconcilePlan,
     Step,
+    attach_events_to_api_write,
     plan_delete,
     plan_update,
     warning_event,
-    with_success_and_failure_events,
 )
 from decube.parts.orchestrator.controllers.workloads.adoption import (
     plan_adoption_and_release,
@@ -160,7 +160,7 @@ def _plan_replica_set_write(planned: PlannedReplicaSet) -> Step | None:
         failed = warning_event(CREATE_ERROR, 'Failed to create new replica set "{name}": {error}')
         return CreateStep(REPLICA_SETS, mutate(stored), on_success=scaled, on_failure=failed)
     if scaled or annotations or stored["spec"].get("minReadySeconds", 0) != planned.min_ready_s:
-        return with_success_and_failure_events(plan_update(stored, mutate), on_success=scaled)
+        return attach_events_to_api_write(plan_update(stored, mutate), on_success=scaled)
     return None
 
 

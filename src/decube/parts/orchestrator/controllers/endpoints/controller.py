@@ -32,17 +32,17 @@ from decube.parts.orchestrator.controllers.endpoints.topology import (
 )
 from decube.parts.orchestrator.controllers.runtime.controller import Controller
 from decube.parts.orchestrator.controllers.runtime.indexes import (
-    SelectorOwnerIndex,
-    map_selector_of,
+    ReverseLabelSelectorIndex,
+    equality_based_selector_of,
 )
 from decube.parts.orchestrator.controllers.runtime.plan import (
     CreateStep,
     ReconcilePlan,
     Step,
+    attach_events_to_api_write,
     plan_delete,
     plan_update,
     warning_event,
-    with_success_and_failure_events,
 )
 from decube.parts.orchestrator.controllers.runtime.watches import (
     Watch,
@@ -80,7 +80,7 @@ LAST_CHANGE_TRIGGER_TIME: Final = "endpoints.kubernetes.io/last-change-trigger-t
 _OVER_CAPACITY: Final = "endpoints.kubernetes.io/over-capacity"
 _ADDRESSES_MAX: Final = 1000
 """The capacity of an Endpoints object. EndpointSlices always have all addresses."""
-_SERVICES_BY_SELECTOR: Final = SelectorOwnerIndex(SERVICES, map_selector_of)
+_SERVICES_BY_SELECTOR: Final = ReverseLabelSelectorIndex(SERVICES, equality_based_selector_of)
 
 
 def _map_node_to_services(node: CachedObject[Node], snapshot: CacheSnapshot) -> Iterator[ObjectKey]:
@@ -154,7 +154,7 @@ def _plan_endpoint_slices(
     steps += [plan_delete(stored) for stored in owned if stored["addressType"] not in families]
     message = f"Error updating Endpoint Slices for Service {'/'.join(key_of(service))}: {{error}}"
     failed = warning_event("FailedToUpdateEndpointSlices", message)
-    steps = [with_success_and_failure_events(step, on_failure=failed) for step in steps]
+    steps = [attach_events_to_api_write(step, on_failure=failed) for step in steps]
     return ReconcilePlan(steps, events=events)
 
 
@@ -202,7 +202,7 @@ def _plan_endpoints_write(
 
     message = f"Failed to update endpoint {namespace}/{name}: {{error}}"
     failed = warning_event("FailedToUpdateEndpoint", message)
-    return [with_success_and_failure_events(plan_update(endpoints, mutate), on_failure=failed)]
+    return [attach_events_to_api_write(plan_update(endpoints, mutate), on_failure=failed)]
 
 
 def _labels_from_service(service: Service, own_labels: Mapping[str, str]) -> dict[str, str]:

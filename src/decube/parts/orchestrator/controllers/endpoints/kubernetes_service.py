@@ -66,7 +66,9 @@ class ApiServerAddress(Protocol):
         ...
 
 
-def _map_to_default_namespace_key(changed: CachedObject, _: CacheSnapshot) -> Iterator[ObjectKey]:
+def _map_kubernetes_service_to_namespace(
+    changed: CachedObject, _: CacheSnapshot
+) -> Iterator[ObjectKey]:
     if changed.key in (("", _NAMESPACE), (_NAMESPACE, _NAME)):
         yield "", _NAMESPACE
 
@@ -77,7 +79,7 @@ class KubernetesServiceController(Controller[Namespace]):
     name = "kubernetes-service-controller"
     kind = NAMESPACES
     watches = tuple(
-        Watch(watched, _map_to_default_namespace_key)
+        Watch(watched, _map_kubernetes_service_to_namespace)
         for watched in (NAMESPACES, SERVICES, ENDPOINTS, ENDPOINT_SLICES)
     )
 

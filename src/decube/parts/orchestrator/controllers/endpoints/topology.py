@@ -93,7 +93,7 @@ def add_zone_hints(
 ) -> EventToRecord:
     """Set the `hints` of endpoints in place, like `AddHints`. Return the event that reports it."""
     ready = [endpoint for endpoint in endpoints if endpoint["conditions"]["ready"]]
-    if isinstance(targets := _endpoint_count_by_zone(len(ready), snapshot), str):
+    if isinstance(targets := _desired_endpoint_count_by_zone(len(ready), snapshot), str):
         return _hints_disabled_event(targets, family)
     if not all("zone" in endpoint for endpoint in ready):
         return _hints_disabled_event("One or more endpoints do not have a zone specified", family)
@@ -108,7 +108,7 @@ def _hints_disabled_event(cause: str, family: str) -> EventToRecord:
     return warning_event("TopologyAwareHintsDisabled", f"{cause}, addressType: {family}")
 
 
-def _endpoint_count_by_zone(total: int, snapshot: CacheSnapshot) -> dict[str, float] | str:
+def _desired_endpoint_count_by_zone(total: int, snapshot: CacheSnapshot) -> dict[str, float] | str:
     """Return the desired endpoint count per zone, or why hints are off, like `getAllocations`."""
     nodes = [
         (zone, parse_quantity(cpu).milli_value * count)

@@ -225,7 +225,7 @@ class AggregatedObjectMonitor:
             preconditions = {"uid": step.uid, "resourceVersion": resource_version}
             await remote.delete(step.namespace, step.name, step.propagation_policy, preconditions)
 
-    def _clients_of_collectable_kinds(self) -> dict[str, AggregatedResourceClient]:
+    def _clients_for_deletable_resources(self) -> dict[str, AggregatedResourceClient]:
         return aggregated_resource_clients(
             self._aggregator.servers.values(), "get", "list", "watch", "delete"
         )
@@ -234,12 +234,12 @@ class AggregatedObjectMonitor:
         available = (server for server in self._aggregator.servers.values() if server.is_available)
         return all(server.resources is not None for server in available) and all(
             prefix in self._graph.aggregated.kinds
-            for prefix, remote in self._clients_of_collectable_kinds().items()
+            for prefix, remote in self._clients_for_deletable_resources().items()
             if remote.server.is_available
         )
 
     async def _start_and_stop_informers(self, tasks: asyncio.TaskGroup) -> None:
-        desired = self._clients_of_collectable_kinds()
+        desired = self._clients_for_deletable_resources()
         for prefix, running in list(self._kinds.items()):
             if prefix not in desired or desired[prefix].server is not running.server:
                 await cancel_and_wait(self._informers.pop(prefix))

@@ -195,7 +195,8 @@ def _keys_to_reconcile_after_change(
             yield from _terminating_owner_keys(old.view, graph)
         if old.view.is_unreadable:
             yield from (
-                dependent.row.key for dependent in graph.dependents_of_owner_key(old.row.key)
+                dependent.row.key
+                for dependent in graph.dependents_by_owner_storage_key(old.row.key)
             )
     changed = old or new
     if changed is not None and (new is None or new.view.is_terminating):

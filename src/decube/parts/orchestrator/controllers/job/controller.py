@@ -34,12 +34,12 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
     DeleteStep,
     EventToRecord,
     ReconcilePlan,
+    attach_events_to_api_write,
     plan_finalizer_removal,
     plan_status_update,
     plan_update,
     shortest_requeue_delay_s,
     warning_event,
-    with_success_and_failure_events,
 )
 from decube.parts.orchestrator.controllers.runtime.watches import Watch
 from decube.parts.orchestrator.controllers.workloads.adoption import (
@@ -139,7 +139,7 @@ class JobController(Controller[Job]):
         status = _new_job_status(tracker, actions, outcome, snapshot)
         if status != job.get("status"):
             update, event = plan_status_update(job, status), _job_transition_event(job, status)
-            steps.append(with_success_and_failure_events(update, on_success=event))
+            steps.append(attach_events_to_api_write(update, on_success=event))
         deadline_s = None if outcome else seconds_until_active_deadline(tracker, snapshot.now)
         return ReconcilePlan(steps, shortest_requeue_delay_s([actions.requeue_after_s, deadline_s]))
 
@@ -177,7 +177,7 @@ def _decode_pods_needed_for_job_sync(
 
     The last pod that succeeded is always decoded, because it resets the failure backoff.
     """
-    times = snapshot.get_or_compute_summaries(_finish_time_of_counted_succeeded_pod, owned)
+    times = snapshot.get_or_compute_summaries(_finish_time_if_succeeded_and_counted, owned)
     last = times.index(max(filter(None, times))) if any(times) else None
     return [
         snapshot.decode_full_object(pod)
@@ -186,7 +186,7 @@ def _decode_pods_needed_for_job_sync(
     ]
 
 
-def _finish_time_of_counted_succeeded_pod(cached: CachedObject[Pod]) -> datetime | None:
+def _finish_time_if_succeeded_and_counted(cached: CachedObject[Pod]) -> datetime | None:
     if not cached.raw_json_contains(b"Succeeded"):
         return None
     pod = cached.decode()

@@ -20,10 +20,10 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
     EventToRecord,
     ReconcilePlan,
     Step,
+    attach_events_to_api_write,
     plan_delete,
     plan_update,
     shortest_requeue_delay_s,
-    with_success_and_failure_events,
 )
 from decube.parts.orchestrator.controllers.runtime.watches import Watch
 from decube.parts.orchestrator.model.api import Node, Pod, PodCondition, Taint
@@ -173,7 +173,7 @@ def _plan_pod_delete_for_taint(pod: Pod, now: str) -> Iterator[Step]:
         yield _plan_pod_condition_update(pod, disruption)
     message = f"Marking for deletion Pod {namespace_of(pod)}/{name_of(pod)}"
     evicted = EventToRecord("TaintManagerEviction", message, involved_object=pod)
-    yield with_success_and_failure_events(plan_delete(pod), on_success=evicted)
+    yield attach_events_to_api_write(plan_delete(pod), on_success=evicted)
 
 
 def _plan_pod_condition_update(pod: Pod, condition: PodCondition) -> Step:

@@ -76,7 +76,7 @@ class ObjectIndex(Generic[AnyObjectT, _ValueT]):
         return self._values_of(CachedObject(self.kind, entry))
 
 
-class SelectorOwnerIndex:
+class ReverseLabelSelectorIndex:
     """Finds the objects whose label selector matches another object, such as a pod's Services.
 
     A selector's index value is the tuple of its required labels. A search takes one lookup per
@@ -127,7 +127,7 @@ def label_selector_of(owner: CachedObject) -> Selector | None:
     return None if selector is None else selector.selector()
 
 
-def map_selector_of(owner: CachedObject) -> Selector | None:
+def equality_based_selector_of(owner: CachedObject) -> Selector | None:
     """Return the `spec.selector` of a Service or a ReplicationController, unless it is empty."""
     labels = owner.decode_selected_fields(_MAP_SELECTOR).spec.selector
     return Selector.equal_to(labels) if labels else None

@@ -192,7 +192,7 @@ def plan_delete(
     return DeleteStep(kind, *key_of(obj), uid, finalizer=finalizer, grace_period_s=grace_period_s)
 
 
-def with_success_and_failure_events(
+def attach_events_to_api_write(
     step: _StepT,
     *,
     on_success: EventToRecord | None = None,
@@ -255,9 +255,9 @@ class ApiWriteResults(msgspec.Struct):
             name = (
                 metadata_of(step.obj).get("name", "") if isinstance(step, CreateStep) else step.name
             )
-            yield _event_with_placeholders_filled(step.on_failure, step, name, error.message)
+            yield _format_event_message_template(step.on_failure, step, name, error.message)
         successes = (
-            _event_with_placeholders_filled(step.on_success, step, name)
+            _format_event_message_template(step.on_success, step, name)
             for step, name in self.succeeded
             if step.on_success
         )
@@ -275,7 +275,7 @@ class ApiWriteResults(msgspec.Struct):
             raise Denied(self.first_api_error.message)
 
 
-def _event_with_placeholders_filled(
+def _format_event_message_template(
     event: EventToRecord, step: Step, name: str, error: str = ""
 ) -> EventToRecord:
     message = event.message.replace("{kind}", step.kind.singular).replace("{name}", name)
@@ -303,7 +303,7 @@ async def send_api_writes(
         create
         for step in steps
         if isinstance(step, CreateStep)
-        for create in await _split_bulk_create_if_needed(registry, step)
+        for create in await _split_create_per_object_for_admission(registry, step)
     ]
     deletes = [step for step in steps if isinstance(step, DeleteStep)]
     updates = [step for step in steps if isinstance(step, UpdateStep)]
@@ -344,11 +344,13 @@ async def _send_api_writes_concurrently(
         await run_worker()
 
 
-async def _split_bulk_create_if_needed(
+async def _split_create_per_object_for_admission(
     registry: Registry, step: CreateStep[Any]
 ) -> list[CreateStep[Any]]:
     """Split a create of several `copies` into single ones if a quota, webhook or policy applies."""
-    if step.copies == 1 or await registry.can_create_in_bulk(step.kind, namespace_of(step.obj)):
+    if step.copies == 1 or await registry.can_replicas_share_admission(
+        step.kind, namespace_of(step.obj)
+    ):
         return [step]
     return [
         msgspec.structs.replace(step, obj=deep_copy(step.obj), copies=1) for _ in range(step.copies)
@@ -367,7 +369,7 @@ async def _send_api_write(
     if isinstance(step, CreateStep):
         options = WriteOptions(manager=field_manager)
         if step.copies > 1:
-            return await registry.create_many_from_template(
+            return await registry.create_replicas_from_template(
                 step.kind, step.obj, options, step.copies
             )
         written = await registry.create(step.kind, step.obj, options)

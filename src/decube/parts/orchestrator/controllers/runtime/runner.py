@@ -138,7 +138,7 @@ class ControllerRunner(CustomQueueController[ObjectKey]):
                 )
                 tasks.create_task(informer, name=f"{name}-{kind.resource}")
             tasks.create_task(
-                self._resync_after_handler_errors(context, queue), name=f"{name}-resync"
+                self._resync_after_event_handler_errors(context, queue), name=f"{name}-resync"
             )
             tasks.create_task(
                 self._summaries.run_idle_eviction_loop(context.clock), name=f"{name}-summaries"
@@ -194,7 +194,7 @@ class ControllerRunner(CustomQueueController[ObjectKey]):
                 pause_s = state.paused_until_s - context.clock.monotonic_s()
                 queue.add(key, after_s=max(debounce_s, state.debounce_s, pause_s))
 
-    async def _resync_after_handler_errors(
+    async def _resync_after_event_handler_errors(
         self, context: ControllerContext, queue: WorkQueue[ObjectKey]
     ) -> None:
         """Enqueue all objects again whenever mapping a watch event to queue keys has failed."""
@@ -257,7 +257,7 @@ class ControllerRunner(CustomQueueController[ObjectKey]):
             raise
         self._summaries.put(key, snapshot.summaries)
         state.debounce_s = max(plan.debounce_s, controller.debounce_s_min)
-        state.paused_until_s = _earliest_next_reconcile_time_s(controller, snapshot, context.clock)
+        state.paused_until_s = _reconcile_throttled_until_s(controller, snapshot, context.clock)
 
         if plan.replan is None:
             result = await send_api_writes(context.registry, plan.steps, controller.field_manager)
@@ -295,7 +295,7 @@ class ControllerRunner(CustomQueueController[ObjectKey]):
         return warning_event("ReconcileFailed", message)
 
 
-def _earliest_next_reconcile_time_s(
+def _reconcile_throttled_until_s(
     controller: ObjectController[Any], snapshot: CacheSnapshot, clock: Clock
 ) -> float:
     """Return until when to delay the next reconciliation, or 0 if this one read few objects."""

@@ -60,7 +60,7 @@ def is_claim_owner_up_to_date(
     return owners == [(owner["uid"], True) for owner in desired]
 
 
-def is_retention_policy_overridden(
+def has_unexpected_controller(
     claim: PersistentVolumeClaim, stateful_set: StatefulSet, pod: Pod
 ) -> bool:
     """Return whether `Delete` is ignored because another controller owns the PVC.

@@ -20,18 +20,18 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
     EventToRecord,
     ReconcilePlan,
     Step,
+    attach_events_to_api_write,
     plan_delete,
     plan_status_update,
     plan_update,
     shortest_requeue_delay_s,
     warning_event,
-    with_success_and_failure_events,
 )
 from decube.parts.orchestrator.controllers.runtime.watches import Watch
 from decube.parts.orchestrator.controllers.stateful_set.claim_retention import (
+    has_unexpected_controller,
     is_claim_owner_up_to_date,
     is_claim_terminating_or_stale,
-    is_retention_policy_overridden,
     with_retention_policy_owner_refs,
 )
 from decube.parts.orchestrator.controllers.stateful_set.pods import (
@@ -268,7 +268,7 @@ class _StatefulSetRolloutPlanner:
     def _with_pod_event_recording(self, step: Step, verb: str) -> Step:
         """Attach the success and failure Events to a pod's write, like `recordPodEvent`."""
         action = f"{verb} Pod {{name}} in StatefulSet {name_of(self._stateful_set)}"
-        return with_success_and_failure_events(
+        return attach_events_to_api_write(
             step,
             on_success=EventToRecord(f"Successful{verb.title()}", f"{action} successful"),
             on_failure=warning_event(f"Failed{verb.title()}", f"{action} failed error: {{error}}"),
@@ -298,7 +298,7 @@ class _StatefulSetRolloutPlanner:
                 if is_claim_owner_up_to_date(cached, self._stateful_set, pod.object_reference):
                     continue
                 claim = self._snapshot.decode_full_object(cached)
-                if is_retention_policy_overridden(claim, self._stateful_set, pod.object_reference):
+                if has_unexpected_controller(claim, self._stateful_set, pod.object_reference):
                     message = (
                         f"PersistentVolumeClaim {cached.name} has another controller, so the "
                         "retention policy is ignored for this claim"

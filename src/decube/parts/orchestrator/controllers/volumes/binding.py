@@ -30,8 +30,8 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
 from decube.parts.orchestrator.controllers.runtime.watches import Watch
 from decube.parts.orchestrator.controllers.volumes.matching import (
     find_available_volume,
-    find_reserved_volume,
-    is_reserved_for_claim,
+    find_prebound_volume,
+    is_volume_prebound_to_claim,
     volume_mismatch_reason,
 )
 from decube.parts.orchestrator.controllers.volumes.references import (
@@ -134,7 +134,7 @@ class ClaimBindingController(Controller[PersistentVolumeClaim]):
             return self._plan_unbound_claim_sync(claim, snapshot, last_try)
         if volume is None:
             return ReconcilePlan()
-        if "claimRef" in volume["spec"] and not is_reserved_for_claim(volume, claim):
+        if "claimRef" in volume["spec"] and not is_volume_prebound_to_claim(volume, claim):
             message = f'volume "{volume_name}" already bound to a different claim.'
             return ReconcilePlan(events=[warning_event("FailedBinding", message)])
         if "claimRef" not in volume["spec"] and (mismatch := volume_mismatch_reason(volume, claim)):
@@ -151,7 +151,7 @@ class ClaimBindingController(Controller[PersistentVolumeClaim]):
         """Plan binding a PVC without `volumeName` to the best PV, if there is one."""
         class_name = storage_class_of(claim)
         storage_class = snapshot.get(STORAGE_CLASSES, "", class_name) if class_name else None
-        volume = find_reserved_volume(claim, snapshot)
+        volume = find_prebound_volume(claim, snapshot)
         if volume is None and not _is_wait_for_first_consumer(
             storage_class
         ):  # otherwise the scheduler chooses
@@ -229,7 +229,7 @@ def _plan_bound_claim_sync(
         lost = "its" if claim["spec"].get("volumeName") else "reference to"
         message = f"Bound claim has lost {lost} PersistentVolume. Data on the volume is lost!"
         event = warning_event("ClaimLost", message)
-    elif "claimRef" not in volume["spec"] or is_reserved_for_claim(volume, claim):
+    elif "claimRef" not in volume["spec"] or is_volume_prebound_to_claim(volume, claim):
         return _plan_next_pv_pvc_binding_step(claim, volume)
     else:
         message = "Two claims are bound to the same volume, this one is bound incorrectly"
@@ -277,7 +277,7 @@ def _plan_next_pv_pvc_binding_step(
 def _with_claim_ref(volume: PersistentVolume, claim: PersistentVolumeClaim) -> PersistentVolume:
     """Point a volume's `claimRef` to a claim, unless it already points to another one."""
     old_reference = volume["spec"].get("claimRef")
-    if old_reference is not None and not is_reserved_for_claim(volume, claim):
+    if old_reference is not None and not is_volume_prebound_to_claim(volume, claim):
         return volume
     reference: ObjectReference = {
         **object_reference(claim),

@@ -40,8 +40,8 @@ from decube.parts.orchestrator.model.local_volumes import (
     FINALIZER,
     NODE_LABEL,
     VolumeDirectoryState,
-    is_data_deletion_requested,
     is_local_path_volume,
+    is_local_pv_data_deletion_requested,
     local_volume_path_and_affinity,
     new_local_volume_metadata,
     node_name_of_local_volume,
@@ -141,9 +141,9 @@ class LocalVolumeCleanupController(Controller[PersistentVolume]):
         if _can_delete_local_pv(volume, snapshot):
             return ReconcilePlan([plan_delete(volume, finalizer=FINALIZER)])
         plan = ReconcilePlan()
-        if _with_node_label_and_finalizer(volume) != volume:
-            plan.steps.append(plan_update(volume, _with_node_label_and_finalizer))
-        if is_data_deletion_requested(volume):
+        if _with_local_pv_label_and_finalizer(volume) != volume:
+            plan.steps.append(plan_update(volume, _with_local_pv_label_and_finalizer))
+        if is_local_pv_data_deletion_requested(volume):
             plan.requeue_after_s = _NODE_POLL_S
         elif should_provisioner_delete_pv(volume, LOCAL_PROVISIONER):
             plan.events.append(_VOLUME_KEPT)
@@ -155,7 +155,7 @@ def _can_delete_local_pv(volume: PersistentVolume, snapshot: CacheSnapshot) -> b
     state = volume_directory_state(volume)
     if is_terminating(volume) and not has_finalizer(volume, FINALIZER):
         return False  # already released by this controller
-    if is_data_deletion_requested(volume):
+    if is_local_pv_data_deletion_requested(volume):
         is_node_deleted = snapshot.get(NODES, "", node_name_of_local_volume(volume)) is None
         settled_states = (
             VolumeDirectoryState.PENDING,
@@ -172,7 +172,7 @@ def _can_delete_local_pv(volume: PersistentVolume, snapshot: CacheSnapshot) -> b
     )
 
 
-def _with_node_label_and_finalizer(volume: PersistentVolume) -> PersistentVolume:
+def _with_local_pv_label_and_finalizer(volume: PersistentVolume) -> PersistentVolume:
     """Give a local PersistentVolume its node label, and the finalizer for its files' cleanup."""
     labels = {**labels_of(volume), NODE_LABEL: node_name_of_local_volume(volume)}
     volume = with_metadata(volume, {"labels": labels})

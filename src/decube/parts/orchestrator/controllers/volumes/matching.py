@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import PersistentVolume, PersistentVolumeClaim
 
 
-def find_reserved_volume(
+def find_prebound_volume(
     claim: PersistentVolumeClaim, snapshot: CacheSnapshot
 ) -> PersistentVolume | None:
     """Return a PV that is pre-bound to a PVC by its `claimRef`, and that satisfies the PVC.
@@ -26,7 +26,7 @@ def find_reserved_volume(
     Ignores the storage class, because a PVC without one has been given the default class.
     """
     for volume in map(snapshot.decode_full_object, VOLUMES_BY_CLAIM.find(snapshot, key_of(claim))):
-        if is_terminating(volume) or not is_reserved_for_claim(volume, claim):
+        if is_terminating(volume) or not is_volume_prebound_to_claim(volume, claim):
             continue
         offer = _pv_matching_fields(volume)._replace(storage_class=storage_class_of(claim))
         if not offer.mismatch_reason(claim):
@@ -54,7 +54,7 @@ def find_available_volume(
     return None
 
 
-def is_reserved_for_claim(volume: PersistentVolume, claim: PersistentVolumeClaim) -> bool:
+def is_volume_prebound_to_claim(volume: PersistentVolume, claim: PersistentVolumeClaim) -> bool:
     """Return whether a volume's `claimRef` points to a claim. An empty uid matches any uid."""
     reference = volume["spec"].get("claimRef")
     return (

@@ -85,7 +85,7 @@ class ClaimProtectionController(Controller[PersistentVolumeClaim]):
     def plan(self, claim: PersistentVolumeClaim, snapshot: CacheSnapshot) -> ReconcilePlan:
         if not is_terminating(claim) or not has_finalizer(claim, CLAIM_FINALIZER):
             return ReconcilePlan()
-        steps = _plan_deleted_pvc_annotation_on_pv(claim)
+        steps = _plan_recording_pvc_deletion_on_local_pv(claim)
         if _is_claim_in_use(claim, snapshot):
             return ReconcilePlan(steps)
         for namespace, pod_name in snapshot.unreadable_object_keys(PODS):
@@ -120,7 +120,7 @@ def _is_claim_in_use(claim: PersistentVolumeClaim, snapshot: CacheSnapshot) -> b
     return False
 
 
-def _plan_deleted_pvc_annotation_on_pv(claim: PersistentVolumeClaim) -> list[Step]:
+def _plan_recording_pvc_deletion_on_local_pv(claim: PersistentVolumeClaim) -> list[Step]:
     """Plan recording a deleted PVC's uid on its local PV, which permits deleting the PV's files."""
 
     def mutate(volume: PersistentVolume) -> PersistentVolume:

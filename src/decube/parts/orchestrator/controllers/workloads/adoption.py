@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, cast
 
 from decube.model.selector import Selector, read_selector
 from decube.parts.orchestrator.controllers.runtime.indexes import (
-    SelectorOwnerIndex,
+    ReverseLabelSelectorIndex,
     label_selector_of,
 )
 from decube.parts.orchestrator.controllers.runtime.plan import Step, plan_update
@@ -56,7 +56,7 @@ def watch_orphans_for_adoption(
     selector_of: Callable[[CachedObject], Selector | None] = label_selector_of,
 ) -> Watch:
     """Return a watch that maps an orphan of `kind` to the owners whose selectors match it."""
-    owners = SelectorOwnerIndex(owner_kind, selector_of)
+    owners = ReverseLabelSelectorIndex(owner_kind, selector_of)
 
     def owners_selecting_orphan(
         changed: CachedObject, snapshot: CacheSnapshot

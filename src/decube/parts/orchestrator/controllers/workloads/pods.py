@@ -8,8 +8,8 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
     CreateStep,
     DeleteStep,
     EventToRecord,
+    attach_events_to_api_write,
     plan_delete,
-    with_success_and_failure_events,
 )
 from decube.parts.orchestrator.model.kinds import PODS
 from decube.parts.orchestrator.model.metadata import (
@@ -55,6 +55,4 @@ def plan_pod_creates(pod: Pod, count: int = 1) -> CreateStep[Pod]:
 
 def plan_pod_delete(pod: Pod, *, finalizer: str = "") -> DeleteStep:
     """Return an API write that deletes a pod and records `SuccessfulDelete`, like `DeletePod`."""
-    return with_success_and_failure_events(
-        plan_delete(pod, finalizer=finalizer), on_success=_DELETED
-    )
+    return attach_events_to_api_write(plan_delete(pod, finalizer=finalizer), on_success=_DELETED)

@@ -209,7 +209,7 @@ class _PolicyAndWebhookChain:
         if attributes.kind is PODS and attributes.new and attributes.creates_object:
             # Patches append to this list. Without dynamic admission, the strategy adds it later.
             add_default_tolerations(attributes.new["spec"])
-        exposed = _with_scale_objects_if_scaling(attributes)
+        exposed = _to_scale_attributes_if_scale_request(attributes)
         plugins: dict[AdmissionPluginName, MutatingAdmissionPlugin] = {
             "MutatingAdmissionPolicy": self._mutating_policies,
             "MutatingAdmissionWebhook": self._webhooks,
@@ -233,7 +233,7 @@ class _PolicyAndWebhookChain:
         """Run the validating policies and webhooks."""
         if not await self._applies_to_request(attributes):
             return
-        exposed = _with_scale_objects_if_scaling(attributes)
+        exposed = _to_scale_attributes_if_scale_request(attributes)
         if "ValidatingAdmissionPolicy" not in self._disabled:
             await self._validating_policies.validate(exposed)
         if "ValidatingAdmissionWebhook" not in self._disabled:
@@ -271,7 +271,7 @@ class AdmissionChain:
             await self._dynamic.mutate(attributes)
         return attributes.new or {}
 
-    async def labels_for_pods_of_node(self, node: str) -> dict[str, str]:
+    async def pod_topology_labels_for_node(self, node: str) -> dict[str, str]:
         """Return the node's zone and region labels that PodTopologyLabels would add to a pod."""
         is_disabled = "PodTopologyLabels" in self._disabled
         return {} if is_disabled else await node_topology_labels(node, self._listers)
@@ -359,7 +359,7 @@ async def _run_reinvocable_built_in_plugins(
     await admit_node_restriction(attributes, listers)
 
 
-def _with_scale_objects_if_scaling(attributes: AdmissionAttributes) -> AdmissionAttributes:
+def _to_scale_attributes_if_scale_request(attributes: AdmissionAttributes) -> AdmissionAttributes:
     """For a `/scale` request, return the attributes with Scales as the old and new object."""
     if attributes.options.subresource != _SCALE or attributes.new is None or attributes.old is None:
         return attributes

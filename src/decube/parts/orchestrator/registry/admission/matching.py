@@ -87,7 +87,7 @@ class _WebhookOrPolicy(Protocol):
 _HookT = TypeVar("_HookT", bound=_WebhookOrPolicy)
 
 
-def index_admission_hooks_by_resource(
+def index_webhooks_or_policies_by_resource(
     hooks: Iterable[_HookT],
 ) -> Callable[[str, str], list[_HookT]]:
     """Return a cached lookup of the webhooks or policies that have a rule for a `GroupResource`.

@@ -78,7 +78,7 @@ class IndexedListIterator(ListIterator):
 
     async def _read_unfiltered_chunk(self) -> RangeResult:
         if self.revision == LATEST and await self._wait_until_fresh():
-            self._rows = await self._list_candidates_from_index()
+            self._rows = await self._list_objects_from_cache_index()
         if self._rows is None:
             return await super()._read_unfiltered_chunk()
         page, size = [], 0
@@ -90,7 +90,7 @@ class IndexedListIterator(ListIterator):
         count = len(page) + len(self._rows)
         return RangeResult(Revision(self.revision), tuple(page), count, more=bool(self._rows))
 
-    async def _list_candidates_from_index(self) -> list[KeyValue] | None:
+    async def _list_objects_from_cache_index(self) -> list[KeyValue] | None:
         """Look up the objects in an index and pin the LIST's revision; None if a scan is needed."""
         cache, start, end = self._indexed_cache, self._keys.key, self._keys.end
         entries: Iterable[Entry[IndexedObjectFields]] | None

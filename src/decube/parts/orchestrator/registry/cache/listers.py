@@ -109,8 +109,8 @@ class ObjectLister:
         """Return an object's cached, possibly stale labels; empty if the object does not exist."""
         cache, key = self._watch_caches.for_kind(kind).cache, kind.key(namespace, name)
         entry = cache.get(key)
-        if entry is None and not self._cache_has_own_writes(kind, cache):
-            await self._wait_for_own_writes(kind, cache)
+        if entry is None and not self._has_cache_seen_this_servers_writes(kind, cache):
+            await self._wait_for_cache_to_see_last_write(kind, cache)
             entry = cache.get(key)
         return {} if entry is None else entry.view.labels
 
@@ -119,8 +119,8 @@ class ObjectLister:
     ) -> KeyValue | None:
         """Return an object's key-value pair, once the watch cache has this server's own writes."""
         cache = self._watch_caches.for_kind(kind).cache
-        if not self._cache_has_own_writes(kind, cache):
-            await self._wait_for_own_writes(kind, cache)
+        if not self._has_cache_seen_this_servers_writes(kind, cache):
+            await self._wait_for_cache_to_see_last_write(kind, cache)
         return await self.get_raw_from_cache_or_store(kind, namespace, name)
 
     async def list_in_namespace_with_limit(
@@ -128,8 +128,8 @@ class ObjectLister:
     ) -> list[ObjectT]:
         """Return up to `count_max` objects of a built-in kind in a namespace, sorted by name."""
         cache = self._watch_caches.for_kind(kind).cache
-        if not self._cache_has_own_writes(kind, cache):
-            await self._wait_for_own_writes(kind, cache)
+        if not self._has_cache_seen_this_servers_writes(kind, cache):
+            await self._wait_for_cache_to_see_last_write(kind, cache)
         rows = sorted((entry.row for entry in cache.select("namespace", namespace)), key=_ROW_KEY)
         return [decode_stored_object(kind, row.value, row.mod_revision) for row in rows[:count_max]]
 
@@ -153,8 +153,8 @@ class ObjectLister:
             return False
         for kind in kinds:
             cache = self._watch_caches.for_kind(kind).cache
-            if not self._cache_has_own_writes(kind, cache):
-                await self._wait_for_own_writes(kind, cache)
+            if not self._has_cache_seen_this_servers_writes(kind, cache):
+                await self._wait_for_cache_to_see_last_write(kind, cache)
             if cache.row_count:
                 return True
         return False
@@ -175,11 +175,13 @@ class ObjectLister:
                 return False
         return True
 
-    def _cache_has_own_writes(self, kind: ResourceKind, cache: Cache[IndexedObjectFields]) -> bool:
+    def _has_cache_seen_this_servers_writes(
+        self, kind: ResourceKind, cache: Cache[IndexedObjectFields]
+    ) -> bool:
         """Return whether a watch cache has caught up with this server's own writes."""
         return cache.has(Revision(self._last_writes.get(kind.group_resource, 0)))
 
-    async def _wait_for_own_writes(
+    async def _wait_for_cache_to_see_last_write(
         self, kind: ResourceKind, cache: Cache[IndexedObjectFields]
     ) -> None:
         await cache.wait_until_loaded()
@@ -191,8 +193,8 @@ class ObjectLister:
         The same list object is returned until the cache changes.
         """
         cache = self._watch_caches.for_kind(kind).cache
-        if not self._cache_has_own_writes(kind, cache):
-            await self._wait_for_own_writes(kind, cache)
+        if not self._has_cache_seen_this_servers_writes(kind, cache):
+            await self._wait_for_cache_to_see_last_write(kind, cache)
         key = (kind.group_resource, kind.version, namespace)
         changes, objects = self._lists.get(key, (-1, []))
         if changes != cache.changes:

@@ -119,7 +119,9 @@ def _graph_node_of_unreadable_object(key: bytes) -> GraphNode:
     if key.startswith(_NON_OBJECT_PREFIXES):
         return GraphNode()
     namespace, slash, _ = (
-        key.decode(errors="replace").removeprefix(_kind_prefix_of_storage_key(key)).partition("/")
+        key.decode(errors="replace")
+        .removeprefix(_resource_prefix_of_storage_key(key))
+        .partition("/")
     )
     return GraphNode(namespace=sys.intern(namespace) if slash else "", is_unreadable=True)
 
@@ -185,7 +187,7 @@ class OwnerGraph:
             return PODS
         if is_aggregated_api_object_key(key):
             return self.aggregated.find_kind_by_object_key(key)
-        return self._catalogue.find_by_storage_prefix(_kind_prefix_of_storage_key(key))
+        return self._catalogue.find_by_storage_prefix(_resource_prefix_of_storage_key(key))
 
     def get(self, key: bytes) -> Entry[GraphNode] | None:
         """Return the metadata of the object with a storage key, None if it does not exist."""
@@ -208,7 +210,7 @@ class OwnerGraph:
             if any(owner.kind == kind for owner in entry.view.owners):
                 yield entry
 
-    def dependents_of_owner_key(self, key: bytes) -> Iterator[Entry[GraphNode]]:
+    def dependents_by_owner_storage_key(self, key: bytes) -> Iterator[Entry[GraphNode]]:
         """Yield the dependents of the owner at a storage key, ignoring UIDs. A full scan."""
         name = key.rpartition(b"/")[2].decode(errors="replace")
         for cache in self.caches:
@@ -237,7 +239,7 @@ class OwnerGraph:
         aggregated = self.aggregated.select("namespace", namespace)
         counts = Counter(self.kind_of_storage_key(entry.row.key) for entry in aggregated)
         for cache in self.caches:
-            index = cache.lazy_index(_index_by_kind_prefix, ("namespace", namespace))
+            index = cache.lazy_index(_index_by_resource_key_prefix, ("namespace", namespace))
             index.refresh()
             for prefix in index.values():
                 if kind := self._find_kind_of_key(next(index.select(prefix)).row.key):
@@ -285,11 +287,11 @@ class OwnerGraph:
         return kind.key(namespace, owner.name)
 
 
-def _index_by_kind_prefix(entry: Entry[GraphNode]) -> tuple[str]:
-    return (sys.intern(_kind_prefix_of_storage_key(entry.row.key)),)
+def _index_by_resource_key_prefix(entry: Entry[GraphNode]) -> tuple[str]:
+    return (sys.intern(_resource_prefix_of_storage_key(entry.row.key)),)
 
 
-def _kind_prefix_of_storage_key(key: bytes) -> str:
+def _resource_prefix_of_storage_key(key: bytes) -> str:
     """Return the part of a storage key that identifies the kind."""
     segments = key.decode(errors="replace").split("/")
     return f"{'/'.join(segments[: 5 if key.startswith(_KEY_PREFIX) else 3])}/"

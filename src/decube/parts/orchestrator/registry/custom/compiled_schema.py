@@ -16,7 +16,9 @@ from decube.parts.orchestrator.registry.custom.schema.structural import (
     StructuralSchema,
     prune_and_default_object,
 )
-from decube.parts.orchestrator.registry.patches.managed.typed_values import RootMergeSchema
+from decube.parts.orchestrator.registry.patches.managed.typed_values import (
+    ServerSideApplyKindSchema,
+)
 from decube.parts.orchestrator.validation.string_formats import compiled_regex_size
 
 if TYPE_CHECKING:
@@ -57,16 +59,18 @@ class CompiledSchema:
             return HUGE
 
     @cached_property
-    def server_side_apply_schema(self) -> RootMergeSchema:
+    def server_side_apply_schema(self) -> ServerSideApplyKindSchema:
         """The schema by which server-side apply merges this kind and tracks `managedFields`."""
-        return RootMergeSchema(self.structural_schema.merge_schema(is_root=True), {"metadata": {}})
+        return ServerSideApplyKindSchema(
+            self.structural_schema.merge_schema(is_root=True), {"metadata": {}}
+        )
 
     @property
-    def are_derived_schemas_cached(self) -> bool:
+    def are_structural_and_ssa_schemas_built(self) -> bool:
         """Whether the structural and server-side apply schemas, which are slow to build, exist."""
         return "validation_cpu_cost" in vars(self)
 
-    def precompute_derived_schemas(self) -> None:
+    def build_structural_and_ssa_schemas(self) -> None:
         """Build the structural and server-side apply schemas and `pattern` regexes in advance."""
         _ = (
             self.structural_schema.has_cel_rules,
@@ -89,13 +93,13 @@ def estimate_schema_validation_cost(schema: StructuralSchema) -> int:
         len(child.default_value_as_json) for child in schema.properties_with_defaults.values()
     )
     default_bytes += len(schema.default_value_as_json)
-    own_cost = default_bytes / _DEFAULT_BYTES_PER_VALUE + _estimate_keyword_validation_cost(
+    own_cost = default_bytes / _DEFAULT_BYTES_PER_VALUE + _estimate_value_validations_cost(
         schema.source
     )
     return max(1 + int(own_cost), *map(estimate_schema_validation_cost, schema.child_schemas), 1)
 
 
-def _estimate_keyword_validation_cost(schema: Object, *, is_subschema: bool = False) -> float:
+def _estimate_value_validations_cost(schema: Object, *, is_subschema: bool = False) -> float:
     entry_count = len(schema.get("enum") or ()) + len(schema.get("required") or ())
     cost = entry_count / _ENUM_ENTRIES_PER_VALUE
     if pattern := schema.get("pattern"):
@@ -106,7 +110,7 @@ def _estimate_keyword_validation_cost(schema: Object, *, is_subschema: bool = Fa
     if is_subschema:
         nested += [*schema.get("properties", {}).values(), schema.get("items")]
     return cost + sum(
-        1 / _SUBSCHEMAS_PER_VALUE + _estimate_keyword_validation_cost(child, is_subschema=True)
+        1 / _SUBSCHEMAS_PER_VALUE + _estimate_value_validations_cost(child, is_subschema=True)
         for child in nested
         if isinstance(child, dict)
     )

@@ -84,7 +84,7 @@ class QuotaEnforcer:
         if self._listers is None or not _can_increase_usage(kind, item, old):
             return
         if quotas := await _list_quotas_limiting_kind(self._listers, kind, item):
-            weight = await _estimate_cpu_cost(kind, item)
+            weight = await _estimate_quota_evaluation_cpu_cost(kind, item)
             usage = await offload(
                 weight, _requested_quota_usage, kind, item, old, self._clock.now()
             )
@@ -128,7 +128,7 @@ class QuotaEnforcer:
     ) -> TxnResult:
         if not await _list_quotas_limiting_kind(listers, kind, item):
             return await store.txn(txn)
-        weight = await _estimate_cpu_cost(kind, item)
+        weight = await _estimate_quota_evaluation_cpu_cost(kind, item)
         usage = await offload(weight, _requested_quota_usage, kind, item, old, self._clock.now())
         queue = self._get_or_create_write_queue(listers, namespace_of(item))
 
@@ -150,13 +150,13 @@ async def _list_quotas_limiting_kind(
     return [
         quota
         for quota in await listers.list_objects(RESOURCE_QUOTAS, namespace_of(item))
-        if _may_quota_limit_kind(quota, kind)
+        if _quota_may_apply_to_kind(quota, kind)
         # The last readable version of a quota cannot be charged: its revision is outdated.
         and not listers.is_object_unreadable(RESOURCE_QUOTAS, *key_of(quota))
     ]
 
 
-async def _estimate_cpu_cost(kind: ResourceKind, item: Object) -> int:
+async def _estimate_quota_evaluation_cpu_cost(kind: ResourceKind, item: Object) -> int:
     return await estimate_validation_cpu_cost(kind, item) if kind in (PODS, SERVICES) else 0
 
 
@@ -186,7 +186,7 @@ def _compute_quota_updates(
     return updates
 
 
-def _may_quota_limit_kind(quota: ResourceQuota, kind: ResourceKind) -> bool:
+def _quota_may_apply_to_kind(quota: ResourceQuota, kind: ResourceKind) -> bool:
     hard = quota.get("status", {}).get("hard", {})
     return kind in EVALUATED_KINDS or not hard.keys().isdisjoint(object_count_usage(kind))
 

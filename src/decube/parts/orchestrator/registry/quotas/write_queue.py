@@ -75,7 +75,9 @@ class QuotaWriteQueue:
         """Commit a transaction together with the ResourceQuota updates that `charge` computes."""
         self._write_count += 1
         try:
-            if is_pipelined and (result := await self._try_pipelined_commit(store, txn, charge)):
+            if is_pipelined and (
+                result := await self._try_commit_with_writes_in_flight(store, txn, charge)
+            ):
                 return result
             async with self._lock:
                 await self._is_drained.wait()
@@ -104,7 +106,7 @@ class QuotaWriteQueue:
             await end.wait()
         return await charge()
 
-    async def _try_pipelined_commit(
+    async def _try_commit_with_writes_in_flight(
         self, store: Store, txn: Txn, charge: Charge
     ) -> TxnResult | None:
         """Commit without waiting for the writes in flight.

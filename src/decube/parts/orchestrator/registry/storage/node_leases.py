@@ -126,7 +126,7 @@ class NodeLeaseStore(DelegatingStore):
             else None
         )
 
-    def revision_of_lease_renewed_at(self, key: bytes, renew_time: str) -> int:
+    def lease_revision_for_renew_time(self, key: bytes, renew_time: str) -> int:
         """Return the store revision of the node Lease that was renewed in memory at `renew_time`.
 
         Returns 0 if the Lease has no in-memory renewal, or its latest one has a different time.
@@ -174,7 +174,7 @@ class NodeLeaseStore(DelegatingStore):
         """Record that these node Lease renewals were sent to the other API servers."""
         for renewal in renewals:
             key = _KEY_PREFIX + renewal.node.encode()
-            if self.revision_of_lease_renewed_at(key, renewal.renew_time) == renewal.revision:
+            if self.lease_revision_for_renew_time(key, renewal.renew_time) == renewal.revision:
                 self._heartbeats[key] = self._heartbeats[key]._replace(unforwarded_since_s=math.inf)
 
     def merge_renewals_from_peer(self, renewals: Iterable[PeerLeaseRenewal]) -> None:
@@ -267,7 +267,7 @@ class LeaseRenewalFastPath:
 
     def remember_request_hash(self, key: bytes, request: HashedLeaseRenewRequest) -> None:
         """Remember the hash of a request that only renewed a Lease, to recognize repetitions."""
-        if revision := self._leases.revision_of_lease_renewed_at(key, request.renew_time):
+        if revision := self._leases.lease_revision_for_renew_time(key, request.renew_time):
             if len(self._previous) >= _NODES_MAX:
                 self._previous.clear()
             self._previous[key] = (revision, request.digest)

@@ -139,7 +139,7 @@ class EventTtlLeaseManager:
         self._lease = NO_LEASE
         self._granted_s = 0.0
 
-    async def get_or_grant_lease_if_event(self, kind: ResourceKind) -> LeaseId:
+    async def get_or_grant_etcd_lease_if_event(self, kind: ResourceKind) -> LeaseId:
         """Return the etcd-style lease that expires an Event, or `NO_LEASE` for other kinds."""
         if kind.resource != EVENTS.resource or kind.group not in ("", "events.k8s.io"):
             return NO_LEASE

@@ -110,7 +110,7 @@ def _malformed_object_reason(row: KeyValue) -> str:
     if is_pod and not row.value.startswith(containerless_pods.POD_JSON_PREFIX):
         record = _RECORD_DECODER.decode(row.value)
         if not record.spec.containers:
-            return _name_and_key_mismatch_reason(record.metadata, path)
+            return _name_and_storage_key_mismatch_reason(record.metadata, path)
     item = _type_checking_decoder_for_kind(
         _built_in_kinds_by_storage_prefix().get(b"/".join(prefix_segments))
     ).decode(row.value)
@@ -121,12 +121,12 @@ def _malformed_object_reason(row: KeyValue) -> str:
         return "it has no containers"
     if metadata.deletionTimestamp and metadata.deletionGracePeriodSeconds is None:
         return "it has a deletionTimestamp without deletionGracePeriodSeconds"
-    return _name_and_key_mismatch_reason(metadata, path) or (
+    return _name_and_storage_key_mismatch_reason(metadata, path) or (
         "" if metadata.uid else "it has no uid"
     )
 
 
-def _name_and_key_mismatch_reason(metadata: Any, path: bytes) -> str:  # noqa: ANN401 - a generated type
+def _name_and_storage_key_mismatch_reason(metadata: Any, path: bytes) -> str:  # noqa: ANN401 - a generated type
     name = f"{metadata.namespace}/{metadata.name}" if metadata.namespace else metadata.name
     return "" if name and name.encode() == path else "its name or namespace differs from its key"
 

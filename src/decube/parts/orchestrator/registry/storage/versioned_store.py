@@ -38,7 +38,7 @@ def store_with_version_conversion(
     return VersionConvertingStore(store, kind, converter)
 
 
-def has_read_outdated_storage_version(store: Store, kind: ResourceKind, row: KeyValue) -> bool:
+def needs_storage_version_migration(store: Store, kind: ResourceKind, row: KeyValue) -> bool:
     """Return whether an object read through `store` was not in its CRD's storage version."""
     if isinstance(store, VersionConvertingStore):
         return store.needs_migration

@@ -20,21 +20,21 @@ from decube.parts.orchestrator.registry.strategies.base import (
 )
 from decube.parts.orchestrator.registry.strategies.pod_templates import (
     WorkloadStrategy,
+    update_strategy_with_go_field_names,
     validate_selector_and_template,
     validate_template_always_restarts,
-    with_go_field_names,
 )
 from decube.parts.orchestrator.validation import formats
-from decube.parts.orchestrator.validation.claims import validate_claim_spec
+from decube.parts.orchestrator.validation.claims import validate_pvc_spec
 from decube.parts.orchestrator.validation.pod_specs import set_pod_spec_defaults
 from decube.parts.orchestrator.validation.values import (
-    unscaled_int_or_percent,
+    get_int_or_percent_value,
     validate_at_most_100_percent,
     validate_int_or_percent,
     validate_non_negative_fields,
     validate_string_format,
 )
-from decube.parts.orchestrator.validation.warnings.fields import fractional_claim_size_warnings
+from decube.parts.orchestrator.validation.warnings.fields import fractional_pvc_size_warnings
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -121,7 +121,9 @@ def _validate_deployment_strategy(
 ) -> None:
     rolling, field_path = strategy.get("rollingUpdate"), f"{path}.rollingUpdate"
     if strategy["type"] not in _DEPLOYMENT_STRATEGY_TYPES:
-        errors.unsupported(path, with_go_field_names(strategy), _DEPLOYMENT_STRATEGY_TYPES)
+        errors.unsupported(
+            path, update_strategy_with_go_field_names(strategy), _DEPLOYMENT_STRATEGY_TYPES
+        )
     elif strategy["type"] != _ROLLING_UPDATE:
         if rolling is not None:
             detail = f"may not be specified when strategy `type` is '{strategy['type']}'"
@@ -130,7 +132,7 @@ def _validate_deployment_strategy(
         surge, unavailable = rolling["maxSurge"], rolling["maxUnavailable"]
         validate_int_or_percent(unavailable, f"{field_path}.maxUnavailable", errors)
         validate_int_or_percent(surge, f"{field_path}.maxSurge", errors)
-        if not unscaled_int_or_percent(surge) and not unscaled_int_or_percent(unavailable):
+        if not get_int_or_percent_value(surge) and not get_int_or_percent_value(unavailable):
             detail = "may not be 0 when `maxSurge` is 0"
             errors.invalid(f"{field_path}.maxUnavailable", unavailable, detail)
         validate_at_most_100_percent(unavailable, f"{field_path}.maxUnavailable", errors)
@@ -183,17 +185,19 @@ def _validate_daemon_set_update_strategy(
     strategy: DaemonSetUpdateStrategy, path: str, errors: FieldErrorList
 ) -> None:
     if strategy["type"] not in _DAEMON_SET_STRATEGY_TYPES:
-        errors.unsupported(path, with_go_field_names(strategy), _DAEMON_SET_STRATEGY_TYPES)
+        errors.unsupported(
+            path, update_strategy_with_go_field_names(strategy), _DAEMON_SET_STRATEGY_TYPES
+        )
     elif strategy["type"] == _ROLLING_UPDATE:
         rolling, field_path = strategy["rollingUpdate"], f"{path}.rollingUpdate"
         surge, unavailable = rolling["maxSurge"], rolling["maxUnavailable"]
         for validate in (validate_int_or_percent, validate_at_most_100_percent):
             validate(unavailable, f"{field_path}.maxUnavailable", errors)
             validate(surge, f"{field_path}.maxSurge", errors)
-        if unscaled_int_or_percent(unavailable) and unscaled_int_or_percent(surge):
+        if get_int_or_percent_value(unavailable) and get_int_or_percent_value(surge):
             detail = "may not be set when maxUnavailable is non-zero"
             errors.invalid(f"{field_path}.maxSurge", surge, detail)
-        elif not unscaled_int_or_percent(unavailable) and not unscaled_int_or_percent(surge):
+        elif not get_int_or_percent_value(unavailable) and not get_int_or_percent_value(surge):
             errors.required(f"{field_path}.maxUnavailable", "cannot be 0 when maxSurge is 0")
 
 
@@ -271,14 +275,14 @@ class StatefulSetStrategy(WorkloadStrategy[StatefulSet]):
         """Validate a new StatefulSet, including its `volumeClaimTemplates`, which are immutable."""
         self.validate(stateful_set, errors)
         for index, claim in enumerate(stateful_set["spec"].get("volumeClaimTemplates", ())):
-            validate_claim_spec(claim["spec"], f"spec.volumeClaimTemplates[{index}].spec", errors)
+            validate_pvc_spec(claim["spec"], f"spec.volumeClaimTemplates[{index}].spec", errors)
 
     def warnings(self, stateful_set: StatefulSet) -> Iterator[str]:
         """Warn about a StatefulSet's pod and claim templates, and an unlimited revision history."""
         yield from super().warnings(stateful_set)
         spec = stateful_set["spec"]
         for index, claim in enumerate(spec.get("volumeClaimTemplates", ())):
-            yield from fractional_claim_size_warnings(
+            yield from fractional_pvc_size_warnings(
                 claim["spec"], f"spec.volumeClaimTemplates[{index}]"
             )
         if spec["revisionHistoryLimit"] < 0:
@@ -312,7 +316,7 @@ def _validate_stateful_set_update_strategy(
     if strategy["type"] not in ("OnDelete", _ROLLING_UPDATE):
         errors.invalid(
             path,
-            with_go_field_names(strategy),
+            update_strategy_with_go_field_names(strategy),
             "must be 'RollingUpdate' or 'OnDelete'",
         )
     elif rolling is None:
@@ -323,6 +327,6 @@ def _validate_stateful_set_update_strategy(
         validate_non_negative_fields(rolling, ("partition",), field_path, errors)
         unavailable = rolling["maxUnavailable"]
         validate_int_or_percent(unavailable, f"{field_path}.maxUnavailable", errors)
-        if not unscaled_int_or_percent(unavailable):
+        if not get_int_or_percent_value(unavailable):
             errors.invalid(f"{field_path}.maxUnavailable", unavailable, "cannot be 0")
         validate_at_most_100_percent(unavailable, f"{field_path}.maxUnavailable", errors)

@@ -21,7 +21,7 @@ from decube.parts.orchestrator.registry.strategies.base import (
 )
 from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.certificate_requests import (
-    issued_certificate_error,
+    csr_status_certificate_error,
     validate_csr_spec,
 )
 from decube.parts.orchestrator.validation.metadata import CONDITION_STATUSES
@@ -135,7 +135,7 @@ class CertificateSigningRequestStrategy(Strategy[CertificateSigningRequest]):
         if issued and certificate != issued:
             detail = "updates may not modify existing certificate content"
             errors.forbidden("status.certificate", detail)
-        elif certificate and not issued and (problem := issued_certificate_error(certificate)):
+        elif certificate and not issued and (problem := csr_status_certificate_error(certificate)):
             errors.invalid("status.certificate", "<certificate data>", problem)
 
 

@@ -95,12 +95,10 @@ def _validate_flow_schema_rule(
         fields = ["verbs", "apiGroups", "resources"]
         if resources.get("namespaces") or not resources.get("clusterScope"):
             fields.append("namespaces")
-        _validate_rule_verbs_and_targets(
-            resources, fields, f"{path}.resourceRules[{index}]", errors
-        )
+        _validate_policy_rule_lists(resources, fields, f"{path}.resourceRules[{index}]", errors)
     for index, urls in enumerate(rule.get("nonResourceRules") or ()):
         fields = ["verbs", "nonResourceURLs"]
-        _validate_rule_verbs_and_targets(urls, fields, f"{path}.nonResourceRules[{index}]", errors)
+        _validate_policy_rule_lists(urls, fields, f"{path}.nonResourceRules[{index}]", errors)
 
 
 def _validate_flow_schema_subject(
@@ -124,7 +122,7 @@ def _validate_flow_schema_subject(
             errors.required(f"{field_path}.namespace", "must specify namespace for service account")
 
 
-def _validate_rule_verbs_and_targets(
+def _validate_policy_rule_lists(
     rule: Mapping[str, Any], fields: list[str], path: str, errors: FieldErrorList
 ) -> None:
     for field in fields:
@@ -165,20 +163,20 @@ class PriorityLevelConfigurationStrategy(Strategy[PriorityLevelConfiguration]):
         if level_type == "Exempt":
             if "limited" in spec:
                 errors.forbidden("spec.limited", "must be nil if the type is not Limited")
-            _validate_shares_and_borrowing(spec.get("exempt", {}), "spec.exempt", errors)
+            _validate_concurrency_shares_and_limits(spec.get("exempt", {}), "spec.exempt", errors)
         elif level_type == "Limited":
             if "exempt" in spec:
                 errors.forbidden("spec.exempt", "must be nil if the type is Limited")
             if (limited := spec.get("limited")) is None:
                 errors.required("spec.limited", "must not be empty when type is Limited")
             else:
-                _validate_shares_and_borrowing(limited, "spec.limited", errors)
+                _validate_concurrency_shares_and_limits(limited, "spec.limited", errors)
                 _validate_limit_response(limited.get("limitResponse", {}), errors)
         if name == CATCH_ALL and spec != default_priority_levels()[name]:
             errors.invalid("spec", spec, f"spec of '{name}' must equal the fixed value")
 
 
-def _validate_shares_and_borrowing(
+def _validate_concurrency_shares_and_limits(
     limits: Mapping[str, Any], path: str, errors: FieldErrorList
 ) -> None:
     if (shares := limits.get("nominalConcurrencyShares", 0)) < 0:

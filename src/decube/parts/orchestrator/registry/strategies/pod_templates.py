@@ -118,7 +118,7 @@ def validate_selector_matches_template(
     return True
 
 
-def with_go_field_names(strategy: Mapping[str, object]) -> Object:
+def update_strategy_with_go_field_names(strategy: Mapping[str, object]) -> Object:
     """Rename an `updateStrategy`'s keys to Go's field names, to match upstream's error messages."""
     return {"Type": strategy["type"], "RollingUpdate": strategy.get("rollingUpdate")}
 

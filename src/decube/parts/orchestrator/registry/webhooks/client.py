@@ -21,7 +21,7 @@ from decube.kit.errors import DecubeError, Unavailable
 from decube.parts.orchestrator.model.kinds import WEBHOOK_REVIEW_VERSIONS
 from decube.parts.orchestrator.registry.webhooks.service_resolver import (
     ResolvedEndpoint,
-    ServiceResolverBackend,
+    ServiceListerAndPodDialer,
     resolve_host_to_safe_ip,
     resolve_service_to_endpoint,
 )
@@ -110,7 +110,7 @@ def _http_error_message(response: Response) -> str:
 
 
 async def _resolve_webhook_target(
-    config: WebhookClientConfig, listers: ServiceResolverBackend
+    config: WebhookClientConfig, listers: ServiceListerAndPodDialer
 ) -> WebhookTarget:
     """Resolve the `url` or `service` of a `clientConfig`. Raises `WebhookFailed`."""
     url = config.get("url", "")

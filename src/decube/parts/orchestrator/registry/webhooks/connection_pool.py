@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from decube.client.http_client import Request
     from decube.parts.orchestrator.registry.webhooks.service_resolver import (
         ResolvedEndpoint,
-        ServiceResolverBackend,
+        ServiceListerAndPodDialer,
     )
 
 _IDLE_CONNECTIONS_MAX: Final = 64
@@ -31,7 +31,7 @@ _IDLE_S_MAX: Final = 30.0
 class WebhookConnectionPool:
     """A pool of HTTP connections to webhooks. Keeps idle connections only while `run` runs."""
 
-    def __init__(self, backend: ServiceResolverBackend) -> None:
+    def __init__(self, backend: ServiceListerAndPodDialer) -> None:
         self.backend = backend
         self._dialer = EndpointDialer(backend)
         self._pool = ConnectionPool(size_max=0)

@@ -152,13 +152,13 @@ def _restore_metadata_after_conversion(original: Object, converted: Object, vers
         name: value for name, value in original["metadata"].items() if name not in _MUTABLE_METADATA
     }
     changed = {name: metadata[name] for name in _MUTABLE_METADATA if metadata.get(name)}
-    _validate_changed_metadata(
+    _validate_converted_labels_and_annotations(
         {name: value for name, value in changed.items() if value != original["metadata"].get(name)}
     )
     return {**converted, "metadata": {**kept, **changed}}
 
 
-def _validate_changed_metadata(changed: Object) -> None:
+def _validate_converted_labels_and_annotations(changed: Object) -> None:
     """Validate the labels and annotations that a webhook has set. Raises `WebhookFailed`."""
     for name, values in changed.items():
         if not isinstance(values, dict) or not all(isinstance(v, str) for v in values.values()):

@@ -55,7 +55,7 @@ class PodTunnelDialer(Protocol):
         ...
 
 
-class ServiceResolverBackend(Protocol):
+class ServiceListerAndPodDialer(Protocol):
     """The interface for reaching a webhook's Service: reads API objects, and tunnels to pods."""
 
     tunnels: PodTunnelDialer | None
@@ -82,7 +82,7 @@ class ResolvedEndpoint(NamedTuple):
 class EndpointDialer:
     """Opens HTTP connections to Service endpoints, directly or tunnelled through the pod's node."""
 
-    def __init__(self, listers: ServiceResolverBackend) -> None:
+    def __init__(self, listers: ServiceListerAndPodDialer) -> None:
         self._listers = listers
         self._tunnel_tasks: dict[asyncio.Task[None], Connection] = {}
 
@@ -99,7 +99,7 @@ class EndpointDialer:
             )
             connection = await connect(destination, tunnel)
             task = asyncio.create_task(
-                _close_tunnel_after_connection(connection, stack.pop_all()), name="tunnel"
+                _close_tunnel_when_connection_closes(connection, stack.pop_all()), name="tunnel"
             )
         self._tunnel_tasks[task] = connection
         task.add_done_callback(self._tunnel_tasks.pop)
@@ -111,13 +111,15 @@ class EndpointDialer:
         await asyncio.gather(*(task for task, connection in tasks if not connection.is_open))
 
 
-async def _close_tunnel_after_connection(connection: Connection, tunnel: AsyncExitStack) -> None:
+async def _close_tunnel_when_connection_closes(
+    connection: Connection, tunnel: AsyncExitStack
+) -> None:
     async with tunnel:
         await connection.closed.wait()
 
 
 async def resolve_service_to_endpoint(
-    listers: ServiceResolverBackend, namespace: str, name: str, port: int
+    listers: ServiceListerAndPodDialer, namespace: str, name: str, port: int
 ) -> ResolvedEndpoint:
     """Pick a random ready endpoint of a Service's port. Raises `Unavailable`."""
     service = await listers.get_from_cache_or_store(SERVICES, namespace, name)
@@ -179,7 +181,7 @@ def name_of_service_port(service: Service, port: int) -> str | None:
 
 
 async def _target_pod_of_endpoint(
-    endpoint: Endpoint, namespace: str, listers: ServiceResolverBackend
+    endpoint: Endpoint, namespace: str, listers: ServiceListerAndPodDialer
 ) -> Pod | None:
     """Return the pod in an endpoint's `targetRef`, if it really has the endpoint's address."""
     reference = endpoint.get("targetRef") or {}

@@ -65,18 +65,20 @@ class VolumeBindingCache:
     def set_volume(self, name: str, volume: structs.PersistentVolume | None) -> None:
         """Add or replace a volume, or remove it for None."""
         if (old := self.volumes.pop(name, None)) is not None:
-            groups, key = self._pv_index_and_key(old)
+            groups, key = self._pv_cache_index_and_lookup_key(old)
             del groups[key][name]
             if not groups[key]:
                 del groups[key]
         if volume is not None:
-            groups, key = self._pv_index_and_key(volume)
+            groups, key = self._pv_cache_index_and_lookup_key(volume)
             groups.setdefault(key, {})[name] = volume
             self.volumes[name] = volume
         if volume is None or volume.spec.claim_ref is not None:
             self.assumed_claims.pop(name, None)
 
-    def _pv_index_and_key(self, volume: structs.PersistentVolume) -> tuple[_VolumeGroups, Hashable]:
+    def _pv_cache_index_and_lookup_key(
+        self, volume: structs.PersistentVolume
+    ) -> tuple[_VolumeGroups, Hashable]:
         if (reference := volume.spec.claim_ref) is not None:
             return self.reserved_volumes, (reference.namespace, reference.name)
         metadata, spec = volume.metadata, replace(volume.spec, csi=None)
@@ -151,7 +153,7 @@ class SchedulerCache:
         return any(count and lower < priority for lower, count in self._pods_by_priority.items())
 
     @contextmanager
-    def preserve_change_counters(self) -> Iterator[None]:
+    def preserve_generations_during_dry_run(self) -> Iterator[None]:
         """Restore the cache's pod change counters when the `with` block ends.
 
         Thus pods that a preemption dry run removes and adds back do not count as changes.

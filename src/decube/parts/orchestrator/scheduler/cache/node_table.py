@@ -78,7 +78,7 @@ class NodeTable:
             self.nodes[row]
         ) == _node_fields_affecting_scheduling(node):
             return
-        self._set_node_and_index_images(row, node)
+        self._store_node_and_update_image_sizes(row, node)
         self.exists[row] = True
         allocatable = resource_list_to_integers(parse_resources(node.status.allocatable))
         columns = [self.get_or_add_resource_index(name) for name in allocatable]
@@ -88,15 +88,15 @@ class NodeTable:
         if taints not in self.taint_sets:
             self.taint_sets.append(taints)
         self.taint_set_index[row] = self.taint_sets.index(taints)
-        self._bump_table_version()
+        self._invalidate_node_label_caches()
 
     def remove(self, name: str) -> None:
         """Mark a node as deleted."""
         row = self.rows.get(name)
         if row is not None and self.exists[row]:
             self.exists[row] = False
-            self._set_node_and_index_images(row, _NO_NODE)
-            self._bump_table_version()
+            self._store_node_and_update_image_sizes(row, _NO_NODE)
+            self._invalidate_node_label_caches()
 
     def add_or_subtract_pod_requests(self, pod: PodInfo, row: int, delta: int) -> None:
         """Add a pod's requests to those of its node (`delta` 1), or subtract them (-1)."""
@@ -179,7 +179,7 @@ class NodeTable:
         sums[0] = 0
         return sums[domains].astype(np.int64)
 
-    def _set_node_and_index_images(self, row: int, node: Node) -> None:
+    def _store_node_and_update_image_sizes(self, row: int, node: Node) -> None:
         for name in _image_sizes_by_name(self.nodes[row]):
             del self.image_sizes[name][row]
             if not self.image_sizes[name]:
@@ -188,7 +188,7 @@ class NodeTable:
             self.image_sizes.setdefault(name, {})[row] = size_bytes
         self.nodes[row] = node
 
-    def _bump_table_version(self) -> None:
+    def _invalidate_node_label_caches(self) -> None:
         self.version += 1
         self._domains.clear()
         self._names_by_label.clear()
@@ -215,7 +215,7 @@ class NodeTable:
             np.pad(table, ((0, extra), (0, 0)))
             for table in (self.allocatable, self.requested, self.non_zero_requested)
         )
-        self._bump_table_version()
+        self._invalidate_node_label_caches()
 
 
 def _image_sizes_by_name(node: Node) -> dict[str, int]:

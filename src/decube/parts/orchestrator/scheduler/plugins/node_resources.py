@@ -159,9 +159,11 @@ def _least_allocated_score(
     for column in (CPU_COLUMN, MEMORY_COLUMN):
         capacity = allocatable[column]
         free = capacity - non_zero_requested[column] - pod.non_zero[column]
-        total += _clamp_to_capacity(free, capacity) * MAX_NODE_SCORE // _nonzero_divisor(capacity)
+        total += (
+            _clamp_to_capacity(free, capacity) * MAX_NODE_SCORE // _replace_zero_with_one(capacity)
+        )
         resource_count += 1 * (capacity > 0)
-    return total // _nonzero_divisor(resource_count)
+    return total // _replace_zero_with_one(resource_count)
 
 
 def _balanced_allocation_score(
@@ -192,7 +194,7 @@ def _cpu_memory_balance_score(
 
 
 def _requested_fraction_of_capacity(requested: _Amount, capacity: _Amount) -> _Amount:
-    return _clamp_to_capacity(requested, capacity) / _nonzero_divisor(capacity)
+    return _clamp_to_capacity(requested, capacity) / _replace_zero_with_one(capacity)
 
 
 def _clamp_to_capacity(amount: _Amount, capacity: _Amount) -> _Amount:
@@ -200,5 +202,5 @@ def _clamp_to_capacity(amount: _Amount, capacity: _Amount) -> _Amount:
     return amount * ((amount > 0) & (amount <= capacity)) + capacity * (amount > capacity)
 
 
-def _nonzero_divisor(amount: _Amount) -> _Amount:
+def _replace_zero_with_one(amount: _Amount) -> _Amount:
     return amount + (amount == 0)

@@ -190,7 +190,8 @@ class VolumeBindingPlugin:
     def _nodes_matching_selector(self, matcher: NodeSelectorMatcher) -> NodeMask:
         return self._nodes.mask_of_matching_nodes(
             lambda node: matcher.matches(node.metadata.name, node.metadata.labels),
-            matcher.node_names or self._candidate_node_names_by_labels(matcher.required_labels),
+            matcher.node_names
+            or self._node_names_with_most_selective_label(matcher.required_labels),
         )
 
     def _nodes_where_claim_can_bind(
@@ -244,10 +245,10 @@ class VolumeBindingPlugin:
     def _nodes_with_labels(self, selector: Selector) -> NodeMask:
         return self._nodes.mask_of_matching_nodes(
             lambda node: selector.matches(node.metadata.labels),
-            self._candidate_node_names_by_labels(selector.required_labels),
+            self._node_names_with_most_selective_label(selector.required_labels),
         )
 
-    def _candidate_node_names_by_labels(
+    def _node_names_with_most_selective_label(
         self, required_labels: Iterable[tuple[str, str]]
     ) -> list[str] | None:
         """Return the nodes that have the most selective of the labels, or None if none is given."""

@@ -106,7 +106,7 @@ def fractional_byte_warnings(quantities: Mapping[str, str], path: str) -> Iterat
             )
 
 
-def fractional_claim_size_warnings(spec: PersistentVolumeClaimSpec, path: str) -> Iterator[str]:
+def fractional_pvc_size_warnings(spec: PersistentVolumeClaimSpec, path: str) -> Iterator[str]:
     """Warn about the sizes in a claim, like `GetWarningsForPersistentVolumeClaimSpec`."""
     resources = spec.get("resources", {})
     yield from fractional_byte_warnings(resources.get("requests", {}), f"{path}.resources.requests")

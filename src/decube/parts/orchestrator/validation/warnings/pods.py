@@ -17,7 +17,7 @@ from decube.parts.orchestrator.validation.warnings.fields import (
     deprecated_node_label_warnings,
     deprecated_volume_type_warnings,
     fractional_byte_warnings,
-    fractional_claim_size_warnings,
+    fractional_pvc_size_warnings,
     node_selector_term_warnings,
     non_canonical_ipv6_warnings,
 )
@@ -57,7 +57,7 @@ def pod_warnings(pod: Pod | PodTemplateSpec, path: str = "") -> Iterator[str]:
     containers = _containers_by_field_path(spec, spec_path)
     if not spec.keys().isdisjoint(_SCHEDULING_FIELDS):
         yield from _node_selector_warnings(spec, spec_path)
-        yield from _spread_and_affinity_warnings(spec, spec_path)
+        yield from _topology_spread_and_affinity_warnings(spec, spec_path)
     if annotations := pod["metadata"].get("annotations"):
         yield from _deprecated_pod_annotation_warnings(
             annotations, spec, f"{prefix}metadata.annotations"
@@ -105,7 +105,7 @@ def _node_selector_warnings(spec: PodSpec, path: str) -> Iterator[str]:
         yield from node_selector_term_warnings(preferred["preference"], term_path)
 
 
-def _spread_and_affinity_warnings(spec: PodSpec, path: str) -> Iterator[str]:
+def _topology_spread_and_affinity_warnings(spec: PodSpec, path: str) -> Iterator[str]:
     """Warn about topology spread constraints, and about affinity terms that select no pods."""
     affinity = spec.get("affinity", {})
     for index, constraint in enumerate(spec.get("topologySpreadConstraints", ())):
@@ -224,7 +224,7 @@ def _volume_warnings(volume: Volume, path: str) -> Iterator[str]:
     yield from deprecated_volume_type_warnings(volume, path)
     if template := volume.get("ephemeral", {}).get("volumeClaimTemplate"):
         claim_path = f"{path}.ephemeral.volumeClaimTemplate.spec"
-        yield from fractional_claim_size_warnings(template["spec"], claim_path)
+        yield from fractional_pvc_size_warnings(template["spec"], claim_path)
     subject = f'volume "{volume["name"]}"'
     if "projected" in volume:
         sources = volume["projected"].get("sources") or []

@@ -33,12 +33,12 @@ def service_warnings(service: Service) -> Iterator[str]:
         for index, address in enumerate(spec.get(name, ())):
             yield from non_canonical_ipv6_warnings(address, f"spec.{name}[{index}]")
     yield from non_canonical_ipv6_warnings(spec.get("loadBalancerIP", ""), "spec.loadBalancerIP")
-    yield from _ignored_field_warnings(spec)
+    yield from _ignored_service_field_warnings(spec)
     if spec.get("trafficDistribution") == "PreferClose":
         yield 'spec.trafficDistribution: "PreferClose" is deprecated; use "PreferSameZone"'
 
 
-def _ignored_field_warnings(spec: ServiceSpec) -> Iterator[str]:
+def _ignored_service_field_warnings(spec: ServiceSpec) -> Iterator[str]:
     is_external_name = spec["type"] == "ExternalName"
     if spec.get("clusterIP") == "None":
         for name in ("loadBalancerIP", "externalIPs"):

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from decube.parts.orchestrator.agent.pods.preemption import select_pods_to_preempt
 from decube.parts.orchestrator.model.metadata import name_of
-from decube.parts.orchestrator.node_state.admission import find_resource_shortages
+from decube.parts.orchestrator.node_state.admission import find_insufficient_resources
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import Pod, ResourceRequirements
@@ -27,7 +27,7 @@ def pod(name: str, cpu: str, priority: int = 0, *, is_guaranteed: bool = False) 
 
 def victims(cpu: str, *others: Pod, priority: int = CRITICAL) -> list[str]:
     new = pod("new", cpu, priority)
-    shortages = find_resource_shortages(new, others, {"cpu": "10"})
+    shortages = find_insufficient_resources(new, others, {"cpu": "10"})
     return list(map(name_of, select_pods_to_preempt(new, shortages, others)))
 
 

@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 from decube.parts.orchestrator.registry.admission.matching import (
     RequestMatcher,
-    index_admission_hooks_by_resource,
+    index_webhooks_or_policies_by_resource,
 )
 
 
@@ -21,6 +21,8 @@ class Hook(NamedTuple):
 
 def test_wildcards_and_subresources_count_and_the_order_is_kept() -> None:
     of_pods = [Hook(rule) for rule in (":pods/exec", "*:*/*", ":*", "*:pods", ":*/status")]
-    lookup = index_admission_hooks_by_resource([Hook("apps:*"), *of_pods, Hook("*:podtemplates")])
+    lookup = index_webhooks_or_policies_by_resource(
+        [Hook("apps:*"), *of_pods, Hook("*:podtemplates")]
+    )
     assert lookup("", "pods") == of_pods
     assert lookup("apps", "deployments") == [Hook("apps:*"), Hook("*:*/*")]

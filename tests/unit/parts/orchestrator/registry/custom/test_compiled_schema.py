@@ -30,9 +30,9 @@ def list_of(items: dict[str, Any], **fields: object) -> dict[str, Any]:
 def test_a_schema_knows_that_it_is_compiled() -> None:
     """Otherwise each request for a custom resource waits for another thread."""
     schema = CompiledSchema(msgspec.Raw(b'{"type": "object"}'))
-    assert not schema.are_derived_schemas_cached
-    schema.precompute_derived_schemas()
-    assert schema.are_derived_schemas_cached
+    assert not schema.are_structural_and_ssa_schemas_built
+    schema.build_structural_and_ssa_schemas()
+    assert schema.are_structural_and_ssa_schemas_built
 
 
 def test_defaults_cannot_expand_without_a_limit() -> None:

@@ -64,7 +64,7 @@ async def create_maps(
 
     async with asyncio.TaskGroup() as tasks:
         running = tasks.create_task(watch_caches.run())
-        assert not await registry.can_create_in_bulk(CONFIG_MAPS, "default")
+        assert not await registry.can_replicas_share_admission(CONFIG_MAPS, "default")
         errors = await asyncio.gather(*map(create, range(10)))
         running.cancel()
     expected = "exceeded quota: few, requested: configmaps=1|already exists|lost by the test"

@@ -55,7 +55,7 @@ def describe_chain_if_blocking_pods(
     if next(verdicts, "drop" if chain.is_policy_drop else "accept") == "accept":
         return None
     rules = listing.partition("\n")[2] if _OTHER_OBJECT.search(body[1]) else body[1]
-    if _POD_LINK.search(rules) or _rules_mention_any_cidr(rules, traffic.cluster_cidrs):
+    if _POD_LINK.search(rules) or _rules_overlap_any_cidr(rules, traffic.cluster_cidrs):
         return None
     matches = {
         "input": ['iifname "decube*"', f"udp dport {traffic.tunnel_port}"],
@@ -67,11 +67,11 @@ def describe_chain_if_blocking_pods(
         matches += (f"{family} {direction}addr {cidr}" for direction in directions)
     chain_id = f"{chain.family} {chain.table} {chain.name}"
     script = "; ".join(f"insert rule {chain_id} {match} accept" for match in matches)
-    command = f"{nft_path_for_error_message()} '{script}'"
+    command = f"{nft_command_to_suggest_to_admin()} '{script}'"
     return DefaultDropChain(f"the nftables chain {chain_id}", chain.hook, command, is_managed=False)
 
 
-def nft_path_for_error_message() -> str:
+def nft_command_to_suggest_to_admin() -> str:
     """Return how an administrator invokes `nft`: by name if in `PATH`, else by its bundled path."""
     release = running_release()
     if release is None or shutil.which("nft", path=user_environment().get("PATH")):
@@ -79,7 +79,7 @@ def nft_path_for_error_message() -> str:
     return shlex.quote(str(release / "libexec/nft"))
 
 
-def _rules_mention_any_cidr(rules: str, networks: Sequence[str]) -> bool:
+def _rules_overlap_any_cidr(rules: str, networks: Sequence[str]) -> bool:
     for text in _CIDR.findall(rules):
         with suppress(ValueError):
             if any(ip_network(text, strict=False).overlaps(ip_network(own)) for own in networks):

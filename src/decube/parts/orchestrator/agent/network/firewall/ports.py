@@ -12,7 +12,9 @@ from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 from decube.kit.process.subprocesses import run_program
 from decube.parts.orchestrator.agent.network.firewall import iptables
 from decube.parts.orchestrator.agent.network.firewall.firewalld import FIREWALLD_TABLE
-from decube.parts.orchestrator.agent.network.firewall.nftables import nft_path_for_error_message
+from decube.parts.orchestrator.agent.network.firewall.nftables import (
+    nft_command_to_suggest_to_admin,
+)
 from decube.parts.orchestrator.model.nftables_syntax import NFTABLES_SYNTAX
 
 if TYPE_CHECKING:
@@ -190,5 +192,5 @@ def _suggest_nftables_allow_command(chain: FilterChain, ports: list[Port]) -> Bl
         f"insert rule {chain_id} {protocol} dport {number} accept" for number, protocol in ports
     )
     return BlockedPorts(
-        f"the nftables chain {chain_id}", ports, f"{nft_path_for_error_message()} '{script}'"
+        f"the nftables chain {chain_id}", ports, f"{nft_command_to_suggest_to_admin()} '{script}'"
     )

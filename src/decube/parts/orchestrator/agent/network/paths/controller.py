@@ -72,7 +72,7 @@ class InterNodeRouteController:
         self._reconciler = reconciler
         self._problems = problems
         self._configured_mtu = configured_mtu
-        self._prober = PeerReachabilityProber(self._handle_probe_round_results, clock)
+        self._prober = PeerReachabilityProber(self._handle_peer_reachability_results, clock)
         self._inputs: InterNodeRoutingInputs | None = None
         self._plan: InterNodeRoutingPlan | None = None
         self._is_direct_working: dict[str, bool] = {}
@@ -84,7 +84,7 @@ class InterNodeRouteController:
                 _ROUTES_FAILED,
                 impact,
                 self._plan_inter_node_routes,
-                self._sync_probes_mtu_and_wireguard,
+                self._update_peer_probes_pod_mtu_and_wireguard,
             )
         )
 
@@ -92,7 +92,7 @@ class InterNodeRouteController:
         """Store the current state of this node and its peers, and request a sync of the routes."""
         for name, peer in self._inputs.peers.items() if self._inputs else ():
             if not peer.is_ready:
-                self._prober.reset_peer_timeout(name)
+                self._prober.reset_unresponsive_peer_timer(name)
         self._inputs = inputs
         self._reconciler.request_sync()
 
@@ -144,7 +144,7 @@ class InterNodeRouteController:
         )
         return self._plan.network
 
-    async def _sync_probes_mtu_and_wireguard(self, observed: ObservedNetwork) -> None:
+    async def _update_peer_probes_pod_mtu_and_wireguard(self, observed: ObservedNetwork) -> None:
         """After routes are synced, update the nodes to probe, the pod MTU and the WireGuard peers.
 
         Raises `Unavailable`.
@@ -153,7 +153,7 @@ class InterNodeRouteController:
             return
         self._prober.set_targets(plan.probe_targets)
         errors = {f"node {name}": error for name, error in plan.errors.items()}
-        self._problems.report_or_clear_object_errors(_NO_PATH, errors)
+        self._problems.report_or_clear_problem_with_details(_NO_PATH, errors)
         await self._update_pod_interface_mtu(observed)
         if not any(link.name == WIREGUARD_LINK for link in plan.network.links):
             return
@@ -177,7 +177,7 @@ class InterNodeRouteController:
         if ports:
             await asyncio.to_thread(mtu.set_pod_interface_mtu, ports, size)
 
-    def _handle_probe_round_results(self) -> None:
+    def _handle_peer_reachability_results(self) -> None:
         is_direct_working = self._prober.direct_reachability_by_peer()
         if is_direct_working != self._is_direct_working:
             for name, is_working in is_direct_working.items():
@@ -193,4 +193,4 @@ class InterNodeRouteController:
             if name in peers and peers[name].is_ready
         }
         remedy = f"allow UDP port {tunnel_port(self._tunnel_mode or 'auto')} between the nodes"
-        self._problems.report_or_clear_object_errors(_UNREACHABLE, silent, remedy)
+        self._problems.report_or_clear_problem_with_details(_UNREACHABLE, silent, remedy)

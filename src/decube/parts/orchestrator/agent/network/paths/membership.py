@@ -97,7 +97,9 @@ class PeerNodeTracker:
                     peers[name] = peer
                 else:
                     peers.pop(name, None)
-            self._problems.report_or_clear_object_errors(_INVALID_ADDRESS, self._invalid_nodes)
+            self._problems.report_or_clear_problem_with_details(
+                _INVALID_ADDRESS, self._invalid_nodes
+            )
             self._has_listed_nodes = True
             if peers != before:
                 self.peers = before = dict(sorted(peers.items()))

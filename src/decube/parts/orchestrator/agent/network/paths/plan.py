@@ -171,7 +171,7 @@ def _plan_direct_and_vxlan_routes(
 ) -> InterNodeRoutingPlan:
     subnets = _DirectlyConnectedSubnets(observed)
     in_tunnel = {route.destination for route in observed.routes if route.link == VXLAN_LINK}
-    routes = list(_unreachable_routes_for_probe_ips(local)) if peers else []
+    routes = list(_unreachable_routes_for_own_probe_source_ip(local)) if peers else []
     neighbours: list[Neighbour] = []
     fdb_entries: dict[str, FdbEntry] = {}
     targets = {}
@@ -188,7 +188,7 @@ def _plan_direct_and_vxlan_routes(
         if peer.mode and (peer.is_ready or endpoint not in live_ips):
             control = ReachabilityProbeAddresses(local.address, endpoint, endpoint, endpoint)
             targets[peer.name] = PeerNodeProbeTarget(
-                control, tuple(_probe_addresses_per_pod_cidr(local, gateways))
+                control, tuple(_reachability_probe_ips_per_pod_cidr(local, gateways))
             )
             if not is_direct_working.get(peer.name, in_tunnel.isdisjoint(gateways)):
                 # Reverse path filters would drop the probes that find out when it works again.
@@ -230,7 +230,7 @@ def _plan_wireguard_routes(
 ) -> InterNodeRoutingPlan:
     # Without a path, pod traffic must not take the default route, where it is not encrypted.
     routes = [Route(cidr, is_unreachable=True) for cidr in local.cluster_cidrs]
-    routes += _unreachable_routes_for_probe_ips(local)
+    routes += _unreachable_routes_for_own_probe_source_ip(local)
     # Only once the device exists: a route that cannot be set would leave the old one in place.
     has_link = WIREGUARD_LINK in observed.links
     targets, wireguard_peers = {}, {}
@@ -240,7 +240,7 @@ def _plan_wireguard_routes(
             _peer_tunnel_endpoint_ip(peer, local), WIREGUARD_PORT, frozenset(peer.pod_cidrs)
         )
         bridges = {cidr: _reserved_ips_of_pod_cidr(cidr).bridge for cidr in peer.pod_cidrs}
-        if control := next(_probe_addresses_per_pod_cidr(local, bridges), None):
+        if control := next(_reachability_probe_ips_per_pod_cidr(local, bridges), None):
             targets[peer.name] = PeerNodeProbeTarget(control)
     network = DesiredNetwork(
         links=(Link(WIREGUARD_LINK, "wireguard", mtu=local.tunnel_mtu),),
@@ -288,7 +288,7 @@ def _reserved_ips_of_pod_cidr(pod_cidr: str) -> _ReservedPodCidrIps:
     return _ReservedPodCidrIps(str(first), str(first + (first != last)), str(last))
 
 
-def _probe_addresses_per_pod_cidr(
+def _reachability_probe_ips_per_pod_cidr(
     local: LocalNodeRoutingConfig, next_hops: Mapping[str, str]
 ) -> Iterator[ReachabilityProbeAddresses]:
     """Yield the IPs with which to probe the direct route to each pod CIDR of a peer node."""
@@ -300,7 +300,7 @@ def _probe_addresses_per_pod_cidr(
             )
 
 
-def _unreachable_routes_for_probe_ips(local: LocalNodeRoutingConfig) -> Iterator[Route]:
+def _unreachable_routes_for_own_probe_source_ip(local: LocalNodeRoutingConfig) -> Iterator[Route]:
     """Yield an `unreachable` route for the IPv6 address from which this node probes other nodes.
 
     That address is in the pod CIDR, so ICMPv6 replies would otherwise go to the pod bridge.

@@ -122,7 +122,7 @@ class PeerReachabilityProber:
             if peer.unanswered_rounds >= _ROUNDS_PER_VERDICT and peer.heard_at_s < limit_s
         ]
 
-    def reset_peer_timeout(self, name: str) -> None:
+    def reset_unresponsive_peer_timer(self, name: str) -> None:
         """Restart the timeout after which a peer node counts as unresponsive."""
         if peer := self._peers.get(name):
             peer.heard_at_s = self._clock.monotonic_s()

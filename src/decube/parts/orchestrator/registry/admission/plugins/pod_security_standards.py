@@ -123,12 +123,12 @@ def _format_noun_with_quoted_names(noun: str, names: Iterable[str]) -> str:
     return f"{noun}{'s' * (len(listed) > 1)} {_join_quoted_names(listed)}" if listed else ""
 
 
-def _append_use_or_uses(subject: str) -> str:
+def _append_verb_use_to_subject(subject: str) -> str:
     """Append the verb to a message's subject: `container "a" uses`, `containers "a", "b" use`."""
     return f"{subject} use" if subject.partition(" ")[0].endswith("s") else f"{subject} uses"
 
 
-def _violation_if_any_offenders(
+def _violation_if_forbidden_value_is_set(
     reason: str, setters: list[str], action: str
 ) -> Iterator[PodSecurityViolation]:
     if setters:
@@ -149,7 +149,7 @@ def _check_app_armor(pod: _PodSecurityInspector) -> Iterator[PodSecurityViolatio
     setters += [f"annotation{'s' * (len(annotated) > 1)}"] if annotated else []
     values = [*sorted(set(types)), *annotated]
     reason = f"forbidden AppArmor profile{'s' * (len(values) > 1)}"
-    return _violation_if_any_offenders(
+    return _violation_if_forbidden_value_is_set(
         reason, setters, f"set AppArmor profile type to {_join_quoted_names(values)}"
     )
 
@@ -196,7 +196,7 @@ def _check_host_ports(pod: _PodSecurityInspector) -> Iterator[PodSecurityViolati
         noun = f"hostPort{'s' * (len(host_ports) > 1)}"
         yield PodSecurityViolation(
             "hostPort",
-            f"{_append_use_or_uses(pod.describe_matching_containers(ports))} "
+            f"{_append_verb_use_to_subject(pod.describe_matching_containers(ports))} "
             f"{noun} {', '.join(host_ports)}",
         )
 
@@ -216,14 +216,16 @@ def _check_probe_and_lifecycle_hosts(pod: _PodSecurityInspector) -> Iterator[Pod
         reason = "probe or lifecycle host"
         yield PodSecurityViolation(
             reason,
-            f"{_append_use_or_uses(pod.describe_matching_containers(hosts))} "
+            f"{_append_verb_use_to_subject(pod.describe_matching_containers(hosts))} "
             f"{_format_noun_with_quoted_names(reason, names)}",
         )
 
 
 def _check_privileged(pod: _PodSecurityInspector) -> Iterator[PodSecurityViolation]:
     setters, _ = pod.find_forbidden_security_settings("privileged", bool)
-    return _violation_if_any_offenders("privileged", setters, "set securityContext.privileged=true")
+    return _violation_if_forbidden_value_is_set(
+        "privileged", setters, "set securityContext.privileged=true"
+    )
 
 
 def _check_proc_mount(pod: _PodSecurityInspector) -> Iterator[PodSecurityViolation]:
@@ -231,7 +233,7 @@ def _check_proc_mount(pod: _PodSecurityInspector) -> Iterator[PodSecurityViolati
         "procMount", lambda value: value != "Default"
     )
     action = f"set securityContext.procMount to {_join_quoted_names(sorted(set(values)))}"
-    return _violation_if_any_offenders("procMount", setters, action)
+    return _violation_if_forbidden_value_is_set("procMount", setters, action)
 
 
 def _check_baseline_proc_mount(pod: _PodSecurityInspector) -> Iterator[PodSecurityViolation]:
@@ -261,7 +263,7 @@ def _check_baseline_seccomp(pod: _PodSecurityInspector) -> Iterator[PodSecurityV
     setters, types = pod.find_forbidden_security_settings(
         "seccompProfile.type", lambda profile: profile not in _ALLOWED_PROFILES
     )
-    return _violation_if_any_offenders(
+    return _violation_if_forbidden_value_is_set(
         "seccompProfile", setters, f"set {_SECCOMP} to {_join_quoted_names(sorted(set(types)))}"
     )
 
@@ -277,7 +279,7 @@ def _check_sysctls(pod: _PodSecurityInspector) -> Iterator[PodSecurityViolation]
 
 def _check_windows_host_process(pod: _PodSecurityInspector) -> Iterator[PodSecurityViolation]:
     setters, _ = pod.find_forbidden_security_settings("windowsOptions.hostProcess", bool)
-    return _violation_if_any_offenders(
+    return _violation_if_forbidden_value_is_set(
         "hostProcess", setters, "set securityContext.windowsOptions.hostProcess=true"
     )
 
@@ -317,7 +319,7 @@ def _check_restricted_volumes(pod: _PodSecurityInspector) -> Iterator[PodSecurit
             "restricted volume type", sorted(set().union(*forbidden_types.values()))
         )
         yield PodSecurityViolation(
-            "restricted volume types", f"{_append_use_or_uses(volumes)} {used}"
+            "restricted volume types", f"{_append_verb_use_to_subject(volumes)} {used}"
         )
 
 
@@ -326,7 +328,7 @@ def _check_run_as_non_root(pod: _PodSecurityInspector) -> Iterator[PodSecurityVi
         return
     reason, field = "runAsNonRoot != true", "securityContext.runAsNonRoot"
     setters, _ = pod.find_forbidden_security_settings("runAsNonRoot", lambda value: not value)
-    yield from _violation_if_any_offenders(reason, setters, f"set {field}=false")
+    yield from _violation_if_forbidden_value_is_set(reason, setters, f"set {field}=false")
     if not setters and (containers := pod.describe_containers_without_field("runAsNonRoot")):
         yield PodSecurityViolation(reason, f"pod or {containers} must set {field}=true")
 
@@ -335,7 +337,7 @@ def _check_run_as_user(pod: _PodSecurityInspector) -> Iterator[PodSecurityViolat
     if pod.has_user_namespace:
         return
     setters, _ = pod.find_forbidden_security_settings("runAsUser", lambda uid: uid == 0)
-    yield from _violation_if_any_offenders("runAsUser=0", setters, "set runAsUser=0")
+    yield from _violation_if_forbidden_value_is_set("runAsUser=0", setters, "set runAsUser=0")
 
 
 def _check_restricted_seccomp(pod: _PodSecurityInspector) -> Iterator[PodSecurityViolation]:

@@ -83,17 +83,17 @@ async def admit_service_account(pod: Pod, listers: ObjectLister | None) -> None:
         _mount_service_account_token(spec)
     if secrets := account.get("imagePullSecrets"):
         spec["imagePullSecrets"] = spec.get("imagePullSecrets") or [*secrets]
-    _limit_secret_references(pod, spec, account)
+    _enforce_mountable_secrets(pod, spec, account)
 
 
 async def validate_ephemeral_container_secrets(pod: Pod, listers: ObjectLister) -> None:
     """Limit ephemeral containers to the account's mountable Secrets. Raises `StatusError`."""
     if pod["spec"].get("serviceAccountName"):
         added: PodSpec = {"ephemeralContainers": pod["spec"].get("ephemeralContainers", [])}
-        _limit_secret_references(pod, added, await _wait_for_service_account(pod, listers))
+        _enforce_mountable_secrets(pod, added, await _wait_for_service_account(pod, listers))
 
 
-def _limit_secret_references(
+def _enforce_mountable_secrets(
     pod: Pod, spec: PodSpec, account: _PartialServiceAccount | ServiceAccount
 ) -> None:
     """With `enforce-mountable-secrets`, reject Secrets that the ServiceAccount does not list."""

@@ -17,7 +17,7 @@ from decube.parts.orchestrator.model.api import (
 from decube.parts.orchestrator.model.metadata import Object, labels_of, name_of
 from decube.parts.orchestrator.registry.admission.matching import (
     RequestMatcher,
-    index_admission_hooks_by_resource,
+    index_webhooks_or_policies_by_resource,
 )
 
 if TYPE_CHECKING:
@@ -88,7 +88,7 @@ class AdmissionPolicyLister(Generic[PolicyT, BindingT]):
         self._binding_kind = binding_kind
         self._listers = listers
         self._last_inputs: tuple[list[PolicyT], list[BindingT]] = ([], [])
-        self._policies_of = index_admission_hooks_by_resource(
+        self._policies_of = index_webhooks_or_policies_by_resource(
             list[PolicyWithBindings[PolicyT, BindingT]]()
         )
 
@@ -99,7 +99,7 @@ class AdmissionPolicyLister(Generic[PolicyT, BindingT]):
         policies = await self._listers.list_objects(self._kind)
         bindings = await self._listers.list_objects(self._binding_kind)
         if policies is not self._last_inputs[0] or bindings is not self._last_inputs[1]:
-            self._policies_of = index_admission_hooks_by_resource(
+            self._policies_of = index_webhooks_or_policies_by_resource(
                 _join_policies_with_bindings(policies, bindings, self._guard)
             )
             self._last_inputs = (policies, bindings)

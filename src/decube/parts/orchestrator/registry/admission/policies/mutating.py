@@ -150,7 +150,7 @@ class MutatingPolicyDispatcher:
                     )
                 except PolicyBindingMisconfigured as error:
                     message = f"failed to configure binding: {error}"
-                    _add_failure_unless_ignored(failures, policy, name, message, "Forbidden")
+                    _record_error_per_failure_policy(failures, policy, name, message, "Forbidden")
                     continue
                 invocations += [_PolicyInvocation(policy, name, param, kind) for param in params]
         return invocations
@@ -169,7 +169,7 @@ class MutatingPolicyDispatcher:
             conditions, inputs
         )
         if error:
-            _add_failure_unless_ignored(
+            _record_error_per_failure_policy(
                 failures, invocation.policy, invocation.binding, error, "Invalid"
             )
         if not is_match:
@@ -181,7 +181,7 @@ class MutatingPolicyDispatcher:
             except StatusError as status_error:
                 raise internal_error(status_error.message) from status_error
             except (ValueError, TypeError) as failure:
-                _add_failure_unless_ignored(
+                _record_error_per_failure_policy(
                     failures, invocation.policy, invocation.binding, str(failure), "Invalid"
                 )
         return True
@@ -218,7 +218,7 @@ class MutatingPolicyDispatcher:
         return await convert_object_to_request_version(mutated, attributes, self._listers)
 
 
-def _add_failure_unless_ignored(
+def _record_error_per_failure_policy(
     failures: list[_Failure], policy: _Policy, binding: str, message: str, reason: Reason
 ) -> None:
     """Append a policy's error to `failures`, unless its `failurePolicy` is `Ignore`."""

@@ -79,7 +79,7 @@ class ValidatingPolicyDispatcher:
         try:
             params = await collect_policy_params(policy.source, binding, attributes, self._listers)
         except PolicyBindingMisconfigured as error:
-            return _errors_to_denials(policy, [f"failed to configure binding: {error}"])
+            return _evaluation_errors_to_denials(policy, [f"failed to configure binding: {error}"])
         converted = await convert_attributes_to_version(attributes, kind, self._listers)
         namespace = None
         if attributes.kind.is_namespaced:
@@ -122,7 +122,7 @@ async def _evaluate_policy(policy: _Policy, inputs: dict[str, Any]) -> list[_Pol
             message = messages.get(rule.get("messageExpression") or "")
             violations.append(_build_policy_violation(rule, message.value if message else ""))
     errors = await _evaluate_and_log_audit_annotations(policy, inputs)
-    return list(dict.fromkeys([*violations, *_errors_to_denials(policy, errors)]))
+    return list(dict.fromkeys([*violations, *_evaluation_errors_to_denials(policy, errors)]))
 
 
 async def _evaluate_and_log_audit_annotations(policy: _Policy, inputs: dict[str, Any]) -> list[str]:
@@ -144,7 +144,7 @@ def _evaluation_errors_to_violations(policy: _Policy, errors: list[str]) -> list
     ]
 
 
-def _errors_to_denials(policy: _Policy, errors: list[str]) -> list[_PolicyViolation]:
+def _evaluation_errors_to_denials(policy: _Policy, errors: list[str]) -> list[_PolicyViolation]:
     violations = _evaluation_errors_to_violations(policy, errors)
     return [violation._replace(always_denies=True) for violation in violations]
 

@@ -30,7 +30,7 @@ from decube.parts.orchestrator.registry.admission.attributes import (
 )
 from decube.parts.orchestrator.registry.admission.matching import (
     RequestMatcher,
-    index_admission_hooks_by_resource,
+    index_webhooks_or_policies_by_resource,
 )
 from decube.parts.orchestrator.registry.admission.webhooks.admission_review import (
     AdmissionResponse,
@@ -240,13 +240,13 @@ class _WebhookLister:
         self._configurations: list[
             MutatingWebhookConfiguration | ValidatingWebhookConfiguration
         ] = []
-        self._webhooks_of = index_admission_hooks_by_resource(list[_WebhookWithMatcher]())
+        self._webhooks_of = index_webhooks_or_policies_by_resource(list[_WebhookWithMatcher]())
 
     async def list_webhooks(self, kind: ResourceKind) -> list[_WebhookWithMatcher]:
         """Return the webhooks with a rule for a kind, cached until a configuration changes."""
         configurations = await self._listers.list_objects(self._kind)
         if configurations is not self._configurations:
-            self._webhooks_of = index_admission_hooks_by_resource(
+            self._webhooks_of = index_webhooks_or_policies_by_resource(
                 _WebhookWithMatcher(
                     (name_of(configuration), index),
                     source,

@@ -40,10 +40,10 @@ from decube.parts.orchestrator.registry.patches.managed.field_sets import (
 from decube.parts.orchestrator.registry.patches.managed.typed_values import (
     AppliedFieldCollector,
     diff_fields,
+    ensure_named_fields_are_members,
     merge_apply_configuration,
     remove_fields,
     to_field_set,
-    with_parent_fields_as_members,
     without_unmanaged_fields,
     without_unmanaged_paths,
 )
@@ -51,7 +51,9 @@ from decube.parts.orchestrator.validation.metadata import ANNOTATIONS_BYTES_MAX
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.registry.patches.managed.shapes import MergeSchema
-    from decube.parts.orchestrator.registry.patches.managed.typed_values import RootMergeSchema
+    from decube.parts.orchestrator.registry.patches.managed.typed_values import (
+        ServerSideApplyKindSchema,
+    )
 
 _ERRORS_MAX: Final = 100
 _BEFORE_FIRST_APPLY: Final = "before-first-apply"
@@ -85,7 +87,7 @@ class ApplyResult(NamedTuple):
 def apply_to_live_object(
     live: Object,
     config: Object,
-    object_type: RootMergeSchema,
+    object_type: ServerSideApplyKindSchema,
     writer: FieldManagerIdentity,
     *,
     is_forced: bool,
@@ -118,7 +120,9 @@ def apply_to_live_object(
     ).without_fields(writer.ignored)
     if diff.modified:
         for other in managers.values():
-            other["fieldsV1"] = _reconcile_with_schema(other["fieldsV1"], diff.modified, shape)
+            other["fieldsV1"] = _reconcile_field_set_with_schema(
+                other["fieldsV1"], diff.modified, shape
+            )
     if not is_forced:
         _raise_on_field_conflicts(managers, diff.added_or_modified, entry)
     revoke_ownership_of_changed_fields(managers, diff.added_or_modified, diff.removed, name)
@@ -142,7 +146,7 @@ def fields_of_apply_configuration(config: Object, shape: MergeSchema) -> FieldSe
 
 
 def _field_managers_before_apply(
-    live: Object, object_type: RootMergeSchema, writer: FieldManagerIdentity
+    live: Object, object_type: ServerSideApplyKindSchema, writer: FieldManagerIdentity
 ) -> Managers:
     """Return an object's `managedFields` entries, keyed by field manager.
 
@@ -161,7 +165,9 @@ def _field_managers_before_apply(
     return managers
 
 
-def _reconcile_with_schema(owned: FieldSet, modified: FieldSet, shape: MergeSchema) -> FieldSet:
+def _reconcile_field_set_with_schema(
+    owned: FieldSet, modified: FieldSet, shape: MergeSchema
+) -> FieldSet:
     """If a CRD has made a modified field atomic, give owners of its subfields the whole field.
 
     Like `ReconcileFieldSetWithSchema`.
@@ -169,7 +175,7 @@ def _reconcile_with_schema(owned: FieldSet, modified: FieldSet, shape: MergeSche
     if shape.is_atomic:
         return MEMBER
     return owned | {
-        step: _reconcile_with_schema(
+        step: _reconcile_field_set_with_schema(
             owned[step], modified[step], shape.field_schemas.get(step[2:]) or shape.item_schema
         )
         for step in owned.keys() & modified.keys()
@@ -191,16 +197,16 @@ def _prune_fields_no_longer_applied(
 ) -> Object:
     """Remove the fields that a field manager no longer applies, unless another one owns them."""
     last, present = (
-        with_parent_fields_as_members(last, shape),
-        with_parent_fields_as_members(to_field_set(item, shape), shape),
+        ensure_named_fields_are_members(last, shape),
+        ensure_named_fields_are_members(to_field_set(item, shape), shape),
     )
     kept = remove_fields(item, last, shape)
     kept_fields = union(
-        with_parent_fields_as_members(to_field_set(kept, shape), shape),
-        with_parent_fields_as_members(owned, shape),
+        ensure_named_fields_are_members(to_field_set(kept, shape), shape),
+        ensure_named_fields_are_members(owned, shape),
     )
     kept = remove_fields(item, difference(present, kept_fields), shape)
-    lost = difference(present, with_parent_fields_as_members(to_field_set(kept, shape), shape))
+    lost = difference(present, ensure_named_fields_are_members(to_field_set(kept, shape), shape))
     pruned: Object = remove_fields(item, intersection(lost, last), shape)
     return pruned
 
@@ -208,7 +214,7 @@ def _prune_fields_no_longer_applied(
 def apply_with_client_side_migration(
     live: Object,
     config: Object,
-    object_type: RootMergeSchema,
+    object_type: ServerSideApplyKindSchema,
     writer: FieldManagerIdentity,
     *,
     is_forced: bool,

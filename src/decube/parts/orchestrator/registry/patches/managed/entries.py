@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.metadata import JsonValue, Object
     from decube.parts.orchestrator.registry.patches.managed.typed_values import (
         FieldDiff,
-        RootMergeSchema,
+        ServerSideApplyKindSchema,
     )
 
 APPLY: Final = "Apply"
@@ -146,7 +146,7 @@ def merge_oldest_update_managers(managers: Managers) -> None:
 
 
 def set_managed_fields_on_create(
-    item: Object, object_type: RootMergeSchema, writer: FieldManagerIdentity
+    item: Object, object_type: ServerSideApplyKindSchema, writer: FieldManagerIdentity
 ) -> None:
     """Set a new object's `managedFields`. Client-sent entries lose the fields `writer` sets."""
     metadata = item["metadata"]
@@ -155,13 +155,15 @@ def set_managed_fields_on_create(
         object_type.empty_for_diff, without_unmanaged_fields(item), object_type.shape
     )
     if client_entries and (managers := _client_supplied_managed_fields(client_entries)):
-        _record_update(metadata, managers, diff.without_fields(writer.ignored), writer)
+        _record_update_in_managed_fields(
+            metadata, managers, diff.without_fields(writer.ignored), writer
+        )
     elif fields := recursive_difference(diff.added_or_modified, writer.ignored):
         metadata["managedFields"] = [writer.managed_fields_entry(UPDATE, sorted_field_set(fields))]
 
 
 def set_managed_fields_on_update(
-    item: Object, old: Object, object_type: RootMergeSchema, writer: FieldManagerIdentity
+    item: Object, old: Object, object_type: ServerSideApplyKindSchema, writer: FieldManagerIdentity
 ) -> None:
     """Update `managedFields` of a changed object."""
     metadata, old_entries = item["metadata"], old["metadata"].get("managedFields")
@@ -179,7 +181,7 @@ def set_managed_fields_on_update(
         return
     managers = index_managed_fields_by_manager(old_entries) if managers is None else managers
     if managers:
-        _record_update(metadata, managers, diff, writer)
+        _record_update_in_managed_fields(metadata, managers, diff, writer)
 
 
 def _client_supplied_managed_fields(client_entries: list[ManagedEntry] | None) -> Managers | None:
@@ -195,7 +197,7 @@ def _client_supplied_managed_fields(client_entries: list[ManagedEntry] | None) -
         return None
 
 
-def _record_update(
+def _record_update_in_managed_fields(
     metadata: Object, managers: Managers, diff: FieldDiff, writer: FieldManagerIdentity
 ) -> None:
     """Set `managedFields`, with the writer as the owner of the fields that it changed."""

@@ -72,7 +72,7 @@ def difference(left: FieldSet, right: FieldSet) -> FieldSet:
         elif right_node != node and (
             rest := difference(node or _EXPLICIT_MEMBER, right_node or _EXPLICIT_MEMBER)
         ):
-            result[step] = _drop_redundant_dot_key(rest)
+            result[step] = _drop_self_marker_of_leaf_field(rest)
     return result
 
 
@@ -86,7 +86,7 @@ def intersection(left: FieldSet, right: FieldSet) -> FieldSet:
         elif right_node is not None and (
             both := intersection(node or _EXPLICIT_MEMBER, right_node or _EXPLICIT_MEMBER)
         ):
-            result[step] = _drop_redundant_dot_key(both)
+            result[step] = _drop_self_marker_of_leaf_field(both)
     return result
 
 
@@ -102,7 +102,7 @@ def recursive_difference(fields: FieldSet, roots: FieldSet) -> FieldSet:
         elif not includes_field_itself(root) and (
             rest := recursive_difference(node or _EXPLICIT_MEMBER, root)
         ):
-            result[step] = _drop_redundant_dot_key(rest)
+            result[step] = _drop_self_marker_of_leaf_field(rest)
     return result
 
 
@@ -114,7 +114,7 @@ def includes_field_itself(node: FieldSet) -> bool:
     return not node or SELF in node
 
 
-def _drop_redundant_dot_key(node: FieldSet) -> FieldSet:
+def _drop_self_marker_of_leaf_field(node: FieldSet) -> FieldSet:
     return MEMBER if node == _EXPLICIT_MEMBER else node
 
 
@@ -140,8 +140,8 @@ def normalize_fields_v1(fields: FieldSet, depth: int = 0) -> FieldSet:
     for step, node in fields.items():
         if not isinstance(node, dict):
             raise ValueError(f"{step} has no set")  # noqa: TRY004 - callers catch one type of error
-        result[step if step == SELF else _normalize_path_element(step)] = _drop_redundant_dot_key(
-            normalize_fields_v1(node, depth + 1)
+        result[step if step == SELF else _normalize_path_element(step)] = (
+            _drop_self_marker_of_leaf_field(normalize_fields_v1(node, depth + 1))
         )
     return result
 

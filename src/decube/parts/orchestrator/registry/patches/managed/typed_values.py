@@ -59,7 +59,7 @@ class FieldDiff(NamedTuple):
         return FieldDiff(*(recursive_difference(fields, ignored) for fields in self))
 
 
-class RootMergeSchema:
+class ServerSideApplyKindSchema:
     """A kind's server-side apply schema, and the empty object that creates are diffed against."""
 
     def __init__(self, shape: MergeSchema, empty: Object) -> None:
@@ -156,7 +156,7 @@ def to_field_set(value: JsonValue, shape: MergeSchema) -> FieldSet:
     return AppliedFieldCollector().collect_fields(value, shape)
 
 
-def with_parent_fields_as_members(fields: FieldSet, shape: MergeSchema) -> FieldSet:
+def ensure_named_fields_are_members(fields: FieldSet, shape: MergeSchema) -> FieldSet:
     """Return a `FieldsV1` set plus the parent fields, like `EnsureNamedFieldsAreMembers`."""
     result: FieldSet = {}
     for step, node in fields.items():
@@ -165,7 +165,7 @@ def with_parent_fields_as_members(fields: FieldSet, shape: MergeSchema) -> Field
             continue
         prefix, _, name = step.partition(":")
         field = shape.field_schemas.get(name) if prefix == "f" else None
-        child_fields = with_parent_fields_as_members(node, field or shape.item_schema)
+        child_fields = ensure_named_fields_are_members(node, field or shape.item_schema)
         result[step] = (
             {SELF: MEMBER, **child_fields} if child_fields and field is not None else child_fields
         )

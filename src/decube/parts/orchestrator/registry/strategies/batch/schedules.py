@@ -92,7 +92,7 @@ def parse_schedule(schedule: str, zone: tzinfo = UTC) -> timedelta | _CronExpres
     if len(schedule) > _LENGTH_MAX:
         raise ValueError(f"the expression has more than {_LENGTH_MAX} characters")
     if schedule.startswith(_EVERY):
-        return _parse_at_every_duration(schedule.removeprefix(_EVERY))
+        return _parse_every_macro_duration(schedule.removeprefix(_EVERY))
     if schedule.startswith("@") and schedule not in MACROS:
         raise ValueError(f"unrecognized descriptor: {schedule}")
     fields = MACROS.get(schedule, schedule).split()
@@ -210,7 +210,7 @@ def _parse_non_negative_int(text: str) -> int:
     return number
 
 
-def _parse_at_every_duration(duration: str) -> timedelta:
+def _parse_every_macro_duration(duration: str) -> timedelta:
     """Parse the duration of `@every`, like Go's `ParseDuration`: whole seconds, at least one."""
     problem = f"failed to parse duration {_EVERY}{duration}: time:"
     invalid = ValueError(f'{problem} invalid duration "{duration}"')

@@ -24,9 +24,9 @@ from decube.parts.orchestrator.registry.strategies.base import (
 from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.claims import (
     VOLUME_MODES,
-    set_claim_spec_defaults,
+    set_pvc_spec_defaults,
     validate_access_modes,
-    validate_claim_spec,
+    validate_pvc_spec,
 )
 from decube.parts.orchestrator.validation.resources import round_up_quantities_to_milli
 from decube.parts.orchestrator.validation.scheduling import validate_node_selector
@@ -44,7 +44,7 @@ from decube.parts.orchestrator.validation.volume_sources import (
 from decube.parts.orchestrator.validation.warnings.fields import (
     deprecated_annotation_warnings,
     deprecated_volume_type_warnings,
-    fractional_claim_size_warnings,
+    fractional_pvc_size_warnings,
     node_selector_term_warnings,
 )
 
@@ -260,7 +260,7 @@ class PersistentVolumeClaimStrategy(Strategy[PersistentVolumeClaim]):
 
     def set_defaults(self, claim: PersistentVolumeClaim) -> None:
         """Default `volumeMode` and the phase, and round the quantities."""
-        set_claim_spec_defaults(claim["spec"])
+        set_pvc_spec_defaults(claim["spec"])
         status = claim["status"]
         status.setdefault("phase", "Pending")
         round_up_quantities_to_milli(status.get("capacity"))
@@ -278,13 +278,13 @@ class PersistentVolumeClaimStrategy(Strategy[PersistentVolumeClaim]):
 
     def validate(self, claim: PersistentVolumeClaim, errors: FieldErrorList) -> None:
         """Validate a PersistentVolumeClaim's spec."""
-        validate_claim_spec(claim["spec"], "spec", errors)
+        validate_pvc_spec(claim["spec"], "spec", errors)
 
     def validate_against_old_object(
         self, claim: PersistentVolumeClaim, old: PersistentVolumeClaim, errors: FieldErrorList
     ) -> None:
         """Validate that the spec is unchanged, except that a bound claim may be resized."""
-        _validate_claim_classes_update(claim, old, errors)
+        _validate_storage_class_and_vac_update(claim, old, errors)
         spec, old_spec = claim["spec"].copy(), old["spec"].copy()
         if not old_spec.get("volumeName"):
             spec.pop("volumeName", None)
@@ -317,10 +317,10 @@ class PersistentVolumeClaimStrategy(Strategy[PersistentVolumeClaim]):
     def warnings(self, claim: PersistentVolumeClaim) -> Iterator[str]:
         """Warn about a claim's deprecated annotation, and about a fractional storage size."""
         yield from deprecated_annotation_warnings(claim, _DEPRECATED_CLAIM_ANNOTATIONS)
-        yield from fractional_claim_size_warnings(claim["spec"], "spec")
+        yield from fractional_pvc_size_warnings(claim["spec"], "spec")
 
 
-def _validate_claim_classes_update(
+def _validate_storage_class_and_vac_update(
     claim: PersistentVolumeClaim, old: PersistentVolumeClaim, errors: FieldErrorList
 ) -> None:
     """Forbid changing the storage class annotation, or unsetting a VolumeAttributesClass in use."""
