@@ -96,9 +96,9 @@ class SharedKeys:
         (row,) = response.kvs
         return msgspec.json.decode(row.value, type=SharedSettings), row.mod_revision
 
-    async def get(self, key: bytes, end: bytes = b"", *, limit: int = 0) -> RangeResponse:
+    async def get(self, key: bytes, end: bytes = b"") -> RangeResponse:
         """Read a key, or a range of keys."""
-        request = {"key": _to_base64(key), "range_end": _to_base64(end), "limit": str(limit)}
+        request = {"key": _to_base64(key), "range_end": _to_base64(end)}
         return await self._etcd.call(self._url, "/v3/kv/range", request, RangeResponse)
 
     async def put(self, key: bytes, value: bytes) -> None:

@@ -40,13 +40,16 @@ class EventHistory:
         return EventHistory(keys, self._machine, self._clock)
 
     async def record(self, action: str, details: str = "") -> None:
-        """Log an event, and add it to the history if the cluster accepts writes."""
+        """Log an event, and store it if etcd accepts writes. The newest `EVENTS_MAX` stay."""
         _log.info(action, details=details)
         timestamp = self._clock.now().isoformat(timespec="microseconds").replace("+00:00", "Z")
         event = HistoryEvent(at=timestamp, machine=self._machine, action=action, details=details)
         try:
             key = _EVENTS + f"{timestamp}-{self._machine}".encode()
             await self._keys.put(key, msgspec.json.encode(event))
+            stored = (await self._keys.get(_EVENTS, _END)).kvs
+            if len(stored) > EVENTS_MAX:
+                await self._keys.delete(_EVENTS, stored[-EVENTS_MAX].key)
         except DecubeError as error:
             _log.warning(
                 "failed to store an event in the history", action=action, error=error.message
@@ -54,11 +57,5 @@ class EventHistory:
 
     async def read(self) -> Sequence[HistoryEvent]:
         """Return the cluster's events, oldest first."""
-        response = await self._keys.get(_EVENTS, _END, limit=2 * EVENTS_MAX)
+        response = await self._keys.get(_EVENTS, _END)
         return [msgspec.json.decode(row.value, type=HistoryEvent) for row in response.kvs]
-
-    async def prune(self) -> None:
-        """Delete the oldest events beyond the limit."""
-        response = await self._keys.get(_EVENTS, _END, limit=2 * EVENTS_MAX)
-        if len(response.kvs) > EVENTS_MAX:
-            await self._keys.delete(_EVENTS, response.kvs[-EVENTS_MAX].key)
