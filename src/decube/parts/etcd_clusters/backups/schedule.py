@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final, TypeAlias
 
 import structlog
 
-from decube.kit.errors import DecubeError
+from decube.kit.errors import Damaged, DecubeError, Exhausted
 from decube.parts.etcd_clusters.backups.restore_tool import RestoreTool
 
 if TYPE_CHECKING:
@@ -51,6 +51,7 @@ class BackupSchedule:
         self.last_verified: Backup | None = None
         self._backup_problem = ""
         self._verify_problem = ""
+        self._damaged_ids: set[str] = set()
 
     @property
     def problem(self) -> str:
@@ -70,10 +71,12 @@ class BackupSchedule:
                 if is_leader is None:
                     delay_s = min(delay_s, _STARTING_S)
                 elif is_leader:
-                    await self.create(only_if_changed=True)
-                    # Prune first: verification can fail every time, and the disk must not fill up.
-                    await self.backups.prune()
+                    delay_s = min(delay_s, _RETRY_S_MAX)
+                    await self._ensure_current_backup()
+                    # Later errors must not cause more backups: they may not be deletable.
+                    delay_s = self._interval_s
                     await self._verify_backup_if_due()
+                    await self.backups.prune()
                 else:
                     # The new leader verifies the backups, and reports its own result.
                     self._verify_problem = ""
@@ -83,7 +86,6 @@ class BackupSchedule:
                 if error.message != self._backup_problem:
                     _log.error("the backups failed", error=error.message, **error.details)
                 self._backup_problem = error.message
-                delay_s = min(delay_s, _RETRY_S_MAX)
             await self._context.clock.sleep(delay_s)
 
     async def _is_leader(self) -> bool | None:
@@ -91,12 +93,24 @@ class BackupSchedule:
         status = await self._context.local_status()
         return status.is_leader if status is not None and status.leader else None
 
+    async def _ensure_current_backup(self) -> None:
+        """Create a backup, unless the location has an undamaged one of the current revision."""
+        header = (await self._context.etcd.status(self._context.options.local_url)).header
+        current = (header.revision, f"{header.cluster_id:x}")
+        with suppress(DecubeError):  # Unreadable backups are a reason for a new one.
+            for backup in await self.backups.list():
+                is_current = (backup.revision, backup.cluster_id) == current
+                if is_current and backup.id not in self._damaged_ids:
+                    self.last = backup
+                    return
+        try:
+            await self.create()
+        except Exhausted:
+            await self.backups.prune()
+            raise
+
     async def create(
-        self,
-        *,
-        only_if_changed: bool = False,
-        report: Progress = lambda _done, _total: None,
-        url: str = "",
+        self, *, report: Progress = lambda _done, _total: None, url: str = ""
     ) -> Backup:
         """Back up the local member, or the etcd at `url`. Needs no quorum.
 
@@ -107,12 +121,6 @@ class BackupSchedule:
         async with self._create_lock:
             status = await context.etcd.status(url)
             header = status.header
-            if only_if_changed:
-                last = self.last or await self.backups.newest()
-                cluster_id = f"{header.cluster_id:x}"
-                if last and (last.revision, last.cluster_id) == (header.revision, cluster_id):
-                    self.last = last
-                    return last
             self.last = await self.backups.create(
                 _stream_with_progress(context.etcd.snapshot(url), status.db_size, report),
                 revision=header.revision,
@@ -156,7 +164,11 @@ class BackupSchedule:
             tool = await asyncio.to_thread(RestoreTool.find, self._context.binary.path)
             # Also if it fails. Only the search for the tool is cheap enough for every round.
             self._postpone_verification()
-            await self.backups.verify(newest, tool)
+            try:
+                await self.backups.verify(newest, tool)
+            except Damaged:
+                self._damaged_ids.add(newest.id)
+                raise
             self.last_verified = newest
 
 

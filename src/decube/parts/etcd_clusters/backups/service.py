@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import shutil
 from collections import Counter
-from contextlib import aclosing, contextmanager
+from contextlib import aclosing, contextmanager, suppress
 from dataclasses import dataclass, field
 from datetime import datetime
 from pathlib import Path
@@ -19,9 +19,9 @@ import msgspec
 import structlog
 
 from decube.archives.index import UnfinishedChunks
-from decube.archives.location.directory import PARTIAL, DirectoryLocation
+from decube.archives.location.directory import PARTIAL, DirectoryLocation, translate_os_error
 from decube.kit.clock import Clock, SystemClock
-from decube.kit.errors import DecubeError, Unavailable, system_reason
+from decube.kit.errors import Damaged, DecubeError, Unavailable, system_reason
 from decube.kit.ids import Ids, RandomIds
 from decube.model.timestamps import rfc3339
 from decube.parts.etcd_clusters.backups.e2d import E2D_ID, E2dFile
@@ -152,7 +152,12 @@ class BackupService:
         Success is recorded next to the backup, except for e2d's snapshot file. Raises the errors of
         `fetch` and `RestoreTool.restore`.
         """
-        await self.try_restore(backup, tool)
+        try:
+            await self.try_restore(backup, tool)
+        except Damaged:
+            with suppress(DecubeError):  # Retention must not keep it instead of an intact one.
+                await self._index.location.delete([self._marker_path(backup.id)])
+            raise
         if backup.id != E2D_ID:
             record = {"verified_at": rfc3339(self._options.clock.now()), "tool": str(tool.version)}
             content = msgspec.json.encode(record) + b"\n"
@@ -233,7 +238,11 @@ class BackupService:
         location = self._index.location
         if self._is_own or location.files is None:
             return
-        if not await asyncio.to_thread(Path(location.url).is_dir):
+        try:
+            exists = await asyncio.to_thread(Path(location.url).is_dir)
+        except OSError as error:
+            raise translate_os_error("list", Path(location.url), error) from error
+        if not exists:
             raise Unavailable(
                 f"the directory {location.url} does not exist",
                 hint="mount it, or for a new cluster run `decube cluster restore --empty`, which "

@@ -186,3 +186,11 @@ async def test_backups_from_before_a_change_of_keys_are_readable(tmp_path: Path)
         assert (tmp_path / "file").read_bytes() == sent(DATABASE)
     with pytest.raises(Denied):
         await backups_in(tmp_path, CA_HASH).fetch(after, tmp_path / "file")
+
+
+async def test_a_directory_that_cannot_be_examined_is_an_error_of_the_location(
+    tmp_path: Path,
+) -> None:
+    """A stale mount or a forbidden parent crashed the schedule, and the status showed nothing."""
+    with pytest.raises(Unavailable, match="file name too long"):
+        await create(backups_in(tmp_path, location=str(tmp_path / ("x" * 300))), DATABASE)
