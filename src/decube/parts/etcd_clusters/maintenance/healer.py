@@ -1,7 +1,8 @@
 """Removes dead and surplus members. Runs on the leader's machine.
 
 Members are removed one at a time: after a backup, under the cluster lock, and followed by a
-cool-down. The plan is computed again before the removal, because the backup took time.
+cool-down. The plan is computed again before the removal, because the backup took time. Repeated
+attempts share one backup: otherwise retention would delete all earlier ones within seconds.
 """
 
 from __future__ import annotations
@@ -54,6 +55,7 @@ class Healer:
         self._clock = context.clock
         self._back_up = back_up
         self._liveness = LivenessTracker(context.etcd, context.machines, context.clock)
+        self._backed_up_for: MemberId | None = None
         self.waits_for = ""
 
     async def run(self) -> None:
@@ -70,6 +72,7 @@ class Healer:
         status = await self._local_status()
         if status is None or not status.is_leader:
             self._liveness.reset()
+            self._backed_up_for = None
             self.waits_for = ""
             return
         planned, shared = await self._plan_member_removal()
@@ -81,6 +84,8 @@ class Healer:
         self.waits_for = reason
         if isinstance(planned, RemoveMember) and not shared.paused:
             await self._back_up_and_remove_member(planned)
+        else:
+            self._backed_up_for = None
 
     async def _plan_member_removal(self) -> tuple[RemoveMember | KeepMembers, SharedSettings]:
         url = self._options.local_url
@@ -109,7 +114,9 @@ class Healer:
 
     async def _back_up_and_remove_member(self, planned: RemoveMember) -> None:
         """Back up the etcd cluster, then remove a member if that is still necessary."""
-        await self._back_up()
+        if self._backed_up_for != planned.member.id:
+            await self._back_up()
+            self._backed_up_for = planned.member.id
         async with cluster_lock(self._keys, self._options.member.name, "removing a member"):
             replanned, shared = await self._plan_member_removal()
             if not isinstance(replanned, RemoveMember) or replanned.member.id != planned.member.id:
