@@ -149,6 +149,11 @@ def test_a_restarted_survivor_is_enough(tmp_path: Path, version: str) -> None:
             shutil.rmtree(machine.directory)
         cluster.start()
         wait_until(lambda: "waits for a majority" in survivor.run("status", code=7), "it waits")
+        # A copy that failed, as on a full disk, was reported as a crash of the manager.
+        unreadable = survivor.directory / "member" / "unreadable"
+        unreadable.symlink_to("absent")
+        assert "cannot copy the data of etcd" in survivor.run("snapshot", code=7)
+        unreadable.unlink()
         backup = survivor.ask("snapshot")["id"]
         assert not (survivor.directory / "manager" / "lone-member").exists()
         survivor.run("restore", "--snapshot", backup, "--replace-data", "--yes")
@@ -299,3 +304,56 @@ def test_a_dry_run_fails_where_the_restore_would(tmp_path: Path) -> None:
         for option in ("--dry-run", "--yes"):
             assert "cannot restore" in machine.run("restore", "--replace-data", option, code=12)
         assert machine.get("kept") == "yes"
+
+
+def test_a_restore_survives_the_expiry_of_its_backup(tmp_path: Path) -> None:
+    """The old leader deleted it meanwhile, and the cluster stayed down without its data."""
+    location = tmp_path / "backups"
+    location.mkdir()
+    with managed_cluster(tmp_path) as cluster:
+        cluster.common["snapshot"] = {
+            "location": str(location),
+            "interval": "200ms",
+            "retentionCount": 2,
+            "verifyInterval": "0",
+        }
+        cluster.form()
+        first, second = cluster.followers
+        others = (second, cluster.leader)
+        wait_until_all_are_known(first)
+        first.put("kept", "yes")
+        backup = first.ask("snapshot")["id"]
+        arguments = ("restore", "--replace-data", "--yes")
+        first.run(*arguments, "--snapshot", backup)
+
+        def has_expired() -> bool:
+            second.put("late", "lost")
+            return not (location / "etcd-backups" / backup).exists()
+
+        wait_until(has_expired, "retention deletes the backup")
+        for machine in others:
+            machine.wait_until_planned(*arguments, text="it joins the cluster")
+            machine.run(*arguments)
+        wait_until(lambda: restored(first), "the backup is restored")
+
+
+def test_the_status_says_why_a_machine_cannot_restore(tmp_path: Path) -> None:
+    """Only its log had the reason, in a traceback."""
+    (tmp_path / "backups").mkdir()
+    with managed_cluster(tmp_path) as cluster:
+        cluster.common |= {"restore": "auto", "snapshot": {"location": str(tmp_path / "backups")}}
+        cluster.form()
+        first, _, last = cluster.machines
+        first.put("kept", "yes")
+        first.run("snapshot")
+        for machine in cluster.machines:
+            machine.cut_power()
+            machine.remove_at_once(machine.directory)
+        last.settings["etcd"] = {"binary": str(shutil.copy(etcd_of("3.7"), tmp_path / "etcd"))}
+        cluster.start()
+        wait_until(lambda: last.logged("needs etcdutl"), "the last machine cannot restore")
+        assert not last.logged("a background task failed")
+        wait_until(lambda: "needs etcdutl" in last.ask("members")[-1]["reason"], "it says why")
+        (tmp_path / "etcdutl").symlink_to(peer("etcdutl"))
+        wait_until(lambda: restored(last), "it has the restored data")
+        (tmp_path / "etcd").unlink()

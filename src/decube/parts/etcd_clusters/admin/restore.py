@@ -62,7 +62,7 @@ class RestoreCommand:
             if backup is None:
                 await self._backups.create_directory()
             else:
-                await self._restorer.source(backup)
+                await self._restorer.keep(backup)
             self._orders.issue(order)
         return ChangePlan(
             steps=self._describe_steps(owners, backup), done=not request.dry_run, loses=loses

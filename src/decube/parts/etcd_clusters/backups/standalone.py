@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 import structlog
 
-from decube.kit.errors import DecubeError, Unavailable
+from decube.kit.errors import DecubeError, Unavailable, system_reason
 from decube.parts.etcd_clusters.backups.wal import commit_all
 from decube.parts.etcd_clusters.machine.disk import MEMBER
 from decube.parts.etcd_clusters.process.etcd_process import LOG_FILE, EtcdProcess
@@ -106,10 +106,15 @@ def _suspend_process(running: EtcdProcess | None) -> Iterator[None]:
 
 
 def _copy_member_data(member: MemberOptions, destination: Path) -> None:
-    destination.mkdir(mode=0o700)
-    shutil.copytree(member.directory / MEMBER, destination / MEMBER)
-    if member.wal_directory is not None:
-        shutil.copytree(member.wal_directory, destination / MEMBER / "wal")
+    try:
+        destination.mkdir(mode=0o700)
+        shutil.copytree(member.directory / MEMBER, destination / MEMBER)
+        if member.wal_directory is not None:
+            shutil.copytree(member.wal_directory, destination / MEMBER / "wal")
+    except OSError as error:
+        # `copytree` collects a source, a destination and a reason for each file.
+        reason = error.args[0][0][2] if isinstance(error, shutil.Error) else system_reason(error)
+        raise Unavailable(f"cannot copy the data of etcd to {destination}: {reason}") from error
 
 
 async def _wait_until_leader(

@@ -18,11 +18,7 @@ import structlog
 from decube.kit.errors import Conflict, NotFound
 from decube.parts.etcd_clusters.backups.restore_tool import RestoreTool
 from decube.parts.etcd_clusters.backups.retention import reachable_revision, revision_bump
-from decube.parts.etcd_clusters.peers.metadata import (
-    BootstrapProposal,
-    InitialMember,
-    RestoreSource,
-)
+from decube.parts.etcd_clusters.peers.metadata import RestoreSource
 from decube.parts.etcd_clusters.process.binary import Version
 from decube.parts.etcd_clusters.process.options import InitialCluster
 
@@ -91,20 +87,23 @@ class BackupRestorer:
             raise_by = max(raise_by, reached + 1 - backup.revision)
         return RestoreSource(backup=backup.id, checksum=checksum, raise_revision_by=raise_by)
 
+    async def keep(self, backup: Backup) -> None:
+        """Fetch the backup of a restore order: the old leader can prune it until it stops."""
+        await self.source(backup)
+        self._context.state_file.update(order_backup=backup)
+
     async def restore_alone(self, order: RestoreOrder) -> InitialCluster:
         """Restore the backup that an administrator chose, as a single-member etcd cluster."""
         member = self._context.options.member
-        only_member = InitialMember(member.name, member.peer_url)
-        token = new_token()
-        if order.backup:
-            source = await self.source(await self.find(order.backup), order)
-            proposal = BootstrapProposal(
-                round=0, proposer=only_member.name, members=(only_member,), token=token
-            )
-            await self.restore(proposal, source)
-        return InitialCluster(
-            members={only_member.name: only_member.peer_url}, state="new", token=token
+        cluster = InitialCluster(
+            members={member.name: member.peer_url}, state="new", token=new_token()
         )
+        if order.backup:
+            backup = self._context.state_file.current.order_backup
+            if backup is None or backup.id != order.backup:
+                backup = await self.find(order.backup)
+            await self.restore(cluster, await self.source(backup, order))
+        return cluster
 
     async def find(self, backup_id: str) -> Backup:
         """Return a backup by its id. Raises `NotFound`."""
@@ -127,23 +126,21 @@ class BackupRestorer:
             self._context.binaries.select_for_data(Version.parse(backup.etcd_version))
         database = self._database_path(backup.id)
         if not await asyncio.to_thread(database.exists):
-            self._directory.mkdir(mode=0o700, exist_ok=True)
             await self._backups.fetch(backup, database)
         return await asyncio.to_thread(_file_sha256, database)
 
-    async def restore(self, proposal: BootstrapProposal, source: RestoreSource) -> None:
-        """Restore a backup into the local data directory, with the proposal's initial members."""
+    async def restore(self, cluster: InitialCluster, source: RestoreSource) -> None:
+        """Restore a fetched backup into the local data directory, as a member of a new cluster."""
         options = self._context.options
         restored = options.member.directory / "restored"
-        await self.prepare(source)
         await asyncio.to_thread(shutil.rmtree, restored, ignore_errors=True)
         tool = await self._find_restore_tool()
         await tool.restore(
             self._database_path(source.backup),
             restored,
             name=options.member.name,
-            initial_cluster={member.name: member.peer_url for member in proposal.members},
-            token=proposal.token,
+            initial_cluster=cluster.members,
+            token=cluster.token,
             peer_url=options.member.peer_url,
             raise_revision_by=source.raise_revision_by,
         )

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 import structlog
 
-from decube.kit.errors import DecubeError
+from decube.kit.errors import Conflict, DecubeError
 from decube.parts.etcd_clusters.bootstrap.absent_data import bootstrap_blocker, machines_with_data
 from decube.parts.etcd_clusters.bootstrap.agreement import (
     Accept,
@@ -35,7 +35,6 @@ if TYPE_CHECKING:
     from decube.parts.etcd_clusters.peers.metadata import (
         InitialMember,
         MemberMetadata,
-        RestoreOrder,
     )
 
 # A cluster of one first waits this long for peers, if discovery is configured.
@@ -72,9 +71,12 @@ class Bootstrapper:
                 self._orders.mark_data_set_aside()
                 self._reset_bootstrap_state()
             self.remember_others()
-            initial_cluster = await self._execute_step(self._next_bootstrap_step())
-            if initial_cluster is not None:
-                return initial_cluster
+            try:
+                if initial_cluster := await self._execute_step(self._next_bootstrap_step()):
+                    return initial_cluster
+            except DecubeError as error:
+                hint = error.details.get("hint")
+                await self._wait_for_peer_change(error.message + (f": {hint}" if hint else ""))
 
     def _next_bootstrap_step(self) -> BootstrapStep:
         """Return the next bootstrap step. A pending restore from a backup takes precedence."""
@@ -156,15 +158,16 @@ class Bootstrapper:
             case Propose(round_number, members):
                 await self._propose_cluster(round_number, members)
             case Accept(proposal):
-                if await self._verify_proposal(proposal):
-                    self._accept_proposal(proposal)
+                await self._verify_proposal(proposal)
+                self._accept_proposal(proposal)
             case Commit(_):
                 self._state_file.update(committed=True)
                 self._machines.update(committed=True)
             case Bootstrap(proposal):
                 return await self._start_as_initial_member(proposal)
             case Rebootstrap(order):
-                return await self._bootstrap_for_restore(order)
+                _log.warning("bootstraps the cluster again", backup=order.backup or "none")
+                return await self._restorer.restore_alone(order)
             case Join(urls):
                 result = await self._membership.join(urls)
                 if isinstance(result, InitialCluster):
@@ -186,56 +189,38 @@ class Bootstrapper:
             return None
         members = {member.name: member.peer_url for member in proposal.members}
         _log.info("bootstraps a cluster", members=", ".join(members))
+        cluster = InitialCluster(members=members, state="new", token=proposal.token)
         if proposal.source is not None:
-            await self._restorer.restore(proposal, proposal.source)
+            await self._restorer.prepare(proposal.source)
+            await self._restorer.restore(cluster, proposal.source)
         self._state_file.update(committed=True, started_with_proposal=True)
         self._machines.update(committed=True)
-        return InitialCluster(members=members, state="new", token=proposal.token)
-
-    async def _bootstrap_for_restore(self, order: RestoreOrder) -> InitialCluster | None:
-        """Bootstrap a single-member etcd cluster for a restore that an administrator requested."""
-        _log.warning("bootstraps the cluster again", backup=order.backup or "none")
-        try:
-            return await self._restorer.restore_alone(order)
-        except DecubeError as error:
-            await self._wait_for_peer_change(error.message)
-            return None
+        return cluster
 
     async def _propose_cluster(self, round_number: int, members: tuple[InitialMember, ...]) -> None:
         """Propose a new etcd cluster to the other machines, from the newest backup if any."""
-        try:
-            source = await self._restorer.choose_source()
-        except DecubeError as error:
-            await self._wait_for_peer_change(_message_with_hint(error))
-            return
         proposal = BootstrapProposal(
             round=round_number,
             proposer=self._options.member.name,
             members=members,
             token=new_token(),
-            source=source,
+            source=await self._restorer.choose_source(),
         )
         self._accept_proposal(proposal)
 
-    async def _verify_proposal(self, proposal: BootstrapProposal) -> bool:
-        """Download and verify the backup that a proposed cluster starts from; return if usable.
+    async def _verify_proposal(self, proposal: BootstrapProposal) -> None:
+        """Fetch and verify the backup that a proposed cluster starts from. Raises `DecubeError`.
 
         A proposal without a backup is rejected if this machine knows one, since backup locations
         can differ.
         """
-        try:
-            if proposal.source is not None:
-                await self._restorer.prepare(proposal.source)
-            elif (own := await self._restorer.choose_source()) is not None:
-                await self._wait_for_peer_change(
-                    f"{proposal.proposer} has no backup, but this machine has {own.backup}: run "
-                    "`decube cluster restore` here"
-                )
-                return False
-        except DecubeError as error:
-            await self._wait_for_peer_change(_message_with_hint(error))
-            return False
-        return True
+        if proposal.source is not None:
+            await self._restorer.prepare(proposal.source)
+        elif (own := await self._restorer.choose_source()) is not None:
+            raise Conflict(
+                f"{proposal.proposer} has no backup, but this machine has {own.backup}: run "
+                "`decube cluster restore` here"
+            )
 
     def _accept_proposal(self, proposal: BootstrapProposal) -> None:
         self._state_file.update(round=proposal.round, accepted=proposal, committed=False)
@@ -263,8 +248,3 @@ def _reason_of_machines_with_data(machines: Sequence[Machine]) -> str:
         "no server with data responds: start one, and open the port 7980 for TCP and UDP; if all "
         "data is lost, run `decube cluster restore`"
     )
-
-
-def _message_with_hint(error: DecubeError) -> str:
-    hint = error.details.get("hint")
-    return f"{error.message}: {hint}" if hint else error.message
