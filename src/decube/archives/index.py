@@ -16,7 +16,7 @@ import structlog
 
 from decube.archives.location.protocol import IN_ARCHIVE_TIER
 from decube.archives.manifest import MANIFEST_BYTES_MAX, MANIFEST_NAME, ManifestT
-from decube.kit.errors import Damaged, DecubeError, NotFound, Unavailable, Unimplemented
+from decube.kit.errors import Damaged, DecubeError, Denied, NotFound, Unavailable, Unimplemented
 from decube.kit.tasks import wait_at_most
 
 if TYPE_CHECKING:
@@ -36,7 +36,7 @@ _log = structlog.get_logger("decube.archives")
 class IndexPage(NamedTuple, Generic[ManifestT]):
     """Manifests, newest first. `next_id` is the first id of the next page, "" on the last page.
 
-    `unreadable` counts manifests that are damaged, in an archive tier, or of a newer format.
+    `unreadable` counts manifests that are damaged, archived, of a newer format or of another user.
     """
 
     manifests: tuple[ManifestT, ...]
@@ -208,7 +208,10 @@ class ManifestIndex(Generic[ManifestT]):
             return await self.get(item_id)
         except NotFound:
             return None
-        except (Damaged, Unimplemented, Unavailable) as error:
+        except (Damaged, Unimplemented, Unavailable, Denied) as error:
+            # Files have their own owners, but a bucket's credentials are wrong for all objects.
+            if isinstance(error, Denied) and self.location.files is None:
+                raise
             if isinstance(error, Unavailable) and not _is_in_archive_tier(error):
                 raise
             _log.warning(f"a {self.format.noun} cannot be listed", id=item_id, error=error.message)

@@ -42,6 +42,7 @@ class FlakyDirectory(DirectoryLocation):
 
     unavailable = False
     is_append_only = False
+    foreign_id = "none"
 
     def __init__(self, root: Path) -> None:
         super().__init__(root)
@@ -60,6 +61,8 @@ class FlakyDirectory(DirectoryLocation):
         await super().delete(keys)
 
     async def read(self, key: str, offset: int, length: int) -> bytes:
+        if self.foreign_id in key:
+            raise Denied(f"cannot read {key}: permission denied")
         if "chunk" in key:
             self.has_waited |= not self.may_read.is_set()
             await self.may_read.wait()
@@ -295,6 +298,15 @@ async def test_a_failing_location_is_tried_again_and_counted(scene: Scene) -> No
     assert [snapshot.status for snapshot in (await scene.service.list()).snapshots].count(
         "completed"
     ) == 1
+
+
+async def test_a_snapshot_of_another_user_does_not_stop_the_schedule(scene: Scene) -> None:
+    """After root had unpacked one archive in the location, no snapshot was created or listed."""
+    scene.location.foreign_id = (await scene.service.create(SnapshotDraft())).id
+    scene.start()
+    await scene.pass_time(1.5 * HOUR_S)
+    assert scene.count("completed") == 2
+    assert (await scene.service.list()).unreadable == 1
 
 
 async def test_without_an_interval_only_unfinished_snapshots_are_removed(scene: Scene) -> None:
