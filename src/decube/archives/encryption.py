@@ -11,7 +11,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, cast
 
 from decube.kit.errors import Damaged, Denied, Invalid, system_reason
-from decube.kit.text import decode
+from decube.kit.text import decode, expand_home
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -77,7 +77,7 @@ class DecryptionKeys:
         import pyrage  # noqa: PLC0415 - only where snapshots are encrypted
 
         try:
-            with path.expanduser().open("rb") as file:
+            with expand_home(path).open("rb") as file:
                 content = file.read(_KEY_FILE_BYTES_MAX)
         except OSError as error:
             reason = system_reason(error)

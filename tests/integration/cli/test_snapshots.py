@@ -6,8 +6,10 @@ import asyncio
 import json
 import os
 import shutil
+import signal
 from typing import TYPE_CHECKING
 
+import pyrage
 import pytest
 import yaml
 from tests.support.cli import Cli, InnerCli
@@ -15,6 +17,7 @@ from tests.support.network.tcp_proxy import TcpProxy
 from tests.support.node import NodeProcess
 from tests.support.store.backends import remote
 from tests.support.store.snapshots import noise
+from tests.support.waiting import WAIT_S_MAX, wait_until
 
 from decube.store.types import Put, Txn
 
@@ -186,6 +189,31 @@ def test_a_restore_skips_unfinished_snapshots_and_ignores_older_damage(
     assert (done.returncode, json.loads(done.stdout)["snapshot"]) == (0, names[1]), done.stderr
 
 
+@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGHUP])
+def test_a_terminated_restore_leaves_no_data_directory(
+    tmp_path: Path, number: signal.Signals
+) -> None:
+    """It left a complete store, without the revocations of newer snapshots."""
+    with NodeProcess(tmp_path) as node:
+        node.ensure_started()
+        cli = InnerCli({"DECUBE_ADDRESS": f"http://{node.rest_address}"})
+        for user in ("ada", "bob"):
+            assert cli("access", "tokens", "create", user).returncode == 0
+            cli("snapshots", "create", user)
+    source = tmp_path / "data" / "ada"
+    # The restore reads this pipe for each snapshot that it opens.
+    pipe, new = tmp_path / "identity", tmp_path / "new"
+    os.mkfifo(pipe)
+    arguments = (f"--from={source}", f"--data-dir={new}", f"--identity-file={pipe}")
+    with Cli().start("snapshots", "restore", *arguments) as restore:
+        pipe.write_text(str(pyrage.x25519.Identity.generate()))
+        wait_until(lambda: any(path.is_file() for path in new.rglob("*")), "it writes the store")
+        with pipe.open("w"):
+            restore.send_signal(number)
+        restore.wait(WAIT_S_MAX)
+    assert not new.exists()
+
+
 def test_an_archive_can_be_downloaded_and_uploaded(cli: InnerCli, tmp_path: Path) -> None:
     name = create_snapshot(cli)
     file = tmp_path / "backup.tar"
@@ -204,6 +232,19 @@ def test_an_archive_can_be_downloaded_and_uploaded(cli: InnerCli, tmp_path: Path
     assert done.returncode == 2
     assert "is not the archive of a snapshot" in done.stderr
     assert list(tmp_path.iterdir()) == [file]
+
+
+@pytest.mark.parametrize("target", [".", "pipe", "pipe/backup.tar", "x" * 300], ids=len)
+def test_a_download_needs_a_regular_file(
+    cli: InnerCli, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, target: str
+) -> None:
+    """With `--force`, a file replaced a pipe or a device. The others ended with a traceback."""
+    monkeypatch.chdir(tmp_path)
+    os.mkfifo("pipe")
+    done = cli("snapshots", "download", create_snapshot(cli), target, "--force")
+    assert done.returncode == 2, done.stderr
+    assert f"cannot write {target}" in done.stderr
+    assert [path.is_fifo() for path in tmp_path.iterdir()] == [True]
 
 
 def test_a_restore_into_etcd_requires_an_empty_store(
@@ -300,6 +341,8 @@ def test_a_restore_fills_the_directories_of_a_configuration_file(
             2,
             "the directory /nope does not exist\n",
         ),
+        (("--from", "~no-such-user", "--data-dir", "new"), 2, "/~no-such-user does not exist"),
+        (("--from", "s3://[bucket]", "--data-dir", "new"), 2, "neither a directory nor s3://"),
         (("--from", "ftp://x", "--data-dir", "new"), 2, "neither a directory nor s3://"),
         (("--from", "s3://", "--data-dir", "new"), 2, "neither a directory nor s3://"),
         (

@@ -6,6 +6,8 @@ import json
 import subprocess
 from typing import TYPE_CHECKING
 
+import pytest
+import yaml
 from tests.support.etcd_clusters.managed_cluster import managed_cluster
 from tools.servers import DECUBE
 
@@ -60,3 +62,26 @@ def test_names_of_members_and_backups_are_completed(tmp_path: Path) -> None:
         assert run(*complete, "replace", *options, "") == "m1\tleader\n"
         assert backup in run(*complete, "restore", *options, "--snapshot", "backup-")
         assert run(*complete, "replace", "--data-dir", str(tmp_path), "") == ""
+
+
+@pytest.mark.parametrize(
+    ("setting", "message"),
+    [
+        ("caCert: ~no-such-user/ca.crt", "~no-such-user"),
+        ("snapshot: {identityFile: ~no-such-user/key}", "cannot read the identity file"),
+        ("snapshot: {file: 's3://[bucket]/key'}", "snapshot.file"),
+    ],
+)
+def test_odd_paths_in_the_file_are_explained(tmp_path: Path, setting: str, message: str) -> None:
+    """They ended with a traceback."""
+    with managed_cluster(tmp_path, 1) as cluster:
+        (machine,) = cluster.machines
+        machine.config.write_text(yaml.safe_dump(machine.settings) + setting)
+        assert message in machine.run("run", code=2)
+
+
+def test_no_manager_runs_on_an_impossible_directory(tmp_path: Path) -> None:
+    """It ended with a traceback."""
+    (file := tmp_path / "cluster.yaml").write_text("apiVersion: decube/v1\ndataDir: ~no-such-user")
+    for option in (f"--config={file}", f"--data-dir={'x' * 300}"):
+        assert "no manager runs" in run("cluster", "status", option, code=7)

@@ -15,6 +15,7 @@ from urllib.parse import urlsplit
 
 from decube.archives.location.directory import DirectoryLocation
 from decube.kit.errors import Invalid
+from decube.kit.text import expand_home
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -25,7 +26,7 @@ SCHEMES: Final = ("s3", "gs", "az")
 
 # `s3://$BUCKET` with an empty variable is a mistake, not a directory called `s3:`.
 _LIKE_A_URL: Final = re.compile(rf"(?i:{'|'.join(SCHEMES)}):|[A-Za-z][A-Za-z0-9+.-]*:/")
-_BUCKET: Final = re.compile(rf"(?:{'|'.join(SCHEMES)})://[^/]")
+_BUCKET: Final = re.compile(rf"(?:{'|'.join(SCHEMES)})://[^/\[\]]+(?:/|$)")
 
 
 def validate_location(text: str) -> None:
@@ -55,7 +56,7 @@ def open_location(
     """
     validate_location(text)
     if not _BUCKET.match(text):
-        return DirectoryLocation(Path(text).expanduser().absolute(), must_exist=must_exist)
+        return DirectoryLocation(expand_home(Path(text)).absolute(), must_exist=must_exist)
     parts = urlsplit(text)
     if parts.query or parts.fragment or "@" in parts.netloc:
         raise Invalid(

@@ -11,6 +11,7 @@ from decube.cli.cluster.file import FILE_DEFAULT, read_config_file
 from decube.client.responses import decode_response, error_from_response
 from decube.kit.errors import DecubeError, Denied, Invalid, Unavailable, system_reason
 from decube.kit.http.connections import new_connection
+from decube.kit.text import expand_home
 
 _READ_S_MAX: Final = 60.0
 # A change can begin with a backup.
@@ -35,6 +36,8 @@ def find_manager(config: str, data_dir: Path | None) -> "ManagerClient":
                     return ManagerClient(directory / name)
             except PermissionError:
                 forbidden.append(directory)
+            except OSError:  # an impossible name
+                continue
     if forbidden:
         raise _permission_denied_error(forbidden[0])
     raise _manager_not_running_error(" or ".join(map(str, directories)))
@@ -62,7 +65,7 @@ def _read_data_dir_setting(config: str) -> Path:
 
     text, name = read_config_file(config)
     try:
-        return Path(read_cluster_file(text, name).data_dir).expanduser()
+        return expand_home(Path(read_cluster_file(text, name).data_dir))
     except Invalid as error:
         from decube.config.load import load
         from decube.daemon import data_directory

@@ -4,6 +4,7 @@ import errno
 import os
 import tarfile
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from pathlib import Path
 from typing import Annotated, Any, BinaryIO, Final
 
@@ -55,7 +56,10 @@ def download(
     client = _client_with_long_timeout(server)
     snapshot_id = SNAPSHOT.find_id(client, snapshot)
     target = file or Path(f"{snapshot_id}.tar")
-    if target.exists() and not force:
+    exists = os.path.exists(target)  # noqa: PTH110 - never raises
+    if exists and not target.is_file():
+        raise Invalid(f"cannot write {target}: it is not a regular file", field="file")
+    if exists and not force:
         raise AlreadyExists(f"{target} exists already", hint="--force replaces it")
     partial = target.with_name(f"{target.name}.partial")
     old_status = _get_snapshot_status(client, snapshot_id)
@@ -67,13 +71,16 @@ def download(
             ):
                 for chunk in _iter_chunks_with_progress(chunks, size, draw):
                     file_.write(chunk)
+                file_.flush()
+                os.fsync(file_.fileno())
             partial.replace(target)
         except Unavailable as error:
             raise _download_error(error, server.client(), snapshot_id, old_status) from error
         except OSError as error:
             raise _translate_file_error("write", target, error) from error
         finally:
-            partial.unlink(missing_ok=True)
+            with suppress(OSError):
+                partial.unlink()
     _print_result(snapshot_id, f"downloaded to {target}", output, file=str(target))
 
 
@@ -90,7 +97,8 @@ def upload(file: Path, /, *, server: Server = Server(), output: Output = "table"
             size = file.stat().st_size
             _require_snapshot_absent(server.client(), snapshot_id)
             with progress_bar("uploading", in_bytes=True) as draw:
-                content = _iter_chunks_with_progress(_read_chunks(archive), size, draw)
+                chunks = iter(lambda: archive.read(_CHUNK_BYTES), b"")
+                content = _iter_chunks_with_progress(chunks, size, draw)
                 path = f"{SNAPSHOT.path(snapshot_id)}/archive"
                 _client_with_long_timeout(server).upload(path, Upload(content, size, _MEDIA_TYPE))
     except OSError as error:
@@ -158,11 +166,6 @@ def _require_snapshot_absent(client: RestClient, snapshot_id: str) -> None:
     except NotFound:
         return
     raise AlreadyExists(f"the server already has snapshot {snapshot_id}")
-
-
-def _read_chunks(archive: BinaryIO) -> Iterator[bytes]:
-    while chunk := archive.read(_CHUNK_BYTES):
-        yield chunk
 
 
 def _iter_chunks_with_progress(

@@ -6,6 +6,7 @@ import contextlib
 import errno
 import os
 import shutil
+import signal
 from typing import TYPE_CHECKING, NamedTuple
 
 from msgspec.structs import replace
@@ -50,7 +51,11 @@ def creating_target(options: OfflineOptions) -> Iterator[RestoreTarget]:
     target = _select_target(options)
     # Sorted, so that a parent is checked before its child is created.
     paths = sorted({target.directory, *log_directories(target.settings, target.directory)})
-    with contextlib.ExitStack() as cleanup, contextlib.ExitStack() as ownership:
+    with (
+        _interrupted_by_termination(),
+        contextlib.ExitStack() as cleanup,
+        contextlib.ExitStack() as ownership,
+    ):
         for path in paths:
             is_new = _ensure_empty_directory(path, paths)
             cleanup.callback(_clean_up_directory, path, paths, is_new=is_new)
@@ -61,6 +66,18 @@ def creating_target(options: OfflineOptions) -> Iterator[RestoreTarget]:
         yield target
         if not options.dry_run:
             cleanup.pop_all()
+
+
+@contextlib.contextmanager
+def _interrupted_by_termination() -> Iterator[None]:
+    """Treat SIGTERM and SIGHUP as Ctrl-C: a server would start on a store that is not repaired."""
+    with contextlib.ExitStack() as handlers:
+        for number in (signal.SIGTERM, signal.SIGHUP):
+            if signal.getsignal(number) is signal.SIG_DFL:
+                with contextlib.suppress(ValueError):  # not the main thread
+                    signal.signal(number, signal.default_int_handler)
+                    handlers.callback(signal.signal, number, signal.SIG_DFL)
+        yield
 
 
 def _select_target(options: OfflineOptions) -> RestoreTarget:

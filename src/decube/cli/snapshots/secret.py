@@ -29,6 +29,7 @@ from decube.keyring.values import list_encrypted_values, read_dump, remove_encry
 from decube.kit.crypto.encryption import SECRET_BYTES_MIN, Encryption
 from decube.kit.errors import Invalid, Unavailable, system_reason
 from decube.kit.files import replace_file, sync_directory
+from decube.kit.text import expand_home
 from decube.store.types import Delete, KeyRange, Txn
 
 if TYPE_CHECKING:
@@ -186,7 +187,7 @@ def _find_old_key_files(options: OfflineOptions) -> Iterator[Path]:
     directories = [options.log_dir.expanduser()] if options.log_dir else []
     if options.source and "://" not in options.source:
         # DATA, DATA/snapshots, or one snapshot below either.
-        location = Path(options.source).expanduser().absolute()
+        location = expand_home(Path(options.source)).absolute()
         directories += [
             directory
             for directory in (location, *location.parents[:2])

@@ -149,7 +149,10 @@ def open_locations(
 
 def parse_file_url(url: str) -> tuple[str, str]:
     """Split the URL of e2d's snapshot file into a location and a key. Raises `Invalid`."""
-    parts = urlsplit(url)
+    try:
+        parts = urlsplit(url)
+    except ValueError as error:
+        raise Invalid("its host or bucket is not valid") from error
     if parts.scheme.lower() == "file":
         path = Path(unquote(parts.netloc + parts.path))
         if not path.name:

@@ -10,7 +10,7 @@ from urllib.parse import quote
 from decube.kit.errors import Invalid
 from decube.kit.net.addresses import Address
 from decube.kit.net.local_addresses import default_route_host
-from decube.kit.text import decode
+from decube.kit.text import decode, expand_home
 from decube.parts.etcd_clusters.backups.e2d import e2d_key
 from decube.parts.etcd_clusters.backups.locations import open_backups
 from decube.parts.etcd_clusters.configuration.file import E2D_VERSIONS, ClusterFile
@@ -49,7 +49,7 @@ def translate(file: ClusterFile) -> ManagerConfig:
     client, peer = _public_addr(file.client_addr, own_host), _public_addr(file.peer_addr, own_host)
     tls = _member_tls_files(file)
     scheme = "https" if tls else "http"
-    data = Path(file.data_dir).expanduser().absolute()
+    data = expand_home(Path(file.data_dir)).absolute()
     listens = {file.client_addr}
     if not file.client_addr.is_any:
         # Programs on this machine always find etcd there.
@@ -71,7 +71,7 @@ def translate(file: ClusterFile) -> ManagerConfig:
         # A certificate from another issuer is rarely valid for 127.0.0.1.
         local_url=f"{scheme}://{client if tls else Address('127.0.0.1', client.port)}",
         size=file.required_cluster_size,
-        binary=Path(file.etcd.binary).expanduser() if file.etcd.binary else None,
+        binary=expand_home(Path(file.etcd.binary)) if file.etcd.binary else None,
         binaries=(file.etcd.binaries,) if file.etcd.binaries else (),
         restore=_restore_policy(file),
         dead_after_s=file.health_check_timeout.seconds,
@@ -128,7 +128,7 @@ def _etcd_credentials(file: ClusterFile) -> EtcdUser | None:
     """Return the etcd credentials, None unless `etcd.username` is set."""
     if not file.etcd.username:
         return None
-    path = Path(file.etcd.password_file).expanduser()
+    path = expand_home(Path(file.etcd.password_file))
     try:
         return EtcdUser(file.etcd.username, decode(read_file(path)).strip())
     except ValueError as error:
@@ -137,7 +137,7 @@ def _etcd_credentials(file: ClusterFile) -> EtcdUser | None:
 
 def _backup_encryption_key(file: ClusterFile) -> bytes | None:
     """Return the backup encryption key derived from the CA's private key, if that is here."""
-    path = Path(file.ca_key).expanduser()
+    path = expand_home(Path(file.ca_key))
     return e2d_key(read_file(path)) if file.ca_key and path.exists() else None
 
 
@@ -147,7 +147,7 @@ def _member_tls_files(file: ClusterFile) -> MemberTls | None:
         if file.ca_key:
             raise Invalid("caKey needs caCert", field="caKey")
         return None
-    return tls_next_to(Path(file.ca_cert).expanduser().absolute())
+    return tls_next_to(expand_home(Path(file.ca_cert)).absolute())
 
 
 def _metrics_url(file: ClusterFile) -> str:
@@ -193,7 +193,7 @@ def _has_peers(file: ClusterFile, own: Address) -> bool:
 
 def _gossip_key_source(file: ClusterFile) -> GossipKeySource:
     key_file, ca_key_file = (
-        Path(name).expanduser() if name else None for name in (file.gossip.key_file, file.ca_key)
+        expand_home(Path(name)) if name else None for name in (file.gossip.key_file, file.ca_key)
     )
     return GossipKeySource(file.gossip.keys, key_file, ca_key_file)
 
@@ -202,7 +202,7 @@ def _ca_options(file: ClusterFile, addresses: Iterable[Address]) -> CaOptions | 
     """Return the CA's files, and the host names that this machine's certificates need."""
     if not file.ca_cert:
         return None
-    key = Path(file.ca_key).expanduser().absolute() if file.ca_key else None
+    key = expand_home(Path(file.ca_key)).absolute() if file.ca_key else None
     hosts = (
         "localhost",
         "127.0.0.1",
@@ -210,7 +210,7 @@ def _ca_options(file: ClusterFile, addresses: Iterable[Address]) -> CaOptions | 
         *(address.host for address in addresses),
     )
     return CaOptions(
-        certificate=Path(file.ca_cert).expanduser().absolute(),
+        certificate=expand_home(Path(file.ca_cert)).absolute(),
         # The same `cluster.yaml` may be used on machines that lack the CA's key.
         key=key if key is not None and key.exists() else None,
         hosts=tuple(dict.fromkeys(hosts)),

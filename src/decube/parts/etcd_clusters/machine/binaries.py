@@ -16,6 +16,7 @@ import structlog
 
 from decube.kit.errors import Conflict, DecubeError, NotFound
 from decube.kit.files import file_signature
+from decube.kit.text import expand_home
 from decube.parts.etcd_clusters.machine.state_file import ManagerStateFile, SelectedBinary
 from decube.parts.etcd_clusters.process.binary import EtcdBinary, Version, find_binary
 
@@ -139,7 +140,7 @@ def _candidate_binary_paths(search_paths: Sequence[str]) -> list[Path]:
     """Return the candidates for etcd binaries in some directories and glob patterns."""
     candidates: set[Path] = set()
     for pattern in search_paths:
-        path = Path(pattern).expanduser()
+        path = expand_home(Path(pattern))
         if path.is_dir():
             files = (*path.iterdir(), *path.glob("*/etcd"))
             candidates.update(file for file in files if _NAMES.fullmatch(file.name))
