@@ -34,7 +34,7 @@ class ChunkReader:
         self._location = index.location
         self._folder = index.folder(manifest.id)
         self._manifest = manifest
-        self._keys = keys
+        self._keys = None if manifest.encryption == "none" else keys
         self._title = f"{index.format.noun} {manifest.id}"
         self._content = index.format.content
 
@@ -83,7 +83,8 @@ class ChunkReader:
         self, entry: ChunkEntry, *, check_hash: bool
     ) -> AsyncGenerator[bytes, None]:
         """Read a chunk's plain bytes. Raises `Damaged`, at the latest after the last byte."""
-        decoder = self._create_decoder(entry, check_hash=check_hash)
+        title, compression = self.chunk_title(entry), self._manifest.compression
+        decoder = ChunkDecoder(title, entry, compression, self._keys, check_hash=check_hash)
         async with aclosing(self.read_stored_chunk(entry)) as stored:
             async for piece in stored:
                 for plain in await asyncio.to_thread(decoder.add, piece):
@@ -91,12 +92,13 @@ class ChunkReader:
         for plain in await asyncio.to_thread(decoder.finish):
             yield plain
 
-    async def check_stored(self, entry: ChunkEntry) -> None:
-        """Check the hash of a chunk as it is stored. Raises `Damaged`."""
+    async def read_verified_chunk(self, entry: ChunkEntry) -> AsyncGenerator[bytes, None]:
+        """Read a chunk as it is stored. Raises `Damaged`, at the latest after the last byte."""
         digest = hashlib.sha256()
         async with aclosing(self.read_stored_chunk(entry)) as stored:
             async for piece in stored:
                 await asyncio.to_thread(digest.update, piece)
+                yield piece
         if digest.hexdigest() != entry.sha256:
             raise Damaged(
                 f"{self.chunk_title(entry)} is damaged: its SHA-256 differs from the manifest's"
@@ -121,16 +123,6 @@ class ChunkReader:
             raise missing_chunk_error(title) from error
         finally:
             await cancel_and_wait(reading)
-
-    def _create_decoder(self, entry: ChunkEntry, *, check_hash: bool) -> ChunkDecoder:
-        sealed = self._manifest.encryption != "none"
-        return ChunkDecoder(
-            self.chunk_title(entry),
-            entry,
-            self._manifest.compression,
-            self._keys if sealed else None,
-            check_hash=check_hash,
-        )
 
     def chunk_title(self, entry: ChunkEntry) -> str:
         """Return the name of a chunk for messages, such as `chunk-0 of snapshot ID`."""

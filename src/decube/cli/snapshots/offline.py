@@ -258,13 +258,8 @@ def _progress_callback(report: ProgressCallback, manifest: Manifest) -> Callable
     return lambda bytes_done, _chunks: report(bytes_done, manifest.size_bytes)
 
 
-async def restore_from_etcd_file(
-    options: OfflineOptions, _report: ProgressCallback, _server: Server
-) -> dict[str, Any]:
+async def restore_from_etcd_file(file: Path, options: OfflineOptions) -> dict[str, Any]:
     """Create a data directory from an etcd snapshot or the database of a stopped member."""
-    if options.from_etcd is None:
-        raise Invalid("--from-etcd is needed", field="from_etcd")
-    file = options.from_etcd.expanduser().absolute()
     # Without these options, the server checks its secret when it starts.
     secret = RestoreSecret(options) if options.secret_file or options.lost_secret else None
     with creating_target(options) as target:

@@ -1,6 +1,5 @@
 """`decube snapshots restore`: in place, into a new data directory, or into an empty etcd."""
 
-from collections.abc import Callable
 from dataclasses import fields, replace
 from typing import Annotated, Any, Final
 
@@ -15,7 +14,7 @@ from decube.cli.snapshots.output import (
 from decube.cli.terminal.confirmation import Yes, confirm
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import OutputFormat, print_line, print_object
-from decube.cli.terminal.progress import ProgressCallback, progress_bar
+from decube.cli.terminal.progress import progress_bar
 from decube.kit.errors import Damaged, Invalid, Unavailable
 from decube.kit.text import count_of
 
@@ -97,31 +96,16 @@ def restore(
 
 def restore_without_server(options: OfflineOptions, server: Server = Server()) -> dict[str, Any]:
     """Restore into a new data directory or an empty etcd, with a progress bar."""
-    work = _select_restore_function(options)
-    with progress_bar("restoring", in_bytes=True) as draw:
-        return _run_offline_restore(work, options, draw, server)
-
-
-def _select_restore_function(options: OfflineOptions) -> Callable[..., Any]:
-    """Return the offline restore function for the source and target in the options."""
-    from decube.cli.snapshots.offline import (
-        restore_from_etcd_file,
-        restore_to_data_directory,
-        restore_to_etcd,
-    )
-
-    if options.from_etcd is not None:
-        return restore_from_etcd_file
-    return restore_to_etcd if options.to_endpoint else restore_to_data_directory
-
-
-def _run_offline_restore(
-    work: Callable[..., Any], options: OfflineOptions, draw: ProgressCallback, server: Server
-) -> dict[str, Any]:
     import asyncio
 
+    from decube.cli.snapshots import offline
+
+    work = offline.restore_to_etcd if options.to_endpoint else offline.restore_to_data_directory
     try:
-        result: dict[str, Any] = asyncio.run(work(options, draw, server))
+        with progress_bar("restoring", in_bytes=True) as draw:
+            if (file := options.from_etcd) is not None:
+                return asyncio.run(offline.restore_from_etcd_file(file.absolute(), options))
+            return asyncio.run(work(options, draw, server))
     except Unavailable as error:
         # The usual hint is about a server, which this command does not use.
         error.details = {"hint": "", **error.details}
@@ -130,7 +114,6 @@ def _run_offline_restore(
         hint = "--from LOCATION/ID restores another snapshot"
         error.details = {"hint": hint, **error.details}
         raise
-    return result
 
 
 def _restore_in_place(

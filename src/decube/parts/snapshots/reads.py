@@ -299,7 +299,8 @@ async def verify(
                     async for piece in plain:
                         dump_digest.update(piece)
             else:
-                await reader.check_stored(entry)
+                async for _ in reader.read_verified_chunk(entry):
+                    pass
         except (Damaged, Denied) as error:
             errors.append(error)
         checked_bytes += entry.stored_bytes

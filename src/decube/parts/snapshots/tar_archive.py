@@ -44,16 +44,9 @@ async def pack(manifest: Manifest, reader: SnapshotReader) -> AsyncGenerator[byt
     yield content + bytes(_tar_padding(len(content)))
     for entry in manifest.chunks:
         yield _tar_header(f"{manifest.id}/{entry.name}", entry.stored_bytes)
-        digest = hashlib.sha256()
-        async with aclosing(reader.read_stored_chunk(entry)) as stored:
+        async with aclosing(reader.read_verified_chunk(entry)) as stored:
             async for piece in stored:
-                digest.update(piece)
                 yield piece
-        if digest.hexdigest() != entry.sha256:
-            raise Damaged(
-                f"{entry.name} of snapshot {manifest.id} is damaged: its SHA-256 differs from the "
-                "manifest's"
-            )
         yield bytes(_tar_padding(entry.stored_bytes))
     yield _END
 

@@ -73,12 +73,9 @@ class MemberChanges:
         target, leader = next_leader(overview, request.to), overview.leader
         steps = (f"{target.name} leads instead of {leader.name if leader else 'none'}",)
         if not request.dry_run and leader is not None:
-            await self._move_leader(leader, target)
+            await self._context.etcd.move_leader(leader.url, target.member.id)
             await self._context.events.record(f"{target.name} leads", "an administrator chose it")
         return ChangePlan(steps=steps, done=not request.dry_run)
-
-    async def _move_leader(self, leader: ProbedMember, to: ProbedMember) -> None:
-        await self._context.etcd.move_leader(leader.url, to.member.id)
 
     async def replace(self, request: ReplaceRequest) -> ChangePlan:
         """Remove an etcd member. Its machine then moves its data away and joins as a new member."""
@@ -95,7 +92,7 @@ class MemberChanges:
         if not request.dry_run:
             await self._back_up()
             if successor is not None:
-                await self._move_leader(target, successor)
+                await self._context.etcd.move_leader(target.url, successor.member.id)
             others = (
                 probed for probed in overview.voters if probed.status and probed is not target
             )

@@ -55,7 +55,23 @@ class RestoreTool:
         Blocks, because it runs the candidates for their versions. Raises `Invalid`, saying what to
         install.
         """
-        return cls(*_find_restore_tool(etcd, explicit))
+        etcd_version = read_version(etcd)
+        name = "etcdutl" if etcd_version >= _FIRST_WITH_ETCDUTL else "etcdctl"
+        mismatches: list[str] = []
+        for program in [explicit] if explicit is not None else _candidate_tool_paths(etcd, name):
+            try:
+                version = read_version(program)
+            except Invalid as error:
+                mismatches.append(error.message)
+                continue
+            if version.line == etcd_version.line:
+                return cls(program, version)
+            mismatches.append(f"{program} is version {version}")
+        raise Invalid(
+            f"etcd {etcd_version} needs {name} {etcd_version.line} to restore backups: "
+            + ("; ".join(mismatches) or f"there is no {name} next to {etcd} or in PATH"),
+            hint=f"install {name} from {RELEASES}/tag/v{etcd_version} next to {etcd}",
+        )
 
     @property
     def raises_revision(self) -> bool:
@@ -164,39 +180,14 @@ def _rename_restored_directory(partial: Path, to: Path) -> None:
     sync_directory(to.parent)
 
 
-def _find_restore_tool(etcd: Path, explicit: Path | None) -> tuple[Path, Version]:
-    """Find the `etcdutl` or `etcdctl` that matches an etcd binary, and its version."""
-    etcd_version = read_version(etcd)
-    name = "etcdutl" if etcd_version >= _FIRST_WITH_ETCDUTL else "etcdctl"
-    mismatches: list[str] = []
-    for program in [explicit] if explicit is not None else _candidate_tool_paths(etcd, name):
-        try:
-            version = read_version(program)
-        except Invalid as error:
-            mismatches.append(error.message)
-            continue
-        if version.line == etcd_version.line:
-            return program, version
-        mismatches.append(f"{program} is version {version}")
-    raise Invalid(
-        f"etcd {etcd_version} needs {name} {etcd_version.line} to restore backups: "
-        + ("; ".join(mismatches) or f"there is no {name} next to {etcd} or in PATH"),
-        hint=f"install {name} from {RELEASES}/tag/v{etcd_version} next to {etcd}",
-    )
-
-
-def _tool_path_next_to_etcd(etcd: Path, name: str) -> Path:
-    return etcd.with_name(etcd.name.replace("etcd", name, 1))
-
-
 def _candidate_tool_paths(etcd: Path, name: str) -> Iterator[Path]:
     """Yield the programs of a name that are next to etcd or its link target, or in PATH."""
     located = Path(shutil.which(etcd) or etcd)
     paths = [
-        path
+        program.with_name(file)
         for program in (located, located.resolve())
         # Versions in one directory have names such as etcd-3.6 and etcdutl-3.6.
-        for path in (program.with_name(name), _tool_path_next_to_etcd(program, name))
+        for file in (name, program.name.replace("etcd", name, 1))
     ]
     paths.append(Path(shutil.which(name) or ""))
     yield from dict.fromkeys(path for path in paths if path.is_file())

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Final
 import structlog
 
 from decube.kit.errors import Conflict, DecubeError, NotFound
+from decube.parts.etcd_clusters.cluster_state import paused_reason
 from decube.parts.etcd_clusters.etcd_api.client import first_response
 from decube.parts.etcd_clusters.etcd_api.messages import NO_MEMBER, Member, MemberListResponse
 from decube.parts.etcd_clusters.etcd_api.shared_keys import SharedKeys, SharedSettings, cluster_lock
@@ -112,7 +113,7 @@ class Membership:
     def _reason_not_to_join(self, shared: SharedSettings) -> str:
         if self._only_joins and not shared.admits(self._peer_url):
             return _REMOVED
-        return f"automatic changes are paused ({shared.paused})" if shared.paused else ""
+        return paused_reason(shared)
 
     async def _member_responds(self, member: Member) -> bool:
         """Return whether an etcd responds at a member's client URL, and is that member."""
@@ -138,10 +139,8 @@ class Membership:
         _log.warning(
             "removes the old member of this machine, whose data is gone", member=f"{member.id:x}"
         )
-        try:
+        with contextlib.suppress(NotFound):
             await self._etcd.remove(url, member.id)
-        except NotFound:
-            return
 
     def _build_initial_cluster(self, member_list: MemberListResponse) -> InitialCluster:
         # Members that have not started yet have no name, and etcd compares only the URLs.

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final
 
 from decube.kit.clock import Clock, SystemClock
 from decube.kit.exit_codes import ExitCode, StartFailure
+from decube.kit.files import sync_directory
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -69,7 +70,7 @@ class MemberDisk:
             if path is not None and path.exists():
                 moved = path.with_name(f"{path.name}.{timestamp}.{reason}")
                 path.rename(moved)
-                _fsync_path(path.parent)
+                sync_directory(path.parent)
         return moved
 
     def install_restored(self, restored: Path) -> None:
@@ -82,26 +83,19 @@ class MemberDisk:
             )
             shutil.rmtree(restored / MEMBER / "wal")
         (restored / MEMBER).rename(self.member)
-        _fsync_path(self.directory)
+        sync_directory(self.directory)
         if self._wal is not None and wal_copy is not None:
             # The WAL last: without its database it would start as an empty member.
             wal_copy.rename(self._wal)
-            _fsync_path(self._wal.parent)
+            sync_directory(self._wal.parent)
 
 
 def _copy_directory(source: Path, destination: Path) -> Path:
     """Copy a directory durably, also to another file system."""
     shutil.rmtree(destination, ignore_errors=True)
     shutil.copytree(source, destination)
-    for copied in (*destination.iterdir(), destination):
-        _fsync_path(copied)
+    for copied in destination.iterdir():
+        with copied.open("rb") as file:
+            os.fsync(file.fileno())
+    sync_directory(destination)
     return destination
-
-
-def _fsync_path(path: Path) -> None:
-    """Fsync a file or a directory."""
-    descriptor = os.open(path, os.O_RDONLY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)

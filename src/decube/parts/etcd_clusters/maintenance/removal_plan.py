@@ -101,23 +101,14 @@ def _plan_dead_member_removal(inputs: RemovalInputs) -> RemoveMember | KeepMembe
 
 def _plan_scale_down(inputs: RemovalInputs) -> RemoveMember | KeepMembers:
     """Choose the member to remove from an oversized cluster: unresponsive ones, then learners."""
-    candidates = sorted(
-        (member for member in inputs.members if not member.is_leader),
-        key=lambda member: (member.responds, not member.is_learner, member.name),
-    )
+    candidates = [member for member in inputs.members if not member.is_leader]
     if not candidates:
         return KeepMembers("the cluster has no leader")
     # The last name goes first, so that a cluster shrinks in the order in which it grew.
-    worst = [
-        member for member in candidates if _removal_rank(member) == _removal_rank(candidates[0])
-    ][-1]
+    worst = max(candidates, key=lambda item: (not item.responds, item.is_learner, item.name))
     return RemoveMember(
         worst, f"the cluster has {len(inputs.members)} members and should have {inputs.size}"
     )
-
-
-def _removal_rank(member: ObservedMember) -> tuple[bool, bool]:
-    return member.responds, not member.is_learner
 
 
 def _longest_dead_first(member: ObservedMember) -> tuple[float, str]:
