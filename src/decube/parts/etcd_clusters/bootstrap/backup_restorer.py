@@ -13,9 +13,12 @@ import secrets
 import shutil
 from typing import TYPE_CHECKING
 
+import msgspec
 import structlog
 
 from decube.kit.errors import Conflict, NotFound
+from decube.kit.files import replace_file_durably
+from decube.parts.etcd_clusters.backups.manifest import Backup
 from decube.parts.etcd_clusters.backups.restore_tool import RestoreTool
 from decube.parts.etcd_clusters.backups.retention import reachable_revision, revision_bump
 from decube.parts.etcd_clusters.peers.metadata import RestoreSource
@@ -25,7 +28,6 @@ from decube.parts.etcd_clusters.process.options import InitialCluster
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from decube.parts.etcd_clusters.backups.manifest import Backup
     from decube.parts.etcd_clusters.backups.service import BackupService
     from decube.parts.etcd_clusters.machine.context import ManagerContext
     from decube.parts.etcd_clusters.peers.metadata import RestoreOrder
@@ -90,7 +92,9 @@ class BackupRestorer:
     async def keep(self, backup: Backup) -> None:
         """Fetch the backup of a restore order: the old leader can prune it until it stops."""
         await self.source(backup)
-        self._context.state_file.update(order_backup=backup)
+        await asyncio.to_thread(
+            replace_file_durably, self._description_path(backup.id), msgspec.json.encode(backup)
+        )
 
     async def restore_alone(self, order: RestoreOrder) -> InitialCluster:
         """Restore the backup that an administrator chose, as a single-member etcd cluster."""
@@ -99,8 +103,10 @@ class BackupRestorer:
             members={member.name: member.peer_url}, state="new", token=new_token()
         )
         if order.backup:
-            backup = self._context.state_file.current.order_backup
-            if backup is None or backup.id != order.backup:
+            try:
+                description = self._description_path(order.backup).read_bytes()
+                backup = msgspec.json.decode(description, type=Backup)
+            except FileNotFoundError:
                 backup = await self.find(order.backup)
             await self.restore(cluster, await self.source(backup, order))
         return cluster
@@ -151,6 +157,9 @@ class BackupRestorer:
 
     async def _find_restore_tool(self) -> RestoreTool:
         return await asyncio.to_thread(RestoreTool.find, self._context.binary.path)
+
+    def _description_path(self, backup_id: str) -> Path:
+        return self._directory / f"{backup_id}.json"
 
     def _database_path(self, backup_id: str) -> Path:
         return self._directory / f"{backup_id}.db"

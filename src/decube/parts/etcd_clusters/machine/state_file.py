@@ -11,7 +11,6 @@ import msgspec
 
 from decube.kit.errors import Corrupt
 from decube.kit.files import replace_file_durably
-from decube.parts.etcd_clusters.backups.manifest import Backup
 from decube.parts.etcd_clusters.etcd_api.messages import NO_MEMBER, MemberId
 from decube.parts.etcd_clusters.peers.metadata import (
     BootstrapProposal,
@@ -54,8 +53,6 @@ class ManagerState(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     order: RestoreOrder | None = None
     order_is_own: bool = False
     order_step: Literal["leave", "enter", "done"] = "done"
-    # The backup of the last order given on this machine. Its database is in the folder `restore`.
-    order_backup: Backup | None = None
     # The other machines that had data when last heard from. See `bootstrap/absent_data.py`.
     with_data: tuple[MemberMetadata, ...] = ()
     program: SelectedBinary | None = None
