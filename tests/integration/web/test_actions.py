@@ -509,3 +509,14 @@ def test_an_object_of_a_megabyte_is_edited(server: Orchestrator, page: Page) -> 
     press(page, "Save")
     see(page, "Saved.")
     assert field(server, "configmap/large", ".data.last") == "added"
+
+
+@pytest.mark.slow
+def test_a_starting_pod_says_what_it_waits_for(server: Orchestrator, page: Page) -> None:
+    server.kubectl("run", "late", "--image=a", "--annotations=simulation.decube.io/outcome=hang")
+    go(page, "kubernetes/core/pods/default/late")
+    note = page.locator(".diagnosis.pending")
+    note.get_by_text("Pod late").wait_for()
+    assert "not a problem yet" in note.inner_text()
+    assert accessibility_problems(page) == []
+    server.kubectl("delete", "pod", "late", "--force")

@@ -1,6 +1,6 @@
 // The chain of causes of an unhealthy object, as `decube why` prints it.
 import { call } from "../core/api.js";
-import { html, useEffect, useState } from "../core/html.js";
+import { html, useEffect, useRef, useState } from "../core/html.js";
 import { pathOf } from "../core/kubernetes.js";
 import { to } from "../core/router.js";
 import { withCommands } from "../show/basics.js";
@@ -8,29 +8,48 @@ import { useNow } from "../show/time.js";
 
 // A cause can change while the object does not.
 const REFRESH_MS = 5000;
+/** Most objects start sooner, and a note about them would only flicker. */
+const PENDING_MS_MIN = 2000;
 
 /** Renders nothing for a healthy object. @param {{kind: any, object: any}} props */
 export function Why({ kind, object: { metadata } }) {
   const [diagnosis, setDiagnosis] = useState(/** @type {any} */ (null));
+  const pendingSinceMs = useRef(0);
   const now = useNow(REFRESH_MS);
   const path = pathOf(kind, metadata.namespace, metadata.name).replace("/", "/decube/v1/why/");
   useEffect(() => {
     let isStale = false;
-    const show = (result) => isStale || setDiagnosis(result);
+    const show = (result) => {
+      if (isStale) return;
+      const nowMs = performance.now();
+      pendingSinceMs.current = result?.pending?.length ? pendingSinceMs.current || nowMs : 0;
+      const isLasting = pendingSinceMs.current && nowMs - pendingSinceMs.current >= PENDING_MS_MIN;
+      setDiagnosis(result?.causes.length || isLasting ? result : null);
+    };
     call(path).then(show, () => show(null));
     return () => {
       isStale = true;
     };
   }, [path, metadata.resourceVersion, now]);
-  if (!diagnosis?.causes.length) return null;
-  const { causes, next_step: step, stopped } = diagnosis;
+  if (!diagnosis) return null;
+  const { causes, pending, next_step: step, stopped } = diagnosis;
+  if (!causes.length) {
+    return html`<section class="note diagnosis pending"><h2>Starting</h2><${Chain} causes=${pending} />
+      <p class="soft">This is not a problem yet: objects have a minute or more to become ready.</p>
+    </section>`;
+  }
   const alternative = causes[0].next_step;
   return html`<section class="note diagnosis ${causes[0].severity}"><h2>Why</h2>
-    <ol>${causes.map((cause, index) => html`<${Cause} key=${index} cause=${cause} isFirst=${!index} />`)}</ol>
+    <${Chain} causes=${causes} />
     ${stopped && html`<p class="soft">The search stopped: ${stopped}.</p>`}
     ${step && html`<p><strong>Next step:</strong> ${withCommands(step)}</p>`}
     ${alternative && alternative !== step && html`<p><strong>Or:</strong> ${withCommands(alternative)}</p>`}
   </section>`;
+}
+
+/** @param {{causes: any[]}} props */
+function Chain({ causes }) {
+  return html`<ol>${causes.map((cause, index) => html`<${Cause} key=${index} cause=${cause} isFirst=${!index} />`)}</ol>`;
 }
 
 /** @param {{cause: any, isFirst: boolean}} props */
