@@ -21,6 +21,7 @@ if TYPE_CHECKING:
 
 NUMBERS = itertools.count(100)
 CONFIG_MAPS = "#/kubernetes/core/configmaps"
+POLICIES = "#/kubernetes/example.com/policies/-"
 NOTE_SOCKETS = """
 window.sockets = [];
 window.WebSocket = class extends WebSocket {
@@ -442,3 +443,141 @@ def test_a_revoked_token_ends_the_session_also_above_the_rate_limit(
     run(server, "access", "tokens", "revoke", "--user", name)
     tab.get_by_role("button", name="Sign out").wait_for(state="detached")
     tab.get_by_text("The token is rejected").wait_for()
+
+
+def create(server: Orchestrator, *objects: dict[str, object]) -> None:
+    server.kubectl("create", "-f", "-", given="".join(map(json.dumps, objects)))
+
+
+@pytest.fixture(scope="module")
+def policy(server: Orchestrator) -> dict[str, object]:
+    """Return the type of a custom resource that accepts any fields."""
+    schema = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
+    spec = {
+        "group": "example.com",
+        "scope": "Cluster",
+        "names": {"kind": "Policy", "plural": "policies"},
+        "versions": [{"name": "v1", "served": True, "storage": True, "schema": schema}],
+    }
+    name = "policies.example.com"
+    kind = {"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition"}
+    create(server, {**kind, "metadata": {"name": name}, "spec": spec})
+    server.kubectl("wait", "--for=condition=Established", f"crd/{name}")
+    return {"apiVersion": "example.com/v1", "kind": "Policy"}
+
+
+def test_an_edit_keeps_large_integers(
+    server: Orchestrator, policy: dict[str, object], page: Page, name: str
+) -> None:
+    """They were shown rounded, and saved so if another item of their list was edited."""
+    large = 2**53 + 1
+    create(server, {**policy, "metadata": {"name": name}, "spec": {"rules": [large, "old"]}})
+    go(page, f"{POLICIES}/{name}?tab=yaml")
+    page.get_by_role("button", name="Review changes").wait_for()
+    page.get_by_text("- old").click()
+    page.keyboard.type("er")
+    page.get_by_role("button", name="Review changes").click()
+    page.get_by_role("dialog").get_by_role("button").last.click()
+    page.get_by_text("Saved.").wait_for()
+    rules = server.kubectl("get", "policy", name, "-o", "jsonpath={.spec.rules}")
+    assert json.loads(rules) == [large, "older"]
+    page.get_by_role("textbox", name="YAML").get_by_text(str(large)).wait_for()
+
+
+@pytest.mark.parametrize(
+    "fields",
+    [
+        {"spec": None, "status": None},
+        {"spec": {"replicas": 2**53 + 1}, "status": {"phase": 2**53 + 1, "conditions": "none"}},
+        {"status": {"conditions": [None], "containerStatuses": {"app": "ready"}}},
+    ],
+    ids=["null", "scalars", "collections"],
+)
+def test_a_custom_resource_may_use_known_fields_in_its_own_way(
+    server: Orchestrator,
+    policy: dict[str, object],
+    page: Page,
+    name: str,
+    fields: dict[str, object],
+) -> None:
+    """The summary threw an error, and the page stayed empty."""
+    create(server, {**policy, "metadata": {"name": name}, **fields})
+    go(page, f"{POLICIES}/{name}")
+    page.get_by_role("heading", name="Events").wait_for()
+
+
+def test_a_pod_links_to_an_owner_of_any_kind(
+    server: Orchestrator, policy: dict[str, object], page: Page, name: str
+) -> None:
+    """The link had the kind with an "s" as its resource, and always a namespace."""
+    create(server, {**policy, "metadata": {"name": name}})
+    uid = server.kubectl("get", "policy", name, "-o", "jsonpath={.metadata.uid}")
+    owned = {"metadata": {"ownerReferences": [{**policy, "name": name, "uid": uid}]}}
+    server.kubectl("run", f"of-{name}", "--image=a", f"--overrides={json.dumps(owned)}")
+    go(page, f"#/kubernetes/core/pods/default/of-{name}")
+    page.locator(f'a[href="{POLICIES}/{name}"]').wait_for()
+
+
+@pytest.mark.parametrize("dots", [".", ".."])
+def test_dots_name_no_object(page: Page, dots: str) -> None:
+    """The browser resolved them in the path of the request, and read a collection or a parent."""
+    paths: list[str] = []
+    page.on("request", lambda request: paths.append(request.url))
+    go(page, f"{CONFIG_MAPS}/default/{dots}")
+    page.get_by_text("There is no such object.").wait_for()
+    assert [path for path in paths if "/namespaces/" in path] == []
+
+
+def test_a_double_click_does_not_undo_its_action(
+    server: Orchestrator, page: Page, name: str
+) -> None:
+    """The second click hit "Uncordon" if the server had been fast enough."""
+    create(server, {"apiVersion": "v1", "kind": "Node", "metadata": {"name": name}})
+    go(page, f"#/kubernetes/core/nodes/-/{name}")
+    methods: list[str] = []
+    page.on("request", lambda request: methods.append(request.method))
+    page.get_by_role("button", name="Cordon", exact=True).click()
+    page.get_by_role("button", name="Uncordon").hover()
+    page.mouse.down(click_count=2)
+    page.mouse.up(click_count=2)
+    page.get_by_role("tab", name="History").click()
+    page.get_by_role("button", name="Revert to before this").first.wait_for()
+    assert methods.count("PATCH") == 1
+
+
+def test_a_schedule_runs_once_and_shows_its_run(
+    server: Orchestrator, page: Page, name: str
+) -> None:
+    """A double click asked for two runs, and nothing showed that any had started."""
+    publish_approval(server, name)
+    run(server, "jobs", "schedule", "create", name, name, "--cron", "0 3 * * *")
+    go(page, f"#/schedules?q={name}")
+    methods: list[str] = []
+    page.on("request", lambda request: methods.append(request.method))
+    page.get_by_role("button", name="Run now").dblclick()
+    assert methods.count("POST") == 1
+    page.get_by_role("status").get_by_role("link").click()
+    page.get_by_role("button", name="Approve").wait_for()
+
+
+def test_typing_in_the_filter_does_not_compute_the_calendar(
+    server: Orchestrator, page: Page, name: str
+) -> None:
+    """With 500 schedules, each key took seconds."""
+    publish_approval(server, name)
+    run(server, "jobs", "schedule", "create", name, name, "--cron", "0 3 * * *")
+    go(page, "#/schedules")
+    days = page.locator(".calendar li")
+    expect(days.nth(3).get_by_role("link", name=name)).to_have_count(1)
+    dates_formatted = page.evaluate(
+        """async () => {
+          let calls = 0;
+          Date.prototype.toLocaleDateString = () => String(++calls);
+          search.value = "none";
+          search.dispatchEvent(new Event("input"));
+          await null;
+          return calls;
+        }"""
+    )
+    page.get_by_text("No row matches the filter.").wait_for()
+    assert dates_formatted == 0

@@ -103,10 +103,23 @@ function Page() {
       <form method="dialog"><button autofocus>Close</button></form></dialog>`;
 }
 
+/**
+ * The second click of a double click would repeat an action, or hit the button that replaces it:
+ * "Uncordon" after "Cordon", "Overwrite" after "Save". Buttons that only move through a text may repeat.
+ * @param {MouseEvent} event
+ */
+function ignoreDoubleClick(event) {
+  const button = /** @type {Element} */ (event.target).closest("button");
+  if (event.detail < 2 || !button || button.closest(".cm-editor, .diff")) return;
+  event.preventDefault();
+  event.stopPropagation();
+}
+
 // Identity providers add their response to the URL.
 takeReturned();
 startSide();
 followKeys();
+addEventListener("click", ignoreDoubleClick, { capture: true });
 const main = /** @type {HTMLElement} */ (document.getElementById("main"));
 // The server's own page, which needs no script, ends here.
 main.textContent = "";

@@ -1,5 +1,6 @@
 // Requests to the server of this page.
 import { setToken, token } from "./session.js";
+import { parseExactJson } from "./yaml.js";
 
 /** The path of the page, so that everything works below a prefix of a proxy. */
 export const base = new URL(".", document.baseURI).pathname;
@@ -106,6 +107,11 @@ export async function checkToken() {
 /** @param {string} path @param {Options} [options] @returns {Promise<any>} */
 export async function call(path, options) {
   return (await request(path, options)).json();
+}
+
+/** Like `call`, but 64-bit integers are not rounded. @param {string} path @param {Options} [options] */
+export async function callExactly(path, options) {
+  return parseExactJson(await (await request(path, options)).text());
 }
 
 /** @param {Response} response */

@@ -1,7 +1,8 @@
 // Kubernetes' API, which the server also serves for this page.
-import { call, Failure, isServerError } from "./api.js";
+import { callExactly, Failure, isServerError } from "./api.js";
 import { lines } from "./lines.js";
 import { Source, shared } from "./source.js";
+import { parseExactJson } from "./yaml.js";
 
 const METADATA = "application/json;as=PartialObjectMetadata;v=v1;g=meta.k8s.io";
 const TABLE = "application/json;as=Table;v=v1;g=meta.k8s.io";
@@ -211,7 +212,7 @@ export function table(kind, namespace = "", selector = "", fields = "") {
   return tables(name, () => new Table(kind, namespace, selector, fields));
 }
 
-/** One object, kept current by a watch. */
+/** One object, kept current by a watch. Its 64-bit integers are exact, because edits start from it. */
 export class WatchedObject extends Source {
   /** @type {any} null while it does not exist */
   object = null;
@@ -235,7 +236,7 @@ export class WatchedObject extends Source {
     const options = { signal, accept: this.accept };
     try {
       // The audit log has this request with the name of the object.
-      this.#show(await call(pathOf(this.kind, this.namespace, this.name), options));
+      this.#show(await callExactly(pathOf(this.kind, this.namespace, this.name), options));
     } catch (error) {
       if (!(error instanceof Failure && error.status === 404)) throw error;
       this.#show(null);
@@ -248,7 +249,8 @@ export class WatchedObject extends Source {
       ...FROM_NOW,
     });
     let found = null;
-    for await (const batch of lines(`${pathOf(this.kind, this.namespace)}?${query}`, options)) {
+    const path = `${pathOf(this.kind, this.namespace)}?${query}`;
+    for await (const batch of lines(path, options, parseExactJson)) {
       for (const { type, object } of batch) {
         if (type === "ERROR") return;
         if (type !== "BOOKMARK") found = type === "DELETED" ? null : object;

@@ -96,11 +96,11 @@ export async function* textLines(path, options, lengthMax) {
 
 /**
  * Read a stream of JSON lines, in the batches of `textLines`.
- * @param {string} path @param {Options} options
+ * @param {string} path @param {Options} options @param {(line: string) => any} [parse]
  * @returns {AsyncGenerator<any[]>}
  */
-export async function* lines(path, options) {
+export async function* lines(path, options, parse = JSON.parse) {
   for await (const batch of textLines(path, options)) {
-    yield batch.filter(Boolean).map((line) => JSON.parse(line));
+    yield batch.filter(Boolean).map((line) => parse(line));
   }
 }

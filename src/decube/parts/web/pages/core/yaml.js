@@ -19,6 +19,14 @@ export function parseExactNumber(text) {
   return Number.isSafeInteger(number) ? number : (RAW.rawJSON?.(text) ?? number);
 }
 
+/** Like `JSON.parse`, but 64-bit integers are not rounded. @param {string} text */
+export function parseExactJson(text) {
+  const revive = (_key, value, context) =>
+    Number.isInteger(value) && context ? parseExactNumber(context.source) : value;
+  // A reviver is slow, and shorter integers are exact without it.
+  return JSON.parse(text, /\d{16}/.test(text) ? /** @type {any} */ (revive) : undefined);
+}
+
 /**
  * @param {unknown} value
  * @param {string} [indent]

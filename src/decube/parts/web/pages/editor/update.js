@@ -1,8 +1,8 @@
 // Saves an edit. It is merged into the latest version of the object, so that changes of other
 // fields, such as the status, are neither lost nor in the way.
-import { request } from "../core/api.js";
+import { callExactly } from "../core/api.js";
 import { pathOfObject, withWriteOptions } from "../core/writes.js";
-import { objectText, parseExactNumber } from "../core/yaml.js";
+import { objectText } from "../core/yaml.js";
 import { parseDocuments, Rejection } from "./documents.js";
 
 const ATTEMPTS_MAX = 5;
@@ -80,14 +80,6 @@ export class Update {
     const texts = { before: objectText(latest), after: objectText(after) };
     return { ...texts, conflicts: [...conflicts.keys()], overwritten };
   }
-}
-
-/** Like `call`, but 64-bit integers are not rounded. */
-async function callExactly(path, options) {
-  const text = await (await request(path, options)).text();
-  const revive = (_key, value, context) =>
-    Number.isInteger(value) && context ? parseExactNumber(context.source) : value;
-  return JSON.parse(text, /** @type {any} */ (revive));
 }
 
 /**

@@ -19,7 +19,8 @@ import { hasPods, WorkloadLog } from "./workload_log.js";
 export function ObjectPage({ path: [group, resource, place, name], query }) {
   useSource(kinds);
   const kind = kinds.find(resource, group === "core" ? "" : group);
-  if (!kind || !name) {
+  // In the path of a request, these would mean the collection and its namespace.
+  if (!kind || !name || name === "." || name === "..") {
     return html`<${Heading} title=${name ?? resource} /><${Waiting} source=${kinds}>
       <div class="note">There is no such object.</div><//>`;
   }

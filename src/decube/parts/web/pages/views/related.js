@@ -1,5 +1,6 @@
 // A diagram of related objects: owners, dependents, and the nodes of pods.
 import { html } from "../core/html.js";
+import { kinds } from "../core/kinds.js";
 import { commonKind, NODES, PODS, table } from "../core/kubernetes.js";
 import { to } from "../core/router.js";
 import { useSource } from "../core/source.js";
@@ -67,9 +68,11 @@ function moreBox(left, { uid, namespace, name }, part) {
 
 /** @param {string} kind @param {string} apiVersion @returns {Box} */
 function boxOf(kind, apiVersion, metadata, state = "", owners = []) {
-  const group = apiVersion.includes("/") ? apiVersion.split("/")[0] : "core";
-  const path = ["kubernetes", group, `${kind.toLowerCase()}s`, metadata.namespace || "-"];
-  const href = to([...path, metadata.name]);
+  const group = apiVersion.split("/").at(-2) ?? "";
+  const known = kinds.all.find((candidate) => candidate.kind === kind && candidate.group === group);
+  const { resource = `${kind.toLowerCase()}s`, isNamespaced = true } = known ?? {};
+  const namespace = (isNamespaced && metadata.namespace) || "-";
+  const href = to(["kubernetes", group || "core", resource, namespace, metadata.name]);
   const from = owners.map((owner) => owner.uid);
   return { id: metadata.uid, kind, name: metadata.name, state, from, href };
 }

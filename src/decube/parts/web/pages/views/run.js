@@ -25,10 +25,9 @@ export function Run({ path: [id], query }) {
     const response = await call(`api/v1/runs/${run.id}/${action}`, { method: "POST" });
     if (response.run.id !== run.id) go(to(["runs", response.run.id]));
   };
-  // The second click of a double click can hit the next button in the same place.
   const button = (name, action, style = "") =>
     html` <button class=${style} aria-busy=${task.isRunning}
-      onClick=${(event) => event.detail < 2 && task.run(() => act(action))}>${name}</button>`;
+      onClick=${() => task.run(() => act(action))}>${name}</button>`;
   const canRetry = mayRun && !run.parent;
   const canContinue = run.is_workflow && run.finished_at && run.state !== "SUCCEEDED";
   const cancelButton =

@@ -1,33 +1,37 @@
 // Schedules, and a calendar of their runs in the next days.
 import { call } from "../core/api.js";
-import { html, useState } from "../core/html.js";
+import { html, useMemo, useState } from "../core/html.js";
 import { list } from "../core/lists.js";
 import { IfAllowed, useAllowedOwn } from "../core/permissions.js";
 import { to } from "../core/router.js";
 import { useSource } from "../core/source.js";
 import { Heading, Problem, Waiting } from "../show/basics.js";
+import { useTask } from "../show/dialog.js";
 import { DataTable, stateColumn } from "../show/table.js";
 import { Age, span, useNow } from "../show/time.js";
 
 const DAYS = 7;
-const DAY_MS = 86_400_000;
 const HOUR_MS = 3_600_000;
 const SINGLE_MAX = 3;
 const NEXT_MAX = 200;
+const TIME = new Intl.DateTimeFormat([], { hour: "2-digit", minute: "2-digit" });
 
 export function Schedules() {
   const schedules = useSource(list("schedules", `next=${NEXT_MAX}`));
   const mayRun = useAllowedOwn("create", "runs");
-  const [failure, setFailure] = useState(/** @type {any} */ (null));
+  const task = useTask();
+  const [started, setStarted] = useState("");
   /** @param {string} name @param {string} action */
-  const act = async (name, action) => {
-    try {
-      await call(`api/v1/schedules/${name}/${action}`, { method: "POST" });
-      setFailure(null);
-    } catch (error) {
-      setFailure(error);
-    }
-  };
+  const act = (name, action) =>
+    task.run(async () => {
+      setStarted("");
+      setStarted((await call(`api/v1/schedules/${name}/${action}`, { method: "POST" })).id);
+    });
+  // It takes long with hundreds of schedules, and must not hold up typing in the filter.
+  const calendar = useMemo(
+    () => schedules.items.length > 0 && html`<${Calendar} schedules=${schedules.items} />`,
+    [schedules.items],
+  );
   const columns = [
     { name: "Name", value: (schedule) => schedule.name },
     {
@@ -56,20 +60,23 @@ export function Schedules() {
     },
   ];
   return html`<${Heading} title="Schedules" />
-    ${failure && html`<${Problem} failure=${failure} />`}
+    ${task.failure && html`<${Problem} failure=${task.failure} />`}
+    <div role="status">${started && html`<p>Started <a href=${to(["runs", started])}>run ${started}</a>.</p>`}</div>
     <${Waiting} source=${schedules}>
       <${DataTable} name="schedules" columns=${columns} rows=${schedules.items} isCut=${schedules.isCut}
         keyOf=${(schedule) => schedule.name}
         empty=${html`There are no schedules. <code>decube jobs schedule create</code> creates one.`} />
-      ${schedules.items.length > 0 && html`<${Calendar} schedules=${schedules.items} />`}
+      ${calendar}
     <//>`;
 }
 
 /** @param {{schedules: any[]}} props */
 function Calendar({ schedules }) {
-  const now = useNow(HOUR_MS);
-  const days = Array.from({ length: DAYS }, (_, place) => new Date(now + place * DAY_MS));
-  const active = schedules.filter((schedule) => !schedule.paused);
+  const today = new Date(useNow(HOUR_MS));
+  const days = Array.from({ length: DAYS }, (_, place) => midnightAfter(today, place));
+  const active = schedules
+    .filter((schedule) => !schedule.paused)
+    .map((schedule) => ({ ...schedule, next: schedule.next.map(Date.parse) }));
   const zone = Intl.DateTimeFormat().resolvedOptions().timeZone;
   return html`<h2>Next days <small class="soft">in the time of this browser, ${zone}</small></h2>
     <ol class="calendar">${days.map(
@@ -81,25 +88,26 @@ function Calendar({ schedules }) {
 
 /** The runs of a schedule on one day. @param {{schedule: any, day: Date}} props */
 function Runs({ schedule, day }) {
-  const text = timesOn(
-    schedule.next.map((time) => new Date(time)),
-    day,
-  );
+  const text = timesOn(schedule.next, day);
   if (!text) return null;
   return html`<a href=${to(["jobs", schedule.job])}><span class="soft">${text}</span> ${schedule.name}</a>`;
 }
 
-/** Return the times of a day, "" for none. @param {Date[]} next in order @param {Date} day */
+/** Not every day has 24 hours. @param {Date} day @param {number} days */
+function midnightAfter(day, days) {
+  return new Date(day.getFullYear(), day.getMonth(), day.getDate() + days);
+}
+
+/** Return the times of a day, "" for none. @param {number[]} next in order @param {Date} day its midnight */
 function timesOn(next, day) {
-  const times = next.filter((time) => time.toDateString() === day.toDateString());
+  const [start, end] = [day.getTime(), midnightAfter(day, 1).getTime()];
+  const times = next.filter((time) => start <= time && time < end);
   // The server names a limited number of times. A frequent schedule goes on after them.
-  const isCut = next.length === NEXT_MAX && day > /** @type {Date} */ (next.at(-1));
+  const isCut = next.length === NEXT_MAX && start > next[NEXT_MAX - 1];
   if (times.length > SINGLE_MAX || isCut) {
-    const gaps = next.slice(1).map((time, place) => time.getTime() - next[place].getTime());
+    const gaps = next.slice(1).map((time, place) => time - next[place]);
     const usual = gaps.sort((a, b) => a - b)[Math.floor(gaps.length / 2)];
     return `about every ${span(usual / 1000)}`;
   }
-  return times
-    .map((time) => time.toLocaleTimeString([], { hour: "2-digit", minute: "2-digit" }))
-    .join(", ");
+  return times.map(TIME.format).join(", ");
 }

@@ -38,17 +38,20 @@ const ESSENTIALS = {
 /** @param {{kind: import("../core/kubernetes.js").Kind, object: any}} props */
 export function Summary({ kind: type, object }) {
   const Essentials = ESSENTIALS[`${type.group}/${type.resource}`] ?? PrinterColumns;
-  const { metadata, status = {}, spec = {}, kind } = object;
+  const { metadata, kind } = object;
+  // A custom resource can have any value in any of these fields.
+  const [spec, status] = [object.spec ?? {}, object.status ?? {}];
+  const containers = type.group ? undefined : status.containerStatuses;
+  const conditions = [status.conditions].flat().filter((condition) => condition?.type);
   // The phase of a pod that fails again and again is Running.
-  const hasTrouble =
-    status.phase === "Running" && status.containerStatuses?.some((one) => !one.ready);
-  const isReady = (status.readyReplicas ?? 0) >= spec.replicas;
+  const hasTrouble = status.phase === "Running" && containers?.some((one) => !one.ready);
+  const ready = Number.isInteger(status.readyReplicas) ? status.readyReplicas : 0;
   return html`
     <${DescriptionList} entries=${[
       ["Created", html`<${Age} of=${metadata.creationTimestamp} /> ago`],
       [
         "Phase",
-        status.phase &&
+        typeof status.phase === "string" &&
           html`<${State} tone=${hasTrouble ? "plain" : undefined}>${status.phase}<//>`,
       ],
       [
@@ -58,16 +61,16 @@ export function Summary({ kind: type, object }) {
       ["Address", status.podIP],
       [
         "Replicas",
-        spec.replicas !== undefined &&
-          html`<span class=${isReady ? "" : "bad"}>
-            ${status.readyReplicas ?? 0} of ${spec.replicas} ready</span>`,
+        Number.isInteger(spec.replicas) &&
+          html`<span class=${ready >= spec.replicas ? "" : "bad"}>
+            ${ready} of ${spec.replicas} ready</span>`,
       ],
       ["Labels", metadata.labels && html`<${Pairs} of=${metadata.labels} />`],
     ].filter(([, value]) => value)} />
     <${Essentials} kind=${type} object=${object} />
-    ${status.containerStatuses && html`<${Containers} all=${status.containerStatuses} />`}
+    ${containers && html`<${Containers} all=${containers} />`}
     <${Related} object=${object} />
-    ${status.conditions?.length > 0 && html`<${Conditions} all=${status.conditions} />`}
+    ${conditions.length > 0 && html`<${Conditions} all=${conditions} />`}
     ${kind === "Node" && html`<${PodsOfNode} name=${metadata.name} />`}
     <h2>Events</h2><${Events} object=${object} />`;
 }
