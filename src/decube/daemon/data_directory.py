@@ -7,6 +7,7 @@ It contains, next to the store's own files:
 * `node.json`: pid and bound addresses of the running server, written when it is ready and removed
   when it stops. After `kill -9` it is stale.
 * `store-location`: the directory of the embedded store's log, if that is not the default one.
+* `unfinished-restore/`: exists while a restore fills the directory, and after it was killed.
 
 A directory that a failed start created, and that contains nothing else, is removed again.
 """
@@ -31,6 +32,7 @@ if TYPE_CHECKING:
 SYSTEM_DIRECTORY: Final = Path("/var/lib/decube")
 LOCK_FILE: Final = "decube.lock"
 NODE_FILE: Final = "node.json"
+UNFINISHED_RESTORE_MARKER: Final = "unfinished-restore"
 
 _PRIVATE: Final = 0o700
 _DISK_FULL: Final = (errno.ENOSPC, errno.EDQUOT)
@@ -80,6 +82,13 @@ class DataDirectory:
 
     def __enter__(self) -> Self:
         """Create the directory if it is missing, and lock it. Raises `StartFailure`."""
+        if os.path.lexists(self.path / UNFINISHED_RESTORE_MARKER):
+            raise StartFailure(
+                f"the restore into {self.path} has not finished: its store may accept credentials "
+                "that were revoked",
+                ExitCode.STORE_MISSING,
+                hint="if the restore no longer runs, empty its directories and restore again",
+            )
         missing = [path for path in (self.path, *self.path.parents) if not path.exists()]
         try:
             self.path.mkdir(mode=_PRIVATE, parents=True, exist_ok=True)

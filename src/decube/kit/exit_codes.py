@@ -47,7 +47,8 @@ MEANINGS: Mapping[ExitCode, str] = {
     ExitCode.NETWORKS_CHANGED: "A server or agent started before it could know the cluster's "
     "networks, and they are different. The next start uses them.",
     ExitCode.STORE_MISSING: "The server had a store, but `etcd.data_dir` and `etcd.wal_dir` do "
-    "not lead to it: a disk is not mounted, or a setting has changed.",
+    "not lead to it: a disk is not mounted, or a setting has changed. Or a restore into its data "
+    "directory has not finished.",
 }
 
 

@@ -19,6 +19,8 @@ from tests.support.store.backends import remote
 from tests.support.store.snapshots import noise
 from tests.support.waiting import WAIT_S_MAX, wait_until
 
+from decube.daemon.data_directory import DataDirectory
+from decube.kit.exit_codes import StartFailure
 from decube.store.types import Put, Txn
 
 if TYPE_CHECKING:
@@ -189,8 +191,8 @@ def test_a_restore_skips_unfinished_snapshots_and_ignores_older_damage(
     assert (done.returncode, json.loads(done.stdout)["snapshot"]) == (0, names[1]), done.stderr
 
 
-@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGHUP])
-def test_a_terminated_restore_leaves_no_data_directory(
+@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGHUP, signal.SIGKILL])
+def test_a_terminated_restore_leaves_no_usable_data_directory(
     tmp_path: Path, number: signal.Signals
 ) -> None:
     """It left a complete store, without the revocations of newer snapshots."""
@@ -211,7 +213,11 @@ def test_a_terminated_restore_leaves_no_data_directory(
         with pipe.open("w"):
             restore.send_signal(number)
         restore.wait(WAIT_S_MAX)
-    assert not new.exists()
+    if number is signal.SIGKILL:
+        with pytest.raises(StartFailure, match="has not finished"), DataDirectory(new):
+            pass
+    else:
+        assert not new.exists()
 
 
 def test_an_archive_can_be_downloaded_and_uploaded(cli: InnerCli, tmp_path: Path) -> None:
@@ -313,6 +319,9 @@ def test_a_restore_fills_the_directories_of_a_configuration_file(
     with NodeProcess(tmp_path, DECUBE_CONFIG=str(file)) as server:
         server.ensure_started()
         assert cli("pods", "get", "relocated", "--address", server.rest_address).returncode == 0
+    shared = tmp_path / "shared"
+    file.write_text(f"node: {{data_dir: {shared}}}\netcd: {{data_dir: {shared}}}")
+    assert cli(*restore).returncode == 0
 
 
 @pytest.mark.parametrize(

@@ -15,8 +15,9 @@ from decube.cli.server.start import load_settings
 from decube.config.settings import Settings
 from decube.config.store_directories import log_directories
 from decube.daemon.backends.stores import embedded_options, open_embedded
-from decube.daemon.data_directory import choose_path, list_entries
+from decube.daemon.data_directory import UNFINISHED_RESTORE_MARKER, choose_path, list_entries
 from decube.kit.errors import Conflict, Denied, Exhausted, Invalid, Unavailable, system_reason
+from decube.kit.files import sync_directory
 from decube.kit.ownership import creating_files_for_owner
 
 if TYPE_CHECKING:
@@ -63,14 +64,20 @@ def creating_target(options: OfflineOptions) -> Iterator[RestoreTarget]:
                 owner = target.directory.stat()
                 os.chown(path, owner.st_uid, owner.st_gid, follow_symlinks=False)
             ownership.enter_context(creating_files_for_owner(path))
+        # Not a file, which the store would reject if it shares the directory.
+        marker = target.directory / UNFINISHED_RESTORE_MARKER
+        _ensure_empty_directory(marker, paths)
+        sync_directory(target.directory)
         yield target
         if not options.dry_run:
+            marker.rmdir()
+            sync_directory(target.directory)
             cleanup.pop_all()
 
 
 @contextlib.contextmanager
 def _interrupted_by_termination() -> Iterator[None]:
-    """Treat SIGTERM and SIGHUP as Ctrl-C: a server would start on a store that is not repaired."""
+    """Treat SIGTERM and SIGHUP as Ctrl-C, so that the directories are cleaned up."""
     with contextlib.ExitStack() as handlers:
         for number in (signal.SIGTERM, signal.SIGHUP):
             if signal.getsignal(number) is signal.SIG_DFL:
