@@ -192,7 +192,7 @@ def _select_victims_by_resource_requests(
     nodes = framework.cache.nodes
     spare = {}
     for name, request in pod.requests.items():
-        column = nodes.get_or_add_resource_index(name)
+        column = nodes.get_or_add_resource_column(name)
         free = int(nodes.allocatable[row, column] - nodes.requested[row, column])
         releasable = sum(victim.info.requests.get(name, 0) for _, victim in potential)
         spare[name] = free + releasable - request

@@ -121,7 +121,7 @@ async def probe_temporary_pod_network(
                 attempts = (
                     probes.probe_pod_to_pod_connection(client, server),
                     _set_up_and_probe_service_proxy(client, server, networks),
-                    _probe_temporary_dns_server(client, networks),
+                    _check_dns_from_test_pod(client, networks),
                     _probe_kubernetes_service_ip(client, networks),
                 )
                 return await asyncio.gather(*map(probes.run_connectivity_probe, attempts))
@@ -194,9 +194,7 @@ async def _set_up_and_probe_service_proxy(
     return await probe_service_cluster_ip(client, server, networks)
 
 
-async def _probe_temporary_dns_server(
-    client: ConnectivityTestPod, networks: ClusterNetworks
-) -> str:
+async def _check_dns_from_test_pod(client: ConnectivityTestPod, networks: ClusterNetworks) -> str:
     api_service: Service = {
         "metadata": {"namespace": "default", "name": "kubernetes"},
         "spec": {"clusterIP": networks.api_address},

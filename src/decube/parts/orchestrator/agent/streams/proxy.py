@@ -163,7 +163,7 @@ async def _connect_to_pod_or_node_port(
 
 
 async def _fetch_pod_ip(request: PodStreamRequest, node: PodWorkerDependencies) -> str:
-    """Return a pod's IP, which is the node's on the host network. Raises `DecubeError`."""
+    """Return a pod's IP, or the node's IP for a `hostNetwork` pod. Raises `DecubeError`."""
     state = await node.read_pod_runtime_state(request.pod["uid"])
     if state.ready_sandbox is None:
         raise Unavailable(f"pod {request.pod['name']} does not run")

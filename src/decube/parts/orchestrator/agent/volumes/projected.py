@@ -54,7 +54,7 @@ _CERTIFICATE: Final = re.compile(r"-----BEGIN CERTIFICATE-----([^-]*)-----END CE
 _PEM_LINE: Final = re.compile(r".{1,64}")
 
 
-class VolumeSourceWatchKey(NamedTuple):
+class ProjectedObjectSelector(NamedTuple):
     """The kind, namespace and field selector for watching the source objects of a volume."""
 
     kind: ResourceKind[Any]
@@ -67,17 +67,17 @@ def is_atomic_writer_volume(volume: Volume) -> bool:
     return any(source in volume for source in _PROJECTED_SOURCES)
 
 
-def watched_sources_of_volume(pod: Pod, volume: Volume) -> frozenset[VolumeSourceWatchKey]:
+def watched_sources_of_volume(pod: Pod, volume: Volume) -> frozenset[ProjectedObjectSelector]:
     """Return the ConfigMaps, Secrets and ClusterTrustBundles whose changes affect a volume."""
     namespace, selectors = namespace_of(pod), set()
     for source in _projection_sources_and_mode(volume)[0]:
         if reference := source.get("configMap") or source.get("secret"):
             kind = CONFIG_MAPS if "configMap" in source else SECRETS
             if name := reference.get("name"):
-                selectors.add(VolumeSourceWatchKey(kind, namespace, f"metadata.name={name}"))
+                selectors.add(ProjectedObjectSelector(kind, namespace, f"metadata.name={name}"))
         elif bundle := source.get("clusterTrustBundle"):
             selectors.add(
-                VolumeSourceWatchKey(
+                ProjectedObjectSelector(
                     CLUSTER_TRUST_BUNDLES, "", _trust_bundle_field_selector(bundle)
                 )
             )

@@ -28,7 +28,7 @@ from decube.parts.orchestrator.agent.references import PodConfigError
 from decube.parts.orchestrator.agent.volumes.pod_certificates import PodCertificateManager
 from decube.parts.orchestrator.agent.volumes.projected import (
     ProjectedFile,
-    VolumeSourceWatchKey,
+    ProjectedObjectSelector,
     build_projected_volume_files,
     is_atomic_writer_volume,
     is_volume_populated,
@@ -69,11 +69,11 @@ class _ProjectedVolumeState:
 
     pod: Pod
     spec: Volume
-    sources: frozenset[VolumeSourceWatchKey]
+    sources: frozenset[ProjectedObjectSelector]
     certificates: list[PodCertificateManager]
     is_stale: bool = True
     last_error: str = ""
-    unwatched_sources: set[VolumeSourceWatchKey] = field(default_factory=set)
+    unwatched_sources: set[ProjectedObjectSelector] = field(default_factory=set)
     """Those whose rejected watch has been reported."""
     lock: asyncio.Lock = field(default_factory=asyncio.Lock)
 
@@ -214,7 +214,7 @@ class ProjectedVolumeManager:
             for request in token_requests_of_volume(volume.spec)
         )
 
-    async def _watch_volume_source(self, source: VolumeSourceWatchKey) -> None:
+    async def _watch_volume_source(self, source: ProjectedObjectSelector) -> None:
         """Watch a volume source such as a ConfigMap, and mark its volumes stale on each change.
 
         Returns once the source is immutable.
@@ -243,7 +243,9 @@ class ProjectedVolumeManager:
                 if any(item.get("immutable") for item in informer.objects.values()):
                     return
 
-    def _record_failed_watch_event(self, source: VolumeSourceWatchKey, error: DecubeError) -> None:
+    def _record_failed_watch_event(
+        self, source: ProjectedObjectSelector, error: DecubeError
+    ) -> None:
         """Record a `FailedWatch` event, once per volume, when the API server rejects a watch."""
         for volume in self._all_volumes():
             if source in volume.sources and source not in volume.unwatched_sources:

@@ -109,9 +109,11 @@ class QuotaEnforcer:
         """Briefly pause a namespace's `status.used` updates, so other quota writes can succeed."""
         if self._listers is None:
             return nullcontext()
-        return self._get_or_create_write_queue(self._listers, namespace).pause_quota_updates()
+        return self._quota_write_queue_for_namespace(self._listers, namespace).pause_quota_updates()
 
-    def _get_or_create_write_queue(self, listers: ObjectLister, namespace: str) -> QuotaWriteQueue:
+    def _quota_write_queue_for_namespace(
+        self, listers: ObjectLister, namespace: str
+    ) -> QuotaWriteQueue:
         if (queue := self._queues.get(namespace)) is None:
             queue = self._queues[namespace] = QuotaWriteQueue(listers)
         return queue
@@ -130,7 +132,7 @@ class QuotaEnforcer:
             return await store.txn(txn)
         weight = await _estimate_quota_evaluation_cpu_cost(kind, item)
         usage = await offload(weight, _requested_quota_usage, kind, item, old, self._clock.now())
-        queue = self._get_or_create_write_queue(listers, namespace_of(item))
+        queue = self._quota_write_queue_for_namespace(listers, namespace_of(item))
 
         async def charge() -> list[QuotaUpdate]:
             cached = await _list_quotas_limiting_kind(listers, kind, item)

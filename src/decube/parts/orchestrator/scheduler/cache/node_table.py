@@ -81,7 +81,7 @@ class NodeTable:
         self._store_node_and_update_image_sizes(row, node)
         self.exists[row] = True
         allocatable = resource_list_to_integers(parse_resources(node.status.allocatable))
-        columns = [self.get_or_add_resource_index(name) for name in allocatable]
+        columns = [self.get_or_add_resource_column(name) for name in allocatable]
         self.allocatable[row] = 0
         self.allocatable[row, columns] = list(allocatable.values())
         taints = tuple(map(_taint_without_time_added, node.spec.taints))
@@ -102,7 +102,7 @@ class NodeTable:
         """Add a pod's requests to those of its node (`delta` 1), or subtract them (-1)."""
         for name, amount in pod.requests.items():
             if name not in self.columns:
-                self.get_or_add_resource_index(name)
+                self.get_or_add_resource_column(name)
             self.requested[row, self.columns[name]] += delta * amount
         cpu, memory = pod.non_zero_requests
         self.non_zero_requested[row, CPU_COLUMN] += delta * cpu
@@ -121,7 +121,7 @@ class NodeTable:
             self.rows[name], self.names[row] = row, name
         return row
 
-    def get_or_add_resource_index(self, resource: str) -> int:
+    def get_or_add_resource_column(self, resource: str) -> int:
         """Return the index of a resource, such as `cpu`, in the arrays. Adds it if it is new."""
         column = self.columns.setdefault(resource, len(self.columns))
         if column == self.allocatable.shape[1]:

@@ -92,7 +92,7 @@ class NodeResourcesPlugin:
         nodes, fit_checks, rejections = self._nodes, [], []
         for name, request in pod.requests.items():
             if request:
-                column = nodes.get_or_add_resource_index(name)
+                column = nodes.get_or_add_resource_column(name)
                 insufficient = nodes.new_node_mask(value=False)
                 exceeds_allocatable = request > nodes.allocatable[:, column]
                 reason = insufficient_resource_reason(name)
