@@ -8,14 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import ssl
-from contextlib import (
-    ExitStack,
-    asynccontextmanager,
-    closing,
-    contextmanager,
-    nullcontext,
-    suppress,
-)
+from contextlib import ExitStack, asynccontextmanager, closing, contextmanager, suppress
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Final, NamedTuple
 
@@ -171,7 +164,12 @@ class HttpClient:
 
     async def _send_on_any_connection(self, message: bytes, *, may_repeat: bool) -> Response:
         while idle := self._pool.take(server := self._current_server()):
-            with suppress(OSError, EOFError) if may_repeat else nullcontext():
+            if may_repeat:
+                with suppress(OSError, EOFError):
+                    return await self._send_and_release(idle, server, message)
+            elif idle.has_pending_input():
+                idle.close()
+            else:
                 return await self._send_and_release(idle, server, message)
         self.close()  # Any that remain lead to a server from which another client has switched.
         return await self._send_and_release(*await self._connect(), message)

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import base64
+import select
 import socket
 from contextlib import ExitStack
 from http import HTTPStatus
@@ -80,6 +81,12 @@ class Connection(asyncio.StreamReaderProtocol):
         """Whether the last response was read completely, and the server accepts another request."""
         is_complete = self._keeps_alive and not self._has_unread_body
         return is_complete and self.is_open and self._reader.is_idle
+
+    def has_pending_input(self) -> bool:
+        """Return whether the socket has bytes or an end that the event loop has not read yet."""
+        poll = select.poll()
+        poll.register(self.transport.get_extra_info("socket"), select.POLLIN)
+        return bool(poll.poll(0))
 
     @property
     def body_length(self) -> int | None:

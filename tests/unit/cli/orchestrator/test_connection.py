@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+import socket
+import threading
 from typing import TYPE_CHECKING
 
 import pytest
@@ -54,3 +56,25 @@ def test_a_write_is_not_repeated_after_its_connection_broke(tmp_path: Path) -> N
         Cluster(kubeconfig=file).run(work)
     assert writes == ["DELETE"]
     assert "may have executed" in str(failed.value.details)
+
+
+def test_a_write_avoids_a_connection_that_was_closed_while_output_blocked(tmp_path: Path) -> None:
+    """It failed, because the event loop had not yet seen the end of the idle connection."""
+    is_blocked, is_closed = threading.Event(), threading.Event()
+
+    def respond(request: BaseHTTPRequestHandler) -> None:
+        request.wfile.write(b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\n{}")
+        is_blocked.wait(30)
+        request.connection.shutdown(socket.SHUT_WR)
+        is_closed.set()
+
+    async def work(session: Session) -> object:
+        await session.api.call("GET", "/")
+        is_blocked.set()
+        is_closed.wait(30)
+        return await session.api.call("DELETE", "/")
+
+    with responding(respond) as address:
+        file = tmp_path / "kubeconfig"
+        file.write_bytes(kubeconfig_of({"server": f"http://{address}"}, {}, user="ada"))
+        assert Cluster(kubeconfig=file).run(work) == {}
