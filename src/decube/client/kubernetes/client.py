@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import copy
+import ssl
 from contextlib import asynccontextmanager
 from functools import partial
 from http import HTTPStatus
@@ -56,16 +57,21 @@ class KubernetesClient:
         """Of several servers, prefer one that is ready: one without a majority also connects."""
         await self._http.select_server(READINESS_PROBE, timeout_s=self._timeout_s)
 
-    async def is_ready(self) -> bool:
-        """Return whether the server is ready. If it is not, the next request tries another one."""
+    async def probe_readiness(self) -> int:
+        """Return the status of `/readyz`. After a failure, the next request tries another server.
+
+        Raises `Unavailable` if the only server is not trusted, as waiting does not change that.
+        """
         try:
             status = (await self.send(READINESS_PROBE)).status
-        except Unavailable:
-            return False
-        if status in (HTTPStatus.OK, HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN):
-            return True
-        await self.select_ready_server()
-        return False
+        except Unavailable as error:
+            is_untrusted = isinstance(error.__cause__, ssl.SSLCertVerificationError)
+            if is_untrusted and not self._http.can_fail_over:
+                raise
+            return HTTPStatus.SERVICE_UNAVAILABLE
+        if status != HTTPStatus.OK:
+            await self.select_ready_server()
+        return status
 
     async def get(self, resource: TypedResource[ObjectT], namespace: str, name: str) -> ObjectT:
         """Return an object. `namespace` is "" for a cluster-scoped kind."""

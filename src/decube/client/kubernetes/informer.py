@@ -174,13 +174,15 @@ async def watch_object(
     reconnector: Reconnector | None = None,
 ) -> AsyncGenerator[ObjectT | None]:
     """Yield an object now and after each change, or None while it does not exist."""
-    query, version = field_query({"metadata.name": name}), ""
+    query, version, is_first = field_query({"metadata.name": name}), None, True
     while True:
         try:
-            async with reconnector.attempt() if reconnector else nullcontext():
-                if not version:
+            async with reconnector.attempt(is_first=is_first) if reconnector else nullcontext():
+                if version is None:
+                    is_first = False
                     items, version = await api.list(resource, query, namespace)
                     yield items[0] if items else None
+                    continue
                 async for events in api.watch(resource, query, version, namespace):
                     for event_type, item in events:
                         version = _resource_version_of(item)
@@ -189,7 +191,7 @@ async def watch_object(
                 # The server closed the watch: it may be shutting down.
                 await asyncio.sleep(_REWATCH_DELAY_S)
         except Compacted:
-            version = ""
+            version = None
 
 
 def _key_of(item: Mapping[str, Any]) -> ObjectKey:

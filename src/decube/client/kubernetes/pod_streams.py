@@ -12,6 +12,7 @@ import math
 import re
 from contextlib import aclosing, asynccontextmanager, suppress
 from dataclasses import dataclass
+from datetime import timedelta
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Final
 from urllib.parse import urlencode
@@ -61,33 +62,32 @@ async def follow_log(
 ) -> AsyncGenerator[bytes]:
     """Like `read_log`, but continue after the last byte if the connection breaks."""
     cursor, start = _LogCursor(keeps_timestamps="timestamps" in query), SystemClock().now()
+    options = {**query, "timestamps": "true"}
     for attempt in itertools.count():
-        options = {**query, "timestamps": "true"}
-        if attempt:
-            tail, age_s = options.pop("tailLines", ""), options.pop("sinceSeconds", "")
-            if cursor.timestamp:
-                options["sinceTime"] = cursor.timestamp.decode()
-            elif tail == "0" or age_s:  # Until the start, no line was selected.
-                options["sinceTime"] = start.isoformat()
         async with reconnector.attempt(is_first=not attempt):
             async with aclosing(read_log(api, pod, options)) as chunks:
                 async for chunk in cursor.skip_delivered(chunks):
                     yield chunk
             return
+        if age_s := options.pop("sinceSeconds", ""):
+            options["sinceTime"] = (start - timedelta(seconds=int(age_s))).isoformat()
+        if cursor.timestamp or options.get("tailLines") == "0":
+            options.pop("tailLines", None)
+            options["sinceTime"] = cursor.timestamp.decode() or start.isoformat()
 
 
 class _LogCursor:
-    """A position in a log: a timestamp, and the delivered bytes of the lines that have it."""
+    """A position in a log: a timestamp, and the received bytes of the lines that have it."""
 
     def __init__(self, *, keeps_timestamps: bool) -> None:
         self.timestamp = b""
         self._offset = 0
+        self._timestamp_max = b""  # Lines of stdout and stderr can be out of order.
         self._keeps_timestamps = keeps_timestamps
 
     async def skip_delivered(self, chunks: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
         """Yield the bytes after the position. Timestamps have a fixed width, so they sort."""
-        resume_at, skip = self.timestamp, self._offset
-        timestamp, rest, is_line_start = b"", b"", True
+        skip, timestamp, rest, is_line_start = self._offset, b"", b"", True
         async for chunk in chunks:
             pieces, rest, output = re.findall(rb".*\n|.+", rest + chunk), b"", []
             for piece in pieces:
@@ -96,20 +96,17 @@ class _LogCursor:
                     break
                 start = 0
                 if is_line_start and (match := _TIMESTAMP.match(piece)):
-                    timestamp, start = (
-                        match[0].strip(),
-                        0 if self._keeps_timestamps else match.end(),
-                    )
-                text, is_line_start = piece[start:], piece.endswith(b"\n")
-                if timestamp < resume_at:
-                    continue
-                if timestamp == resume_at:
-                    text, skip = text[skip:], max(0, skip - len(text))
-                else:
-                    resume_at, skip = b"", 0  # Lines of stdout and stderr can be out of order.
-                self._offset = len(text) + self._offset * (timestamp == self.timestamp)
-                self.timestamp = timestamp
-                output.append(text)
+                    timestamp = match[0].strip()
+                    start = 0 if self._keeps_timestamps else match.end()
+                is_line_start = piece.endswith(b"\n")
+                if timestamp != self.timestamp:
+                    if skip and timestamp <= self._timestamp_max:
+                        continue
+                    self.timestamp, self._offset, skip = timestamp, 0, 0
+                    self._timestamp_max = max(self._timestamp_max, timestamp)
+                output.append(piece[max(start, skip) :])
+                self._offset += max(0, len(piece) - skip)
+                skip = max(0, skip - len(piece))
             yield b"".join(output)
         yield rest
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import asynccontextmanager
+from http import HTTPStatus
 from typing import TYPE_CHECKING, Final
 
 from decube.kit.errors import DecubeError, Exhausted, Internal, Unavailable
@@ -17,6 +18,9 @@ _OUTAGE_S_MAX: Final = 300.0
 _STABLE_S: Final = 15.0
 """An attempt that lasts so long has ended the previous outage."""
 _RETRY_S: Final = 0.5
+_DENIED_PROBES_MAX: Final = 40
+"""A starting kube-apiserver denies probes until it has read its roles. Some clusters always do."""
+_NOT_FAILING: Final = range(HTTPStatus.INTERNAL_SERVER_ERROR)
 _PROBE_INTERVAL_S: Final = 2.0
 _PROBE_TIMEOUT_S: Final = 5.0
 
@@ -34,7 +38,7 @@ class Reconnector:
         """End a block that fails temporarily without an error, once a server is ready.
 
         Raises the block's error if the outage lasts too long. With `is_first`, it also raises an
-        error response, which then is about the request.
+        error response of a ready server, which then is about the request.
         """
         now_s = asyncio.get_running_loop().time
         start_s = now_s()
@@ -47,7 +51,8 @@ class Reconnector:
                 if now_s() - start_s > _STABLE_S:
                     self._deadline_s = None
         except (Unavailable, Exhausted, Internal) as error:
-            if is_first and not isinstance(error.__cause__, OSError | EOFError):
+            is_response = not isinstance(error.__cause__, OSError | EOFError)
+            if is_first and is_response and await self._api.probe_readiness() in _NOT_FAILING:
                 raise
             await self._wait_until_ready(error)
 
@@ -57,9 +62,12 @@ class Reconnector:
         if self._deadline_s is None:
             self._deadline_s = now_s() + _OUTAGE_S_MAX
             self._notify(f"{error.message}; trying again")
+        denials = 0
         while now_s() < self._deadline_s:
             await asyncio.sleep(_RETRY_S)
-            if await self._api.is_ready():
+            status = await self._api.probe_readiness()
+            denials += status == HTTPStatus.FORBIDDEN
+            if status in (HTTPStatus.OK, HTTPStatus.UNAUTHORIZED) or denials > _DENIED_PROBES_MAX:
                 return
         raise error
 

@@ -1,24 +1,33 @@
-"""A followed log continues after a broken connection, within a limit."""
+"""Followed logs and watches continue after a broken connection, within a limit."""
 
 from __future__ import annotations
 
-from contextlib import closing
+import itertools
+import ssl
+from contextlib import closing, contextmanager
+from datetime import datetime, timedelta
 from typing import TYPE_CHECKING
 from urllib.parse import parse_qsl, urlsplit
 
 import pytest
+from cryptography.hazmat.primitives.asymmetric import ed25519
+from tests.support.access.certificates import self_signed
 from tests.support.network.http_server import responding, send
 
 from decube.client.kubernetes import reconnection
 from decube.client.kubernetes.client import KubernetesClient
+from decube.client.kubernetes.informer import watch_object
 from decube.client.kubernetes.kubeconfig import ClientConfig
 from decube.client.kubernetes.pod_streams import follow_log
 from decube.client.rest import RestClient
-from decube.kit.errors import Unavailable
+from decube.kit.clock import SystemClock
+from decube.kit.errors import Internal, Unavailable
+from decube.parts.orchestrator.model.kinds import PODS
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterator
     from http.server import BaseHTTPRequestHandler
+    from pathlib import Path
 
 LINES = [(1, b"one\n"), (2, b"2 a\r\n"), (2, b"\n"), (2, b"2 a\r\n"), (3, b"no line break")]
 LOG = b"".join(b"2026-01-01T00:00:00.00000000%dZ %b" % line for line in LINES)
@@ -29,20 +38,26 @@ def _no_pauses(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(reconnection, "_RETRY_S", 0)
 
 
-async def follow(respond: Callable[[BaseHTTPRequestHandler], None], **query: str) -> bytes:
+@contextmanager
+def client_of(respond: Callable[[BaseHTTPRequestHandler], None]) -> Iterator[KubernetesClient]:
     def serve(request: BaseHTTPRequestHandler) -> None:
         return send(request, b"ok") if "/readyz" in request.path else respond(request)
 
     with responding(serve) as address:
         config = ClientConfig(RestClient(address, 1.0).destination, "", "")
         with closing(KubernetesClient(config)) as api:
-            reconnector = reconnection.Reconnector(api, print)
-            chunks = follow_log(api, ("a", "b"), {"follow": "true", **query}, reconnector)
-            return b"".join([chunk async for chunk in chunks])
+            yield api
 
 
-def send_log(request: BaseHTTPRequestHandler, size: int) -> None:
-    request.wfile.write(b"HTTP/1.0 200 OK\r\ncontent-length: %d\r\n\r\n%b" % (len(LOG), LOG[:size]))
+async def follow(respond: Callable[[BaseHTTPRequestHandler], None], **query: str) -> bytes:
+    with client_of(respond) as api:
+        reconnector = reconnection.Reconnector(api, print)
+        chunks = follow_log(api, ("a", "b"), {"follow": "true", **query}, reconnector)
+        return b"".join([chunk async for chunk in chunks])
+
+
+def send_log(request: BaseHTTPRequestHandler, size: int, log: bytes = LOG) -> None:
+    request.wfile.write(b"HTTP/1.0 200 OK\r\ncontent-length: %d\r\n\r\n%b" % (len(log), log[:size]))
 
 
 @pytest.mark.parametrize("query", [{}, {"timestamps": "true"}])
@@ -63,3 +78,84 @@ async def test_an_outage_has_a_limit(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(reconnection, "_OUTAGE_S_MAX", 0.05)
     with pytest.raises(Unavailable, match="cannot reach"):
         await follow(lambda request: send_log(request, 1))
+
+
+@pytest.mark.parametrize(
+    "times",
+    [
+        [
+            "00:00:00.000000001Z",
+            "00:00:00.000000003Z",
+            "00:00:00.000000002Z",
+            "00:00:00.000000004Z",
+        ],
+        ["02:59:59.000000000+02:00", "02:00:00.000000000+01:00", "02:00:01.000000000+01:00"],
+    ],
+    ids=["stdout and stderr", "end of summer time"],
+)
+async def test_timestamps_can_be_out_of_order(times: list[str]) -> None:
+    """Lines were repeated or lost."""
+    log = "".join(f"2026-10-25T{time} line\n" for time in times).encode()
+    sizes = itertools.count()
+    assert (
+        await follow(lambda request: send_log(request, next(sizes), log), timestamps="true") == log
+    )
+
+
+async def test_a_break_before_the_first_line_keeps_the_selection() -> None:
+    """`--tail` printed the whole log then, and `--since` none of the earlier lines."""
+    queries: list[dict[str, str]] = []
+
+    def respond(request: BaseHTTPRequestHandler) -> None:
+        queries.append(dict(parse_qsl(urlsplit(request.path).query)))
+        send_log(request, len(LOG) * (len(queries) - 1))
+
+    await follow(respond, tailLines="9", sinceSeconds="3600")
+    assert (queries[1].get("tailLines"), "sinceSeconds" in queries[1]) == ("9", False)
+    assert datetime.fromisoformat(queries[1]["sinceTime"]) < SystemClock().now() - timedelta(
+        hours=1
+    )
+
+
+async def test_a_wait_ends_if_a_ready_server_cannot_list_its_object() -> None:
+    """With a broken conversion webhook, `decube wait` tried again until its timeout."""
+    failure = b'{"kind":"Status","reason":"InternalError","message":"the webhook failed"}'
+    with client_of(lambda request: send(request, failure, 500)) as api:
+        versions = watch_object(api, PODS, "a", "b", reconnection.Reconnector(api, pytest.fail))
+        with pytest.raises(Internal, match="webhook"):
+            await anext(versions)
+
+
+async def test_an_untrusted_server_ends_the_outage(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """After a new cluster took the address, a watch waited for 5 minutes and hid the reason."""
+    monkeypatch.setattr(reconnection, "_OUTAGE_S_MAX", 5)
+    pair = self_signed(tmp_path, ed25519.Ed25519PrivateKey.generate())
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    tls.load_cert_chain(pair.cert_file, pair.key_file)
+    with responding(lambda request: send(request, b"ok"), tls) as address:
+        api = KubernetesClient(
+            ClientConfig(RestClient(f"https://{address}", 1.0).destination, "", "")
+        )
+        with pytest.raises(Unavailable, match="is not trusted"):
+            async with reconnection.Reconnector(api, print).attempt():
+                raise Unavailable("the connection was closed")
+
+
+@pytest.mark.parametrize(("denials", "probes"), [(2, 3), (99, 4)])
+async def test_a_starting_server_may_deny_the_probe(
+    monkeypatch: pytest.MonkeyPatch, denials: int, probes: int
+) -> None:
+    """Until it had read its roles, kube-apiserver denied the watches of all but administrators."""
+    monkeypatch.setattr(reconnection, "_DENIED_PROBES_MAX", 3)
+    count = itertools.count()
+
+    def respond(request: BaseHTTPRequestHandler) -> None:
+        send(request, b"", 403 if next(count) < denials else 200)
+
+    with responding(respond) as address:
+        api = KubernetesClient(ClientConfig(RestClient(address, 1.0).destination, "", ""))
+        async with reconnection.Reconnector(api, print).attempt():
+            raise Unavailable("the connection was closed")
+    assert next(count) == probes
