@@ -108,7 +108,7 @@ class RestResource:
 
     def path(self, argument: str) -> str:
         """Return the route of one object. Raises `Invalid`."""
-        return f"{self.route}/{quote(self.parse(argument), safe='')}"
+        return f"{self.route}/{path_segment(self.parse(argument))}"
 
     def print_listing(self, listing: Listing, output: OutputFormat) -> None:
         """Print a list, and report on stderr how many objects the server could not read."""

@@ -60,27 +60,26 @@ def kubeconfig(
         decube kubeconfig --file ~/.kube/config
         decube kubeconfig --address https://decube.example:8080
     """
-    path = file
-    if path is not None and path.exists():
+    if file is not None and file.exists():
         raise AlreadyExists(
-            f"{path} exists already", hint="choose another file, or remove this one first"
+            f"{file} exists already", hint="choose another file, or remove this one first"
         )
     if data_dir is not None:
-        path = _owner_kubeconfig(find_kubeconfig_in_data_dir(data_dir), path, server)
+        file = _owner_kubeconfig(find_kubeconfig_in_data_dir(data_dir), file, server)
     elif _can_fail_over(connection := connect(options)) and not server:
-        path = path or user_kubeconfig_file(connection.client.address)
-        write_private_file(path, _failover_kubeconfig(connection))
+        file = file or user_kubeconfig_file(connection.client.address)
+        write_private_file(file, _failover_kubeconfig(connection))
     elif connection.owner_file is not None:
-        path = _owner_kubeconfig(connection.owner_file, path, server)
+        file = _owner_kubeconfig(connection.owner_file, file, server)
     else:
-        path = path or user_kubeconfig_file(connection.client.address)
-        write_private_file(path, _user_kubeconfig(connection, options, server))
+        file = file or user_kubeconfig_file(connection.client.address)
+        write_private_file(file, _user_kubeconfig(connection, options, server))
     if output == "table":
-        print_line(f"export KUBECONFIG={shlex.quote(str(path.absolute()))}")
+        print_line(f"export KUBECONFIG={shlex.quote(str(file.absolute()))}")
     elif output == "name":
-        print_line(str(path))
+        print_line(str(file))
     else:
-        print_object({"file": str(path)}, output)
+        print_object({"file": str(file)}, output)
 
 
 def _owner_kubeconfig(original: Path, copy: Path | None, server: str) -> Path:
