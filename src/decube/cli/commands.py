@@ -10,7 +10,6 @@ from decube.cli.parsing.binding import bind_arguments
 from decube.cli.parsing.declarations import HELP_FLAGS
 from decube.cli.parsing.help import format_help
 from decube.cli.parsing.help_layout import detect_screen
-from decube.cli.parsing.paths import call_with_expanded_paths
 from decube.cli.parsing.signature import read_arguments
 from decube.kit.errors import DecubeError, Invalid
 
@@ -63,7 +62,7 @@ def _parse_and_run(arguments: Sequence[str]) -> object:
             print(text)
             return 0
     elif (call := bind_arguments(command.default_command, rest)) is not None:
-        return call_with_expanded_paths(call.func, *call.args, **call.keywords)
+        return call()
     from decube.cli.usage_errors import run_with_cyclopts
 
     return run_with_cyclopts(arguments)

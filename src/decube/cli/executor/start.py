@@ -12,7 +12,7 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
-from decube.cli.parsing.paths import expand_paths
+from decube.cli.parsing.paths import parse_path
 from decube.client.tls import ClientTls
 from decube.kit.durations import parse_duration
 from decube.kit.errors import Invalid
@@ -51,25 +51,25 @@ def _choice_parser(*choices: str) -> Callable[[str], str]:
 _OPTIONS: Final[Mapping[str, tuple[str, Callable[[str], Any]]]] = {
     "--server": ("server", str),
     "--address": ("server", str),
-    "--cacert": ("cacert", Path),
+    "--cacert": ("cacert", parse_path),
     "--ca-fingerprint": ("ca_fingerprint", str),
-    "--cert": ("cert", Path),
-    "--key": ("key_file", Path),
+    "--cert": ("cert", parse_path),
+    "--key": ("key_file", parse_path),
     "--token": ("token", str),
-    "--token-file": ("token_file", Path),
+    "--token-file": ("token_file", parse_path),
     "--timeout": ("timeout_s", lambda text: parse_duration(text).seconds),
     "--name": ("name", str),
     "--label": ("labels", _parse_label),
     "--capacity": ("capacity", int),
     "--runtime": ("runtime", _choice_parser("process", "container", "kubernetes", "simulated")),
-    "--containerd": ("containerd", Path),
-    "--registries": ("registries", Path),
+    "--containerd": ("containerd", parse_path),
+    "--registries": ("registries", parse_path),
     "--network": ("network", _choice_parser("pod", "host")),
     "--count": ("count", int),
     "--user": ("user", str),
-    "--data-dir": ("data_dir", Path),
+    "--data-dir": ("data_dir", parse_path),
     "--grace": ("grace_s", lambda text: parse_duration(text).seconds),
-    "--config": ("config", Path),
+    "--config": ("config", parse_path),
 }
 """Maps each flag to its field and the parser of its value."""
 
@@ -77,7 +77,7 @@ _OPTIONS: Final[Mapping[str, tuple[str, Callable[[str], Any]]]] = {
 def parse_simple_options(arguments: Sequence[str]) -> dict[str, Any] | None:
     """Parse arguments that are all `--option value`; return None if the full parser is needed."""
     flags: dict[str, Any] = {
-        field: Path(value) if field in _TLS else value
+        field: parse_path(value) if field in _TLS else value
         for field, variable in OPTION_VARIABLES.items()
         if (value := os.environ.get(variable))
     }
@@ -92,7 +92,7 @@ def parse_simple_options(arguments: Sequence[str]) -> dict[str, Any] | None:
         except ValueError:
             return None
         flags[field] = flags.get(field, {}) | parsed if field == "labels" else parsed
-    return {field: expand_paths(value) for field, value in flags.items()}
+    return flags
 
 
 def build_executor_options(flags: Mapping[str, Any]) -> ExecutorOptions:

@@ -11,6 +11,7 @@ from functools import partial
 from pathlib import Path
 
 from decube.cli.parsing.declarations import Function
+from decube.cli.parsing.paths import parse_path
 from decube.cli.parsing.signature import Argument, read_annotations, read_arguments
 from decube.kit.errors import DecubeError
 
@@ -131,7 +132,9 @@ def _convert(argument: Argument, text: str) -> object:
     for choice in argument.choices:
         if text == str(choice):
             return choice
-    if value_type in (str, Path) or (value_type is int and text.isdigit()):
+    if value_type is Path:
+        return parse_path(text)
+    if value_type is str or (value_type is int and text.isdigit()):
         return value_type(text)
     raise _NotWellFormed
 

@@ -6,15 +6,16 @@ of the store are bytes and stay as they are, and so do paths. cyclopts rejects t
 
 import functools
 import re
-from collections.abc import Container
+from collections.abc import Container, Sequence
 from dataclasses import fields, is_dataclass
+from pathlib import Path
 from typing import Annotated, Any, Final, get_args, get_type_hints
 
 import cyclopts
 
 from decube.cli.parsing.declarations import HELP_FLAGS, App, Function, ParameterSettings
 from decube.cli.parsing.help import format_default
-from decube.cli.parsing.paths import call_with_expanded_paths
+from decube.cli.parsing.paths import parse_path
 from decube.cli.parsing.signature import read_annotations
 from decube.kit.errors import Invalid
 
@@ -57,7 +58,7 @@ def _translate_app(app: App, words: Container[str] | None, **options: Any) -> cy
 def _translate_function(function: Function) -> Function:
     @functools.wraps(function)
     def command(*arguments: object, **options: object) -> object:
-        return call_with_expanded_paths(function, *arguments, **options)
+        return function(*arguments, **options)
 
     command.__annotations__ = _translate_annotations(function)
     return command
@@ -69,9 +70,22 @@ def _translate_annotations(owner: Function) -> dict[str, object]:
         hint = annotation.type
         if annotation.is_option_set:
             hint = type(hint.__name__, (hint,), {"__annotations__": _translate_annotations(hint)})
+        paths = (
+            cyclopts.Parameter(converter=_convert_paths)
+            if Path in (hint, *get_args(hint))
+            else None
+        )
         hint = hint | None if annotation.is_optional else hint
-        hints[name] = Annotated[hint, _translate_settings(annotation.settings)]
+        hints[name] = Annotated[hint, paths, _translate_settings(annotation.settings)]
     return hints
+
+
+def _convert_paths(hint: type, tokens: Sequence[cyclopts.Token]) -> object:
+    parsed = [
+        token.evolve(value=str(parse_path(token.value))) if "~" in token.value else token
+        for token in tokens
+    ]
+    return cyclopts.convert(hint, parsed)
 
 
 def _translate_settings(settings: ParameterSettings) -> cyclopts.Parameter:

@@ -42,3 +42,14 @@ def test_the_home_directory_is_expanded_in_every_path(
     assert f"{tmp_path}/ca.pem" in InnerCli()("whoami", "--cacert=~/ca.pem").stderr
     assert f"{tmp_path}/a.yaml" in InnerCli()("apply", "--file=~/a.yaml").stderr
     assert parse_simple_options(["--data-dir=~/a"]) == {"data_dir": tmp_path / "a"}
+
+
+@pytest.mark.parametrize("options", [(), ("--recursive=no",)], ids=["own parser", "cyclopts"])
+def test_a_directory_can_be_called_tilde(
+    options: tuple[str, ...], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """`./~/a.yaml` was read from the home directory."""
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("HOME", str(tmp_path / "home"))
+    assert f"{tmp_path}/~/a.yaml" in InnerCli()("apply", *options, "-f", "./~/a.yaml").stderr
+    assert f"{tmp_path}/home/a.yaml" in InnerCli()("apply", *options, "-f", "~/a.yaml").stderr
