@@ -64,16 +64,17 @@ async def follow_log(
     cursor, start = _LogCursor(keeps_timestamps="timestamps" in query), SystemClock().now()
     options = {**query, "timestamps": "true"}
     for attempt in itertools.count():
+        if attempt:
+            if age_s := options.pop("sinceSeconds", ""):
+                options["sinceTime"] = (start - timedelta(seconds=int(age_s))).isoformat()
+            if cursor.timestamp or options.get("tailLines") == "0":
+                options.pop("tailLines", None)
+                options["sinceTime"] = cursor.timestamp.decode() or start.isoformat()
         async with reconnector.attempt(is_first=not attempt):
             async with aclosing(read_log(api, pod, options)) as chunks:
                 async for chunk in cursor.skip_delivered(chunks):
                     yield chunk
             return
-        if age_s := options.pop("sinceSeconds", ""):
-            options["sinceTime"] = (start - timedelta(seconds=int(age_s))).isoformat()
-        if cursor.timestamp or options.get("tailLines") == "0":
-            options.pop("tailLines", None)
-            options["sinceTime"] = cursor.timestamp.decode() or start.isoformat()
 
 
 class _LogCursor:
