@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import socket
 from contextlib import ExitStack, closing
 from http.client import HTTPSConnection
 from typing import TYPE_CHECKING
@@ -17,7 +18,6 @@ from tests.support.waiting import WAIT_S_MAX
 from decube.client.kubernetes.kubeconfig import load_client_config
 
 if TYPE_CHECKING:
-    import socket
     from collections.abc import Iterator
     from pathlib import Path
 
@@ -72,12 +72,12 @@ class Node:
         self._server.kubectl("wait", "--for=create", f"pod/{pod}")
         self._server.kubectl("patch", "pod", pod, "--subresource=status", "-p", patch)
 
-    def accept(self) -> dict[str, list[str]]:
+    def accept(self, status: bytes = b"200") -> dict[str, list[str]]:
         """Begin the response to the next request, and return its query."""
         task = json.loads(next(line for line in self._tasks if line.strip()))
         link = self.links[task["pod"]["name"]] = self._request("POST", f"links/{task['id']}").sock
         assert b" 101 " in link.recv(4096)
-        link.sendall(b"[200, []]\n")
+        link.sendall(b"[%b, []]\n" % status)
         return parse_qs(task["query"])
 
     def write(self, pod: str, second: float, text: str) -> None:
@@ -137,3 +137,20 @@ def test_the_log_follows_pods_that_come_restart_and_go(server: Orchestrator, pag
         assert page.get_by_role("log").inner_text().startswith("db-0  1000\n")
         page.get_by_role("tab", name="Summary").click()
         assert node.links["db-0"].recv(1) == b""
+
+
+def test_the_log_of_a_pod_begins_when_its_container_starts(
+    server: Orchestrator, page: Page
+) -> None:
+    """The error that the container had not started yet stayed."""
+    with ExitStack() as stack:
+        node = Node(server, stack)
+        page.goto(f"http://{server.rest_address}/#/kubernetes/core/pods/default/db-0?tab=log")
+        node.accept(b"400")
+        node.links["db-0"].shutdown(socket.SHUT_RDWR)
+        page.get_by_role("alert").wait_for()
+        node.start("db-0")
+        page.get_by_text("live", exact=True).wait_for()
+        node.accept()
+        node.write("db-0", 1, "first")
+        page.get_by_role("log").get_by_text("first").wait_for()

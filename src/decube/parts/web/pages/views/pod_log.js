@@ -15,6 +15,12 @@ export function PodLog({ pod }) {
     ...(isPrevious ? { previous: "true" } : { follow: "true" }),
   });
   const path = `${pathOf(PODS, pod.metadata.namespace, pod.metadata.name)}/log?${query}`;
+  const { initContainerStatuses = [], containerStatuses = [] } = pod.status ?? {};
+  // Until its first start, a container has no log. A restart must not replace the lines of a crash.
+  const hasStarted = [...containerStatuses, ...initContainerStatuses].some(
+    ({ name, state, lastState }) =>
+      name === container && (!state?.waiting || lastState?.terminated),
+  );
   if (!pod.spec.nodeName)
     return html`<p class="soft">The pod has no log yet: it waits for a node.</p>`;
   return html`
@@ -25,5 +31,5 @@ export function PodLog({ pod }) {
       <label><input type="checkbox" checked=${isPrevious}
         onChange=${() => setIsPrevious(!isPrevious)} /> before its restart</label>
     </div>
-    <${Log} key=${path} path=${path} name=${container} />`;
+    <${Log} key=${`${hasStarted} ${path}`} path=${path} name=${container} />`;
 }
