@@ -17,9 +17,10 @@ from tests.support.waiting import wait_until_asleep
 from decube.archives.index import ManifestIndex
 from decube.archives.location.directory import DirectoryLocation
 from decube.kit.clock import ManualClock
-from decube.kit.errors import Denied, Exhausted
+from decube.kit.errors import Damaged, Denied, Exhausted
 from decube.kit.tasks import cancel_and_wait
 from decube.parts.etcd_clusters.backups.manifest import BACKUP_FORMAT
+from decube.parts.etcd_clusters.backups.restore_tool import RestoreTool
 from decube.parts.etcd_clusters.backups.schedule import BackupSchedule
 from decube.parts.etcd_clusters.backups.service import BackupOptions, BackupService, BackupStore
 from decube.parts.etcd_clusters.backups.settings import BackupSettings
@@ -28,6 +29,7 @@ from decube.parts.etcd_clusters.etcd_api.gateway import Gateway
 from decube.parts.etcd_clusters.etcd_api.shared_keys import SharedKeys
 from decube.parts.etcd_clusters.machine.binaries import EtcdBinaries
 from decube.parts.etcd_clusters.machine.context import ManagerContext
+from decube.parts.etcd_clusters.process.binary import Version
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable, Sequence
@@ -62,7 +64,9 @@ class Leader:
         self.location = LimitedDirectory(directory)
 
     @asynccontextmanager
-    async def running(self, retention_count: int = 10) -> AsyncIterator[BackupSchedule]:
+    async def running(
+        self, retention_count: int = 10, retention_age_s: float = 0
+    ) -> AsyncIterator[BackupSchedule]:
         """Run a schedule, whose first round has ended when the block begins."""
         parts: dict[str, Any] = dict.fromkeys(ManagerContext._fields) | {
             "options": SimpleNamespace(local_url=self._url),
@@ -73,7 +77,10 @@ class Leader:
         backups = BackupService(
             BackupStore(ManifestIndex(self.location, BACKUP_FORMAT, "backups")),
             BackupOptions(
-                scratch=self._directory, retention_count=retention_count, clock=self._clock
+                scratch=self._directory,
+                retention_count=retention_count,
+                retention_age_s=retention_age_s,
+                clock=self._clock,
             ),
         )
         settings = BackupSettings(interval=seconds(HOUR_S), verify_interval=seconds(HOUR_S))
@@ -132,6 +139,42 @@ async def test_a_backup_that_fails_its_verification_is_replaced(leader: Leader) 
         await leader.pass_time()
         assert schedule.problem == ""
         assert leader.folders("verified.json") == [leader.folders()[1]]
+
+
+@pytest.mark.parametrize("file", ["chunk-0", "manifest.json"])
+async def test_an_intact_twin_does_not_excuse_a_damaged_backup(leader: Leader, file: str) -> None:
+    """The damaged one stayed the newest, which failed each verification and each restore."""
+    async with leader.running() as schedule:
+        await leader.pass_time(1)
+        await schedule.create()
+        (leader.folders()[-1] / file).write_text("{")
+        for _ in range(3):
+            await leader.pass_time()
+        assert schedule.problem == ""
+        assert len(leader.folders()) == 3
+
+
+async def test_a_failure_of_the_restore_tool_is_no_damage(leader: Leader) -> None:
+    """A lack of memory or quota ended the protection of the last verified backup."""
+    async with leader.running() as schedule:
+        (backup,) = await schedule.backups.list()
+        with pytest.raises(Damaged, match="status 1"):
+            await schedule.backups.verify(backup, RestoreTool(Path("false"), Version(3, 7)))
+        assert leader.folders("verified.json")
+
+
+async def test_retention_keeps_an_intact_backup_beside_a_damaged_one(leader: Leader) -> None:
+    """On a full disk, the last intact one expired, and only the damaged one stayed."""
+    leader.location.backups_max = 2
+    async with leader.running(retention_age_s=2.5 * HOUR_S) as schedule:
+        await leader.pass_time(writes=True)
+        intact, damaged = leader.folders()
+        (intact / "verified.json").unlink()
+        (damaged / "chunk-0").write_bytes(b"short")
+        for _ in range(2):
+            await leader.pass_time()
+        assert "no space left" in schedule.problem
+        assert intact in leader.folders()
 
 
 async def test_retention_frees_a_full_disk(leader: Leader) -> None:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final, TypeAlias
 
 import structlog
 
-from decube.kit.errors import Damaged, DecubeError, Exhausted
+from decube.kit.errors import DecubeError, Exhausted
 from decube.parts.etcd_clusters.backups.restore_tool import RestoreTool
 
 if TYPE_CHECKING:
@@ -51,7 +51,6 @@ class BackupSchedule:
         self.last_verified: Backup | None = None
         self._backup_problem = ""
         self._verify_problem = ""
-        self._damaged_ids: set[str] = set()
 
     @property
     def problem(self) -> str:
@@ -96,13 +95,10 @@ class BackupSchedule:
     async def _ensure_current_backup(self) -> None:
         """Create a backup, unless the location has an undamaged one of the current revision."""
         header = (await self._context.etcd.status(self._context.options.local_url)).header
-        current = (header.revision, f"{header.cluster_id:x}")
         with suppress(DecubeError):  # Unreadable backups are a reason for a new one.
-            for backup in await self.backups.list():
-                is_current = (backup.revision, backup.cluster_id) == current
-                if is_current and backup.id not in self._damaged_ids:
-                    self.last = backup
-                    return
+            if backup := await self.backups.find_intact(header.revision, f"{header.cluster_id:x}"):
+                self.last = backup
+                return
         try:
             await self.create()
         except Exhausted:
@@ -164,11 +160,7 @@ class BackupSchedule:
             tool = await asyncio.to_thread(RestoreTool.find, self._context.binary.path)
             # Also if it fails. Only the search for the tool is cheap enough for every round.
             self._postpone_verification()
-            try:
-                await self.backups.verify(newest, tool)
-            except Damaged:
-                self._damaged_ids.add(newest.id)
-                raise
+            await self.backups.verify(newest, tool)
             self.last_verified = newest
 
 

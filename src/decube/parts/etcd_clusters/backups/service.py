@@ -12,6 +12,7 @@ from collections import Counter
 from contextlib import aclosing, contextmanager, suppress
 from dataclasses import dataclass, field
 from datetime import datetime
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -83,6 +84,8 @@ class BackupService:
         self._unfinished = UnfinishedChunks(store.index, options.clock, abandoned_after_s)
         self._in_use: Counter[str] = Counter()
         self._verify_lock = asyncio.Lock()
+        # Only checksums count: the restore tool can also fail for a reason of this machine.
+        self._damaged_ids: set[str] = set()
 
     async def create(
         self, database: AsyncIterator[bytes], *, revision: int, cluster_id: str, etcd_version: str
@@ -135,6 +138,17 @@ class BackupService:
             return max(cluster, key=lambda backup: backup.revision)
         return await self._e2d.find() if self._e2d is not None else None
 
+    async def find_intact(self, revision: int, cluster_id: str) -> Backup | None:
+        """Return the newest backup of a revision, unless it is known to be damaged.
+
+        An older one does not count, because restores take the newest. Raises as `newest` does.
+        """
+        await self._check_newest_manifest()
+        for backup in await self._list_decube_backups():
+            if (backup.revision, backup.cluster_id) == (revision, cluster_id):
+                return None if backup.id in self._damaged_ids else backup
+        return None
+
     async def fetch(self, backup: Backup, to: Path) -> None:
         """Download a backup's etcd snapshot to the file `to`, which appears once verified.
 
@@ -143,8 +157,13 @@ class BackupService:
         """
         await asyncio.to_thread(_remove_partial_downloads, to)
         with self._protect_from_pruning(backup.id):
-            async with aclosing(self._stream_database(backup)) as pieces:
-                await DirectoryLocation(to.parent).write(to.name, pieces)
+            try:
+                async with aclosing(self._stream_database(backup)) as pieces:
+                    await DirectoryLocation(to.parent).write(to.name, pieces)
+            except Damaged:
+                self._damaged_ids.add(backup.id)
+                raise
+        self._damaged_ids.discard(backup.id)
 
     async def verify(self, backup: Backup, tool: RestoreTool) -> None:
         """Verify a backup's checksums, and test-restore it into a temporary directory.
@@ -155,8 +174,9 @@ class BackupService:
         try:
             await self.try_restore(backup, tool)
         except Damaged:
-            with suppress(DecubeError):  # Retention must not keep it instead of an intact one.
-                await self._index.location.delete([self._marker_path(backup.id)])
+            if backup.id in self._damaged_ids:
+                with suppress(DecubeError):  # Retention must not keep it instead of an intact one.
+                    await self._index.location.delete([self._marker_path(backup.id)])
             raise
         if backup.id != E2D_ID:
             record = {"verified_at": rfc3339(self._options.clock.now()), "tool": str(tool.version)}
@@ -186,17 +206,21 @@ class BackupService:
     async def prune(self) -> int:
         """Delete expired backups, and the remains of unfinished ones; return their number.
 
-        Backups that this process is reading stay until the next call.
+        Backups that this process is reading stay until the next call. A damaged one displaces no
+        intact one.
         """
         options = self._options
         backups = await self._list_decube_backups()
         removed = len(await self._unfinished.remove_abandoned(lambda: set(self._in_use)))
-        for backup in expired(
-            backups,
-            options.clock.now(),
+        expired_of = partial(
+            expired,
+            now=options.clock.now(),
             count=options.retention_count,
             age_s=options.retention_age_s,
-        ):
+        )
+        intact = [backup for backup in backups if backup.id not in self._damaged_ids]
+        damaged = [backup for backup in expired_of(backups) if backup.id in self._damaged_ids]
+        for backup in (*expired_of(intact), *damaged):
             if not self._in_use[backup.id] and await self._index.delete(backup.id):
                 _log.info("an old backup was deleted", id=backup.id)
                 removed += 1
