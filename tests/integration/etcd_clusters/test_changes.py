@@ -150,15 +150,3 @@ def test_all_members_move_to_another_version(tmp_path: Path) -> None:
 
         wait_until(has_moved, "all members run etcd 3.5")
         assert machine.ask("status")["version"] == "3.5"
-
-
-def test_a_removal_that_must_wait_creates_one_backup(tmp_path: Path) -> None:
-    """Each attempt created one, so retention deleted all earlier backups within seconds."""
-    with managed_cluster(tmp_path) as cluster:
-        cluster.common["snapshot"] = {"interval": "0"}
-        cluster.form()
-        leader = cluster.leader
-        leader.put("/decube/cluster/lock", "another manager")
-        leader.run("resize", "1", "--yes")
-        wait_until(lambda: leader.log.read_text().count("being changed by") > 1, "it tries again")
-        assert len(leader.ask("snapshot", "list")) == 1

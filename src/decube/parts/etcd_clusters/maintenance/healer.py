@@ -2,7 +2,8 @@
 
 Members are removed one at a time: after a backup, under the cluster lock, and followed by a
 cool-down. The plan is computed again before the removal, because the backup took time. Repeated
-attempts share one backup: otherwise retention would delete all earlier ones within seconds.
+attempts share one backup: otherwise retention would delete all earlier ones within seconds. It
+is replaced only when it is too old for an attempt that has obtained the lock.
 """
 
 from __future__ import annotations
@@ -36,6 +37,7 @@ if TYPE_CHECKING:
 
 _INTERVAL_S: Final = 2.0
 COOL_DOWN_S: Final = 60.0
+_BACKUP_AGE_S_MAX: Final = 60.0
 # Reasons contain a changing number of seconds, which must not cause a new log line.
 _NUMBER: Final = re.compile(r"\b\d+\b")
 _SYSTEM_CLOCK: Final = SystemClock()
@@ -56,6 +58,7 @@ class Healer:
         self._back_up = back_up
         self._liveness = LivenessTracker(context.etcd, context.machines, context.clock)
         self._backed_up_for: MemberId | None = None
+        self._backed_up_s = 0.0
         self.waits_for = ""
 
     async def run(self) -> None:
@@ -116,12 +119,15 @@ class Healer:
         """Back up the etcd cluster, then remove a member if that is still necessary."""
         if self._backed_up_for != planned.member.id:
             await self._back_up()
-            self._backed_up_for = planned.member.id
+            self._backed_up_for, self._backed_up_s = planned.member.id, self._clock.monotonic_s()
         async with cluster_lock(self._keys, self._options.member.name, "removing a member"):
             replanned, shared = await self._plan_member_removal()
             if not isinstance(replanned, RemoveMember) or replanned.member.id != planned.member.id:
                 return
             if shared.paused:
+                return
+            if self._clock.monotonic_s() - self._backed_up_s > _BACKUP_AGE_S_MAX:
+                self._backed_up_for = None
                 return
             await self._etcd.remove(self._options.local_url, replanned.member.id)
             timestamp = self._clock.now().isoformat()
