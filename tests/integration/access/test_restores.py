@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import itertools
 import json
+import subprocess
 from typing import TYPE_CHECKING
 
 import pytest
@@ -99,6 +100,35 @@ def test_a_restore_on_a_new_machine_lists_its_tokens(
         node.wait_until_ready()
         assert decube("pods", "list").returncode == code, name
         node.kill()
+
+
+@pytest.mark.requires("root", "setpriv")
+def test_a_restore_needs_permission_to_read_later_revocations(
+    node: NodeProcess, decube: Cli, tmp_path: Path
+) -> None:
+    """A newer snapshot of another user was skipped, and its revoked tokens were valid again."""
+    node.ensure_started()
+    assert decube("access", "tokens", "create", "ada").returncode == 0
+    assert decube("snapshots", "create").returncode == 0
+    assert decube("access", "tokens", "revoke", token_of(decube, "ada")).returncode == 0
+    assert decube("snapshots", "create").returncode == 0
+    older, newer = sorted((node.directory / "data").rglob("manifest.json"))
+
+    def restore(manifest: Path, *options: str) -> subprocess.CompletedProcess[str]:
+        dropped = "-dac_override,-dac_read_search"
+        command = ["setpriv", f"--bounding-set={dropped}", f"--inh-caps={dropped}", Cli.program()]
+        command += ["snapshots", "restore", f"--from={manifest.parent}", "--dry-run", *options]
+        command += [f"--data-dir={tmp_path / 'new'}"]
+        return subprocess.run(command, capture_output=True, text=True, check=False, timeout=60)
+
+    newer.chmod(0)
+    done = restore(older)
+    assert done.returncode == 11, done.stdout + done.stderr
+    assert f"cannot read {newer}" in done.stderr
+    assert restore(older, "--ignore-later").returncode == 0
+    newer.chmod(0o600)
+    older.chmod(0)
+    assert restore(newer).returncode == 0
 
 
 def test_a_snapshot_with_access_control_fills_another_server(
