@@ -120,7 +120,7 @@ def _ensure_empty_directory(directory: Path, targets: list[Path]) -> bool:
     if entry is not None:
         raise Conflict(
             f"the data directory {directory} is not empty: it has {entry.name}",
-            hint="choose a new directory: existing files are never replaced",
+            hint="existing files are never replaced: choose a new directory, or empty this one",
         )
     return is_new
 

@@ -26,7 +26,7 @@ from decube.kit.errors import (
     system_reason,
 )
 from decube.model.timestamps import rfc3339_micro
-from decube.parts.snapshots.offline import blocking_iterator, find_snapshots, open_snapshot
+from decube.parts.snapshots.offline import consume_in_thread, find_snapshots, open_snapshot
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Callable
@@ -148,8 +148,9 @@ async def _restore_store(
     from decube.store.embedded import restore_offline
 
     options = target.store_options()
-    with blocking_iterator(dump) as pieces:
-        return await asyncio.to_thread(restore_offline, pieces, options, replay=replay)
+    return await consume_in_thread(
+        lambda pieces: restore_offline(pieces, options, replay=replay), dump
+    )
 
 
 def _replay_log_from_options(options: OfflineOptions) -> ReplayLog | None:

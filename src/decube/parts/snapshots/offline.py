@@ -5,9 +5,9 @@ from __future__ import annotations
 import asyncio
 import os
 import sys
-from contextlib import aclosing, asynccontextmanager, contextmanager, suppress
+from contextlib import aclosing, asynccontextmanager, suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple, TypeVar
 
 from decube.archives.encryption import DecryptionKeys
 from decube.archives.location.credentials import allows_metadata_credentials
@@ -21,6 +21,8 @@ if TYPE_CHECKING:
 
     from decube.archives.location.protocol import Location
     from decube.parts.snapshots.manifest import Manifest
+
+T = TypeVar("T")
 
 
 class OpenSnapshot(NamedTuple):
@@ -85,7 +87,7 @@ async def _newest_snapshot(index: SnapshotIndex, source: str) -> Manifest:
     if newest.manifest is None:
         raise NotFound(
             f"there is no snapshot in {source}",
-            hint="name the location above the folder `snapshots`, or one snapshot in it",
+            hint="a location has the folders `snapshots/snap-...`: name it, or one snapshot in it",
         )
     return newest.manifest
 
@@ -119,25 +121,35 @@ async def open_snapshot(
         yield OpenSnapshot(manifest, dump)
 
 
-@contextmanager
-def blocking_iterator(pieces: AsyncGenerator[bytes, None]) -> Iterator[Iterator[bytes]]:
-    """Adapt an async stream for a worker thread. After the block, its next read fails."""
+async def consume_in_thread(
+    consume: Callable[[Iterator[bytes]], T], pieces: AsyncGenerator[bytes, None]
+) -> T:
+    """Run a blocking function on an async stream.
+
+    A cancelled call fails the function's read and waits for it to return, so that the caller can
+    close the stream and remove what the function has written.
+    """
     loop = asyncio.get_running_loop()
-    ended = False
+    reading: asyncio.Task[object] | None = None
+    is_cancelled = False
 
-    def read() -> Iterator[bytes]:
-        while not ended:
-            future = asyncio.run_coroutine_threadsafe(_next_chunk(pieces), loop)
-            if (piece := future.result()) is None:
-                return
+    async def read() -> bytes | None:
+        nonlocal reading
+        if is_cancelled:
+            raise Closed("the restore was cancelled")
+        reading = asyncio.current_task()
+        return await anext(pieces, None)
+
+    def read_all() -> Iterator[bytes]:
+        while (piece := asyncio.run_coroutine_threadsafe(read(), loop).result()) is not None:
             yield piece
-        raise Closed("the restore was cancelled")
 
+    consuming = loop.run_in_executor(None, consume, read_all())
     try:
-        yield read()
-    finally:
-        ended = True
-
-
-async def _next_chunk(pieces: AsyncGenerator[bytes, None]) -> bytes | None:
-    return await anext(pieces, None)
+        return await asyncio.shield(consuming)
+    except asyncio.CancelledError:
+        is_cancelled = True
+        if reading is not None:
+            reading.cancel()
+        await asyncio.gather(consuming, return_exceptions=True)
+        raise
