@@ -116,3 +116,22 @@ def test_a_timeout_says_what_was_seen(cli: InnerCli, awaited: str, seen: str) ->
     cli("delete", "cm/seen", "--no-wait")
     done = cli("wait", *awaited.split(), "--timeout", "500ms")
     assert (done.returncode, done.stderr.splitlines()[0].partition(" s: ")[2]) == (7, seen)
+
+
+def test_a_timeout_during_an_outage_names_it(server: Orchestrator, cli: InnerCli) -> None:
+    """It gave the old state as the current one, and suggested a command that needs the server."""
+    apply_map(cli, "met")
+    apply_map(cli, "unmet", "two")
+    awaited = ("cm/met", "cm/unmet", "--for", "jsonpath={.data.a}=one", "--timeout=5s")
+    with cli.start("wait", *awaited) as waiting:
+        assert waiting.stdout.readline().startswith("configmap/met")
+        server.kill()
+        errors = waiting.stderr.read()
+    server.ensure_started()
+    assert "that was before the server became unavailable" in errors
+
+
+def test_an_empty_awaited_value_is_rejected(cli: InnerCli) -> None:
+    """With an unset variable, any value ended the wait."""
+    done = cli("wait", "namespace/default", "--for", "jsonpath={.status.phase}=")
+    assert (done.returncode, "has an empty value" in done.stderr) == (2, True)

@@ -157,7 +157,8 @@ def parse_targets(kinds: "ResourceMapper", arguments: Sequence[str]) -> list[Tar
     for argument in arguments:
         kind_name, slash, name = argument.partition("/")
         if not slash or not kind_name or not name or "/" in name:
-            raise Invalid(f'"{argument}" is not TYPE/NAME, like the other arguments')
+            others = ", like the other arguments" if len(arguments) > 1 else ""
+            raise Invalid(f'"{argument}" is not TYPE/NAME{others}')
         for kind in kinds.named(kind_name):
             targets.setdefault(kind, Target(kind, [])).names.append(name)
     return list(targets.values())

@@ -93,8 +93,11 @@ def parse_condition(text: str) -> tuple[str, Condition, Describer]:
             _describe_conditions,
         )
     if form == "jsonpath" and equals:
-        path, _, expected = rest.partition("}=") if "}=" in rest else rest.partition("=")
+        path, has_value, expected = rest.partition("}=" if "}=" in rest else "=")
         path, expected = path.strip("'{}"), expected.strip("'\"")
+        if has_value and not expected:
+            hint = "without `=`, it waits for any value"
+            raise Invalid(f'--for "{text}" has an empty value', field="for", hint=hint)
         return f"{path}={expected}", *_has_field(path, expected)
     raise Invalid(
         f'--for "{text}" is not a state',
@@ -222,9 +225,9 @@ async def wait_for_conditions(
                 if not is_met(None):  # its CRD is gone, and so is the object
                     raise
             except TimeoutError as error:
-                seen = escape_controls(seen)
-                raise Unavailable(
-                    f"{ref.reference} is not {state} after {timeout_s:g} s: {seen}",
-                    hint=f"`decube describe {ref.reference}` shows why; --timeout waits longer",
-                ) from error
+                hint = f"`decube describe {ref.reference}` shows why; --timeout waits longer"
+                if outage := reconnector.current_outage:
+                    hint = f"that was before the server became unavailable: {outage.message}"
+                message = f"{ref.reference} is not {state} after {timeout_s:g} s: {seen}"
+                raise Unavailable(escape_controls(message), hint=hint) from error
             yield ref

@@ -32,6 +32,8 @@ class Reconnector:
         self._api = api.with_timeout(_PROBE_TIMEOUT_S)
         self._notify = notify
         self._deadline_s: float | None = None
+        self.current_outage: DecubeError | None = None
+        """The error of the last attempt, until a server is ready."""
 
     @asynccontextmanager
     async def attempt(self, *, is_first: bool = False) -> AsyncGenerator[None]:
@@ -54,7 +56,9 @@ class Reconnector:
             is_response = not isinstance(error.__cause__, OSError | EOFError)
             if is_first and is_response and await self._api.probe_readiness() in _NOT_FAILING:
                 raise
+            self.current_outage = error
             await self._wait_until_ready(error)
+            self.current_outage = None
 
     async def _wait_until_ready(self, error: DecubeError) -> None:
         """Wait, as a starting server may deny requests, or not know a custom resource yet."""
