@@ -111,6 +111,10 @@ pub struct OfflineRestore {
 const REVISIONS_ABOVE: i64 = 1_000_000_000;
 const SEQUENCES_ABOVE: u64 = 1 << 40;
 
+/// More than a store can write. Added for the age of the restored data, so that a restore also
+/// starts above the stores of earlier restores, which can have had the same clients.
+const REVISIONS_PER_S: i64 = 1_000_000;
+
 /// More than all terms that can exist, because each one takes a promotion by an operator.
 const TERMS_ABOVE: u64 = 1_000_000;
 
@@ -181,9 +185,9 @@ impl OfflineRestore {
         let cluster_id = self.cluster_id()?;
         let point = self.replayed.unwrap_or(dump);
         let location = location_of(options);
-        let head = new_head(&point, self.head.unwrap_or_default().term, numbers);
         let state = self.loader.finish().map_err(OpenError::from)?;
         let now = self.clock.wall();
+        let head = new_head(&point, self.head.unwrap_or_default().term, numbers, now);
         let store = NewStore::begin(location, cluster_id, head, now)?;
         let member_id = store.ids().member_id;
         let began =
@@ -231,9 +235,12 @@ impl ReplayTo {
 /// The head of the new store. Only live versions remain, as after a compaction. The term is new,
 /// because this log does not continue the log of any earlier member. If the dump came from a
 /// standby with writes of its own, its term is unknown.
-fn new_head(point: &Point, term: u64, numbers: NewNumbers) -> DumpHead {
+fn new_head(point: &Point, term: u64, numbers: NewNumbers, now: Duration) -> DumpHead {
+    let age_s = u32::try_from(now.saturating_sub(point.wall).as_secs()).unwrap_or(u32::MAX);
     let (revisions, sequences) = match numbers {
-        NewNumbers::FarAbove => (REVISIONS_ABOVE, SEQUENCES_ABOVE),
+        NewNumbers::FarAbove => {
+            (REVISIONS_ABOVE + REVISIONS_PER_S * i64::from(age_s), SEQUENCES_ABOVE)
+        }
         NewNumbers::Kept => (0, 0),
     };
     let revision = Revision(point.revision.0 + revisions);

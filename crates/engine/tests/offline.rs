@@ -101,7 +101,8 @@ fn a_dump_makes_a_store_of_the_same_cluster_at_revisions_never_handed_out() {
     assert_eq!((created.keys, created.leases, created.cluster_id), (31, 1, cluster_id));
     assert_ne!(created.member_id, member_id);
     let new = scene.open(NEW);
-    assert_eq!(new.revision(), Revision(last + 1_000_000_000));
+    // With a constant step, a second restore of the dump reused the revisions of the first.
+    assert_eq!(new.revision(), Revision(last + 1_000_000_000 + 1_000 * 1_000_000));
     assert_eq!(new.status().compact_revision, new.revision());
     assert_eq!((new.status().cluster_id, new.status().member_id), (cluster_id, created.member_id));
     assert_eq!(names(&new).len(), 31);

@@ -35,7 +35,7 @@ async def test_a_restored_store_continues_with_new_revisions(tmp_path: Path) -> 
     dump, at_dump, _ = await make_store(tmp_path / "old")
     made = restore_offline([dump], EmbeddedOptions(log_dir=tmp_path / "new"))
     assert (made.keys, made.restored_revision) == (1, at_dump)
-    assert made.revision == at_dump + 1_000_000_000
+    assert made.revision >= at_dump + 1_000_000_000
     assert await values(tmp_path / "new") == {b"key": b"in the dump"}
 
 

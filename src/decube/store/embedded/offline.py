@@ -54,9 +54,9 @@ def restore_offline(
 ) -> RestoredStore:
     """Restore a dump into the directories of `options`, which must be empty.
 
-    Its revision is 1,000,000,000 above the restored one and earlier history is compacted, so that
-    no client sees a revision twice with different data. `keep_numbers` keeps the revisions, for a
-    store that is only read.
+    Its revision is at least 1,000,000,000 above the restored one and earlier history is compacted,
+    so that no client sees a revision twice with different data. `keep_numbers` keeps the revisions,
+    for a store that is only read.
 
     Raises `Corrupt` and `Unimplemented` for the dump, `AlreadyExists` for a directory that is not
     empty, `Invalid` (`field` `to`, with `revision` and `time_s` of the log's end) and `Unavailable`
