@@ -121,5 +121,5 @@ def _is_utf8(value: object) -> bool:
 
 def _option_name(group: type, field: str) -> str:
     """Return the name of an option on the command line."""
-    _type, parameter = get_args(get_type_hints(group, include_extras=True)[field])
+    *_, parameter = get_args(get_type_hints(group, include_extras=True)[field])
     return parameter.name[0] if parameter.name else f"--{field.replace('_', '-')}"
