@@ -150,6 +150,8 @@ async def test_a_pod_that_shrinks_makes_room_once_its_node_has_resized_it(cluste
         )
 
     await cluster.node("node", cpu="1500m")
+    # Admission validates a resize against the cached node.
+    await cluster.when(NODES, lambda node: node["status"].get("allocatable"))
     await cluster.pod("a", nodeName="node")
     await report("1")
     smaller = {"name": "main", "resources": {"requests": {"cpu": "500m"}}}
