@@ -91,7 +91,7 @@ def _select_target(options: OfflineOptions) -> RestoreTarget:
     """Return the directories that `decube up` uses with the same `--data-dir` or `--config`."""
     defaults = Settings()
     if options.data_dir is not None:
-        return RestoreTarget(options.data_dir.expanduser().absolute(), defaults)
+        return RestoreTarget(options.data_dir.absolute(), defaults)
     settings = load_settings(options.config, None)
     if settings.store.backend not in ("embedded", "auto"):
         raise Invalid(

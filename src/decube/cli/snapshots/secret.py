@@ -184,7 +184,7 @@ def _read_secrets_from_environment() -> tuple[str, ...]:
 
 def _find_old_key_files(options: OfflineOptions) -> Iterator[Path]:
     """Return the key files of the old data directory, if the snapshots or the log are in it."""
-    directories = [options.log_dir.expanduser()] if options.log_dir else []
+    directories = [options.log_dir] if options.log_dir else []
     if options.source and "://" not in options.source:
         # DATA, DATA/snapshots, or one snapshot below either.
         location = expand_home(Path(options.source)).absolute()
