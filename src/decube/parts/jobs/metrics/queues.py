@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.objects.cache_storage import Entry
     from decube.parts.jobs.runs.dispatch.dispatcher import Dispatcher
-    from decube.parts.jobs.runs.dispatch.queue import RunSummary
+    from decube.parts.jobs.runs.dispatch.summary import RunSummary
 
     Samples = Mapping[tuple[str, ...], float]
 

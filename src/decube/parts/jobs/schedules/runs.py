@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from decube.objects.objects import Companions
     from decube.parts.jobs.definitions.catalog import JobCatalog, UnsetSecret
     from decube.parts.jobs.runs.dispatch.dispatcher import Dispatcher
-    from decube.parts.jobs.runs.dispatch.queue import RunSummary
+    from decube.parts.jobs.runs.dispatch.summary import RunSummary
     from decube.parts.jobs.runs.service import RunService
     from decube.parts.jobs.schedules.types import ScheduleSpec
     from decube.store.types import Operation

@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.model.names import Name
     from decube.parts.jobs.runs.dispatch.dispatcher import Dispatcher
-    from decube.parts.jobs.runs.dispatch.queue import RunSummary
+    from decube.parts.jobs.runs.dispatch.summary import RunSummary
     from decube.parts.jobs.runs.storage import RunStorage
     from decube.reconcile.informer import EntryChange
 

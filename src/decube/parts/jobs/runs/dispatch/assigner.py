@@ -20,7 +20,8 @@ if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.objects.cache import Cache
     from decube.objects.cache_storage import Entry
-    from decube.parts.jobs.runs.dispatch.queue import RunClaim, RunQueue, RunSummary
+    from decube.parts.jobs.runs.dispatch.queue import RunClaim, RunQueue
+    from decube.parts.jobs.runs.dispatch.summary import RunSummary
     from decube.store.types import KeyValue
 
     Environment = Callable[[Run], Awaitable[dict[str, str]]]

@@ -21,19 +21,16 @@ from decube.parts.jobs.protocol import Session, Verdicts, Work
 from decube.parts.jobs.runs.dispatch.assigner import RunAssigner
 from decube.parts.jobs.runs.dispatch.long_poll import LongPoll
 from decube.parts.jobs.runs.dispatch.pending_reasons import with_pending_reason
-from decube.parts.jobs.runs.dispatch.queue import (
-    RunQueue,
+from decube.parts.jobs.runs.dispatch.queue import RunQueue, cached_row, run_id_of, run_key
+from decube.parts.jobs.runs.dispatch.rollback import RollbackReconciler
+from decube.parts.jobs.runs.dispatch.sessions import offered_labels
+from decube.parts.jobs.runs.dispatch.summary import (
     blocked_jobs_of,
-    cached_row,
     decode_summary,
     parents_of,
-    run_id_of,
-    run_key,
     schedules_of,
     sessions_of,
 )
-from decube.parts.jobs.runs.dispatch.rollback import RollbackReconciler
-from decube.parts.jobs.runs.dispatch.sessions import offered_labels
 from decube.parts.jobs.runs.states import (
     StaleAttempt,
     apply_executor_lost,
@@ -63,8 +60,8 @@ if TYPE_CHECKING:
         WorkRequest,
     )
     from decube.parts.jobs.runs.dispatch.assigner import Environment
-    from decube.parts.jobs.runs.dispatch.queue import RunSummary
     from decube.parts.jobs.runs.dispatch.sessions import Executor, ExecutorSessions
+    from decube.parts.jobs.runs.dispatch.summary import RunSummary
     from decube.parts.jobs.runs.types import Run
 
 _LONG_POLL_LEASE_FRACTION: Final = 0.6

@@ -5,8 +5,6 @@ of executors. `FairQueue` orders the runs: higher priority first, then the user 
 least, then each user's runs by age. A user's runs with the same priority and constraints share a
 *lane*, so a full limit or a missing executor blocks no other runs, and a poll visits each lane at
 most once, however many runs wait or are taken.
-
-To save memory and CPU, the cache decodes only a `RunSummary` of each run.
 """
 
 from __future__ import annotations
@@ -17,17 +15,12 @@ from collections import Counter, OrderedDict
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-import msgspec
-
-from decube.kit.errors import Compacted, Corrupt
+from decube.kit.errors import Compacted
 from decube.kit.tasks import wait_at_most
-from decube.kit.text import escape_bytes
 from decube.model.timestamps import rfc3339_micro
 from decube.parts.jobs.runs.dispatch.long_poll import LongPoll, LongPolls
 from decube.parts.jobs.runs.dispatch.matching import required_labels
 from decube.parts.jobs.runs.storage import RUNS
-from decube.parts.jobs.runs.types import State
-from decube.parts.jobs.types import PRIORITY_DEFAULT
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
@@ -35,6 +28,7 @@ if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.objects.cache import Cache
     from decube.objects.cache_storage import Entry
+    from decube.parts.jobs.runs.dispatch.summary import RunSummary
     from decube.store.types import KeyValue
 
 _SLOT_CONFLICT_DELAY: Final = timedelta(seconds=0.1)
@@ -423,83 +417,3 @@ class FairQueue:
                 if virtual_time > self._floor
             }
             self._virtual_times = above
-
-
-class _TaskSummary(msgspec.Struct, frozen=True):
-    requires: dict[str, str] = {}
-
-
-class _RunSpecSummary(msgspec.Struct, frozen=True):
-    job: str = ""
-    user: str = ""
-    schedule: str = ""
-    priority: int = PRIORITY_DEFAULT
-    limits: dict[str, int] = {}
-    task: _TaskSummary = _TaskSummary()
-    features: tuple[str, ...] = ()
-    executor: str = ""
-    is_workflow: bool = False
-    parent: str = ""
-
-
-class _StepSummary(msgspec.Struct, frozen=True, gc=False):
-    state: str = "WAITING"
-
-
-class _RunStatusSummary(msgspec.Struct, frozen=True, gc=False):
-    state: State = "PENDING"
-    attempt: int = 0
-    executor: str = ""
-    session: str = ""
-    assigned_at: str = ""
-    not_before: str = ""
-    is_blocked: bool = False
-    cancelled_by: str = ""
-    slots: tuple[str, ...] = ()
-    is_restored: bool = False
-    is_in_doubt: bool = False
-    steps: tuple[_StepSummary, ...] = ()
-
-
-class RunSummary(msgspec.Struct, frozen=True):
-    """The fields of a run that dispatch depends on."""
-
-    spec: _RunSpecSummary = _RunSpecSummary()
-    status: _RunStatusSummary = _RunStatusSummary()
-
-
-_SUMMARY_DECODER: Final = msgspec.json.Decoder(RunSummary)
-
-
-def decode_summary(row: KeyValue) -> RunSummary:
-    """Decode the summary of a stored run. Raises `Corrupt`."""
-    try:
-        return _SUMMARY_DECODER.decode(row.value)
-    except (msgspec.DecodeError, UnicodeDecodeError) as error:
-        raise Corrupt(f"the stored run {escape_bytes(row.key)} cannot be read: {error}") from error
-
-
-def schedules_of(summary: RunSummary) -> Iterator[str]:
-    """Index a run by its schedule, except a pending run that a store rollback left uncertain."""
-    if summary.spec.schedule and not (
-        summary.status.is_in_doubt and summary.status.state == "PENDING"
-    ):
-        yield summary.spec.schedule
-
-
-def blocked_jobs_of(summary: RunSummary) -> Iterator[str]:
-    """Index a run by its job's name if it waits for a prerequisite, such as a secret."""
-    if summary.status.is_blocked:
-        yield summary.spec.job
-
-
-def parents_of(summary: RunSummary) -> Iterator[str]:
-    """Index the run of a step by the run of its workflow."""
-    if summary.spec.parent:
-        yield summary.spec.parent
-
-
-def sessions_of(summary: RunSummary) -> Iterator[str]:
-    """Index a dispatched run by its executor's session."""
-    if summary.status.session and summary.status.state != "PENDING":
-        yield summary.status.session
