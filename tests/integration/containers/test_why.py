@@ -52,6 +52,7 @@ def check(cluster: Cluster, pod: str, root_cause: str, next_step: str, limit_s: 
 
     def is_named() -> bool:
         diagnosis = json.loads(cli("why", "pod", pod, "-o", "json").stdout)
+        print(diagnosis)  # noqa: T201 - pytest shows it after a timeout
         roots = ("{kind} {name} {message}".format(**root) for root in diagnosis["causes"][-1:])
         return any(root_cause in root for root in roots) and next_step in diagnosis["next_step"]
 

@@ -181,7 +181,7 @@ def _diagnose_container_exit(
 def _last_fatal_probe_failure_message(view: UserScopedLister, pod: Pod, container: str) -> str:
     """Return the message of a container's last failed liveness or startup probe, or ""."""
     for event in view.warning_events(pod, "Unhealthy"):
-        is_restarting = event.message.startswith(("Liveness", "Startup"))
+        is_restarting = event.message.startswith(("Liveness probe failed", "Startup probe failed"))
         if is_restarting and event.field_path.endswith(f"{{{container}}}"):
             return event.message
     return ""

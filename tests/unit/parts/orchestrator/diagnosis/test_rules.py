@@ -93,6 +93,8 @@ async def test_a_probe_is_blamed_only_for_the_container_that_it_stopped() -> Non
     sidecar = warning(killed, "Unhealthy", "Startup probe failed", container="sidecar")
     await check([killed, liveness, readiness, sidecar], "is restarted: Liveness probe failed")
     await check([killed, readiness], "exits with code 137")
+    errored = warning(killed, "Unhealthy", "Liveness probe errored and resulted in unknown state")
+    await check([killed, errored], "exits with code 137")
     await check([exited, liveness], CRASH)
 
 

@@ -162,7 +162,7 @@ class Prober:
         probe: Probe,
         target: ProbeOrHookTarget,
     ) -> None:
-        """Probe every `periodSeconds` until cancelled. A startup probe returns on success."""
+        """Probe every `periodSeconds`, until cancelled or until the result is final."""
         period_s = probe.get("periodSeconds", 10)
         # The delay counts from the container's start, which may precede that of the agent.
         age_s = self._clock.unix_s() - probed.started_ns / 1e9 if probed.started_ns else 0.0
@@ -182,11 +182,12 @@ class Prober:
                 if probe_type == _STARTUP:
                     return
             elif failures >= probe.get("failureThreshold", 3):
-                if probe_type != _READINESS:
-                    probed.grace_s = probe.get("terminationGracePeriodSeconds")
                 self._record_probe_result(
                     probed, probe_type, failure=f"failed {probe_type.lower()} probe"
                 )
+                if probe_type != _READINESS:
+                    probed.grace_s = probe.get("terminationGracePeriodSeconds")
+                    return  # Like the kubelet's `onHold`: the container is about to stop.
             await asyncio.sleep(period_s * random.uniform(0.95, 1.0))  # noqa: S311 - no secret
 
     async def _run_probe_once(

@@ -64,3 +64,22 @@ async def test_a_probe_that_cannot_run_restarts_nothing(probe: Probe) -> None:
         assert not prober.startup_and_liveness_result("a-0").failure
     finally:
         prober.close()
+
+
+@pytest.mark.parametrize("field", ["livenessProbe", "startupProbe"])
+async def test_a_container_that_failed_its_probe_is_not_probed_while_it_stops(field: str) -> None:
+    """The runtime's errors about the stopping container buried the event with the failure."""
+    has_failed = asyncio.Event()
+    runtime = Mock(exec_sync=AsyncMock(return_value=(1, b"")))
+    prober = Prober(runtime, Mock(), lambda _: has_failed.set(), SystemClock())
+    probe = {"exec": {"command": ["false"]}, "failureThreshold": 2, "periodSeconds": 0}
+    pod = {"metadata": {"uid": "uid"}, "spec": {"containers": [{"name": "a", field: probe}]}}
+    prober.sync_probes_of_pod(cast("Pod", pod), PodRuntimeState([], [instance("a")]), "127.0.0.1")
+    try:
+        await asyncio.wait_for(has_failed.wait(), 30)
+        for _ in range(10):
+            await asyncio.sleep(0)
+        assert prober.startup_and_liveness_result("a-0").failure
+        assert runtime.exec_sync.await_count == 2
+    finally:
+        prober.close()
