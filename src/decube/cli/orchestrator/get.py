@@ -1,10 +1,9 @@
 """`decube get`: lists or watches objects, as server-side tables or in full."""
 
-import asyncio
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Annotated, Any, Final
+from typing import TYPE_CHECKING, Annotated, Any
 
 from decube.cli.orchestrator.options import (
     AllNamespaces,
@@ -21,14 +20,13 @@ from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.errors import report, report_error
 from decube.cli.terminal.output import print_line, print_object, print_stream_item
 from decube.cli.terminal.table import Columns, StreamedTable, print_table
-from decube.kit.errors import Compacted, DecubeError, Invalid
+from decube.kit.errors import DecubeError, Invalid
 
 if TYPE_CHECKING:
     from decube.client.kubernetes.discovery import ApiResource
     from decube.client.kubernetes.tables import ObjectTable, Row
 
 app = App(name="get")
-_REWATCH_DELAY_S: Final = 0.5
 EventPrinter = Callable[[str, "Row"], None]
 
 
@@ -270,7 +268,12 @@ def _format_cell(cell: object) -> str:
 async def _watch_and_print_objects(
     reader: TargetReader, targets: list[Target], layout: TableLayout, output: str
 ) -> int:
-    """Print the objects of one kind, then each change, until Ctrl-C."""
+    """Print the objects of one kind, then each change once, until Ctrl-C."""
+    from decube.client.kubernetes.list_watch import ListWatch
+    from decube.client.kubernetes.reconnection import Reconnector
+    from decube.client.kubernetes.resource import field_query
+    from decube.client.kubernetes.tables import ObjectTable, Row
+
     if len(targets) != 1 or len(targets[0].names) > 1:
         raise Invalid("--watch follows one type or one object", field="watch")
     (target,) = targets
@@ -278,53 +281,23 @@ async def _watch_and_print_objects(
     if is_table:
         initial = await reader.table(target)
     else:
-        initial = _as_rows(*await reader.objects_and_version(target))
+        objects, version = await reader.objects_and_version(target)
+        initial = ObjectTable([], [], [Row([], obj) for obj in objects], version)
     if reader.failures:
         return reader.failures[0]
     if is_table:
         show = _start_table(initial, layout)
     else:
         show = _start_objects(initial, target.kind, output)
-    async for event_type, row in _watch_rows(reader, target, initial, is_table=is_table):
-        show(event_type, row)
-    return 0
-
-
-async def _watch_rows(
-    reader: TargetReader, target: Target, initial: "ObjectTable", *, is_table: bool
-) -> "AsyncIterator[tuple[str, Row]]":
-    """Yield each change after a list once. If the history is gone, compare with a new list."""
-    from decube.client.kubernetes.reconnection import Reconnector
-    from decube.client.kubernetes.resource import field_query
-    from decube.client.kubernetes.tables import TABLE, Row, read_table, rows_of
-
-    api, resource, namespace = reader.session.api, target.kind.resource, reader.namespace(target)
+    api, shown = reader.session.api, _ShownRows(initial.rows)
     query = field_query({"metadata.name": target.names[0]}) if target.names else reader.query
-    accept = TABLE if is_table else "application/json"
-    shown, reconnector = _ShownRows(initial.rows), Reconnector(api, report)
+    selection = ListWatch(api, target.kind.resource, reader.namespace(target), query, is_table)
     # The server may have forgotten the last change of one object, so that watch starts from now.
-    version, is_expired = "" if target.names else initial.version, False
-    while True:
-        try:
-            async with reconnector.attempt():
-                if is_expired:
-                    if is_table:
-                        listed = await read_table(api, resource.path(namespace), query)
-                    else:
-                        listed = _as_rows(*await api.list(resource, query, namespace))
-                    for change in shown.replace(listed.rows):
-                        yield change
-                    version, is_expired = listed.version, False
-                async for events in api.watch(resource, query, version, namespace, accept):
-                    for event_type, obj in events:
-                        version = obj["metadata"]["resourceVersion"]
-                        rows = rows_of(obj) if is_table else [Row([], obj)]
-                        for row in rows if event_type != "BOOKMARK" else ():
-                            for change in shown.update(row, is_deleted=event_type == "DELETED"):
-                                yield change
-                await asyncio.sleep(_REWATCH_DELAY_S)  # The server may be shutting down.
-        except Compacted:
-            is_expired = True
+    version = "" if target.names else initial.version
+    async for event_type, rows in selection.events(Reconnector(api, report), version):
+        for change in shown.update(event_type, rows):
+            show(*change)
+    return 0
 
 
 class _ShownRows:
@@ -333,33 +306,24 @@ class _ShownRows:
     def __init__(self, rows: "list[Row]") -> None:
         self._rows = {_identity(row): row for row in rows}
 
-    def update(self, row: "Row", *, is_deleted: bool = False) -> "Iterator[tuple[str, Row]]":
-        """Yield the event for a row, unless its version has been printed."""
-        previous = self._rows.pop(_identity(row), None)
-        if is_deleted:
-            yield "DELETED", row
-            return
-        self._rows[_identity(row)] = row
-        if previous is None:
-            yield "ADDED", row
-        elif previous.item["metadata"].get("resourceVersion") != row.item["metadata"].get(
-            "resourceVersion"
-        ):
-            yield "MODIFIED", row
-
-    def replace(self, rows: "list[Row]") -> "Iterator[tuple[str, Row]]":
-        """Yield the events that lead to a new list."""
-        present = set(map(_identity, rows))
-        for gone in [row for key, row in self._rows.items() if key not in present]:
-            yield from self.update(gone, is_deleted=True)
+    def update(self, event_type: str, rows: "list[Row]") -> "Iterator[tuple[str, Row]]":
+        """Yield the events for versions that were not printed, and for objects that are gone."""
+        if event_type == "LISTED":
+            present = set(map(_identity, rows))
+            gone = [row for key, row in self._rows.items() if key not in present]
+            yield from self.update("DELETED", gone)
         for row in rows:
-            yield from self.update(row)
-
-
-def _as_rows(objects: list[dict[str, Any]], version: str) -> "ObjectTable":
-    from decube.client.kubernetes.tables import ObjectTable, Row
-
-    return ObjectTable([], [], [Row([], obj) for obj in objects], version)
+            previous = self._rows.pop(_identity(row), None)
+            if event_type == "DELETED":
+                yield event_type, row
+                continue
+            self._rows[_identity(row)] = row
+            if previous is None:
+                yield "ADDED", row
+            elif previous.item["metadata"].get("resourceVersion") != row.item["metadata"].get(
+                "resourceVersion"
+            ):
+                yield "MODIFIED", row
 
 
 def _identity(row: "Row") -> tuple[str, ...]:

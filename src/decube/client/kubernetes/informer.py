@@ -6,12 +6,13 @@ Instead of calling event handlers, an informer yields batches of changes.
 from __future__ import annotations
 
 import asyncio
-from contextlib import nullcontext
-from typing import TYPE_CHECKING, Any, Final, Generic, NamedTuple
+from contextlib import aclosing
+from typing import TYPE_CHECKING, Any, Final, Generic, NamedTuple, cast
 
 import structlog
 from typing_extensions import TypeVar
 
+from decube.client.kubernetes.list_watch import ListWatch
 from decube.client.kubernetes.resource import field_query
 from decube.kit.errors import Compacted, DecubeError, Unauthenticated
 
@@ -24,7 +25,6 @@ if TYPE_CHECKING:
 
 ObjectT = TypeVar("ObjectT", bound="Mapping[str, Any]", default=Any)
 _RETRY_S: Final = 1.0
-_REWATCH_DELAY_S: Final = 0.5
 _log = structlog.get_logger("decube.client")
 
 
@@ -174,24 +174,10 @@ async def watch_object(
     reconnector: Reconnector | None = None,
 ) -> AsyncGenerator[ObjectT | None]:
     """Yield an object now and after each change, or None while it does not exist."""
-    query, version, is_first = field_query({"metadata.name": name}), None, True
-    while True:
-        try:
-            async with reconnector.attempt(is_first=is_first) if reconnector else nullcontext():
-                if version is None:
-                    is_first = False
-                    items, version = await api.list(resource, query, namespace)
-                    yield items[0] if items else None
-                    continue
-                async for events in api.watch(resource, query, version, namespace):
-                    for event_type, item in events:
-                        version = _resource_version_of(item)
-                        if event_type != "BOOKMARK":
-                            yield None if event_type == "DELETED" else item
-                # The server closed the watch: it may be shutting down.
-                await asyncio.sleep(_REWATCH_DELAY_S)
-        except Compacted:
-            version = None
+    selection = ListWatch(api, resource, namespace, field_query({"metadata.name": name}))
+    async with aclosing(selection.events(reconnector)) as events:
+        async for event_type, rows in events:
+            yield cast("ObjectT", rows[0].item) if rows and event_type != "DELETED" else None
 
 
 def _key_of(item: Mapping[str, Any]) -> ObjectKey:
