@@ -51,14 +51,15 @@ class StreamedTable:
         print_table(columns, rows)
         self._columns = columns
         self._widest = _widest_cells([columns.names, *rows])
+        (self._header, _), _ = format_table(columns, [self._widest], _terminal_width())
 
     def print_row(self, row: Sequence[str], note: str = "") -> None:
         """Print one more row, with an optional note after it."""
         width = _terminal_width()
-        (old_header, _), _ = format_table(self._columns, [self._widest], width)
         (header, _, line), _ = format_table(self._columns, [self._widest, row], width)
         self._widest = _widest_cells([self._widest, row])
-        if width is not None and header != old_header:
+        if width is not None and header != self._header:
+            self._header = header
             _print_header(header)
         print_line(f"{line}{_GAP}{note}" if note else line)
 
