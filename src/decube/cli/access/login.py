@@ -3,6 +3,7 @@
 import os
 import sys
 from contextlib import suppress
+from copy import copy
 from dataclasses import replace
 from pathlib import Path
 from typing import Annotated, Any
@@ -189,16 +190,15 @@ def _verify_token(client: RestClient) -> dict[str, Any]:
 
 def _save_token(client: RestClient, name: str) -> Path:
     """Save a client's token, and say if it replaces one that the server still accepts."""
-    token, replaced = client.token, tokens.read_tokens().get(name, client.token)
-    file = tokens.save_token(name, token)
-    client.token = replaced
+    old = copy(client)
+    old.token = tokens.read_tokens().get(name, client.token)
+    file = tokens.save_token(name, client.token)
     with suppress(DecubeError):
-        if replaced != token and (user := client.call("GET", USER))["method"] != "anonymous":
+        if old.token != client.token and (user := old.call("GET", USER))["method"] != "anonymous":
             report(
                 f"this replaces the saved token of {user['user']}, which stays valid",
                 "`decube access tokens revoke` ends it; DECUBE_TOKEN gives one without saving it",
             )
-    client.token = token
     return file
 
 
