@@ -20,7 +20,7 @@ from decube.kit.errors import Damaged, DecubeError, Denied, NotFound, Unavailabl
 from decube.kit.tasks import wait_at_most
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Callable, Collection, Sequence
+    from collections.abc import AsyncIterator, Callable, Collection, Mapping, Sequence
 
     from decube.archives.location.protocol import Location, StoredObject
     from decube.archives.manifest import ManifestFormat
@@ -36,12 +36,13 @@ _log = structlog.get_logger("decube.archives")
 class IndexPage(NamedTuple, Generic[ManifestT]):
     """Manifests, newest first. `next_id` is the first id of the next page, "" on the last page.
 
-    `unreadable` counts manifests that are damaged, archived, of a newer format or of another user.
+    `unreadable` has the errors, by id, of manifests that are damaged, archived, of a newer format
+    or of another user.
     """
 
     manifests: tuple[ManifestT, ...]
-    next_id: str = ""
-    unreadable: int = 0
+    next_id: str
+    unreadable: Mapping[str, DecubeError]
 
 
 class NewestManifest(NamedTuple, Generic[ManifestT]):
@@ -107,13 +108,14 @@ class ManifestIndex(Generic[ManifestT]):
         """Read a page of manifests that begins at `first_id`."""
         remaining = [result for result in await self.ids() if not first_id or result <= first_id]
         manifests: list[ManifestT] = []
-        unreadable = 0
+        unreadable: dict[str, DecubeError] = {}
         while remaining and len(manifests) < limit:
             batch = remaining[: min(MANIFESTS_IN_FLIGHT, limit - len(manifests))]
             remaining = remaining[len(batch) :]
-            for result in await asyncio.gather(*map(self._read_manifest, batch)):
+            results = await asyncio.gather(*map(self._read_manifest, batch))
+            for item_id, result in zip(batch, results, strict=True):
                 if isinstance(result, DecubeError):
-                    unreadable += 1
+                    unreadable[item_id] = result
                 elif result is not None:
                     manifests.append(result)
         return IndexPage(tuple(manifests), remaining[0] if remaining else "", unreadable)

@@ -334,7 +334,7 @@ async def test_a_snapshot_in_an_archive_tier_does_not_hide_the_others(
         else None
     )
     page = await index.page(10)
-    assert ([found.id for found in page.manifests], page.unreadable) == ([recent], 1)
+    assert ([found.id for found in page.manifests], len(page.unreadable)) == ([recent], 1)
     with pytest.raises(Unavailable, match="move it back first"):
         await index.get(archived)
     assert await index.delete(archived)

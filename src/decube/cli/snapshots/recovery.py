@@ -99,14 +99,10 @@ class OfflineRecovery:
         if self._source is None or not restored:
             return None
         options, (index, manifest) = self._options, self._source
-        # A listing skips the snapshots of other users. For a newer one, this raises `Denied`.
-        for snapshot_id in await index.ids():
-            if snapshot_id > manifest.id:
-                await index.has_manifest(snapshot_id)
         newer = NewerSnapshots(
             index, manifest.cluster_id, options.identity_file, self._encryption, report
         )
-        newest = await newer.read(restored, revision)
+        newest = await newer.read(restored, revision, manifest.id)
         if options.log_dir is None:
             return None if newest is None else newest[0].rows
         if newest is None:

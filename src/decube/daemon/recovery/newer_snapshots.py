@@ -6,7 +6,7 @@ import sys
 from typing import TYPE_CHECKING, NamedTuple
 
 from decube.daemon.recovery.planning import RowCollector
-from decube.kit.errors import DecubeError
+from decube.kit.errors import DecubeError, Denied
 from decube.model.recovery import TIMELINE_KEY, read_timeline
 from decube.parts.snapshots.offline import open_snapshot
 from decube.store.embedded.dump import scan_dump
@@ -30,13 +30,20 @@ class NewerSnapshots(NamedTuple):
     encryption: Encryption | None
     warn: Callable[[str], object]
 
-    async def read(self, restored: Rows, revision: int) -> tuple[RowCollector, int] | None:
+    async def read(
+        self, restored: Rows, revision: int, restored_id: str = ""
+    ) -> tuple[RowCollector, int] | None:
         """Return the data and revision of the newest readable snapshot after a revision.
 
-        Raises what the location raises for a listing.
+        Raises what the location raises for a listing, and `Denied` if this user may not read a
+        snapshot that is newer than the one with `restored_id`.
         """
+        page = await self.snapshots.page(limit=sys.maxsize)
+        for snapshot_id, reason in page.unreadable.items():
+            if restored_id and snapshot_id > restored_id and isinstance(reason, Denied):
+                raise reason
         is_related = {self.cluster_id: True}
-        for manifest in (await self.snapshots.page(limit=sys.maxsize)).manifests:
+        for manifest in page.manifests:
             if manifest.cluster_id not in is_related:
                 is_related[manifest.cluster_id] = await self._is_descendant(manifest, revision)
             if not is_related[manifest.cluster_id]:

@@ -54,7 +54,7 @@ async def find_snapshots(
     page = await index.page(limit=sys.maxsize)
     manifests = [manifest for manifest in page.manifests if matches(manifest)]
     if not manifests:
-        count, unreadable = len(page.manifests), page.unreadable
+        count, unreadable = len(page.manifests), len(page.unreadable)
         subject = f"no snapshot early enough among {count}" if count else "no snapshot"
         suffix = f"; {unreadable} cannot be read" if unreadable else ""
         oldest = _describe_oldest_snapshot(page.manifests[-1]) if count else ""

@@ -188,7 +188,7 @@ class Snapshots:
                 views[activity.id] = activity.view()
         ids = sorted(views, reverse=True)
         next_token = ids[limit] if len(ids) > limit else page.next_id
-        return SnapshotPage([views[name] for name in ids[:limit]], next_token, page.unreadable)
+        return SnapshotPage([views[name] for name in ids[:limit]], next_token, len(page.unreadable))
 
     async def progress(self, snapshot_id: str) -> SnapshotProgress:
         """Return the progress of the latest operation on a snapshot. Raises `NotFound`."""
