@@ -54,8 +54,8 @@ class Endpoints(msgspec.Struct, frozen=True):
 class Tokens(msgspec.Struct, frozen=True):
     """A response of the token endpoint. After a refresh, both tokens are optional."""
 
-    id_token: str = ""
-    refresh_token: str = ""
+    id_token: str | None = None
+    refresh_token: str | None = None
 
 
 class _OAuthError(msgspec.Struct, frozen=True):
@@ -72,7 +72,6 @@ class OidcClient:
         self._clock = clock
         self._endpoints: Endpoints | None = None
         self._discovered_s = 0.0
-        self._discovery_lock = asyncio.Lock()
         self._request_slots = asyncio.Semaphore(REQUESTS_MAX)
 
     @property
@@ -82,12 +81,12 @@ class OidcClient:
 
     async def endpoints(self) -> Endpoints:
         """Return the endpoints from the cached discovery document. Raises `Unavailable`."""
-        async with self._discovery_lock:
-            now_s = self._clock.monotonic_s()
-            if self._endpoints is None or now_s - self._discovered_s > DISCOVERY_TTL_S:
-                self._endpoints = await self._discover()
-                self._discovered_s = now_s
-            return self._endpoints
+        # Without a lock, behind which the timeouts of a silent provider would add up.
+        now_s = self._clock.monotonic_s()
+        if self._endpoints is None or now_s - self._discovered_s > DISCOVERY_TTL_S:
+            self._endpoints = await self._discover()
+            self._discovered_s = now_s
+        return self._endpoints
 
     async def tokens(self, **fields: str) -> Tokens:
         """Request tokens. Raises `Unauthenticated` with the provider's reason, or `Unavailable`."""
@@ -146,13 +145,12 @@ class OidcClient:
     async def _fetch(
         self, url: str, headers: Mapping[str, str], form: bytes | None = None
     ) -> bytes:
-        """Send a request from a worker thread, with a timeout."""
-        async with self._request_slots:
-            try:
-                async with asyncio.timeout(2 * REQUEST_S_MAX):
-                    return await run_in_network_thread(lambda: self._request(url, headers, form))
-            except TimeoutError as error:
-                raise self._unreachable("it takes too long") from error
+        """Send a request from a worker thread. The timeout includes the wait for a slot."""
+        try:
+            async with asyncio.timeout(2 * REQUEST_S_MAX), self._request_slots:
+                return await run_in_network_thread(lambda: self._request(url, headers, form))
+        except TimeoutError as error:
+            raise self._unreachable("it takes too long") from error
 
     def _request(self, url: str, headers: Mapping[str, str], form: bytes | None) -> bytes:
         tls = tls_context_for(self.issuer)

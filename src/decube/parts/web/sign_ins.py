@@ -11,6 +11,7 @@ import asyncio
 import base64
 import hashlib
 import hmac
+import re
 from typing import TYPE_CHECKING, Final, NamedTuple
 from urllib.parse import urlencode, urlsplit
 
@@ -32,6 +33,8 @@ if TYPE_CHECKING:
 
 REFRESH_MARGIN_S: Final = 30.0
 RETRY_INTERVAL_S: Final = 10.0
+_PAGE_URL: Final = re.compile(r"(?i)https?://[^/?#][^?#]*")
+"""The form of a redirect URI. The provider compares it with the registered ones."""
 
 
 class _VerifiedToken(NamedTuple):
@@ -74,7 +77,8 @@ class SignIns:
     async def start(self, url: str, page: str) -> SignInStarted:
         """Return the authorization URL of an issuer, with state, nonce and PKCE verifier."""
         provider = self._provider(url)
-        _validate_page_url(page)
+        if not _PAGE_URL.fullmatch(page):
+            raise Invalid("page has to be the address of the web page", field="page")
         endpoint = (await provider.endpoints()).authorization_endpoint
         state, nonce, verifier = (self._ids.token() for _ in range(3))
         digest = hashlib.sha256(verifier.encode()).digest()
@@ -125,6 +129,7 @@ class SignIns:
         authenticator = self._authenticator()
         if authenticator is None:
             raise Conflict("this server needs no sign-in: access control is off")
+        leeway_s = provider.issuer.clock_leeway.seconds
         try:
             result = authenticator.authenticate(
                 RequestCredentials(f"Bearer {token}", None, address)
@@ -132,7 +137,6 @@ class SignIns:
             user = result if isinstance(result, User) else await result
         except Unauthenticated as error:
             issued_s, now_s = jwt.claims.get("iat"), self._clock.unix_s()
-            leeway_s = provider.issuer.clock_leeway.seconds
             # The provider has just issued it.
             if isinstance(issued_s, int | float) and abs(issued_s - now_s) > max(
                 leeway_s, RETRY_INTERVAL_S
@@ -144,7 +148,6 @@ class SignIns:
                     hint="an administrator corrects the clock",
                 ) from error
             raise
-        leeway_s = provider.issuer.clock_leeway.seconds
         credential = Credential(f"Bearer {token}".encode(), {}, user.name, frozenset(user.groups))
         return _VerifiedToken(credential, jwt.string_claim("sub"), user.expires_at_s - leeway_s)
 
@@ -163,7 +166,7 @@ class _TokenRefresher:
         sign_ins: SignIns,
         provider: OidcClient,
         verified: _VerifiedToken,
-        refresh_token: str,
+        refresh_token: str | None,
         clock: Clock,
     ) -> None:
         self._sign_ins = sign_ins
@@ -173,7 +176,7 @@ class _TokenRefresher:
         self._clock = clock
         self._refresh_lock = asyncio.Lock()
         self._failure: DecubeError | None = None
-        self._failed_s = 0.0
+        self._retry_at_s = 0.0
 
     async def current(self) -> Credential:
         """Return the session's credential, refreshed if it expires soon.
@@ -198,8 +201,7 @@ class _TokenRefresher:
 
     async def _refresh(self) -> None:
         """Use the refresh token, at most every few seconds while the provider is unreachable."""
-        now_s = self._clock.monotonic_s()
-        if self._failure is not None and now_s - self._failed_s < RETRY_INTERVAL_S:
+        if self._failure is not None and self._clock.monotonic_s() < self._retry_at_s:
             return
         try:
             tokens = await self._provider.tokens(
@@ -216,11 +218,6 @@ class _TokenRefresher:
                 self._refresh_token = ""
             self._failure = None
         except Unavailable as error:
-            self._failure, self._failed_s = error, now_s
-
-
-def _validate_page_url(page: str) -> None:
-    """Validate the redirect URI. The provider also compares it with the registered ones."""
-    parts = urlsplit(page)
-    if parts.scheme not in ("http", "https") or not parts.netloc or parts.query or parts.fragment:
-        raise Invalid("page has to be the address of the web page", field="page")
+            self._failure, self._retry_at_s = error, self._clock.monotonic_s() + RETRY_INTERVAL_S
+        except Conflict as error:
+            raise Unauthenticated(error.message) from error

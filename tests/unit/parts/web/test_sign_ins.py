@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+import threading
 from contextlib import asynccontextmanager
 from datetime import timedelta
 from typing import TYPE_CHECKING, NamedTuple
@@ -10,8 +12,10 @@ from urllib.parse import parse_qs, urlsplit
 import httpx
 import pytest
 from tests.support.access.authentication import authenticating
+from tests.support.access.oidc_issuer import OidcIssuer
 from tests.support.access.oidc_provider import CLIENT, SECRET, OidcProvider, oidc_provider
 from tests.support.store.backends import embedded
+from tests.support.waiting import WAIT_S_MAX
 
 from decube.access.authentication.issuers.configuration import (
     AuthenticationConfiguration,
@@ -23,13 +27,14 @@ from decube.access.authentication.issuers.configuration import (
 )
 from decube.access.authentication.jwt import parse_jwt
 from decube.access.web_sessions import WebSession, WebSessions
-from decube.kit.errors import Unauthenticated, Unavailable
+from decube.kit.errors import Invalid, Unauthenticated, Unavailable
 from decube.kit.ids import RandomIds
 from decube.parts.web.sign_ins import RETRY_INTERVAL_S, SignIns
 from decube.parts.web.types import SignInReturn, SignInStarted
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterator
+    from http.server import BaseHTTPRequestHandler
     from pathlib import Path
 
     from decube.kit.clock import ManualClock
@@ -163,6 +168,67 @@ async def test_a_silent_provider_interrupts_a_session_only_after_its_token(page:
     page.provider.is_broken = False
     await page.clock.advance(RETRY_INTERVAL_S)
     assert await page.token(session) != first
+
+
+async def test_requests_share_a_renewal_that_fails_slowly(
+    page: Page, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The pause counted from the start of an attempt, so each request waited for its own."""
+    session = await page.sign_in()
+    await page.clock.advance(3600)
+    loop, attempts = asyncio.get_running_loop(), []
+
+    def fail_slowly(*_: object) -> tuple[int, object]:
+        attempts.append(1)
+        asyncio.run_coroutine_threadsafe(page.clock.advance(RETRY_INTERVAL_S), loop).result()
+        return 504, {}
+
+    monkeypatch.setattr(page.provider, "_tokens", fail_slowly)
+    errors = await asyncio.gather(*(page.token(session) for _ in range(3)), return_exceptions=True)
+    assert ([type(error) for error in errors], len(attempts)) == ([Unavailable] * 3, 1)
+
+
+async def test_sign_ins_do_not_queue_behind_a_silent_provider(
+    page: Page, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Each waited for the timeouts of all earlier ones, and so did renewals."""
+    respond, arrivals, all_arrived = OidcIssuer.respond, [], threading.Event()
+
+    def respond_to_all(issuer: OidcIssuer, request: BaseHTTPRequestHandler) -> None:
+        arrivals.append(request)
+        if len(arrivals) >= 3:
+            all_arrived.set()
+        all_arrived.wait(WAIT_S_MAX)
+        respond(issuer, request)
+
+    monkeypatch.setattr(OidcIssuer, "respond", respond_to_all)
+    await asyncio.gather(*(page.sign_ins.start(page.provider.url, PAGE) for _ in range(3)))
+
+
+async def test_a_session_ends_with_access_control(
+    page: Page, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Each request of the page renewed the token and got a 409, for up to 12 hours."""
+    session = await page.sign_in()
+    monkeypatch.setattr(page.sign_ins, "_authenticator", lambda: None)
+    await page.clock.advance(3600)
+    with pytest.raises(Unauthenticated, match="access control is off"):
+        await page.token(session)
+
+
+async def test_a_null_refresh_token_is_none(page: Page, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The sign-in failed, as if the provider had responded without tokens."""
+    tokens = page.provider._tokens
+    monkeypatch.setattr(
+        page.provider, "_tokens", lambda *sent: (200, {**tokens(*sent)[1], "refresh_token": None})
+    )
+    assert await page.token(await page.sign_in())
+
+
+async def test_a_malformed_page_is_invalid(page: Page) -> None:
+    """The bracket caused an internal error."""
+    with pytest.raises(Invalid):
+        await page.sign_ins.start(page.provider.url, "http://[/?")
 
 
 async def test_a_wrong_clock_is_named(page: Page) -> None:
