@@ -5,10 +5,11 @@ from __future__ import annotations
 import asyncio
 import subprocess
 import sys
-from typing import TYPE_CHECKING
+from pathlib import Path
 
 from tests.support.etcd.backups import backups_in, create, database, sent
-from tests.support.waiting import wait_until
+from tests.support.etcd_clusters.managed_cluster import managed_cluster
+from tests.support.waiting import WAIT_S_MAX, wait_until
 
 from decube.archives.index import ManifestIndex
 from decube.archives.location.directory import DirectoryLocation
@@ -21,9 +22,8 @@ from decube.parts.etcd_clusters.backups.service import (
     BackupService,
     BackupStore,
 )
-
-if TYPE_CHECKING:
-    from pathlib import Path
+from decube.parts.etcd_clusters.process.binary import EtcdBinary, Version
+from decube.parts.etcd_clusters.process.etcd_process import EtcdProcess
 
 DATABASE = database()
 CREATE_FOREVER = """
@@ -81,3 +81,19 @@ async def test_managers_that_delete_at_once_leave_the_newest(tmp_path: Path) -> 
     found = await reader.list()
     assert found[0] == newest
     assert len(found) == 2
+
+
+async def test_the_standalone_etcd_of_a_killed_manager_is_stopped(tmp_path: Path) -> None:
+    """After a kill during a backup without quorum, it ran for ever on its copy of the data."""
+    with managed_cluster(tmp_path) as cluster:
+        machine = cluster.machines[0]
+        copy = machine.directory / "manager" / "lone-member"
+        copy.mkdir(parents=True)
+        orphan = EtcdProcess.start(EtcdBinary(Path("/bin/sleep"), Version(3, 7)), ["1000"], copy)
+        try:
+            cluster.start(machine)
+            wait_until(lambda: machine.logged("found 1 of 3 machines"), "the next manager runs")
+            assert not copy.exists()
+            await asyncio.wait_for(orphan.wait(), WAIT_S_MAX)
+        finally:
+            await orphan.stop()

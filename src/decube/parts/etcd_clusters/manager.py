@@ -18,6 +18,7 @@ from decube.parts.etcd_clusters.api.listeners import ManagerListeners, serve
 from decube.parts.etcd_clusters.api.metrics import ManagerCounters, metrics_route
 from decube.parts.etcd_clusters.api.routes import ManagerRouter, read_routes, write_routes
 from decube.parts.etcd_clusters.backups.schedule import BackupSchedule
+from decube.parts.etcd_clusters.backups.standalone import remove_orphaned_etcd
 from decube.parts.etcd_clusters.bootstrap.backup_restorer import BackupRestorer
 from decube.parts.etcd_clusters.bootstrap.bootstrapper import Bootstrapper
 from decube.parts.etcd_clusters.bootstrap.membership import Membership
@@ -88,19 +89,14 @@ class Manager:
         self.schedule = BackupSchedule(context, dependencies.backups, dependencies.backup_settings)
         restorer = BackupRestorer(context, dependencies.backups)
         orders = RestoreOrders(context.state_file, context.machines)
-        membership = Membership(context)
+        self._membership = membership = Membership(context)
         bootstrapper = Bootstrapper(context, membership, restorer, orders)
         self._lifecycle = MemberLifecycle(context, membership, bootstrapper, orders)
         self._healer = Healer(context, self.schedule.create)
         self._certificates = CertificateRenewer(context.options.ca, context.clock)
-        self.maintainer = Maintainer(
-            context, self._lifecycle, self._certificates, self.schedule.create
-        )
+        self._maintainer = Maintainer(context, self._lifecycle, self.schedule.create)
         self._key_reloader = GossipKeyReloader(
             gossip, dependencies.gossip_keys, dependencies.gossip.keys, context.clock
-        )
-        self._publisher = StatusPublisher(
-            context, membership, self._healer, self.maintainer, self.schedule
         )
         self.service = ClusterService(
             context,
@@ -116,6 +112,7 @@ class Manager:
         disk = MemberDisk(options.member.directory, options.member.wal_directory)
         disk.prepare()
         options.directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+        await remove_orphaned_etcd(options.directory)
         state_file = ManagerStateFile(options.directory)
         binaries = await EtcdBinaries.find(options.binary, options.binaries, state_file)
         await CertificateRenewer(options.ca, SystemClock()).prepare()
@@ -148,12 +145,7 @@ class Manager:
             binaries=binaries,
             disk=disk,
             state_file=state_file,
-            machines=GossipView(
-                gossip,
-                metadata,
-                address=dependencies.gossip.advertise,
-                are_trusted=bool(dependencies.gossip.keys),
-            ),
+            machines=GossipView(gossip, metadata, are_trusted=bool(dependencies.gossip.keys)),
             etcd=dependencies.etcd,
             keys=keys,
             events=EventHistory(keys, options.member.name),
@@ -172,11 +164,11 @@ class Manager:
             Task("discovery", lambda: self.context.machines.run_discovery(self._discovery)),
             Task("member", self._lifecycle.run),
             Task("healing", self._healer.run),
-            Task("maintenance", self.maintainer.run),
+            Task("maintenance", self._maintainer.run),
             Task("certificates", self._certificates.run),
             Task("gossip keys", self._key_reloader.run),
             Task("backups", self.schedule.run),
-            Task("reporting", self._publisher.run),
+            Task("reporting", self._publish_status),
             Task("commands", lambda: serve(unix_socket, ManagerRouter(read_only, changes))),
         ]
         if tcp_socket is not None:
@@ -210,36 +202,20 @@ class Manager:
         self._listeners.close()
         await self._gossip.close()
 
-
-class StatusPublisher:
-    """Copies the status of healing, maintenance and backups into this machine's gossip metadata."""
-
-    def __init__(
-        self,
-        context: ManagerContext,
-        membership: Membership,
-        healer: Healer,
-        maintainer: Maintainer,
-        schedule: BackupSchedule,
-    ) -> None:
-        self._machines = context.machines
-        self._membership = membership
-        self._healer = healer
-        self._maintainer = maintainer
-        self._schedule = schedule
-        self._clock = context.clock
-
-    async def run(self) -> None:
-        """Publish the status periodically until cancelled."""
+    async def _publish_status(self) -> None:
+        """Copy the status of the components into this machine's gossip metadata, periodically."""
+        schedule = self.schedule
         while True:
-            blocked = self._healer.waits_for or self._maintainer.waits_for
-            self._machines.update(
-                waits_for=self._membership.address_problem or blocked,
-                last_backup=_backup_timestamp(self._schedule.last or self._schedule.found_at_start),
-                last_verified=_backup_timestamp(self._schedule.last_verified),
-                backup_problem=self._schedule.problem,
+            self.context.machines.update(
+                waits_for=self._membership.address_problem
+                or self._healer.waits_for
+                or self._maintainer.waits_for
+                or self._certificates.problem,
+                last_backup=_backup_timestamp(schedule.last or schedule.found_at_start),
+                last_verified=_backup_timestamp(schedule.last_verified),
+                backup_problem=schedule.problem,
             )
-            await self._clock.sleep(_PUBLISH_INTERVAL_S)
+            await self.context.clock.sleep(_PUBLISH_INTERVAL_S)
 
 
 def _backup_timestamp(backup: Backup | None) -> str:

@@ -86,17 +86,22 @@ def test_certificates_are_renewed_without_a_restart(tmp_path: Path) -> None:
 
 
 def test_a_machine_without_the_key_reports_the_expiry(tmp_path: Path) -> None:
+    """A spare reported nothing, and could not join when it was needed."""
     ca = create_ca(tmp_path / "ca", NOW)
     renew_certificates(ca, ["127.0.0.1"], NOW - timedelta(340))
     with managed_cluster(tmp_path, 1) as cluster:
         (machine,) = cluster.machines
         machine.use_tls(ca.certificate.parent)
-        (tmp_path / "m1.certs" / "ca.key").unlink()
-        machine.settings["gossip"] = {"keys": [SECRETS[0]]}
+        cluster.common["gossip"] = {"keys": [SECRETS[0]]}
         cluster.start()
         machine.wait_until_healthy()
+        spare = cluster.add()
+        spare.use_tls(ca.certificate.parent)
+        (tmp_path / "m2.certs" / "ca.key").unlink()
+        cluster.start(spare)
         wait_until(
-            lambda: "expires on" in machine.ask("status")["waits_for"], "the status reports it"
+            lambda: "m2.certs/server.crt expires on" in machine.ask("status")["waits_for"],
+            "the status reports it",
         )
 
 

@@ -31,6 +31,7 @@ if TYPE_CHECKING:
     from decube.parts.etcd_clusters.machine.context import ManagerContext
     from decube.parts.etcd_clusters.process.options import MemberOptions
 
+_DIRECTORY: Final = "lone-member"
 _START_S_MAX: Final = 300.0
 _POLL_S: Final = 0.2
 _LOG_BYTES: Final = 300
@@ -45,7 +46,7 @@ async def standalone_etcd(
 
     `running` is the etcd that uses the data. Raises `Unavailable` if the copy does not start.
     """
-    scratch = context.options.directory / "lone-member"
+    scratch = context.options.directory / _DIRECTORY
     member = _standalone_options(context.options.member, scratch)
     await asyncio.to_thread(shutil.rmtree, scratch, ignore_errors=True)
     process = None
@@ -62,6 +63,13 @@ async def standalone_etcd(
         if process is not None:
             await process.stop()
         await asyncio.to_thread(shutil.rmtree, scratch, ignore_errors=True)
+
+
+async def remove_orphaned_etcd(directory: Path) -> None:
+    """Stop the standalone etcd that a killed manager left in its directory, and delete the copy."""
+    if (process := EtcdProcess.adopt(directory / _DIRECTORY)) is not None:
+        await process.stop(within_s=0)
+    shutil.rmtree(directory / _DIRECTORY, ignore_errors=True)
 
 
 def _standalone_options(member: MemberOptions, directory: Path) -> MemberOptions:

@@ -17,7 +17,6 @@ if TYPE_CHECKING:
 
     from decube.parts.etcd_clusters.lifecycle import MemberLifecycle
     from decube.parts.etcd_clusters.machine.context import ManagerContext
-    from decube.parts.etcd_clusters.pki.renewal import CertificateRenewer
 
 _INTERVAL_S: Final = 5.0
 _log = structlog.get_logger("decube.cluster")
@@ -30,7 +29,6 @@ class Maintainer:
         self,
         context: ManagerContext,
         lifecycle: MemberLifecycle,
-        certificates: CertificateRenewer,
         back_up: Callable[[], Awaitable[object]],
     ) -> None:
         self._context = context
@@ -40,7 +38,6 @@ class Maintainer:
             RollingRestarter(context, lifecycle, back_up),
             Defragmenter(context),
         )
-        self._certificates = certificates
         self.waits_for = ""
 
     async def run(self) -> None:
@@ -67,7 +64,7 @@ class Maintainer:
             reason = await task.maintain(state)
             if reason is not None:
                 return reason
-        return self._certificates.problem
+        return ""
 
     def _record_wait_reason(self, reason: str) -> None:
         if reason and reason != self.waits_for:
