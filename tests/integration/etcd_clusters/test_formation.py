@@ -100,3 +100,13 @@ def test_an_etcd_that_a_killed_manager_has_stopped_continues(tmp_path: Path) -> 
         machine.kill_manager()
         cluster.start()
         cluster.wait_until_complete()
+
+
+def test_the_status_says_that_discovery_fails(tmp_path: Path) -> None:
+    """It only said that one of three machines was found."""
+    with managed_cluster(tmp_path) as cluster:
+        machine = cluster.machines[0]
+        cluster.common["discovery"] = {"type": "file", "file": str(tmp_path / "absent")}
+        cluster.start(machine)
+        wait_until(lambda: machine.logged("machines; discovery fails"), "the machine waits")
+        assert "discovery fails: cannot read" in machine.ask("status", code=7)["reason"]

@@ -93,8 +93,8 @@ def bootstrap_blocker(
 ) -> str:
     """Return why bootstrapping a new cluster is unsafe now, "" if it is safe.
 
-    `missing` is the number of discovered machines that do not respond, None before the first
-    discovery. If they could form a quorum, they may be running the cluster. A cluster of one
+    `missing` is the number of discovered machines that do not respond, None until a discovery has
+    succeeded. If they could form a quorum, they may be running the cluster. A cluster of one
     bootstraps alone.
     """
     silent = [
@@ -113,7 +113,7 @@ def bootstrap_blocker(
     if own.size == 1:
         return ""
     if missing is None:
-        return "discovery has not responded yet"
+        return "the list of machines is not known yet"
     if missing >= quorum(own.size):
         return (
             f"{missing} machines that discovery lists do not respond, and could run the cluster: "

@@ -40,6 +40,7 @@ if TYPE_CHECKING:
 # A cluster of one first waits this long for peers, if discovery is configured.
 _PEER_WAIT_S: Final = 5.0
 _WAIT_S_MAX: Final = 1.0
+_DISCOVERY_FAILS: Final = "discovery fails"
 _log = structlog.get_logger("decube.cluster")
 
 
@@ -178,6 +179,9 @@ class Bootstrapper:
                     return result
                 await self._wait_for_peer_change(result)
             case Wait(reason):
+                # A reason can be another machine's, which may have copied it from this one.
+                if (problem := self._machines.discovery_problem) and _DISCOVERY_FAILS not in reason:
+                    reason = f"{reason}; {_DISCOVERY_FAILS}: {problem}"
                 await self._wait_for_peer_change(reason)
         return None
 

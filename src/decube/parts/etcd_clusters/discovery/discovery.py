@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 
 import structlog
 
-from decube.kit.errors import Unavailable
+from decube.kit.errors import DecubeError, Unavailable
 from decube.parts.etcd_clusters.discovery.address_lists import AddressCommand, AddressFile
 from decube.parts.etcd_clusters.discovery.addresses import read_peers
 from decube.parts.etcd_clusters.discovery.settings import STATIC, validate_settings
@@ -88,7 +88,7 @@ class _CombinedDiscovery:
         if self._provider is not None:
             try:
                 addresses.update(await _discover_with_timeout(self._provider))
-            except Unavailable as error:
+            except DecubeError as error:
                 if not self._peers:
                     raise
                 # One reachable peer is enough: it knows the others.

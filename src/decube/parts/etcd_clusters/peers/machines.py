@@ -10,6 +10,7 @@ import structlog
 from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import DecubeError
+from decube.kit.net.addresses import Address
 from decube.parts.etcd_clusters.peers.metadata import (
     MemberMetadata,
     decode_metadata,
@@ -42,8 +43,8 @@ class Machine(msgspec.Struct, frozen=True):
 class GossipView:
     """Publishes this machine's member metadata, and reads the metadata of the other machines.
 
-    `are_trusted` is true if gossip is encrypted, so that metadata cannot be forged. `address` is
-    this machine's advertised gossip address.
+    `are_trusted` is true if gossip is encrypted, so that metadata cannot be forged.
+    `discovery_problem` is the error of the last discovery, or "".
     """
 
     def __init__(
@@ -51,7 +52,6 @@ class GossipView:
         gossip: Gossip,
         metadata: MemberMetadata,
         *,
-        address: str = "",
         are_trusted: bool = False,
         clock: Clock = _SYSTEM_CLOCK,
     ) -> None:
@@ -59,8 +59,8 @@ class GossipView:
         self._clock = clock
         self.metadata = metadata
         self.are_trusted = are_trusted
-        self._address = address
-        # The addresses from the last discovery, None before the first.
+        self.discovery_problem = ""
+        # The addresses from the last successful discovery, None before the first.
         self._discovered: Sequence[str] | None = None
 
     def update(self, **fields: object) -> None:
@@ -88,17 +88,13 @@ class GossipView:
     def missing_count(self) -> int | None:
         """Return a lower bound for the number of discovered machines that gossip cannot reach.
 
-        Returns None before the first discovery. A machine can be discovered under another address
-        than it advertises, so each live machine that was not discovered may explain one silent
-        address.
+        Returns None until a discovery has succeeded. A machine can be discovered under another
+        address than it advertises, so only the numbers are compared.
         """
         if self._discovered is None:
             return None
-        present = {machine.address for machine in self.others() if machine.state == "alive"} | {
-            self._address
-        }
-        discovered = set(self._discovered)
-        return max(0, len(discovered - present) - len(present - discovered))
+        present = 1 + sum(machine.state == "alive" for machine in self.others())
+        return max(0, _count_machines(self._discovered) - present)
 
     def desired_size(self, override: int) -> int:
         """Return the desired number of etcd members. A size set by `decube cluster resize` wins.
@@ -130,15 +126,22 @@ class GossipView:
                 addresses = await discovery.find()
             except DecubeError as error:
                 _log.warning("discovery failed", error=error.message)
-                self._discovered = self._discovered or ()
+                self.discovery_problem = error.message
             else:
                 if addresses != previous:
                     _log.info("found machines", addresses=", ".join(addresses))
                     previous = addresses
                     backoff.reset()
-                self._discovered = addresses
+                self._discovered, self.discovery_problem = addresses, ""
                 self._gossip.join(addresses)
             if self.metadata.phase == "running":
                 await self._clock.sleep(_RUNNING_DISCOVERY_INTERVAL_S)
             else:
                 await backoff.pause()
+
+
+def _count_machines(addresses: Sequence[str]) -> int:
+    """Return a lower bound for the machines behind addresses: each can have IPv4 and IPv6."""
+    ipv4_count = sum(Address(address.partition(":")[0], 0).is_ip for address in addresses)
+    ipv6_count = sum(address.startswith("[") for address in addresses)
+    return len(addresses) - min(ipv4_count, ipv6_count)
