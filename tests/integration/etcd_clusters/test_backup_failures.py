@@ -42,9 +42,14 @@ class LimitedDirectory(DirectoryLocation):
 
     backups_max = 100
     is_append_only = False
+    listings = 0
+
+    async def list_folders(self, prefix: str) -> Sequence[str]:
+        self.listings += 1
+        return await super().list_folders(prefix)
 
     async def write(self, key: str, pieces: AsyncIterator[bytes]) -> None:
-        if "chunk" in key and len(await self.list_folders("backups")) >= self.backups_max:
+        if "chunk" in key and len(await super().list_folders("backups")) >= self.backups_max:
             raise Exhausted("no space left on device")
         await super().write(key, pieces)
 
@@ -65,7 +70,7 @@ class Leader:
 
     @asynccontextmanager
     async def running(
-        self, retention_count: int = 10, retention_age_s: float = 0
+        self, retention_count: int = 10, retention_age_s: float = 0, verify_interval_s: int = HOUR_S
     ) -> AsyncIterator[BackupSchedule]:
         """Run a schedule, whose first round has ended when the block begins."""
         parts: dict[str, Any] = dict.fromkeys(ManagerContext._fields) | {
@@ -83,7 +88,9 @@ class Leader:
                 clock=self._clock,
             ),
         )
-        settings = BackupSettings(interval=seconds(HOUR_S), verify_interval=seconds(HOUR_S))
+        settings = BackupSettings(
+            interval=seconds(HOUR_S), verify_interval=seconds(verify_interval_s)
+        )
         schedule = BackupSchedule(ManagerContext(**cast("Any", parts)), backups, settings)
         await self._clock.advance(1)
         task = asyncio.create_task(schedule.run())
@@ -199,3 +206,12 @@ async def test_rejected_deletions_change_neither_interval_nor_verification(leade
         await leader.pass_time(60, writes=True)
         assert len(leader.folders()) == 4
         assert leader.folders("verified.json") == leader.folders()
+
+
+async def test_a_backup_of_new_writes_needs_no_search_for_an_existing_one(leader: Leader) -> None:
+    """Each round of a busy cluster read all manifests twice."""
+    async with leader.running(verify_interval_s=0):
+        before = leader.location.listings
+        await leader.pass_time(writes=True)
+        assert len(leader.folders()) == 2
+        assert leader.location.listings - before == 1, "only retention lists the backups"

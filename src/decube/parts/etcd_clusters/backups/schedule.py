@@ -66,12 +66,13 @@ class BackupSchedule:
         while True:
             delay_s = self._interval_s
             try:
-                is_leader = await self._is_leader()
-                if is_leader is None:
+                status = await self._context.local_status()
+                if status is None or not status.leader:
                     delay_s = min(delay_s, _STARTING_S)
-                elif is_leader:
+                elif status.is_leader:
                     delay_s = min(delay_s, _RETRY_S_MAX)
-                    await self._ensure_current_backup()
+                    header = status.header
+                    await self._ensure_current_backup(header.revision, f"{header.cluster_id:x}")
                     # Later errors must not cause more backups: they may not be deletable.
                     delay_s = self._interval_s
                     await self._verify_backup_if_due()
@@ -87,18 +88,14 @@ class BackupSchedule:
                 self._backup_problem = error.message
             await self._context.clock.sleep(delay_s)
 
-    async def _is_leader(self) -> bool | None:
-        """Return whether the local member is the leader, None while no leader is known."""
-        status = await self._context.local_status()
-        return status.is_leader if status is not None and status.leader else None
-
-    async def _ensure_current_backup(self) -> None:
+    async def _ensure_current_backup(self, revision: int, cluster_id: str) -> None:
         """Create a backup, unless the location has an undamaged one of the current revision."""
-        header = (await self._context.etcd.status(self._context.options.local_url)).header
-        with suppress(DecubeError):  # Unreadable backups are a reason for a new one.
-            if backup := await self.backups.find_intact(header.revision, f"{header.cluster_id:x}"):
-                self.last = backup
-                return
+        # A search reads all manifests, and after new writes it would rarely find one.
+        if self.last is None or self.last.revision == revision:
+            with suppress(DecubeError):  # Unreadable backups are a reason for a new one.
+                if backup := await self.backups.find_intact(revision, cluster_id):
+                    self.last = backup
+                    return
         try:
             await self.create()
         except Exhausted:
@@ -115,6 +112,7 @@ class BackupSchedule:
         context = self._context
         url = url or context.options.local_url
         async with self._create_lock:
+            # Read only now, because the revision must be that of the snapshot.
             status = await context.etcd.status(url)
             header = status.header
             self.last = await self.backups.create(
