@@ -37,7 +37,9 @@ class BackupSettings(
             "other backup, and never written. Without `location`, backups are in `<file>.backups`."
         ),
     ] = ""
-    retention_count: Annotated[int, Meta(description="Number of backups to keep.", ge=1)] = 10
+    retention_count: Annotated[
+        int, Meta(description="Number of backups to keep, scheduled or manual.", ge=1)
+    ] = 10
     retention_age: Annotated[
         Duration, Meta(description="Older backups are deleted. 0: no limit.")
     ] = Duration(0)
