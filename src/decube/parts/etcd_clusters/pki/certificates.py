@@ -43,6 +43,7 @@ Role = Literal["server", "peer", "client"]
 ROLES: Final[tuple[Role, ...]] = ("server", "peer", "client")
 CA_VALIDITY: Final = timedelta(days=3650)
 LEAF_VALIDITY: Final = timedelta(days=365)
+REPLACE_CA: Final = "replace the CA as in docs/howto/cluster.md"
 
 
 class CertificateFiles(NamedTuple):
@@ -118,6 +119,8 @@ def renew_certificates(
     of existing certificates are kept. Raises `Invalid` if the CA cannot be used.
     """
     issuer = _load_ca(ca)
+    if (end := issuer.certificate.not_valid_after_utc) <= now:
+        raise Invalid(f"{ca.certificate} expired on {end:%F}: {REPLACE_CA}")
     renewed = []
     for role in roles:
         files = files_of(ca.certificate.parent, role)
@@ -193,10 +196,12 @@ def _is_certificate_current(
     except (OSError, ValueError):
         return False
     facts = certificate_info(certificate)
+    # No certificate outlives its CA, so a renewal would gain nothing.
+    ends_with_ca = facts.is_valid(now) and facts.not_after == ca.not_valid_after_utc
     return (
         key_matches(certificate, key)
         and _is_issued_by(certificate, ca)
-        and not facts.needs_renewal(now)
+        and (ends_with_ca or not facts.needs_renewal(now))
         and set(hosts) <= set(facts.names)
     )
 

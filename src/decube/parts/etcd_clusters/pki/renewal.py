@@ -16,7 +16,7 @@ import structlog
 from decube.kit.errors import Invalid
 from decube.kit.files import FileSignature, file_signature
 from decube.kit.process.interpreter import python_command
-from decube.parts.etcd_clusters.pki.certificates import ROLES, files_of
+from decube.parts.etcd_clusters.pki.certificates import REPLACE_CA, ROLES, files_of
 from decube.parts.etcd_clusters.pki.expiry import expiry_of
 from decube.parts.etcd_clusters.pki.issuer import IssueRequest, IssueResponse
 from decube.parts.etcd_clusters.process.child_process import run
@@ -29,6 +29,7 @@ if TYPE_CHECKING:
 
 _POLL_S: Final = 5.0
 _RENEWAL_INTERVAL: Final = timedelta(hours=12)
+_RETRY_INTERVAL: Final = timedelta(minutes=5)
 _WARNING_PERIOD: Final = timedelta(days=30)
 _RESPONSE_BYTES_MAX: Final = 1 << 16
 _log = structlog.get_logger("decube.cluster")
@@ -42,6 +43,7 @@ class CertificateRenewer:
         self._clock = clock
         self._last_signatures: tuple[FileSignature, ...] = ()
         self._renewed_at = clock.now()
+        self._interval = _RENEWAL_INTERVAL
         self.problem = ""
 
     async def prepare(self) -> None:
@@ -60,10 +62,10 @@ class CertificateRenewer:
             )
 
     async def run(self) -> None:
-        """Renew when files change, when the clock jumps, and twice a day, until cancelled."""
+        """Renew twice a day, and after a failure, a file change or a clock jump."""
         while self._ca is not None:
             await self._clock.sleep(_POLL_S)
-            is_due = not timedelta(0) <= self._clock.now() - self._renewed_at <= _RENEWAL_INTERVAL
+            is_due = not timedelta(0) <= self._clock.now() - self._renewed_at <= self._interval
             if is_due or self._file_signatures(self._ca) != self._last_signatures:
                 await self._renew_certificates(self._ca)
 
@@ -81,6 +83,7 @@ class CertificateRenewer:
                 hosts=ca.hosts,
             )
             problem = await self._run_issuer_process(request)
+        self._interval = _RETRY_INTERVAL if problem else _RENEWAL_INTERVAL
         problem = problem or self._expiry_warning(ca)
         if problem and problem != self.problem:
             _log.error("the certificates need attention", problem=problem)
@@ -111,9 +114,10 @@ class CertificateRenewer:
         ]
         if not expiries or min(expiries)[0] - self._clock.now() > _WARNING_PERIOD:
             return ""
-        expires, path = min(expiries)
+        # The CA is first, and so wins against the certificates that end with it.
+        expires, path = min(expiries, key=lambda expiry: expiry[0])
         if path == ca.certificate:
-            return f"{path} expires on {expires:%F}: replace the CA as in docs/howto/cluster.md"
+            return f"{path} expires on {expires:%F}: {REPLACE_CA}"
         return f"{path} expires on {expires:%F}: replace it, and etcd uses the new one at once"
 
     def _certificate_paths(self, ca: CaOptions) -> list[Path]:

@@ -16,11 +16,11 @@ if TYPE_CHECKING:
 
 @pytest.mark.parametrize("year", [2027, 2049, 2051, 2126])
 def test_both_forms_of_times_are_read(tmp_path: Path, year: int) -> None:
-    """Since 2050 the year has four digits."""
+    """Since 2050 the year has four digits. A comment that is not ASCII hid the expiry."""
     expiry = datetime(year, 2, 3, 4, 5, 6, tzinfo=UTC)
     start = datetime(2026, 1, 1, tzinfo=UTC)
     issued = create_root_ca("a CA with a long name" * 3, Validity(start, expiry - start))
-    (tmp_path / "ca.crt").write_bytes(issued.certificate)
+    (tmp_path / "ca.crt").write_bytes("# Zürich\n".encode() + issued.certificate)
     found = expiry_of(tmp_path / "ca.crt")
     assert found is not None
     assert abs(found - expiry) < timedelta(hours=1)
