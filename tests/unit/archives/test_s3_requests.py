@@ -9,11 +9,13 @@ import threading
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.clouds.s3_faults import S3Faults, http_response
+from tests.support.clouds.s3_faults import S3Faults, error, http_response
+from tests.support.store.snapshots import stream
 
 from decube.archives.location import s3
 from decube.archives.location.factory import open_location
-from decube.kit.errors import Unavailable
+from decube.archives.location.protocol import IN_ARCHIVE_TIER
+from decube.kit.errors import Invalid, Unavailable
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -100,3 +102,41 @@ def test_the_exit_does_not_wait_for_a_server_that_does_not_respond(
     # The runner waits for the threads of its loop.
     with silent, asyncio.run(stop_during_a_request()):
         assert "decube-network" in {thread.name for thread in threading.enumerate()}
+
+
+@pytest.mark.parametrize("page", ["<html><p>Welcome</p></html>", "<ListAllMyBucketsResult/>"])
+async def test_another_document_is_no_empty_list(
+    server: S3Faults, location: Location, page: str
+) -> None:
+    """A proxy's page meant that there is no backup, so a cluster could start without data."""
+    server.rule = lambda _: http_response("200 OK", page)
+    with pytest.raises(Unavailable, match="does not respond as S3 does"):
+        await location.list_folders("snapshots")
+
+
+@pytest.mark.parametrize("variable", ["AWS_ENDPOINT_URL", "AWS_SESSION_TOKEN"])
+async def test_a_malformed_variable_is_an_error_of_the_location(
+    server: S3Faults, monkeypatch: pytest.MonkeyPatch, variable: str
+) -> None:
+    """It crashed the schedule, so the status showed no problem. The log got the token."""
+    malformed = {"AWS_ENDPOINT_URL": server.url.removeprefix("http://")}.get(variable, "secret\n")
+    monkeypatch.setenv(variable, malformed)
+    location = open_location("s3://backups", os.environ)
+    with pytest.raises(Invalid, match=r"cannot list .* malformed"):
+        await location.list_folders("snapshots")
+    with pytest.raises(Invalid, match=r"cannot write .* malformed"):
+        await location.write("snapshots/a/chunk-0", stream(b"content"))
+
+
+@pytest.mark.parametrize("code", ["BlobArchived", "BlobBeingRehydrated"])
+async def test_the_archive_tier_of_azure_is_recognized(
+    server: S3Faults, monkeypatch: pytest.MonkeyPatch, code: str
+) -> None:
+    """One archived manifest failed each listing, and retention with it."""
+    monkeypatch.setenv("AZURE_STORAGE_ENDPOINT", server.url)
+    monkeypatch.setenv("AZURE_STORAGE_ACCOUNT_NAME", "a")
+    monkeypatch.setenv("AZURE_STORAGE_ACCOUNT_KEY", "YQ==")
+    server.rule = lambda _: error("409 Conflict", code)
+    with pytest.raises(Unavailable) as caught:
+        await open_location("az://backups", os.environ).read("manifest.json", 0, 1)
+    assert caught.value.details.get("reason") == IN_ARCHIVE_TIER

@@ -1,7 +1,6 @@
 """A bucket as the location: S3, Google Cloud Storage or Azure, through obstore.
 
 Large objects are uploaded in parts, a few at a time, so that memory is bounded; an object exists
-Large objects are uploaded in parts, a few at a time, so that memory is bounded; an object exists
 only when its last part was confirmed. Reads are range requests, so a slow consumer holds no
 connection open. obstore retries after server errors and broken connections, with backoff.
 
@@ -24,7 +23,7 @@ from decube.archives.location.bucket_errors import (
     translate_bucket_error,
 )
 from decube.archives.location.protocol import StoredObject
-from decube.kit.errors import Closed, DecubeError, Denied, Unauthenticated, Unavailable
+from decube.kit.errors import Closed, DecubeError, Denied, Invalid, Unauthenticated, Unavailable
 from decube.kit.tasks import cancel_and_wait
 
 if TYPE_CHECKING:
@@ -269,6 +268,15 @@ class BucketLocation:
                 self._open_requests.cache_clear()
                 self._open_uploads.cache_clear()
             raise failed from error
+        except Exception as error:
+            # obstore panics if it cannot build a request. That class cannot be imported.
+            if type(error).__name__ != "RustPanic":
+                raise
+            raise Invalid(
+                f"cannot {verb} {self._url}/{key}: the endpoint, region or credentials in the "
+                "environment are malformed",
+                hint="an endpoint begins with https:// or http://, and no value has a line break",
+            ) from error
 
 
 async def _read_first_upload_part(pieces: AsyncIterator[bytes]) -> list[bytes]:

@@ -53,6 +53,7 @@ _WRONG_REGION: Final = frozenset(
     {"PermanentRedirect", "AuthorizationHeaderMalformed", "IllegalLocationConstraintException"}
 )
 _WRONG_CLOCK: Final = frozenset({"RequestTimeTooSkewed", "RequestExpired"})
+_ARCHIVED: Final = frozenset({"InvalidObjectState", "BlobArchived", "BlobBeingRehydrated"})
 _FULL: Final = re.compile(r"Quota|StorageFull|InsufficientStorage|CapExceeded")
 _TEMPORARY: Final[Mapping[str, str]] = {
     "NoSuchUpload": "another program or a lifecycle rule of the bucket aborted the upload",
@@ -115,7 +116,7 @@ def translate_response(verb: str, target: str, response: ErrorResponse) -> Decub
     elif code in _NOT_AUTHENTICATED or status == "401":
         reason = _NOT_AUTHENTICATED.get(code, "the server wants credentials")
         error = Unauthenticated(f"{failed}: {reason}", hint=_credentials_hint(target))
-    elif code == "InvalidObjectState":
+    elif code in _ARCHIVED:
         text = f"the object is in an archive tier: move it back first ({code})"
         error = Unavailable(f"{failed}: {text}", reason=IN_ARCHIVE_TIER)
     elif code in _TEMPORARY:

@@ -127,7 +127,11 @@ class S3Location(BucketLocation):
 
     async def _send_in_thread(self, request: Callable[[], Result]) -> Result:
         async with self._slots:
-            return await run_in_network_thread(request)
+            try:
+                return await run_in_network_thread(request)
+            except ValueError:
+                # Without the cause, whose text can contain a token.
+                raise OSError("the URL or a header of the request is malformed") from None
 
     def _to_stored_object(self, listed: ListedObject) -> StoredObject:
         key = listed.key.removeprefix(self._prefix)
@@ -197,8 +201,12 @@ class S3Requests:
             page = _parse_xml_response(
                 self._send_request("GET", "", {"list-type": "2", **query, **cursor})
             )
+            is_truncated = _xml_child_text(page, "IsTruncated")
+            # Servers name the root differently. Another document must not pass for an empty list.
+            if not is_truncated and "ListBucket" not in page.tag:
+                raise S3ResponseError(200, "NotXml")
             yield page
-            if _xml_child_text(page, "IsTruncated") != "true":
+            if is_truncated != "true":
                 return
             previous = cursor
             if token := _xml_child_text(page, "NextContinuationToken"):
