@@ -18,7 +18,7 @@ from decube.client.kubernetes.failover import find_relay_config
 from decube.kit.crypto.trust import client_context
 from decube.kit.documents.go_base64 import decode_base64
 from decube.kit.errors import Invalid, system_reason
-from decube.kit.net.addresses import parse_address
+from decube.kit.net.addresses import Address, parse_address
 from decube.kit.text import expand_home, read_text
 
 if TYPE_CHECKING:
@@ -160,6 +160,11 @@ class _MergedKubeconfig:
         token = str(user.fields.get("token") or "")
         if not token and user.fields.get("tokenFile"):
             token = read_text(user.file("tokenFile")).strip()
+        if token and tls is None and not Address(url.hostname, 0).is_loopback:
+            raise self._invalid(
+                f"its token would travel to {address} without encryption: write https://, or "
+                "remove the token, which kubectl does not send there either"
+            )
         return ClientConfig(destination, token, str(context.get("namespace") or "default"))
 
     def _current_user(self, context: Mapping[str, Any]) -> _Entry:

@@ -87,3 +87,17 @@ def test_listed_files_are_merged_as_by_kubectl(tmp_path: Path) -> None:
     assert found.token == "first"  # noqa: S105 - no secret
     with pytest.raises(Invalid, match="KUBECONFIG names no file"):
         load_merged_client_config(f"{tmp_path}/missing")
+
+
+def test_a_token_does_not_leave_the_machine_without_tls(tmp_path: Path) -> None:
+    """It was sent in clear text, which kubectl does not do with the same file."""
+
+    def load(scheme: str, **user: str) -> str:
+        text = yaml.safe_dump(config(**user)).replace("http://127.0.0.1", f"{scheme}://a.example")
+        (tmp_path / "config").write_text(text)
+        return load_client_config(tmp_path / "config").token
+
+    (tmp_path / "token").write_text("t")
+    assert (load("https", tokenFile="token"), load("http")) == ("t", "")
+    with pytest.raises(Invalid, match="without encryption"):
+        load("http", tokenFile="token")
