@@ -71,4 +71,6 @@ def _format_usage_error(error: CycloptsError) -> str:
         if error.token.source == "cli":
             return f'{flag} needs no value: write {flag} without "={value}"'
     text = str(error)
+    if isinstance(error, CoercionError) and error.argument and text == error.msg:
+        return f"invalid value for {error.argument.name}: {text}"
     return text[:1].lower() + text[1:]

@@ -20,6 +20,8 @@ from decube.cli.parsing.signature import read_annotations
 from decube.kit.errors import Invalid
 
 _UNDECODED: Final = re.compile("[\udc80-\udcff]")
+_DIRECTORY_PARAMETER: Final = re.compile(r".*_dir|directory|path|static_pods|to")
+"""For these, an empty value is the current directory."""
 
 
 def to_cyclopts(root: App, words: Container[str] | None = None) -> cyclopts.App:
@@ -71,7 +73,7 @@ def _translate_annotations(owner: Function) -> dict[str, object]:
         if annotation.is_option_set:
             hint = type(hint.__name__, (hint,), {"__annotations__": _translate_annotations(hint)})
         paths = (
-            cyclopts.Parameter(converter=_convert_paths)
+            cyclopts.Parameter(converter=functools.partial(_convert_paths, name))
             if Path in (hint, *get_args(hint))
             else None
         )
@@ -80,9 +82,12 @@ def _translate_annotations(owner: Function) -> dict[str, object]:
     return hints
 
 
-def _convert_paths(hint: type, tokens: Sequence[cyclopts.Token]) -> object:
+def _convert_paths(name: str, hint: type, tokens: Sequence[cyclopts.Token]) -> object:
+    default = "." if _DIRECTORY_PARAMETER.fullmatch(name) else ""
     parsed = [
-        token.evolve(value=str(parse_path(token.value))) if "~" in token.value else token
+        token.evolve(value=str(parse_path(token.value or default)))
+        if "~" in token.value or not token.value
+        else token
         for token in tokens
     ]
     return cyclopts.convert(hint, parsed)

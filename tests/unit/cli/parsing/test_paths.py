@@ -1,4 +1,4 @@
-"""`~` in the paths of commands."""
+"""`~` and empty values in the paths of commands."""
 
 from __future__ import annotations
 
@@ -53,3 +53,32 @@ def test_a_directory_can_be_called_tilde(
     monkeypatch.setenv("HOME", str(tmp_path / "home"))
     assert f"{tmp_path}/~/a.yaml" in InnerCli()("apply", *options, "-f", "./~/a.yaml").stderr
     assert f"{tmp_path}/home/a.yaml" in InnerCli()("apply", *options, "-f", "~/a.yaml").stderr
+
+
+@pytest.mark.parametrize(
+    ("typed", "name"),
+    [
+        (("delete", "-f", "a", "-f", ""), "--file"),
+        (("get", "pods", "--kubeconfig", ""), "--kubeconfig"),
+        (("whoami", "--cacert="), "--cacert"),
+        (("executor", "start", "--config", ""), "--config"),
+        (("snapshots", "upload", ""), "FILE"),
+    ],
+)
+def test_an_empty_file_name_is_rejected(typed: tuple[str, ...], name: str) -> None:
+    """The error was about `.`, and `delete -f "$UNSET"` read the current directory."""
+    done = InnerCli()(*typed)
+    assert (done.returncode, name in done.stderr) == (2, True), done.stderr
+    assert "the path is empty" in done.stderr
+
+
+def test_an_empty_directory_name_is_the_current_directory(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    assert InnerCli()("certs", "init", "--dir", "").returncode == 0
+    assert (tmp_path / "ca.pem").exists()
+
+
+def test_an_executor_without_containerd_accepts_an_empty_socket() -> None:
+    assert parse_simple_options(["--containerd="]) == {"containerd": ""}
