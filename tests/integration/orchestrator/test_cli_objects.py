@@ -449,7 +449,7 @@ def test_an_old_object_is_watched_from_now(
         if versions != [""]:
             raise Denied("the test is over")
         async with aclosing(watch(*arguments)) as batches:
-            yield await anext(batches)
+            yield await anext(batches) or await anext(batches)
 
     monkeypatch.setattr(KubernetesClient, "watch", watch_once)
     assert cli("get", "svc/kubernetes", "-w", "-o", output).stdout.count("kubernetes") == 1

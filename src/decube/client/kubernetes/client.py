@@ -149,7 +149,7 @@ class KubernetesClient:
     ) -> AsyncGenerator[WatchEvents[ObjectT]]:
         """Yield the watch events after a `resourceVersion`, until the server closes the watch.
 
-        Raises `Compacted` if the version is too old (410 Gone).
+        The first batch is empty. Raises `Compacted` if the version is too old (410 Gone).
         """
         options = {"watch": "true", "allowWatchBookmarks": "true", "resourceVersion": version}
         path = f"{resource.path(namespace)}?{urlencode({**query, **options})}"
@@ -157,6 +157,7 @@ class KubernetesClient:
         async with self.stream(request, _WATCH_IDLE_TIMEOUT_S) as (response, chunks):
             if response.status >= HTTPStatus.MULTIPLE_CHOICES:
                 raise error_from_response(response.status, response.body)
+            yield []
             async for lines in split_lines(chunks):
                 events = [msgspec.json.decode(line) for line in lines]
                 for event in events:

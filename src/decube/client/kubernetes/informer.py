@@ -73,9 +73,9 @@ class Informer(Generic[ObjectT]):
                     yield self._replace({_key_of(item): self._transform(item) for item in items})
                     items.clear()  # They would stay in memory after their objects have changed.
                 async for events in self._api.watch(*selection, version, self._namespace):
-                    is_interrupted = False
-                    yield self._apply_watch_event(events)
                     if events:
+                        is_interrupted = False
+                        yield self._apply_watch_event(events)
                         version = _resource_version_of(events[-1][1])
             except Unauthenticated:
                 raise

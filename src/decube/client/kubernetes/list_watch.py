@@ -46,6 +46,8 @@ class ListWatch(NamedTuple):
                         yield "LISTED", rows
                         continue
                     async for events in api.watch(resource, query, version, namespace, accept):
+                        if reconnector:
+                            reconnector.mark_open()
                         for event_type, obj in events:
                             version = obj["metadata"]["resourceVersion"]
                             if event_type != "BOOKMARK":

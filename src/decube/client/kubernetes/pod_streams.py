@@ -45,7 +45,10 @@ _TIMESTAMP_START: Final = re.compile(rb"[-+:.0-9TZ]{1,37}")
 async def read_log(
     api: KubernetesClient, pod: ObjectKey, query: Mapping[str, str]
 ) -> AsyncGenerator[bytes]:
-    """Yield the chunks of a container's log. `query` has `PodLogOptions`. Raises `DecubeError`."""
+    """Yield the chunks of a container's log. `query` has `PodLogOptions`. Raises `DecubeError`.
+
+    The first chunk is empty, and says that the log is open.
+    """
     request = Request("GET", f"{_PODS.path(*pod, 'log')}?{urlencode(query)}")
     idle_timeout_s = math.inf if "follow" in query else _LOG_IDLE_TIMEOUT_S
     async with api.stream(request, idle_timeout_s) as (response, chunks):
@@ -53,6 +56,7 @@ async def read_log(
             raise error_from_response(response.status, response.body)
         if response.status == HTTPStatus.NO_CONTENT:
             raise Invalid(f"pod {pod[1]} does not have a host assigned")
+        yield b""
         async for chunk in chunks:
             yield chunk
 
@@ -73,6 +77,7 @@ async def follow_log(
         async with reconnector.attempt(is_first=not attempt):
             async with aclosing(read_log(api, pod, options)) as chunks:
                 async for chunk in cursor.skip_delivered(chunks):
+                    reconnector.mark_open()
                     yield chunk
             return
 

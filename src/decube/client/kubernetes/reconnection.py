@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import math
 from contextlib import asynccontextmanager
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Final
@@ -16,7 +17,7 @@ if TYPE_CHECKING:
 
 _OUTAGE_S_MAX: Final = 300.0
 _STABLE_S: Final = 15.0
-"""An attempt that lasts so long has ended the previous outage."""
+"""A stream that stays open so long has ended the previous outage."""
 _RETRY_S: Final = 0.5
 _DENIED_PROBES_MAX: Final = 40
 """A starting kube-apiserver denies probes until it has read its roles. Some clusters always do."""
@@ -32,6 +33,7 @@ class Reconnector:
         self._api = api.with_timeout(_PROBE_TIMEOUT_S)
         self._notify = notify
         self._deadline_s: float | None = None
+        self._opened_s = math.inf
         self.current_outage: DecubeError | None = None
         """The error of the last attempt, until a server is ready."""
 
@@ -43,14 +45,15 @@ class Reconnector:
         error response of a ready server, which then is about the request.
         """
         now_s = asyncio.get_running_loop().time
-        start_s = now_s()
+        self._opened_s = math.inf
         probing = asyncio.create_task(self._leave_hanging_servers(), name="probe-server")
         try:
             try:
                 yield
+                self._deadline_s = None
             finally:
                 probing.cancel()
-                if now_s() - start_s > _STABLE_S:
+                if now_s() - self._opened_s > _STABLE_S:
                     self._deadline_s = None
         except (Unavailable, Exhausted, Internal) as error:
             is_response = not isinstance(error.__cause__, OSError | EOFError)
@@ -59,6 +62,10 @@ class Reconnector:
             self.current_outage = error
             await self._wait_until_ready(error)
             self.current_outage = None
+
+    def mark_open(self) -> None:
+        """Note that the server has accepted the stream of this attempt."""
+        self._opened_s = min(self._opened_s, asyncio.get_running_loop().time())
 
     async def _wait_until_ready(self, error: DecubeError) -> None:
         """Wait, as a starting server may deny requests, or not know a custom resource yet."""

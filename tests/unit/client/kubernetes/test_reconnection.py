@@ -18,10 +18,11 @@ from decube.client.kubernetes import reconnection
 from decube.client.kubernetes.client import KubernetesClient
 from decube.client.kubernetes.informer import watch_object
 from decube.client.kubernetes.kubeconfig import ClientConfig
+from decube.client.kubernetes.list_watch import ListWatch
 from decube.client.kubernetes.pod_streams import follow_log
 from decube.client.rest import RestClient
 from decube.kit.clock import SystemClock
-from decube.kit.errors import Internal, Unavailable
+from decube.kit.errors import Denied, Internal, Unavailable
 from decube.parts.orchestrator.model.kinds import PODS
 
 if TYPE_CHECKING:
@@ -49,8 +50,21 @@ def client_of(respond: Callable[[BaseHTTPRequestHandler], None]) -> Iterator[Kub
             yield api
 
 
-async def follow(respond: Callable[[BaseHTTPRequestHandler], None], **query: str) -> bytes:
-    with client_of(respond) as api:
+async def follow(
+    respond: Callable[[BaseHTTPRequestHandler], None], previous: bytes = b"", **query: str
+) -> bytes:
+    """Follow a log. `previous` is that of the container's previous instance."""
+
+    def serve(request: BaseHTTPRequestHandler) -> None:
+        if "previous=true" not in request.path:
+            respond(request)
+        elif not previous:
+            send(request, b'{"kind":"Status","reason":"BadRequest"}', 400)
+        else:
+            is_tail = "tailLines=1" in request.path
+            send(request, previous.splitlines()[-1] if is_tail else previous)
+
+    with client_of(serve) as api:
         reconnector = reconnection.Reconnector(api, print)
         chunks = follow_log(api, ("a", "b"), {"follow": "true", **query}, reconnector)
         return b"".join([chunk async for chunk in chunks])
@@ -78,6 +92,37 @@ async def test_an_outage_has_a_limit(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(reconnection, "_OUTAGE_S_MAX", 0.05)
     with pytest.raises(Unavailable, match="cannot reach"):
         await follow(lambda request: send_log(request, 1))
+
+
+@pytest.mark.parametrize("is_log", [True, False], ids=["log", "watch"])
+@pytest.mark.parametrize(("status", "outages"), [(503, 1), (200, 3)])
+async def test_only_an_open_stream_ends_an_outage(
+    monkeypatch: pytest.MonkeyPatch,
+    capsys: pytest.CaptureFixture[str],
+    status: int,
+    outages: int,
+    *,
+    is_log: bool,
+) -> None:
+    """Each attempt that was slow to fail began a new outage, so they had no limit."""
+    monkeypatch.setattr(reconnection, "_STABLE_S", -1)
+    statuses = iter([200, status, status, 403])
+
+    def respond(request: BaseHTTPRequestHandler) -> None:
+        if (status := next(statuses)) == 200:
+            return send_log(request, 0)
+        reason = b"Forbidden" if status == 403 else b"ServiceUnavailable"
+        return send(request, b'{"kind":"Status","reason":"%b"}' % reason, status)
+
+    async def watch() -> None:
+        with client_of(respond) as api:
+            await anext(
+                ListWatch(api, PODS, "", {}).events(reconnection.Reconnector(api, print), "1")
+            )
+
+    with pytest.raises(Denied):
+        await (follow(respond) if is_log else watch())
+    assert capsys.readouterr().out.count("trying again") == outages
 
 
 @pytest.mark.parametrize(
