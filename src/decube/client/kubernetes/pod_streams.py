@@ -12,7 +12,7 @@ import math
 import re
 from contextlib import aclosing, asynccontextmanager, suppress
 from dataclasses import dataclass
-from datetime import timedelta
+from datetime import datetime, timedelta
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Final
 from urllib.parse import urlencode
@@ -24,7 +24,7 @@ from decube.client.kubernetes.errors import error_from_response, error_from_stat
 from decube.client.kubernetes.resource import ObjectKey, Resource
 from decube.client.responses import unexpected_response
 from decube.kit.clock import SystemClock
-from decube.kit.errors import Invalid, Unavailable
+from decube.kit.errors import Invalid, NotFound, Unavailable
 from decube.kit.http.spdy import UPGRADE_HEADERS, SpdyConnection, SpdyStream
 from decube.kit.tasks import cancel_and_wait, run_all
 
@@ -75,11 +75,31 @@ async def follow_log(
                 options.pop("tailLines", None)
                 options["sinceTime"] = cursor.timestamp.decode() or start.isoformat()
         async with reconnector.attempt(is_first=not attempt):
+            if attempt and "previous" not in options:
+                seen = datetime.fromisoformat(cursor.timestamp.decode() or start.isoformat())
+                if await _has_restarted(api, pod, options, seen):
+                    options["previous"] = "true"
             async with aclosing(read_log(api, pod, options)) as chunks:
                 async for chunk in cursor.skip_delivered(chunks):
                     reconnector.mark_open()
                     yield chunk
             return
+
+
+async def _has_restarted(
+    api: KubernetesClient, pod: ObjectKey, options: Mapping[str, str], since: datetime
+) -> bool:
+    """Return whether the container's previous instance has logged a line at or after a time.
+
+    The `restartCount` of the pod can be stale after an outage.
+    """
+    query = {name: options[name] for name in options.keys() & {"container", "timestamps"}}
+    chunks = read_log(api, pod, query | {"previous": "true", "tailLines": "1"})
+    try:
+        match = _TIMESTAMP.match(b"".join([chunk async for chunk in chunks]))
+    except (Invalid, NotFound):
+        return False
+    return match is not None and datetime.fromisoformat(match[0].decode().strip()) >= since
 
 
 class _LogCursor:

@@ -126,6 +126,27 @@ async def test_only_an_open_stream_ends_an_outage(
 
 
 @pytest.mark.parametrize(
+    ("previous", "expected"),
+    [
+        (b"2026-01-01T00:00:01.000000001Z a\n2026-01-01T00:00:02.000000001Z end\n", b"a\nend\n"),
+        (b"2026-01-01T00:00:01.000000001Z a\n", b"a\n"),
+        (b"2026-01-01T00:00:00.000000001Z earlier\n", b"a\ncurrent\n"),
+        (b"unable to retrieve container logs for containerd://1", b"a\ncurrent\n"),
+    ],
+    ids=["restarted", "restarted silently", "restarted earlier", "removed"],
+)
+async def test_a_log_stays_with_its_container_instance(previous: bytes, expected: bytes) -> None:
+    """After a restart during an outage, the next instance replaced the last lines."""
+    first, later = (
+        b"2026-01-01T00:00:01.000000001Z a\n",
+        b"2026-01-01T00:00:03.000000001Z current\n",
+    )
+    sizes = iter([len(first), len(first + later)])
+    followed = follow(lambda request: send_log(request, next(sizes), first + later), previous)
+    assert await followed == expected
+
+
+@pytest.mark.parametrize(
     "times",
     [
         [
