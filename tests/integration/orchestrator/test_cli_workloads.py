@@ -12,6 +12,7 @@ from tests.support.orchestrator.server import Orchestrator
 
 from decube.cli.orchestrator import drain
 from decube.client.kubernetes.client import KubernetesClient
+from decube.kit.errors import Exhausted, Unavailable
 from decube.parts.orchestrator.model.kinds import PODS
 from decube.parts.orchestrator.model.metadata import new_controller_reference
 from decube.parts.orchestrator.model.workloads import REVISION_ANNOTATION
@@ -149,3 +150,26 @@ def test_a_protected_pod_does_not_hold_up_the_others(
     monkeypatch.setattr(drain, "_RETRY_S", 0.01)
     assert "is drained" in printed(cli, "drain", "simulated-0", "--force", "--timeout", "10s")
     printed(cli, "drain", "simulated-0", "--undo")
+
+
+def test_a_drain_waits_for_a_budget_across_an_outage(
+    cli: InnerCli, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """It ended with `cannot reach` when the server restarted."""
+    printed(cli, "run", "patient")
+    printed(cli, "wait", "pod/patient", "--for", "condition=Ready")
+    node = json.loads(cli("get", "pod/patient", "-o", "json").stdout)["spec"]["nodeName"]
+    call, errors = KubernetesClient.call, [Unavailable("cannot reach"), Exhausted("the budget")]
+
+    async def fail_at_first(
+        api: KubernetesClient, method: str, path: str, *rest: object, **options: str
+    ) -> object:
+        if path.endswith("/patient/eviction") and errors:
+            raise errors.pop()
+        return await call(api, method, path, *rest, **options)
+
+    monkeypatch.setattr(KubernetesClient, "call", fail_at_first)
+    monkeypatch.setattr(drain, "_RETRY_S", 0.01)
+    done = cli("drain", node, "--force")
+    printed(cli, "drain", node, "--undo")
+    assert (done.returncode, "pod default/patient evicted" in done.stdout) == (0, True), done.stderr

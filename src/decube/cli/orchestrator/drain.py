@@ -118,6 +118,9 @@ async def _evict_pods(
     timeout_s: float,
 ) -> list[WaitCondition]:
     """Evict pods, each as soon as its budget allows it. Return the conditions of their deletion."""
+    from decube.client.kubernetes.reconnection import Reconnector
+
+    reconnector = Reconnector(session.api, report)
     pending = {
         ObjectRef(kind, pod["metadata"]["namespace"], pod["metadata"]["name"]): pod["metadata"][
             "uid"
@@ -128,20 +131,25 @@ async def _evict_pods(
     try:
         async with asyncio.timeout(timeout_s):
             for attempt in itertools.count():
-                for ref, uid in list(pending.items()):
-                    try:
-                        await _evict_pod(session, ref, uid, grace_period)
-                        del pending[ref]
-                    except Exhausted as error:
-                        if not attempt:
-                            report(f"pod {ref.namespace}/{ref.name} must wait: {error.message}")
+                # The uid makes an eviction safe to repeat.
+                async with reconnector.attempt(is_first=not attempt):
+                    for ref, uid in list(pending.items()):
+                        try:
+                            await _evict_pod(session, ref, uid, grace_period)
+                            del pending[ref]
+                        except Exhausted as error:
+                            if not attempt:
+                                report(f"pod {ref.namespace}/{ref.name} must wait: {error.message}")
                 if not pending:
                     break
                 await asyncio.sleep(_RETRY_S)
     except TimeoutError as error:
+        hint = "`decube get pdb -A` shows the disruption budgets; --timeout waits longer"
+        if outage := reconnector.current_outage:
+            hint = f"the server is unavailable: {outage.message}"
         raise Unavailable(
             f"{count_of(len(pending), 'pod')} could not be evicted in {timeout_s:g} s",
-            hint="`decube get pdb -A` shows the disruption budgets; --timeout waits longer",
+            hint=hint,
         ) from error
     return waits
 
