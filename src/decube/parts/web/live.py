@@ -124,7 +124,6 @@ class LiveUpdates:
         changed: set[str] = {*RESOURCES, *self._external_changes}
         values: dict[str, object] = {}
         wake = asyncio.Event()
-        wake.set()
         watching = [
             asyncio.create_task(self._watch(resource, changed, wake), name=f"live-{resource}")
             for resource in RESOURCES
@@ -134,7 +133,7 @@ class LiveUpdates:
             )
             for name, changes in self._external_changes.items()
         ]
-        sent, sent_s = None, 0.0
+        sent, sent_s, poll_at_s = None, 0.0, self._clock.monotonic_s()
         try:
             while True:
                 old_values, values = (
@@ -146,18 +145,20 @@ class LiveUpdates:
                     names = sorted(changed)
                     changed.clear()
                     yield ChangedLine(resources=names)
-                state, now_s = self.state(), self._clock.monotonic_s()
-                if state != sent or now_s - sent_s >= _HEARTBEAT_S:
-                    yield StateLine(time=rfc3339(self._clock.now()), state=state)
-                    sent, sent_s = state, now_s
-                await self._wait(wake)
+                # Not more often: the page computes rates from times in whole seconds.
+                if (now_s := self._clock.monotonic_s()) >= poll_at_s:
+                    state, poll_at_s = self.state(), now_s + _POLL_INTERVAL_S
+                    if state != sent or now_s - sent_s >= _HEARTBEAT_S:
+                        yield StateLine(time=rfc3339(self._clock.now()), state=state)
+                        sent, sent_s = state, now_s
+                await self._wait(wake, poll_at_s)
         finally:
             await cancel_and_wait(*watching)
 
-    async def _wait(self, wake: asyncio.Event) -> None:
+    async def _wait(self, wake: asyncio.Event, poll_at_s: float) -> None:
         """Wait for a change and debounce it, or for the next poll of the state."""
         try:
-            async with asyncio.timeout(_POLL_INTERVAL_S):
+            async with asyncio.timeout(poll_at_s - self._clock.monotonic_s()):
                 await wake.wait()
                 await self._clock.sleep(_DEBOUNCE_S)
         except TimeoutError:
