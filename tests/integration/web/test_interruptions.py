@@ -490,8 +490,9 @@ def test_an_edit_keeps_large_integers(
         {"spec": None, "status": None},
         {"spec": {"replicas": 2**53 + 1}, "status": {"phase": 2**53 + 1, "conditions": "none"}},
         {"status": {"conditions": [None], "containerStatuses": {"app": "ready"}}},
+        {"spec": {"nodeName": 2**60}, "status": {"conditions": [{"type": "A", "status": 2**60}]}},
     ],
-    ids=["null", "scalars", "collections"],
+    ids=["null", "scalars", "collections", "large"],
 )
 def test_a_custom_resource_may_use_known_fields_in_its_own_way(
     server: Orchestrator,

@@ -1,5 +1,5 @@
 // The summary of an object: its state, related objects, and its events.
-import { html } from "../core/html.js";
+import { html, useMemo } from "../core/html.js";
 import { PODS, table } from "../core/kubernetes.js";
 import { to } from "../core/router.js";
 import { useSource } from "../core/source.js";
@@ -36,7 +36,9 @@ const ESSENTIALS = {
 };
 
 /** @param {{kind: import("../core/kubernetes.js").Kind, object: any}} props */
-export function Summary({ kind: type, object }) {
+export function Summary({ kind: type, object: exact }) {
+  // Exact 64-bit integers are objects that cannot be converted to text.
+  const object = useMemo(() => JSON.parse(JSON.stringify(exact)), [exact]);
   const Essentials = ESSENTIALS[`${type.group}/${type.resource}`] ?? PrinterColumns;
   const { metadata, kind } = object;
   // A custom resource can have any value in any of these fields.
