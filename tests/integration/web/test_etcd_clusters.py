@@ -46,6 +46,21 @@ def test_a_cluster_is_shown_once_with_its_members_also_after_a_failure(tmp_path:
                 cluster.followers[0].cut_power()
                 page.get_by_text("2 of 3 members healthy").wait_for()
                 page.get_by_text("MemberDown").wait_for()
+                # A manager that does not respond says nothing about writes.
+                page.locator(".card li", has_text="127.0.0.1:1").locator(".state").get_by_text(
+                    "unknown"
+                ).wait_for()
+                assert not page.get_by_text("0 of 0").count()
+                # A spare counted as an unhealthy member.
+                machines = known["status"]["machines"]
+                machines.append({**machines[0], "name": "d", "role": "spare", "healthy": False})
+                page.route(
+                    "**/api/v1/clusters?*", lambda route: route.fulfill(json={"clusters": [known]})
+                )
+                page.reload()
+                page.get_by_text("3 of 3 members healthy").wait_for()
+                page.locator(".card").get_by_role("link", name="etcd clusters").click()
+                assert "unhealthy" not in page.get_by_role("row", name="d spare").inner_text()
             assert len(clusters_of(node)) == 2
 
 

@@ -14,11 +14,23 @@ export function nameOf({ manager, status }) {
   );
 }
 
+/** The machines that should run etcd: a spare does not. @param {any} status */
+export function membersOf(status) {
+  return status.machines.filter((machine) => machine.role !== "spare");
+}
+
+/** Whether a cluster accepts writes. @param {{cluster: Cluster}} props */
+export function Health({ cluster }) {
+  if (!cluster.status) return html`<${State}>unknown<//>`;
+  if (!cluster.status.healthy) return html`<${State} tone="bad">accepts no writes<//>`;
+  return html`<${State} tone=${troubleOf(cluster) ? "busy" : "good"}>accepts writes<//>`;
+}
+
 /** Why a cluster needs attention, "" if it does not. @param {Cluster} cluster */
-export function troubleOf({ status, problem }) {
+function troubleOf({ status, problem }) {
   if (!status) return problem ?? "";
   if (!status.healthy) return status.reason;
-  const silent = status.machines.filter((machine) => !machine.healthy && machine.role !== "spare");
+  const silent = membersOf(status).filter((machine) => !machine.healthy);
   if (silent.length)
     return `${silent[0].reason} (${silent.map((machine) => machine.name).join(", ")})`;
   return status.backup_problem && `backups fail: ${status.backup_problem}`;
@@ -43,12 +55,9 @@ function None() {
 /** @param {{cluster: Cluster}} props */
 function Cluster({ cluster }) {
   const { status } = cluster;
-  const trouble = troubleOf(cluster);
-  const tone = status?.healthy ? (trouble ? "busy" : "good") : "bad";
   return html`<section class="card apart">
     <h2>${nameOf(cluster)}</h2>
-    <p><${State} tone=${tone}>${status?.healthy ? "accepts writes" : "accepts no writes"}<//>
-      ${" "}${sentence(trouble)}</p>
+    <p><${Health} cluster=${cluster} /> ${sentence(troubleOf(cluster))}</p>
     ${status && html`<${Members} status=${status} />`}
   </section>`;
 }
@@ -76,7 +85,7 @@ function Members({ status }) {
         <td>${machine.version}</td>
         <td>${machine.revision ? count(machine.revision) : "–"}${machine.lag > 0 && ` (${count(machine.lag)} to apply)`}</td>
         <td>${machine.db_size_bytes ? size(machine.db_size_bytes) : "–"}</td>
-        <td><${State} tone=${machine.healthy ? "good" : "bad"}>${machine.healthy ? "healthy" : "unhealthy"}<//>
+        <td>${machine.role !== "spare" && html`<${State}>${machine.healthy ? "healthy" : "unhealthy"}<//>`}
           ${" "}${machine.reason} ${machine.alarms.map((alarm) => html` <${State} key=${alarm} tone="bad">${alarm}<//>`)}</td></tr>`,
       )}</tbody></table></div>`;
 }

@@ -19,7 +19,7 @@ import {
 import { Chart } from "../show/chart.js";
 import { Age } from "../show/time.js";
 import { Attention } from "./attention.js";
-import { nameOf, troubleOf } from "./clusters.js";
+import { Health, membersOf, nameOf } from "./clusters.js";
 
 /** The lines of a list in a card. */
 const LINES_MAX = 4;
@@ -98,8 +98,9 @@ function Store({ state }) {
 }
 
 function Peers() {
-  const [found] = useSource(replication()).items;
-  return html`<${Card} title="Standbys" href=${to(["standbys"])}>
+  const source = useSource(replication());
+  const [found] = source.items;
+  return html`<${Card} title="Standbys" href=${to(["standbys"])} source=${source}>
     <ul class="list">${found?.peers.map(
       (peer) => html`<li key=${peer.address}>${peer.node_id || peer.address}
         <${State} tone=${peer.connected ? "good" : "bad"}>
@@ -108,18 +109,22 @@ function Peers() {
 }
 
 function Clusters() {
-  const { items } = useSource(list("clusters"));
-  if (!items.length) return null;
-  return html`<${Card} title="etcd clusters" href=${to(["clusters"])}>
-    <ul class="list">${items.map((cluster) => {
-      const { healthy, leader, machines = [] } = cluster.status ?? {};
-      const tone = healthy ? (troubleOf(cluster) ? "busy" : "good") : "bad";
-      const well = machines.filter((machine) => machine.healthy).length;
-      return html`<li key=${nameOf(cluster)}><strong>${nameOf(cluster)}</strong>
-        <${State} tone=${tone}>${healthy ? "accepts writes" : "accepts no writes"}<//>
-        <span class="soft">
-          ${well} of ${machines.length} members healthy${leader && `, leader ${leader}`}</span></li>`;
-    })}</ul><//>`;
+  const source = useSource(list("clusters"));
+  if (!source.items.length) return null;
+  return html`<${Card} title="etcd clusters" href=${to(["clusters"])} source=${source}>
+    <ul class="list">${source.items.map(
+      (cluster) =>
+        html`<li key=${nameOf(cluster)}><strong>${nameOf(cluster)}</strong>
+        <${Health} cluster=${cluster} />
+        <span class="soft">${cluster.status ? summaryOf(cluster.status) : cluster.problem}</span></li>`,
+    )}</ul><//>`;
+}
+
+/** @param {any} status of an etcd cluster */
+function summaryOf(status) {
+  const members = membersOf(status);
+  const healthy = members.filter((machine) => machine.healthy).length;
+  return `${healthy} of ${members.length} members healthy${status.leader && `, leader ${status.leader}`}`;
 }
 
 function Activity() {

@@ -25,8 +25,8 @@ export function Standbys() {
         (peer) => html`<li key=${peer.address}>
         <strong>${peer.node_id || peer.address}</strong>
         <${State} tone=${peer.connected ? "good" : "bad"}>${peer.connected ? "" : "not "}connected<//>
-        <span class="soft">${peer.role}, revision ${peer.revision},
-          ${peer.lag_seconds.toFixed(1)} s after its primary</span> ${peer.error}</li>`,
+        <span class="soft">${peer.role}, revision ${peer.revision}
+          ${peer.role === "standby" && `, ${peer.lag_seconds.toFixed(1)} s after its primary`}</span> ${peer.error}</li>`,
       )}</ul>`
     }<//>`;
 }
