@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import secrets
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any
 
@@ -520,3 +521,59 @@ def test_a_starting_pod_says_what_it_waits_for(server: Orchestrator, page: Page)
     assert "not a problem yet" in note.inner_text()
     assert accessibility_problems(page) == []
     server.kubectl("delete", "pod", "late", "--force")
+
+
+@contextmanager
+def delayed(page: Page, url: str, *buttons: str) -> Iterator[None]:
+    """Press buttons, and hold their request back until the end of the block."""
+    held: list[Route] = []
+
+    def hold(route: Route) -> None:
+        if route.request.method == "GET":
+            route.continue_()
+        else:
+            held.append(route)
+            page.evaluate("window.isHeld = true")
+
+    page.evaluate("window.isHeld = false")
+    page.route(url, hold)
+    press(page, *buttons)
+    page.wait_for_function("() => window.isHeld")
+    yield
+    with page.expect_event("requestfinished", lambda request: request.method != "GET"):
+        held[0].continue_()
+    page.unroute(url)
+
+
+def test_an_error_outlasts_its_dialog(server: Orchestrator, page: Page) -> None:
+    """It was never shown."""
+    server.kubectl("create", "configmap", "gone")
+    go(page, "kubernetes/core/configmaps/default/gone")
+    with delayed(page, "**/configmaps/*", "Delete…", "Delete"):
+        press(page, "Cancel")
+        server.kubectl("delete", "configmap", "gone")
+    page.get_by_role("alert").get_by_text("not found").wait_for()
+    assert accessibility_problems(page) == []
+    press(page, "Dismiss")
+    page.get_by_role("alert").wait_for(state="detached")
+
+
+def test_a_run_that_starts_late_does_not_change_the_view(server: Orchestrator, page: Page) -> None:
+    """The page opened it, wherever the user had gone."""
+    name = f"ask-{secrets.token_hex(4)}"
+    job = {"name": name, "steps": [{"name": "ask", "approval": {"groups": ["ops"]}}]}
+    (file := server.directory / "job.json").write_text(json.dumps(job))
+    decube(server, "jobs", "create", "-f", str(file))
+    go(page, f"jobs/{name}")
+    with delayed(page, "**/api/v1/runs", "Run"):
+        go(page, "runs")
+        page.get_by_role("heading", name="Runs", level=1).wait_for()
+    page.get_by_role("link", name=name).first.wait_for()
+    assert page.url.endswith("#/runs")
+
+
+def test_a_list_recovers_from_a_404(page: Page) -> None:
+    """Proxies respond so while their server restarts, and the page never asked again."""
+    page.route("**/api/v1/executors?*", lambda route: route.fulfill(status=404), times=1)
+    go(page, "executors")
+    see(page, "No executor is connected.")

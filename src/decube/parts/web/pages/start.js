@@ -5,6 +5,7 @@ import { takeReturned } from "./core/provider.js";
 import { useRoute } from "./core/router.js";
 import { useSession } from "./core/session.js";
 import { NotLoaded } from "./show/basics.js";
+import { LateFailures } from "./show/dialog.js";
 import { markView, startSide } from "./show/side.js";
 import { Clusters } from "./views/clusters.js";
 import { Overview } from "./views/overview.js";
@@ -84,6 +85,7 @@ function Page() {
   // No view keeps what another user read. The sign-in stays, to say why a token was rejected.
   const key = path[0] === "sign-in" ? "sign-in" : `${session} ${path.slice(0, 3).join("/")}`;
   return html`
+    <${LateFailures} key=${session} />
     ${
       View
         ? html`<${View} key=${key} path=${path.slice(1)} query=${query} />`

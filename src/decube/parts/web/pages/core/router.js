@@ -1,5 +1,5 @@
 // The page and its filters are in the URL's fragment, so that they can be shared.
-import { useLayoutEffect, useState } from "./html.js";
+import { useIsMounted, useLayoutEffect, useState } from "./html.js";
 
 /**
  * @typedef {object} Route
@@ -37,6 +37,12 @@ export function to(path, query = {}) {
 /** @param {string} address */
 export function go(address) {
   location.hash = address;
+}
+
+/** Return a `go` for the end of a request, which does nothing once the user has left the view. */
+export function useGo() {
+  const isMounted = useIsMounted();
+  return (/** @type {string} */ address) => isMounted() && go(address);
 }
 
 /** @returns {Route} */

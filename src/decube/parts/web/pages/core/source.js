@@ -121,8 +121,8 @@ export class Source {
           await new Promise((done) => setTimeout(done, DENIED_MS));
           continue;
         }
-        // A retry would get the same response.
-        if (this.failure && [401, 403, 404, 405].includes(this.failure.status)) return;
+        // A retry would get the same response. Not so a 404, which proxies send during a restart.
+        if (this.failure && [401, 403, 405].includes(this.failure.status)) return;
       }
       wait =
         performance.now() - began > AGAIN_MS_MAX ? AGAIN_MS_MIN : Math.min(2 * wait, AGAIN_MS_MAX);

@@ -1,6 +1,11 @@
 // Modal dialogs. The browser traps the focus in them, and closes them on Escape.
-import { html, useLayoutEffect, useRef, useState } from "../core/html.js";
+import { html, useIsMounted, useLayoutEffect, useRef, useState } from "../core/html.js";
 import { Problem } from "./basics.js";
+
+const LATE_FAILURES_MAX = 3;
+
+/** @type {(entry: {subject: string, failure: any}) => void} */
+let reportLateFailure = () => {};
 
 /**
  * A dialog that is open while it is rendered. The focus starts at its element with `autofocus`.
@@ -35,9 +40,12 @@ export function Dialog({ title, onClose, isWide, children }) {
  */
 export function Confirm({ title, action, onConfirm, onClose, children, ...options }) {
   const { run, isRunning, failure } = useTask();
+  const isMounted = useIsMounted();
   const submit = (event) => {
     event.preventDefault();
-    void run(async () => (await onConfirm()) !== false && onClose());
+    // A request can outlast its dialog, and must not close the next one.
+    const work = async () => (await onConfirm()) !== false && isMounted() && onClose();
+    void run(title.replace(/\?$/, ""), work);
   };
   return html`<${Dialog} title=${title} onClose=${onClose} isWide=${options.isWide}>
     <form onSubmit=${submit}>
@@ -58,8 +66,9 @@ export function Confirm({ title, action, onConfirm, onClose, children, ...option
 export function useTask() {
   const [state, setState] = useState({ isRunning: false, failure: /** @type {any} */ (null) });
   const isRunning = useRef(false);
-  /** @param {() => Promise<unknown>} work */
-  const run = async (work) => {
+  const isMounted = useIsMounted();
+  /** @param {string} subject names a failure outside its view @param {() => Promise<unknown>} work */
+  const run = async (subject, work) => {
     if (isRunning.current) return;
     isRunning.current = true;
     setState({ isRunning: true, failure: null });
@@ -69,11 +78,22 @@ export function useTask() {
       await work();
     } catch (error) {
       failure = error;
+      if (!isMounted()) reportLateFailure({ subject, failure });
     }
     isRunning.current = false;
     setState({ isRunning: false, failure });
   };
   return { run, ...state };
+}
+
+/** The errors of requests whose dialog or view has been closed. */
+export function LateFailures() {
+  const [entries, setEntries] = useState(/** @type {any[]} */ ([]));
+  reportLateFailure = (entry) => setEntries((all) => [...all, entry].slice(-LATE_FAILURES_MAX));
+  if (!entries.length) return null;
+  return html`<div class="late">
+    ${entries.map(({ subject, failure }) => html`<strong>${subject}</strong><${Problem} failure=${failure} />`)}
+    <button onClick=${() => setEntries([])}>Dismiss</button></div>`;
 }
 
 /**

@@ -47,16 +47,15 @@ export function Actions({ kind, object }) {
   ].map((describe) => describe(kind, object));
   const follow = (render) => setProgress({ render });
   /** @param {Action} action */
-  const start = ({ id, run }) => {
+  const start = ({ id, label, run }) => {
     setProgress(null);
     if (!run) setOpened({ id, uid });
     // Without a request, this only clears the last error.
-    void task.run(async () => run && follow(await run()));
+    void task.run(`${label} ${object.metadata.name}`, async () => run && follow(await run()));
   };
   // The page follows the name, which a new object can take while a dialog is open.
   const Dialog = actions.find(({ id }) => id === opened?.id && uid === opened.uid)?.Dialog;
-  // A request can outlast its dialog, and must not close the next one.
-  const close = () => setOpened((current) => (current === opened ? null : current));
+  const close = () => setOpened(null);
   return html`<div class="actions">
     <div class="buttons" role="group" aria-label="Actions">${actions.map(
       (action) => html`<${ActionButton} key=${action.id} action=${action} onClick=${start} />`,

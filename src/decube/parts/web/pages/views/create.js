@@ -49,7 +49,7 @@ function CreateForm() {
     <${YamlField} text=${text ?? ""} onEdit=${setText} isReadOnly=${task.isRunning}
       errors=${errors} onErrors=${setErrors} />
     <div class="buttons"><button class="primary" disabled=${!text} aria-busy=${task.isRunning}
-      onClick=${() => task.run(review)}>Review…</button></div>
+      onClick=${() => task.run("Review", review)}>Review…</button></div>
     <div role="status"><ul class="results">${created.map(
       ({ href, label }) => html`<li key=${href}>
         <a href=${href}>${label}</a><${State} tone="good">Created<//></li>`,

@@ -54,7 +54,7 @@ export function Editor({ kind, object }) {
       mayUpdate &&
       html`<div class="buttons">
         <button class="primary" disabled=${!draft} aria-busy=${task.isRunning}
-          onClick=${() => task.run(review)}>Review changes…</button>
+          onClick=${() => task.run("Review", review)}>Review changes…</button>
         <button disabled=${!draft} onClick=${discard}>Discard</button>
         <span class="good" role="status">${isSaved && "Saved."}</span></div>`
     }

@@ -1,11 +1,12 @@
 // Jobs, their runs, and the machines that run them.
 import { call, Failure } from "../core/api.js";
-import { html, useState } from "../core/html.js";
+import { html } from "../core/html.js";
 import { list } from "../core/lists.js";
 import { useAllowedOwn } from "../core/permissions.js";
-import { go, to } from "../core/router.js";
+import { to, useGo } from "../core/router.js";
 import { useSource } from "../core/source.js";
 import { Heading, Problem, State, Waiting } from "../show/basics.js";
+import { useTask } from "../show/dialog.js";
 import { ageColumn, DataTable, stateColumn } from "../show/table.js";
 import { Age } from "../show/time.js";
 import { Duration, secondsOf } from "./duration.js";
@@ -78,12 +79,12 @@ async function upload(file) {
 
 /** @param {{job: any}} props */
 function RunForm({ job }) {
-  const [failure, setFailure] = useState(/** @type {any} */ (null));
-  const [isBusy, setIsBusy] = useState(false);
+  const task = useTask();
+  const go = useGo();
   const mayRun = useAllowedOwn("create", "runs");
   const parameters = job.env_vars.args ?? [];
   /** @param {SubmitEvent} event */
-  const submit = async (event) => {
+  const submit = (event) => {
     event.preventDefault();
     const form = new FormData(/** @type {HTMLFormElement} */ (event.target));
     // An emptied field with a default means "", or the server would apply the default again.
@@ -91,8 +92,7 @@ function RunForm({ job }) {
     const filled = [...form].filter(([name, value]) =>
       value instanceof File ? value.name : value || hasDefault(name),
     );
-    setIsBusy(true);
-    try {
+    void task.run(`Run ${job.name}`, async () => {
       const values = await Promise.all(
         filled.map(async ([name, value]) => [
           name,
@@ -104,10 +104,7 @@ function RunForm({ job }) {
         body: { job: job.name, arguments: Object.fromEntries(values) },
       });
       go(to(["runs", run.id]));
-    } catch (error) {
-      setFailure(error);
-      setIsBusy(false);
-    }
+    });
   };
   return html`<form class="fields" onSubmit=${submit}>
     ${parameters.map(
@@ -117,9 +114,9 @@ function RunForm({ job }) {
       <${Field} parameter=${parameter} />
       <small class="soft">${parameter.description}</small></label>`,
     )}
-    ${mayRun && html`<button class="primary" disabled=${isBusy}>Run</button>`}
+    ${mayRun && html`<button class="primary" aria-busy=${task.isRunning}>Run</button>`}
     ${mayRun === false && html`<p class="soft">Your roles do not allow running jobs.</p>`}
-    ${failure && html`<${Problem} failure=${failure} />`}
+    ${task.failure && html`<${Problem} failure=${task.failure} />`}
   </form>`;
 }
 

@@ -3,7 +3,7 @@ import { call } from "../core/api.js";
 import { html } from "../core/html.js";
 import { runWithSteps } from "../core/lists.js";
 import { useAllowedOwn } from "../core/permissions.js";
-import { go, to } from "../core/router.js";
+import { to, useGo } from "../core/router.js";
 import { useSource } from "../core/source.js";
 import { DescriptionList, Heading, Pairs, Problem, State, Waiting } from "../show/basics.js";
 import { useTask } from "../show/dialog.js";
@@ -16,6 +16,7 @@ import { Steps } from "./steps.js";
 export function Run({ path: [id], query }) {
   const source = useSource(runWithSteps(id));
   const task = useTask();
+  const go = useGo();
   const mayRun = useAllowedOwn("create", "runs");
   const mayCancel = useAllowedOwn("update", "runs", id);
   const [{ run, steps } = {}] = source.items;
@@ -27,7 +28,7 @@ export function Run({ path: [id], query }) {
   };
   const button = (name, action, style = "") =>
     html` <button class=${style} aria-busy=${task.isRunning}
-      onClick=${() => task.run(() => act(action))}>${name}</button>`;
+      onClick=${() => task.run(`Run ${id}`, () => act(action))}>${name}</button>`;
   const canRetry = mayRun && !run.parent;
   const canContinue = run.is_workflow && run.finished_at && run.state !== "SUCCEEDED";
   const cancelButton =

@@ -23,7 +23,7 @@ export function Schedules() {
   const [started, setStarted] = useState("");
   /** @param {string} name @param {string} action */
   const act = (name, action) =>
-    task.run(async () => {
+    task.run(`Schedule ${name}`, async () => {
       setStarted("");
       setStarted((await call(`api/v1/schedules/${name}/${action}`, { method: "POST" })).id);
     });

@@ -2,7 +2,7 @@
 import { call, checkToken } from "../core/api.js";
 import { focused, html, useEffect, useState } from "../core/html.js";
 import { finish, hasReturned, leaveFor, providers } from "../core/provider.js";
-import { go } from "../core/router.js";
+import { useGo } from "../core/router.js";
 import { setToken } from "../core/session.js";
 import { Heading, Problem } from "../show/basics.js";
 
@@ -27,6 +27,7 @@ async function useToken(text) {
 
 /** @param {{query: URLSearchParams}} props */
 export function SignIn({ query }) {
+  const go = useGo();
   const back = query.get("back") || "#/";
   // A link only fills in the form: nobody is signed in as somebody else by following one.
   const linkedCode = query.get("code") ?? "";

@@ -6,6 +6,7 @@ import { IfAllowed } from "../core/permissions.js";
 import { server } from "../core/server.js";
 import { useSource } from "../core/source.js";
 import { count, Heading, Problem, sentence, size, Waiting } from "../show/basics.js";
+import { useTask } from "../show/dialog.js";
 import { ageColumn, DataTable, stateColumn } from "../show/table.js";
 
 const PATH = "api/v1/snapshots";
@@ -66,15 +67,13 @@ export function Snapshots() {
   const [activity, setActivity] = useState(/** @type {Activity | null} */ (null));
   const [chosen, setChosen] = useState(/** @type {any} */ (null));
   const [result, setResult] = useState(/** @type {any} */ (null));
+  const task = useTask();
   /** @param {string} text @param {(show: (progress: number) => void) => Promise<Result>} work */
   const act = async (text, work) => {
     setResult(null);
     setActivity({ text });
-    try {
-      setResult(await work((progress) => setActivity({ text, progress })));
-    } catch (failure) {
-      setResult({ failure });
-    }
+    const show = (progress) => setActivity({ text, progress });
+    await task.run(text, async () => setResult(await work(show)));
     setActivity(null);
     source.refresh();
   };
@@ -129,8 +128,8 @@ export function Snapshots() {
       <${NewSnapshot} isBusy=${isBusy}
         create=${(name) => act("Creating a snapshot", (show) => create(name, show))} /><//><//>
     ${activity && html`<${Progress} ...${activity} />`}
-    ${result?.failure && html`<${Problem} failure=${result.failure} />`}
-    ${result?.text && html`<${Outcome} ...${result} />`}
+    ${task.failure && html`<${Problem} failure=${task.failure} />`}
+    ${result && html`<${Outcome} ...${result} />`}
     ${
       chosen &&
       html`<${Confirm} snapshot=${chosen} close=${() => setChosen(null)}

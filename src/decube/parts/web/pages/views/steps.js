@@ -6,6 +6,7 @@ import { useAllowedOwn } from "../core/permissions.js";
 import { to } from "../core/router.js";
 import { useSource } from "../core/source.js";
 import { DescriptionList, Problem, State } from "../show/basics.js";
+import { useTask } from "../show/dialog.js";
 import { Age } from "../show/time.js";
 import { Duration } from "./duration.js";
 import { Results, RunLog } from "./results.js";
@@ -25,42 +26,35 @@ function mostInteresting(items) {
 /** @param {{run: any, steps: any[], query: URLSearchParams}} props */
 export function Steps({ run, steps, query }) {
   // It outlasts the approval, which disappears when another user decides first.
-  const [failure, setFailure] = useState(/** @type {any} */ (null));
+  const task = useTask();
   const step = steps.find(({ name }) => name === query.get("step")) ?? mostInteresting(steps);
   const linkOf = (name, machine = "") => to(["runs", run.id], { step: name, machine });
   return html`
     ${steps
       .filter(({ state }) => state === "AWAITING_APPROVAL")
       .map(
-        (waiting) => html`<${Approval} key=${waiting.name} run=${run} step=${waiting}
-        onFailure=${setFailure} />`,
+        (waiting) =>
+          html`<${Approval} key=${waiting.name} run=${run} step=${waiting} task=${task} />`,
       )}
-    ${failure && html`<${Problem} failure=${failure} />`}
+    ${task.failure && html`<${Problem} failure=${task.failure} />`}
     <h2>Steps</h2>
     <${StepGraph} steps=${steps} current=${step.name} linkOf=${linkOf} />
     <${Step} step=${step} machine=${query.get("machine")} linkOf=${linkOf} />`;
 }
 
-/** @param {{run: any, step: any, onFailure: (failure: unknown) => void}} props */
-function Approval({ run, step, onFailure }) {
+/** @param {{run: any, step: any, task: ReturnType<typeof useTask>}} props */
+function Approval({ run, step, task }) {
   const [comment, setComment] = useState("");
-  const [isBusy, setIsBusy] = useState(false);
   const mayApprove = useAllowedOwn("create", "runs/approve", run.id);
   const mayReject = useAllowedOwn("create", "runs/reject", run.id);
   const { groups, message, expires_at: expiry, allow_requester: isForRequester } = step.approval;
   /** @param {"approve" | "reject"} decision */
-  const decide = async (decision) => {
-    setIsBusy(true);
-    onFailure(null);
-    try {
+  const decide = (decision) =>
+    task.run(`Step ${step.name} of run ${run.id}`, async () => {
       const path = `api/v1/runs/${run.id}/steps/${encodeURIComponent(step.name)}/${decision}`;
       await call(path, { method: "POST", body: { comment } });
       runWithSteps(run.id).refresh();
-    } catch (error) {
-      onFailure(error);
-      setIsBusy(false);
-    }
-  };
+    });
   // This is no form, in which Enter would approve.
   return html`<section class="note approval" aria-label="Approval of ${step.name}">
     <h2>Step ${step.name} awaits approval</h2>
@@ -69,8 +63,8 @@ function Approval({ run, step, onFailure }) {
       ${expiry && html` The request expires <${Age} of=${expiry} />.`}</p>
     <div class="line">
       ${(mayApprove || mayReject) && html`<label>Comment<input value=${comment} onInput=${(event) => setComment(event.target.value)} /></label>`}
-      ${mayApprove && html`<button class="primary" disabled=${isBusy} onClick=${() => void decide("approve")}>Approve</button>`}
-      ${mayReject && html`<button class="danger" disabled=${isBusy} onClick=${() => void decide("reject")}>Reject</button>`}
+      ${mayApprove && html`<button class="primary" aria-busy=${task.isRunning} onClick=${() => void decide("approve")}>Approve</button>`}
+      ${mayReject && html`<button class="danger" aria-busy=${task.isRunning} onClick=${() => void decide("reject")}>Reject</button>`}
     </div>
   </section>`;
 }
