@@ -115,7 +115,8 @@ class SignIns:
                 f"the token of {provider.name} is for another sign-in", hint="sign in again"
             )
         verified = await self.verify_token(tokens.id_token, provider, address)
-        refresher = _TokenRefresher(self, provider, verified, tokens.refresh_token, self._clock)
+        refresh_token = tokens.refresh_token or ""
+        refresher = _TokenRefresher(self, provider, verified, refresh_token, self._clock)
         return self._sessions.start(verified.credential, refresher.current)
 
     async def verify_token(
@@ -166,7 +167,7 @@ class _TokenRefresher:
         sign_ins: SignIns,
         provider: OidcClient,
         verified: _VerifiedToken,
-        refresh_token: str | None,
+        refresh_token: str,
         clock: Clock,
     ) -> None:
         self._sign_ins = sign_ins
