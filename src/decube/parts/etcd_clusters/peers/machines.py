@@ -10,7 +10,8 @@ import structlog
 from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import DecubeError
-from decube.kit.net.addresses import Address
+from decube.kit.net.addresses import Address, parse_address
+from decube.kit.net.local_addresses import own_addresses
 from decube.parts.etcd_clusters.peers.metadata import (
     MemberMetadata,
     decode_metadata,
@@ -88,13 +89,27 @@ class GossipView:
     def missing_count(self) -> int | None:
         """Return a lower bound for the number of discovered machines that gossip cannot reach.
 
-        Returns None until a discovery has succeeded. A machine can be discovered under another
-        address than it advertises, so only the numbers are compared.
+        Returns None until a discovery has succeeded: this machine's, or if that fails, another's.
+        A machine can be discovered under another address than it advertises, so only the numbers
+        are compared.
         """
-        if self._discovered is None:
-            return None
+        if self._discovered is not None:
+            count = self._count_machines(self._discovered)
+        else:
+            counts = (peer.discovered_count for peer in self.alive() if self.discovery_problem)
+            if (count := max(filter(None, counts), default=0)) == 0:
+                return None
         present = 1 + sum(machine.state == "alive" for machine in self.others())
-        return max(0, _count_machines(self._discovered) - present)
+        return max(0, count - present)
+
+    def _count_machines(self, addresses: Sequence[str]) -> int:
+        """Count the machines behind addresses. Only a machine itself can tell that it has several.
+
+        A guess from the IP families would hide silent machines, and allow a second cluster.
+        """
+        listed = set(addresses)
+        claims = [listed & set(peer.discovered_as) for peer in (self.metadata, *self.alive())]
+        return len(listed.difference(*claims)) + sum(map(bool, claims))
 
     def desired_size(self, override: int) -> int:
         """Return the desired number of etcd members. A size set by `decube cluster resize` wins.
@@ -133,15 +148,12 @@ class GossipView:
                     previous = addresses
                     backoff.reset()
                 self._discovered, self.discovery_problem = addresses, ""
+                port = parse_address(self._gossip.address).port
+                own = {str(Address(host, port)) for host in own_addresses()}
+                self.update(discovered_as=tuple(sorted(own.intersection(addresses))))
+                self.update(discovered_count=self._count_machines(addresses))
                 self._gossip.join(addresses)
             if self.metadata.phase == "running":
                 await self._clock.sleep(_RUNNING_DISCOVERY_INTERVAL_S)
             else:
                 await backoff.pause()
-
-
-def _count_machines(addresses: Sequence[str]) -> int:
-    """Return a lower bound for the machines behind addresses: each can have IPv4 and IPv6."""
-    ipv4_count = sum(Address(address.partition(":")[0], 0).is_ip for address in addresses)
-    ipv6_count = sum(address.startswith("[") for address in addresses)
-    return len(addresses) - min(ipv4_count, ipv6_count)

@@ -104,6 +104,10 @@ class MemberMetadata(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tr
     last_verified: str = ""
     # On the leader's machine: why backups cannot be created or verified.
     backup_problem: str = ""
+    # How many machines its discovery lists, None until that has succeeded.
+    discovered_count: int | None = None
+    # The gossip addresses in that list that are this machine's own.
+    discovered_as: tuple[str, ...] = ()
 
 
 def encode_metadata(metadata: MemberMetadata) -> bytes:
