@@ -160,11 +160,8 @@ class _MergedKubeconfig:
         token = str(user.fields.get("token") or "")
         if not token and user.fields.get("tokenFile"):
             token = read_text(user.file("tokenFile")).strip()
-        if token and tls is None and not Address(url.hostname, 0).is_loopback:
-            raise self._invalid(
-                f"its token would travel to {address} without encryption: write https://, or "
-                "remove the token, which kubectl does not send there either"
-            )
+        if tls is None and not Address(url.hostname, 0).is_loopback:
+            token = ""  # Nor does kubectl send it unencrypted. `kubectl proxy` needs none.
         return ClientConfig(destination, token, str(context.get("namespace") or "default"))
 
     def _current_user(self, context: Mapping[str, Any]) -> _Entry:

@@ -90,7 +90,7 @@ def test_listed_files_are_merged_as_by_kubectl(tmp_path: Path) -> None:
 
 
 def test_a_token_does_not_leave_the_machine_without_tls(tmp_path: Path) -> None:
-    """It was sent in clear text, which kubectl does not do with the same file."""
+    """It was sent in clear text. kubectl omits it, and so works through `kubectl proxy`."""
 
     def load(scheme: str, **user: str) -> str:
         text = yaml.safe_dump(config(**user)).replace("http://127.0.0.1", f"{scheme}://a.example")
@@ -98,6 +98,4 @@ def test_a_token_does_not_leave_the_machine_without_tls(tmp_path: Path) -> None:
         return load_client_config(tmp_path / "config").token
 
     (tmp_path / "token").write_text("t")
-    assert (load("https", tokenFile="token"), load("http")) == ("t", "")
-    with pytest.raises(Invalid, match="without encryption"):
-        load("http", tokenFile="token")
+    assert (load("https", tokenFile="token"), load("http", tokenFile="token")) == ("t", "")
