@@ -140,3 +140,25 @@ async def test_the_archive_tier_of_azure_is_recognized(
     with pytest.raises(Unavailable) as caught:
         await open_location("az://backups", os.environ).read("manifest.json", 0, 1)
     assert caught.value.details.get("reason") == IN_ARCHIVE_TIER
+
+
+async def test_only_the_last_part_of_a_key_marks_an_upload(
+    server: S3Faults, location: Location
+) -> None:
+    """Objects below a folder with `.upload-` in its name were never deleted."""
+    key = "snapshots/a.upload-1/chunk-0"
+    upload = f"<Key>{key}</Key><UploadId>x/y</UploadId><Initiated>{TIME}</Initiated>"
+    bodies = {
+        "list-type": LIST.format(time=TIME).replace("snapshots/a/chunk-0", key),
+        "uploads=": f"<Result><Upload>{upload}</Upload></Result>",
+        "delete": f"<DeleteResult><Deleted><Key>{key}</Key></Deleted></DeleteResult>",
+    }
+    server.rule = lambda request: http_response(
+        "200 OK", next((body for word, body in bodies.items() if word in request.target), "")
+    )
+    listed = await location.list_objects("snapshots")
+    server.requests.clear()
+    await location.delete([stored.key for stored in listed])
+    abort, delete = server.requests
+    assert abort.target == f"/backups/{key}?uploadId=x%2Fy"
+    assert key in delete.target + delete.body.decode()

@@ -13,7 +13,7 @@ import hmac
 from datetime import datetime
 from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple
-from urllib.parse import quote, urlsplit
+from urllib.parse import quote, unquote, urlsplit
 
 import structlog
 
@@ -80,10 +80,14 @@ class S3Location(BucketLocation):
 
     async def delete(self, keys: Sequence[str]) -> None:
         """Delete objects, and abort uploads; see `Location.delete`."""
+        objects = []
         for key in keys:
-            if UPLOAD in key:
-                await self._abort_upload(*key.split(UPLOAD, 1))
-        if objects := [key for key in keys if UPLOAD not in key]:
+            object_key, is_upload, upload_id = key.rpartition(UPLOAD)
+            if is_upload and "/" not in upload_id:
+                await self._abort_upload(object_key, unquote(upload_id))
+            else:
+                objects.append(key)
+        if objects:
             await super().delete(objects)
 
     async def _list_incomplete_uploads(self, prefix: str) -> Sequence[ListedObject]:
@@ -136,7 +140,7 @@ class S3Location(BucketLocation):
     def _to_stored_object(self, listed: ListedObject) -> StoredObject:
         key = listed.key.removeprefix(self._prefix)
         if listed.upload_id:
-            key += f"{UPLOAD}{listed.upload_id}"
+            key += f"{UPLOAD}{quote(listed.upload_id, safe='')}"
         return StoredObject(key, listed.size_bytes, listed.modified_at)
 
 
