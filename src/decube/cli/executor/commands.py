@@ -52,7 +52,10 @@ DataDir = Annotated[
 ]
 ConfigFile = Annotated[
     Path | None,
-    Parameter(help="Octavius' executor_config.json; by default the one in this directory."),
+    Parameter(
+        help="Octavius' executor_config.json; by default the one in this directory.",
+        allow_empty=False,
+    ),
 ]
 Socket = Annotated[
     Path | None,

@@ -62,7 +62,7 @@ _OPTIONS: Final[Mapping[str, tuple[str, Callable[[str], Any]]]] = {
     "--label": ("labels", _parse_label),
     "--capacity": ("capacity", int),
     "--runtime": ("runtime", _choice_parser("process", "container", "kubernetes", "simulated")),
-    "--containerd": ("containerd", lambda text: text and parse_path(text)),
+    "--containerd": ("containerd", parse_path),
     "--registries": ("registries", parse_path),
     "--network": ("network", _choice_parser("pod", "host")),
     "--count": ("count", int),

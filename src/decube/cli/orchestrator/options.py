@@ -77,6 +77,7 @@ class _ClusterOptions(Credentials):
         Path | None,
         Parameter(
             help="A kubeconfig; by default $KUBECONFIG, else the DeCube server.",
+            allow_empty=False,
             group="Connection",
         ),
     ] = None

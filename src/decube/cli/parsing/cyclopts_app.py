@@ -20,8 +20,6 @@ from decube.cli.parsing.signature import read_annotations
 from decube.kit.errors import Invalid
 
 _UNDECODED: Final = re.compile("[\udc80-\udcff]")
-_DIRECTORY_PARAMETER: Final = re.compile(r".*_dir|directory|path|static_pods|to")
-"""For these, an empty value is the current directory."""
 
 
 def to_cyclopts(root: App, words: Container[str] | None = None) -> cyclopts.App:
@@ -72,8 +70,9 @@ def _translate_annotations(owner: Function) -> dict[str, object]:
         hint = annotation.type
         if annotation.is_option_set:
             hint = type(hint.__name__, (hint,), {"__annotations__": _translate_annotations(hint)})
+        default = "." if annotation.settings.get("allow_empty", True) else ""
         paths = (
-            cyclopts.Parameter(converter=functools.partial(_convert_paths, name))
+            cyclopts.Parameter(converter=functools.partial(_convert_paths, default))
             if Path in (hint, *get_args(hint))
             else None
         )
@@ -82,8 +81,7 @@ def _translate_annotations(owner: Function) -> dict[str, object]:
     return hints
 
 
-def _convert_paths(name: str, hint: type, tokens: Sequence[cyclopts.Token]) -> object:
-    default = "." if _DIRECTORY_PARAMETER.fullmatch(name) else ""
+def _convert_paths(default: str, hint: type, tokens: Sequence[cyclopts.Token]) -> object:
     parsed = [
         token.evolve(value=str(parse_path(token.value or default)))
         if "~" in token.value or not token.value
@@ -95,6 +93,7 @@ def _convert_paths(name: str, hint: type, tokens: Sequence[cyclopts.Token]) -> o
 
 def _translate_settings(settings: ParameterSettings) -> cyclopts.Parameter:
     options: dict[str, Any] = dict(settings)
+    options.pop("allow_empty", None)
     if options.pop("allow_any_encoding", False):
         options["validator"] = ()
     if converter := settings.get("converter"):

@@ -27,6 +27,8 @@ class ParameterSettings(TypedDict, total=False):
     allow_leading_hyphen: bool
     allow_any_encoding: bool
     """Accepts text that is not UTF-8."""
+    allow_empty: bool
+    """False rejects an empty path, which otherwise is the current directory."""
     converter: Callable[[str], object]
     """Raises `ValueError` with the reason, as does `validator`."""
     validator: Callable[[Any], None]

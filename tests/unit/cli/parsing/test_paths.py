@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from pathlib import Path
 
 import pytest
 from tests.support.cli import InnerCli
 
+from decube.cli.command_list import app
 from decube.cli.executor.start import parse_simple_options
-
-if TYPE_CHECKING:
-    from pathlib import Path
+from decube.cli.parsing.cyclopts_app import to_cyclopts
 
 
 @pytest.mark.parametrize(
@@ -62,7 +61,6 @@ def test_a_directory_can_be_called_tilde(
         (("get", "pods", "--kubeconfig", ""), "--kubeconfig"),
         (("whoami", "--cacert="), "--cacert"),
         (("executor", "start", "--config", ""), "--config"),
-        (("snapshots", "upload", ""), "FILE"),
     ],
 )
 def test_an_empty_file_name_is_rejected(typed: tuple[str, ...], name: str) -> None:
@@ -72,13 +70,18 @@ def test_an_empty_file_name_is_rejected(typed: tuple[str, ...], name: str) -> No
     assert "the path is empty" in done.stderr
 
 
-def test_an_empty_directory_name_is_the_current_directory(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize(
+    ("typed", "name", "expected"),
+    [
+        (("certs", "init", "--dir", ""), "directory", Path()),
+        (("apply", "-f", ""), "file", (Path(),)),
+        (("executor", "start", "--registries", ""), "registries", Path()),
+        (("executor", "start", "--containerd", ""), "containerd", Path()),
+    ],
+)
+def test_other_empty_paths_are_the_current_directory(
+    typed: tuple[str, ...], name: str, expected: object
 ) -> None:
-    monkeypatch.chdir(tmp_path)
-    assert InnerCli()("certs", "init", "--dir", "").returncode == 0
-    assert (tmp_path / "ca.pem").exists()
-
-
-def test_an_executor_without_containerd_accepts_an_empty_socket() -> None:
-    assert parse_simple_options(["--containerd="]) == {"containerd": ""}
+    """Scripts broke that name the current directory so, or pass an option that is not used."""
+    _, bound, _ = to_cyclopts(app, typed).parse_args(typed, exit_on_error=False)
+    assert bound.arguments[name] == expected
