@@ -75,6 +75,30 @@ COMMANDS: Final[Mapping[str, tuple[str, ...]]] = {
     "jobs secrets list": ("list jobs/secrets.decube",),
     "jobs secrets remove": ("delete jobs/secrets.decube",),
     "jobs secrets rotate": ("update jobs/secrets.decube",),
+    "jobs run": ("create runs.decube",),
+    "jobs runs": ("list runs.decube",),
+    "jobs status": ("get runs.decube",),
+    "jobs cancel": ("update runs.decube",),
+    "jobs retry": ("create runs.decube",),
+    "jobs steps": ("get runs.decube",),
+    "jobs approve": ("get runs.decube", "create runs/approve.decube"),
+    "jobs reject": ("get runs.decube", "create runs/reject.decube"),
+    "jobs schedule create": ("create schedules.decube",),
+    "jobs schedule list": ("list schedules.decube",),
+    "jobs schedule describe": ("get schedules.decube", "get jobs.decube", "get runs.decube"),
+    "jobs schedule pause": ("update schedules.decube",),
+    "jobs schedule resume": ("update schedules.decube",),
+    "jobs schedule trigger": ("create runs.decube",),
+    "jobs schedule remove": ("delete schedules.decube",),
+    "jobs triggers create": ("create triggers.decube",),
+    "jobs triggers list": ("list triggers.decube",),
+    "jobs triggers describe": ("get triggers.decube",),
+    "jobs triggers update": ("update triggers.decube",),
+    "jobs triggers pause": ("update triggers.decube",),
+    "jobs triggers resume": ("update triggers.decube",),
+    "jobs triggers rotate": ("update triggers.decube",),
+    "jobs triggers remove": ("delete triggers.decube",),
+    "executor list": ("list executors.decube",),
     "leases create": ("create leases.decube",),
     "leases list": ("list leases.decube",),
     "leases get": ("get leases.decube",),
@@ -188,6 +212,8 @@ it even without access control, in [guarded mode](howto/access.md#guarded-mode).
 
 A route that can watch needs the verb `watch` for that. `decube kv` uses the etcd port, and the REST
 API only to find it. An executor needs no role: its token authorizes calls for its own name.
+`decube jobs run --wait` also needs what `jobs logs` needs. Commands such as `decube get` need the
+permissions for the Kubernetes objects that they read and change.
 """
 
 

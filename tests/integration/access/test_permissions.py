@@ -192,6 +192,24 @@ SAMPLES = {
     "jobs secrets set": "jobs secrets set a KEY -f {job}",
     "jobs secrets list": "jobs secrets list a",
     "jobs secrets remove": "jobs secrets remove a KEY",
+    "jobs run": "jobs run a",
+    "jobs status": "jobs status 1851234567890123456",
+    "jobs cancel": "jobs cancel 1851234567890123456",
+    "jobs retry": "jobs retry 1851234567890123456",
+    "jobs steps": "jobs steps 1851234567890123456",
+    "jobs schedule create": "jobs schedule create a a --cron @yearly",
+    "jobs schedule describe": "jobs schedule describe a",
+    "jobs schedule pause": "jobs schedule pause a",
+    "jobs schedule resume": "jobs schedule resume a",
+    "jobs schedule trigger": "jobs schedule trigger a",
+    "jobs schedule remove": "jobs schedule remove a",
+    "jobs triggers create": "jobs triggers create a a",
+    "jobs triggers describe": "jobs triggers describe a",
+    "jobs triggers update": "jobs triggers update a a",
+    "jobs triggers pause": "jobs triggers pause a",
+    "jobs triggers resume": "jobs triggers resume a",
+    "jobs triggers rotate": "jobs triggers rotate a",
+    "jobs triggers remove": "jobs triggers remove a",
     "leases create": "leases create me",
     "leases get": "leases get lease-0000000000000001",
     "leases renew": "leases renew lease-0000000000000001",
@@ -215,7 +233,15 @@ SAMPLES = {
     "access delete": "access delete clusterroles x",
 }
 LAST = ("snapshots restore", "snapshots delete", "access off")
-OTHERWISE_TESTED = ("login", "pods watch", "pods apply", "snapshots upload", "access apply")
+OTHERWISE_TESTED = (
+    "login",
+    "pods watch",
+    "pods apply",
+    "snapshots upload",
+    "access apply",
+    "jobs approve",
+    "jobs reject",
+)
 
 
 def test_each_command_needs_what_the_table_says(
