@@ -46,6 +46,14 @@ async def dispatching(
         await asyncio.gather(running, return_exceptions=True)
 
 
+async def catch_up(store: Store, dispatcher: Dispatcher) -> None:
+    """Wait until both caches and the queue of a dispatcher have all that was written."""
+    revision = (await store.status()).revision
+    await dispatcher.sessions.cache.wait_until(revision)
+    await dispatcher.runs.wait_until(revision)
+    await asyncio.sleep(0)  # The queue's task may wake after this one.
+
+
 async def outdated(store: Store) -> Dispatcher:
     """Return the dispatcher of a server that does not learn of changes any more."""
     async with dispatching(store) as dispatcher:

@@ -8,7 +8,13 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 import pytest
 from structlog.testing import capture_logs
-from tests.support.jobs.executors import FakeExecutor, dispatching, no_environment, outdated
+from tests.support.jobs.executors import (
+    FakeExecutor,
+    catch_up,
+    dispatching,
+    no_environment,
+    outdated,
+)
 from tests.support.jobs.queued_runs import queue
 from tests.support.jobs.workflows import PlannedRun, step, workflow
 from tests.support.store.backends import embedded
@@ -128,8 +134,7 @@ async def test_a_run_that_no_executor_knows_is_lost_and_not_retried() -> None:
         executor = await FakeExecutor.connect(dispatcher)
         await executor.work(wait_s=20)
         await roll_back(store)
-        await dispatcher.runs.wait_until((await store.status()).revision)
-        await dispatcher.sessions.cache.wait_until((await store.status()).revision)
+        await catch_up(store, dispatcher)
         with pytest.raises(Conflict, match="register again"):
             await executor.work()
         rows = RunStorage(store, UnreadableRows())
@@ -149,8 +154,7 @@ async def test_a_run_is_not_lost_while_its_cache_lacks_the_rollback() -> None:
         lagging = await outdated(store)
         lagging.queue, lagging.sessions = dispatcher.queue, dispatcher.sessions
         await roll_back(store)
-        await dispatcher.runs.wait_until((await store.status()).revision)
-        await dispatcher.sessions.cache.wait_until((await store.status()).revision)
+        await catch_up(store, dispatcher)
         with capture_logs() as logs:
             await lagging.handle_lost_executors()
         assert not logs, "the executor was logged as lost, although its run was kept"
@@ -163,8 +167,7 @@ async def test_an_executor_has_time_to_return_and_its_run_counts_for_limits() ->
         await (await FakeExecutor.connect(dispatcher)).work(wait_s=20)
         (queued,) = await queue(store, limits={"job/a": 1})
         await roll_back(store)
-        await dispatcher.runs.wait_until((await store.status()).revision)
-        await dispatcher.sessions.cache.wait_until((await store.status()).revision)
+        await catch_up(store, dispatcher)
         await dispatcher.handle_lost_executors()
 
         resumed = (AttemptId(assigned[0], 1), AttemptId(queued, 2))
@@ -174,7 +177,7 @@ async def test_an_executor_has_time_to_return_and_its_run_counts_for_limits() ->
             status = (await rows.get(attempt.run)).status
             assert (status.state, status.attempt) == ("RUNNING", attempt.attempt)
         await queue(store, limits={"job/a": 1})
-        await dispatcher.runs.wait_until((await store.status()).revision)
+        await catch_up(store, dispatcher)
         assert not (await executor.work()).assignments
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from prometheus_client import CollectorRegistry, generate_latest
-from tests.support.jobs.executors import FakeExecutor, dispatching
+from tests.support.jobs.executors import FakeExecutor, catch_up, dispatching
 from tests.support.jobs.queued_runs import queue
 from tests.support.store.backends import embedded
 
@@ -16,24 +16,18 @@ from decube.store.types import Put, Txn
 
 async def test_pending_runs_have_their_reasons() -> None:
     async with embedded() as store, dispatching(store) as dispatcher:
-
-        async def catch_up() -> None:
-            revision = (await store.txn(Txn())).revision
-            await dispatcher.runs.wait_until(revision)
-            await dispatcher.sessions.cache.wait_until(revision)
-
         executor = await FakeExecutor.connect(dispatcher, capacity=2)
         await queue(store, 1, job="flaky", task=Task(retries=Retries(max=1, delay_seconds=600)))
         (assignment,) = (await executor.work(wait_s=10)).assignments
         await executor.report(assignment, "FAILED", 1)
         await queue(store, 3, job="alone", limits={"job/alone": 1})
-        await catch_up()
+        await catch_up(store, dispatcher)
         await executor.work(wait_s=10)
         await queue(store, 2, job="a", task=Task(requires={"gpu": "yes"}))
         await queue(store, 1, job="a")
         # Somebody has written a key that is no run's.
         await store.txn(Txn(success=(Put(RUNS.prefix() + b"stray", b"{}"),)))
-        await catch_up()
+        await catch_up(store, dispatcher)
 
         registry = CollectorRegistry()
         registry.register(QueueMetrics(dispatcher, dict, SystemClock()))

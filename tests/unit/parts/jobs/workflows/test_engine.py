@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, NamedTuple
 import msgspec
 import pytest
 from tests.support.access.keyring import keyring_of
-from tests.support.jobs.executors import FakeExecutor, dispatching
+from tests.support.jobs.executors import FakeExecutor, catch_up, dispatching
 from tests.support.jobs.workflows import ANN, BOB, step, workflow
 from tests.support.store.backends import embedded
 
@@ -56,6 +56,7 @@ class Server(NamedTuple):
     workflows: WorkflowService
     is_leader: asyncio.Event
     submitter: QueueSubmitter
+    dispatchers: list[Dispatcher]
 
     async def start(self, spec: JobSpec, **arguments: str) -> str:
         await self.jobs.create("flow", spec, {"database": "orders"})
@@ -85,7 +86,8 @@ class Server(NamedTuple):
 
     async def connect(self, name: str) -> FakeExecutor:
         executor = await FakeExecutor.connect(self.dispatcher, name)
-        await self.dispatcher.sessions.cache.wait_until((await self.store.status()).revision)
+        for dispatcher in self.dispatchers:  # The engine of either server may plan a fan-out.
+            await catch_up(self.store, dispatcher)
         return executor
 
 
@@ -101,17 +103,19 @@ async def server(tmp_path: Path) -> AsyncIterator[Server]:
         jobs = DefinitionService(store, unreadable)
         secrets = SecretService(store, SecretCipher(keyring_of(store, tmp_path)), unreadable)
         catalog = JobCatalog(jobs, secrets)
+        dispatchers = []
         for _ in range(2):
             storage = RunStorage(store, unreadable)
             runs = RunService(store, storage, catalog, clock)
             environment = EnvironmentBuilder(catalog).build
             dispatcher = await stack.enter_async_context(dispatching(store, environment))
+            dispatchers.append(dispatcher)
             workflows = WorkflowService(
                 storage, runs, dispatcher, clock, is_leader=is_leader.is_set, file_size=any_size
             )
             stack.push_async_callback(cancel_and_wait, asyncio.create_task(workflows.engine.run()))
         submitter = QueueSubmitter(runs, catalog, dispatcher)
-        yield Server(store, jobs, runs, dispatcher, workflows, is_leader, submitter)
+        yield Server(store, jobs, runs, dispatcher, workflows, is_leader, submitter, dispatchers)
 
 
 async def take(executor: FakeExecutor) -> Assignment:

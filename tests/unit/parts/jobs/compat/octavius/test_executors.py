@@ -6,7 +6,7 @@ import asyncio
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.jobs.executors import dispatching
+from tests.support.jobs.executors import catch_up, dispatching
 from tests.support.store.backends import embedded
 
 from decube.kit.clock import ManualClock, SystemClock
@@ -20,10 +20,9 @@ from decube.parts.jobs.runs.ids import RunIdGenerator
 from decube.parts.jobs.runs.storage import RUNS, RunStorage
 from decube.parts.jobs.runs.types import Run, RunSpec
 from decube.parts.jobs.types import Task
-from decube.store.types import Put, RangeRequest, Txn
+from decube.store.types import Put, Txn
 
 if TYPE_CHECKING:
-    from decube.parts.jobs.runs.dispatch.dispatcher import Dispatcher
     from decube.store.protocol import Store
 
 EXECUTOR = Name("e1")
@@ -41,13 +40,6 @@ async def queued(store: Store) -> str:
     return run.metadata.name
 
 
-async def caught_up(store: Store, dispatcher: Dispatcher) -> None:
-    """Wait until the dispatcher knows everything that was written."""
-    revision = (await store.range(RangeRequest(range=RUNS.scope()))).revision
-    await dispatcher.runs.wait_until(revision)
-    await dispatcher.sessions.cache.wait_until(revision)
-
-
 async def test_a_run_without_an_end_is_over_after_its_timeout() -> None:
     """A restarted executor of Octavius reports nothing about its earlier jobs."""
     async with embedded() as store, dispatching(store) as dispatcher:
@@ -60,9 +52,7 @@ async def test_a_run_without_an_end_is_over_after_its_timeout() -> None:
             await asyncio.sleep(0.05)
             found = await executors.next_run(EXECUTOR)
         assert found.run == run_id
-        await dispatcher.runs.wait_until(
-            (await store.range(RangeRequest(range=RUNS.scope()))).revision
-        )
+        await catch_up(store, dispatcher)
         await executors.renew(EXECUTOR)
         assert (await rows.get(run_id)).status.state == "RUNNING"
         await clock.advance(61)
@@ -74,7 +64,7 @@ async def test_a_session_that_is_over_is_replaced() -> None:
     async with embedded() as store, dispatching(store) as dispatcher:
         executors = OctaviusExecutors(dispatcher, UnreadableRows(), SystemClock())
         await executors.renew(EXECUTOR)
-        await caught_up(store, dispatcher)
+        await catch_up(store, dispatcher)
         ((executor, _),) = dispatcher.executors()
         await dispatcher.sessions.end(EXECUTOR, executor.status.session)
         await executors.renew(EXECUTOR)

@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import asyncio
 from typing import TYPE_CHECKING, NamedTuple
 
 import pytest
-from tests.support.jobs.executors import FakeExecutor, dispatching
+from tests.support.jobs.executors import FakeExecutor, catch_up, dispatching
 from tests.support.jobs.queued_runs import queue
 
 from decube.kit.clock import SystemClock
@@ -67,10 +66,7 @@ async def stop(scene: Scene) -> None:
 async def lose(scene: Scene) -> None:
     dispatcher, executor = scene.dispatcher, scene.executor
     await dispatcher.sessions.end(executor.name, executor.session)
-    revision = (await scene.store.status()).revision
-    await dispatcher.sessions.cache.wait_until(revision)
-    await dispatcher.runs.wait_until(revision)
-    await asyncio.sleep(0)
+    await catch_up(scene.store, dispatcher)
     await dispatcher.handle_lost_executors()
 
 

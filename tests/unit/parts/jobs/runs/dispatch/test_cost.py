@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 from tests.support.cost import calls_on_loop
-from tests.support.jobs.executors import FakeExecutor, dispatching
+from tests.support.jobs.executors import FakeExecutor, catch_up, dispatching
 from tests.support.jobs.queued_runs import queue, queue_each
 from tests.support.store.backends import embedded
 
@@ -29,11 +29,13 @@ async def test_a_poll_is_linear_in_its_runs(limits_of: Callable[[int], dict[str,
     """Each run searched all slots of its limit, and all lanes."""
 
     async def calls(count: int) -> int:
-        async with embedded() as store, dispatching(store) as dispatcher:
-            executor = await FakeExecutor.connect(dispatcher, capacity=count)
-            specs = [RunSpec(job="a", limits=limits_of(number)) for number in range(count)]
-            await queue_each(store, specs)
-            await dispatcher.runs.wait_until((await store.status()).revision)
+        async with embedded() as store:
+            # The caches stop before the count, which would include their events only sometimes.
+            async with dispatching(store) as dispatcher:
+                executor = await FakeExecutor.connect(dispatcher, capacity=count)
+                specs = [RunSpec(job="a", limits=limits_of(number)) for number in range(count)]
+                await queue_each(store, specs)
+                await catch_up(store, dispatcher)
 
             async def poll() -> None:
                 assert len((await executor.work(count, wait_s=20)).assignments) == count

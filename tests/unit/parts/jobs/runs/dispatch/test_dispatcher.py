@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 from tests.support.effort import EFFORT
-from tests.support.jobs.executors import FakeExecutor, dispatching, reports_of
+from tests.support.jobs.executors import FakeExecutor, catch_up, dispatching, reports_of
 from tests.support.jobs.queued_runs import queue
 
 from decube.kit.clock import SystemClock
@@ -156,11 +156,12 @@ async def test_the_runs_of_a_lost_executor_start_again_elsewhere(store: Embedded
         first = await FakeExecutor.connect(dispatcher, "e1")
         await queue(store)
         (lost,) = (await first.work(wait_s=5)).assignments
+        await catch_up(store, dispatcher)
         await dispatcher.handle_lost_executors()
         second = await FakeExecutor.connect(dispatcher, "e2")
         assert (await second.work()).assignments == ()
         await dispatcher.sessions.end("e1", first.session)
-        await dispatcher.sessions.cache.wait_until((await store.status()).revision)
+        await catch_up(store, dispatcher)
         await dispatcher.handle_lost_executors()
         (again,) = (await second.work(wait_s=5)).assignments
         assert (again.run, again.attempt) == (lost.run, 2)
@@ -179,7 +180,7 @@ async def test_a_restarted_executor_keeps_what_still_runs(store: EmbeddedStore) 
         resumed = (AttemptId(kept.run, 1), AttemptId(left.run, 7))
         back = await FakeExecutor.connect(dispatcher, resumed=resumed)
         assert await back.report(kept, "SUCCEEDED", 0) == "accepted"
-        await dispatcher.sessions.cache.wait_until((await store.status()).revision)
+        await catch_up(store, dispatcher)
         await dispatcher.handle_lost_executors()
         (again,) = (await back.work(wait_s=5)).assignments
         assert (again.run, again.attempt) == (left.run, 2)

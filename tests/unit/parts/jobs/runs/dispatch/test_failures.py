@@ -6,7 +6,7 @@ import asyncio
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.jobs.executors import FakeExecutor, dispatching, outdated
+from tests.support.jobs.executors import FakeExecutor, catch_up, dispatching, outdated
 from tests.support.jobs.queued_runs import queue, queue_each
 
 from decube.kit.errors import Conflict, Unavailable
@@ -96,7 +96,7 @@ async def test_runs_are_not_lost_while_their_executor_registers_again(
         resumed = (AttemptId(run_id, assignment.attempt),)
         # What remains of a registration whose server was killed.
         await dispatcher.sessions.open("e1", Registration(instance="e1", resumed=resumed), 30)
-        await dispatcher.sessions.cache.wait_until((await store.status()).revision)
+        await catch_up(store, dispatcher)
         await dispatcher.handle_lost_executors()
         assert (await status_of(store, run_id)).state == "ASSIGNED"
         back = await FakeExecutor.connect(dispatcher, resumed=resumed)
@@ -164,12 +164,10 @@ async def test_a_slot_that_another_server_took_does_not_hide_the_free_ones(
         task = Task(command=("true",), requires={"gpu": "yes"})
         await queue(store, task=task, limits={"job/a": 2})
         await queue(store, limits={"job/a": 2})
-        await second.runs.wait_until((await store.status()).revision)
-        await asyncio.sleep(0)
+        await catch_up(store, second)
         (pick,) = second.queue.take(LongPoll({"gpu": "yes"}, "", 1), 1)
         assert len((await plain.work(wait_s=20)).assignments) == 1
-        await second.runs.wait_until((await store.status()).revision)
-        await asyncio.sleep(0)
+        await catch_up(store, second)
         second.queue.release(pick)
         assert len((await special.work(wait_s=1)).assignments) == 1
 
@@ -258,8 +256,7 @@ async def test_an_executor_gets_runs_with_long_commands(store: EmbeddedStore) ->
         task = Task(command=("true", "x" * 30_000))
         await queue_each(store, [RunSpec(job="a", task=task)] * 30)
         await queue_each(store, [RunSpec(job="a", task=task)] * 30)
-        await dispatcher.runs.wait_until((await store.status()).revision)
-        await asyncio.sleep(0)
+        await catch_up(store, dispatcher)
         assert len((await executor.work(wait_s=20)).assignments) == 60
 
 

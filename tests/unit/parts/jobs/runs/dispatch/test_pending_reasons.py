@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.jobs.executors import FakeExecutor, dispatching
+from tests.support.jobs.executors import FakeExecutor, catch_up, dispatching
 from tests.support.jobs.queued_runs import queue
 from tests.support.store.backends import embedded
 
@@ -19,9 +19,7 @@ if TYPE_CHECKING:
 
 
 async def reason_of(store: Store, dispatcher: Dispatcher, run_id: str) -> str:
-    revision = (await store.status()).revision
-    await dispatcher.runs.wait_until(revision)
-    await dispatcher.sessions.cache.wait_until(revision)
+    await catch_up(store, dispatcher)
     run = await RunStorage(store, UnreadableRows()).get(run_id)
     return dispatcher.with_pending_reason(run).status.reason
 
