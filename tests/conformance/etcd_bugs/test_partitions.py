@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 import signal
+import time
 from typing import TYPE_CHECKING
 
 import grpc
@@ -49,6 +50,18 @@ async def test_a_watch_does_not_go_back_when_the_network_of_its_member_breaks(
         assert revisions == list(range(present + 1, last + 1))
 
 
+def put_with_shortest_lease(client: Client, key: bytes) -> int:
+    """Return the revision of the put. On a busy machine, a lease can expire before it."""
+    while True:
+        requested_s = time.monotonic()
+        granted = client.lease.LeaseGrant(pb.LeaseGrantRequest(TTL=2))
+        try:
+            return int(client.kv.Put(pb.PutRequest(key=key, lease=granted.ID)).header.revision)
+        except grpc.RpcError as error:
+            if error.code() != grpc.StatusCode.NOT_FOUND or time.monotonic() - requested_s < 2:
+                raise
+
+
 def test_a_paused_node_reads_what_it_acknowledged(node: NodeProcess) -> None:
     """20418: after a pause, a member returned old data, including a key of an expired lease.
 
@@ -57,9 +70,7 @@ def test_a_paused_node_reads_what_it_acknowledged(node: NodeProcess) -> None:
     """
     node.ensure_started()
     with Client(node.etcd_address) as client, Client(node.etcd_address) as other:
-        granted = client.lease.LeaseGrant(pb.LeaseGrantRequest(TTL=2))
-        request = pb.PutRequest(key=b"held", lease=granted.ID)
-        revision = client.kv.Put(request).header.revision
+        revision = put_with_shortest_lease(client, b"held")
         with other.watch(key=b"held", start_revision=revision + 1) as watch:
             pause(node.pid)
             writing = client.kv.Put.future(pb.PutRequest(key=b"waits"))

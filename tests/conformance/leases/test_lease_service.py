@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import itertools
+import time
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING
 
@@ -91,7 +92,13 @@ async def test_its_keys_are_attached_to_the_store_lease_with_its_id(
 async def test_an_expired_lease_is_deleted_and_watchers_see_it(
     leases: Leases, scene: Scene, name: str
 ) -> None:
-    lease, _ = await leases.create(draft(ttl_s=TTL_S_MIN, name=name))
+    lease = None
+    while lease is None:
+        requested_s = time.monotonic()
+        try:
+            lease, _ = await leases.create(draft(ttl_s=TTL_S_MIN, name=name))
+        except NotFound:  # On a busy machine, it can expire before it has keys.
+            assert time.monotonic() - requested_s >= TTL_S_MIN, "a lease ended within its TTL"
     async with scene.watch(lease.fencing_token + 1, keys=KeyRange(key(lease))) as batches:
         (event,) = await take_events(batches, 1)
     assert event.deleted

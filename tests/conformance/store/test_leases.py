@@ -96,8 +96,14 @@ async def test_a_key_leaves_its_lease_when_written_without_it(scene: Scene) -> N
 
 
 async def test_an_expired_lease_deletes_its_keys_and_watchers_see_it(scene: Scene) -> None:
-    lease = await scene.store.lease_grant(2)
-    written = await scene.do(*(Put(scene.key(name), b"v", lease.id) for name in "ab"))
+    written = None
+    while written is None:
+        requested_s = time.monotonic()
+        lease = await scene.store.lease_grant(2)
+        try:
+            written = await scene.do(*(Put(scene.key(name), b"v", lease.id) for name in "ab"))
+        except NotFound:  # On a busy machine, it can expire before it has keys.
+            assert time.monotonic() - requested_s >= 2, "a lease ended within its TTL"
     async with scene.watch(written.revision + 1) as batches:
         events = await take_events(batches, 2)
     assert all(event.deleted for event in events)
