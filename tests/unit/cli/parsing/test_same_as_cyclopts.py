@@ -47,13 +47,16 @@ def parser() -> cyclopts.App:
     return to_cyclopts(app)
 
 
-def test_help_is_the_same(parser: cyclopts.App, monkeypatch: pytest.MonkeyPatch) -> None:
-    for index, path in enumerate(paths(app)):
-        terminal = TERMINALS[index % len(TERMINALS)]
-        for name in set().union(*TERMINALS):
-            monkeypatch.delenv(name, raising=False)
-        for name, value in terminal.items():
-            monkeypatch.setenv(name, value)
+@pytest.mark.parametrize("terminal", TERMINALS, ids=lambda terminal: terminal["COLUMNS"])
+def test_help_is_the_same(
+    parser: cyclopts.App, monkeypatch: pytest.MonkeyPatch, terminal: dict[str, str]
+) -> None:
+    for name in set().union(*TERMINALS):
+        monkeypatch.delenv(name, raising=False)
+    for name, value in terminal.items():
+        monkeypatch.setenv(name, value)
+    # cyclopts is slow, so each terminal gets a share of the commands.
+    for path in list(paths(app))[TERMINALS.index(terminal) :: len(TERMINALS)]:
         with contextlib.redirect_stdout(io.StringIO()) as expected:
             screen = detect_screen()
             parser.help_print(path, console=Console())
