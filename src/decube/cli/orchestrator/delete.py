@@ -39,7 +39,7 @@ _TIMEOUT_S: Final = 600.0
 @app.default
 def delete(
     *resources: Targets,
-    file: Annotated[Files, Parameter(allow_empty=False)] = (),
+    file: Files = (),
     recursive: Recursive = False,
     selector: Selector = "",
     every: Annotated[

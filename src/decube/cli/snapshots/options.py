@@ -9,6 +9,13 @@ from decube.cli.parsing.declarations import Parameter
 _GROUP: Final = "Without a server"
 
 
+def _parse_non_empty(text: str) -> str:
+    """Reject "", as from an unset variable: the default would restore into the running server."""
+    if not text:
+        raise ValueError("the value is empty")
+    return text
+
+
 @Parameter(name="*")
 @dataclass(frozen=True, kw_only=True)
 class OfflineOptions:
@@ -20,6 +27,7 @@ class OfflineOptions:
             name="--from",
             help="LOCATION, or LOCATION/ID or LOCATION/NAME: a folder, s3://, gs:// or az://. "
             "Without an id or name, the newest snapshot is restored; it must be readable.",
+            converter=_parse_non_empty,
             group=_GROUP,
         ),
     ] = ""
@@ -45,7 +53,11 @@ class OfflineOptions:
     ] = None
     to_endpoint: Annotated[
         str,
-        Parameter(help="The endpoints of an empty etcd to fill, by commas.", group=_GROUP),
+        Parameter(
+            help="The endpoints of an empty etcd to fill, by commas.",
+            converter=_parse_non_empty,
+            group=_GROUP,
+        ),
     ] = ""
     identity_file: Annotated[
         Path | None,

@@ -58,6 +58,7 @@ def test_a_directory_can_be_called_tilde(
     ("typed", "name"),
     [
         (("delete", "-f", "a", "-f", ""), "--file"),
+        (("apply", "--file="), "--file"),
         (("get", "pods", "--kubeconfig", ""), "--kubeconfig"),
         (("whoami", "--cacert="), "--cacert"),
         (("executor", "start", "--config", ""), "--config"),
@@ -74,7 +75,6 @@ def test_an_empty_file_name_is_rejected(typed: tuple[str, ...], name: str) -> No
     ("typed", "name", "expected"),
     [
         (("certs", "init", "--dir", ""), "directory", Path()),
-        (("apply", "-f", ""), "file", (Path(),)),
         (("executor", "start", "--registries", ""), "registries", Path()),
         (("executor", "start", "--containerd", ""), "containerd", Path()),
     ],
@@ -85,3 +85,10 @@ def test_other_empty_paths_are_the_current_directory(
     """Scripts broke that name the current directory so, or pass an option that is not used."""
     _, bound, _ = to_cyclopts(app, typed).parse_args(typed, exit_on_error=False)
     assert bound.arguments[name] == expected
+
+
+@pytest.mark.parametrize("option", ["--from", "--to-endpoint"])
+def test_an_empty_option_does_not_select_a_restore_in_place(option: str) -> None:
+    """With an unset variable, the restore replaced the data of the running server."""
+    done = InnerCli({"DECUBE_ADDRESS": "127.0.0.1:1"})("snapshots", "restore", "a", option, "")
+    assert (done.returncode, f"{option}: the value is empty" in done.stderr) == (2, True), done
