@@ -90,13 +90,13 @@ COMMANDS: Final[Mapping[str, tuple[str, ...]]] = {
     "jobs schedule resume": ("update schedules.decube",),
     "jobs schedule trigger": ("create runs.decube",),
     "jobs schedule remove": ("delete schedules.decube",),
-    "jobs triggers create": ("create triggers.decube",),
+    "jobs triggers create": ("create triggers.decube", "create runs.decube"),
     "jobs triggers list": ("list triggers.decube",),
     "jobs triggers describe": ("get triggers.decube",),
-    "jobs triggers update": ("update triggers.decube",),
+    "jobs triggers update": ("update triggers.decube", "create runs.decube"),
     "jobs triggers pause": ("update triggers.decube",),
     "jobs triggers resume": ("update triggers.decube",),
-    "jobs triggers rotate": ("update triggers.decube",),
+    "jobs triggers rotate": ("update triggers.decube", "create runs.decube"),
     "jobs triggers remove": ("delete triggers.decube",),
     "executor list": ("list executors.decube",),
     "leases create": ("create leases.decube",),
@@ -212,7 +212,8 @@ it even without access control, in [guarded mode](howto/access.md#guarded-mode).
 
 A route that can watch needs the verb `watch` for that. `decube kv` uses the etcd port, and the REST
 API only to find it. An executor needs no role: its token authorizes calls for its own name.
-`decube jobs run --wait` also needs what `jobs logs` needs. Commands such as `decube get` need the
+`decube jobs run --wait` also needs what `jobs logs` needs, and a job can be
+[restricted to groups](howto/jobs.md#who-may-run-a-job). Commands such as `decube get` need the
 permissions for the Kubernetes objects that they read and change.
 """
 
