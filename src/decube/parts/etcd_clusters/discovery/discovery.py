@@ -31,9 +31,9 @@ class Discovery(Protocol):
     async def find(self) -> tuple[str, ...]:
         """Return the machines' gossip addresses as `host:port`, sorted and without duplicates.
 
-        This machine may or may not be included. Nothing is cached, and an empty result means that
-        there is no machine yet. Raises `Unavailable` for a transient error, and `Invalid` if the
-        settings must change.
+        This machine may or may not be included. Each call does a lookup, and an empty result means
+        that there is no machine yet. Raises `Unavailable` for a transient error, and `Invalid` if
+        the settings must change.
 
         An AWS lookup takes 0.7 s of CPU time, so call it rarely once the cluster runs.
         """
@@ -77,23 +77,26 @@ def _create_discovery_provider(
 
 
 class _CombinedDiscovery:
-    """Combines the static `initialPeers` with the addresses from a provider."""
+    """Combines the static `initialPeers` with the addresses from a provider.
+
+    While the provider fails, its last addresses stay: their machines may be running the cluster.
+    """
 
     def __init__(self, peers: tuple[str, ...], provider: Discovery | None) -> None:
         self._peers = peers
         self._provider = provider
+        self._found: tuple[str, ...] = ()
 
     async def find(self) -> tuple[str, ...]:
-        addresses = set(self._peers)
         if self._provider is not None:
             try:
-                addresses.update(await _discover_with_timeout(self._provider))
+                self._found = await _discover_with_timeout(self._provider)
             except DecubeError as error:
                 if not self._peers:
                     raise
                 # One reachable peer is enough: it knows the others.
-                _log.warning("only the initial peers are used", reason=error.message)
-        return tuple(sorted(addresses))
+                _log.warning("only the known machines are used", reason=error.message)
+        return tuple(sorted({*self._peers, *self._found}))
 
 
 async def _discover_with_timeout(provider: Discovery) -> tuple[str, ...]:
