@@ -104,7 +104,9 @@ class RestApi:
 
 
 @asynccontextmanager
-async def parts_over(store: Store, metrics: CollectorRegistry) -> AsyncIterator[tuple[Part, ...]]:
+async def parts_over(
+    store: Store, metrics: CollectorRegistry, sessions: WebSessions | None = None
+) -> AsyncIterator[tuple[Part, ...]]:
     """Create all parts for a store, with a directory for its snapshots."""
     with TemporaryDirectory(prefix="decube-snapshots-") as directory:
         unreadable = UnreadableRows(metrics)
@@ -122,7 +124,11 @@ async def parts_over(store: Store, metrics: CollectorRegistry) -> AsyncIterator[
                 AccessPart(store, unreadable, control, "embedded"),
                 EtcdClustersPart(ClusterStatusCache(None, (), SystemClock())),
                 ProblemsPart((), (), control),
-                WebPart(LiveUpdates(store, NODE, metrics, SystemClock()), _sessions(), control),
+                WebPart(
+                    LiveUpdates(store, NODE, metrics, SystemClock()),
+                    sessions or _sessions(),
+                    control,
+                ),
             )
         finally:
             await control.close()
@@ -140,17 +146,18 @@ async def rest_api(options: RestOptions | None = None) -> AsyncIterator[RestApi]
 
 @asynccontextmanager
 async def rest_server(
-    store: Store, options: RestOptions | None = None
+    store: Store, options: RestOptions | None = None, sessions: WebSessions | None = None
 ) -> AsyncIterator[tuple[RestServer, CollectorRegistry]]:
     """Serve REST with a given store."""
-    metrics = CollectorRegistry()
-    async with parts_over(store, metrics) as parts:
+    metrics, sessions = CollectorRegistry(), sessions or _sessions()
+    async with parts_over(store, metrics, sessions) as parts:
         server = RestServer(
             RestDependencies(
                 parts=parts,
                 version=NODE.info.version,
                 options=options or RestOptions(listen=ANY_PORT),
                 metrics=metrics,
+                web_sessions=sessions,
             )
         )
         await server.start()

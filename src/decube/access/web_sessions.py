@@ -121,16 +121,19 @@ class WebSessions:
         self._sessions[token] = _SessionEntry(credential, expires_at_s, renew)
         return WebSession(token, SESSION_S_MAX)
 
-    async def find(self, authorization: bytes) -> Credential:
+    async def find(self, authorization: bytes, *, is_sign_out: bool = False) -> Credential:
         """Return the credential of a session. Raises `Unauthenticated` if it has ended.
 
-        Raises `Unavailable` if a credential cannot be renewed now.
+        Raises `Unavailable` if a credential cannot be renewed now. A sign-out must not depend on
+        the identity provider, so it gets an empty credential instead of a renewable one.
         """
         entry = self._sessions.get(_parse_bearer_token(authorization))
         if entry is None or entry.expires_at_s <= self._clock.monotonic_s():
             raise Unauthenticated("the session of this page has ended", hint="sign in again")
         if entry.renew is None:
             return entry.credential
+        if is_sign_out:
+            return Credential(b"", {})
         try:
             return await entry.renew()
         except Unauthenticated:

@@ -98,7 +98,9 @@ async def test_a_user_of_a_provider_signs_in_and_is_back_where_it_began(tmp_path
             await page.get_by_text("worker-1").wait_for()
             assert page.url == f"{url}#/leases"
             stored = await page.evaluate("JSON.stringify(sessionStorage)")
-            await page.get_by_role("button", name="Sign out").click()
+            async with page.expect_response("**/web/sessions") as signed_out:
+                await page.get_by_role("button", name="Sign out").click()
+            assert await (await signed_out.value).json() == {"deleted": True}
             await page.get_by_text("Sign in to see this").wait_for()
         jwt = r"eyJ[\w-]+\.eyJ"  # a random state can contain the first three characters
         assert not re.search(jwt, stored), "the token of the provider stays on the server"

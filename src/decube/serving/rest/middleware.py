@@ -27,7 +27,7 @@ from decube.serving.rest.errors import REQUEST_ID_KEY, HttpError
 from decube.serving.rest.headers import HEADERS_KEY, join_repeated
 from decube.serving.rest.preconditions import IF_MATCH, IF_NONE_MATCH, ConditionalRead
 from decube.serving.rest.responses import STREAMED, Headers, Response
-from decube.serving.rest.sessions import set_session
+from decube.serving.rest.sessions import SESSIONS_PATH, set_session
 from decube.serving.rest.transport.connection import with_peer_identity
 from decube.serving.rest.websocket import (
     StreamSocket,
@@ -138,7 +138,8 @@ class RestMiddleware:
         if not headers.get(b"authorization", b"").startswith(SESSION_START):
             return scope
         token = headers.pop(b"authorization")
-        credential = await self._web_sessions.find(token)
+        is_sign_out = (scope["method"], scope["path"]) == ("DELETE", SESSIONS_PATH)
+        credential = await self._web_sessions.find(token, is_sign_out=is_sign_out)
         set_session(scope, self._web_sessions, token, credential)
         if credential.authorization:
             headers[b"authorization"] = credential.authorization

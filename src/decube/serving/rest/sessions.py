@@ -10,6 +10,7 @@ if TYPE_CHECKING:
     from decube.access.web_sessions import Credential, WebSessions
     from decube.serving.rest.asgi import Scope
 
+SESSIONS_PATH: Final = "/api/v1/web/sessions"
 _TOKEN_KEY: Final = "decube.web-session"  # noqa: S105 - the name of a field
 _SESSIONS_KEY: Final = "decube.web-sessions"
 _CREDENTIAL_KEY: Final = "decube.web-credential"

@@ -14,6 +14,7 @@ import pytest
 from tests.support.access.authentication import authenticating
 from tests.support.access.oidc_issuer import OidcIssuer
 from tests.support.access.oidc_provider import CLIENT, SECRET, OidcProvider, oidc_provider
+from tests.support.api import rest_server
 from tests.support.store.backends import embedded
 from tests.support.waiting import WAIT_S_MAX
 
@@ -168,6 +169,25 @@ async def test_a_silent_provider_interrupts_a_session_only_after_its_token(page:
     page.provider.is_broken = False
     await page.clock.advance(RETRY_INTERVAL_S)
     assert await page.token(session) != first
+
+
+async def test_a_sign_out_does_not_need_the_provider(page: Page) -> None:
+    """It failed with the renewal of an expired token, and the session outlasted the outage."""
+    session = await page.sign_in()
+    page.provider.is_broken = True
+    await page.clock.advance(3600)
+    async with (
+        embedded() as store,
+        rest_server(store, sessions=page.sessions) as (server, _),
+        httpx.AsyncClient(timeout=WAIT_S_MAX) as client,
+    ):
+        response = await client.delete(
+            f"http://{server.address}/api/v1/web/sessions",
+            headers={"authorization": f"Bearer {session.token}"},
+        )
+    assert response.json() == {"deleted": True}
+    with pytest.raises(Unauthenticated, match="has ended"):
+        await page.token(session)
 
 
 async def test_requests_share_a_renewal_that_fails_slowly(

@@ -16,7 +16,7 @@ from decube.serving.rest.headers import headers_of
 from decube.serving.rest.permissions import PUBLIC_ROUTE, needs
 from decube.serving.rest.responses import Deleted, Response
 from decube.serving.rest.routing import delete, get, post
-from decube.serving.rest.sessions import session_of
+from decube.serving.rest.sessions import SESSIONS_PATH, session_of
 from decube.serving.rest.transport.connection import peer_identity_of
 
 if TYPE_CHECKING:
@@ -76,13 +76,13 @@ class WebRoutes:
         code = self._sessions.new_code(Credential(authorization, identity))
         return WebCode(code=code, expires_in_seconds=CODE_S_MAX)
 
-    @post("/api/v1/web/sessions", PUBLIC_ROUTE, example={"code": "BCDF-GHJK"}, status=201)
+    @post(SESSIONS_PATH, PUBLIC_ROUTE, example={"code": "BCDF-GHJK"}, status=201)
     async def sign_in(self, body: WebSignIn) -> WebSessionCreated:
         """Exchange a code for the token of a session."""
         session = self._sessions.open(body.code)
         return WebSessionCreated(token=session.token, expires_in_seconds=session.expires_in_s)
 
-    @delete("/api/v1/web/sessions", PUBLIC_ROUTE)
+    @delete(SESSIONS_PATH, PUBLIC_ROUTE)
     async def sign_out(self, scope: Scope) -> Deleted:
         """End the session of this request."""
         token = session_of(scope)
