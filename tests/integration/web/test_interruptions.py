@@ -561,6 +561,18 @@ def test_a_schedule_runs_once_and_shows_its_run(
     page.get_by_role("button", name="Approve").wait_for()
 
 
+def test_the_calendar_starts_today(server: Orchestrator, chromium: Browser, token: str) -> None:
+    """In a time zone with a fraction of an hour, it started with yesterday after midnight."""
+    schedule = {"name": "a", "job": "a", "at": "once", "next": []}
+    with chromium.new_context(timezone_id="Asia/Kathmandu", locale="en-US") as context:
+        page = context.new_page()
+        page.clock.set_fixed_time("2027-01-05T00:01:00+05:45")
+        page.route("**/schedules?*", lambda route: route.fulfill(json={"schedules": [schedule]}))
+        page.goto(f"http://{server.rest_address}/#/sign-in?back=%23/schedules")
+        sign_in(page, token)
+        assert page.locator(".calendar li").first.inner_text() == "Tue, Jan 5"
+
+
 def test_typing_in_the_filter_does_not_compute_the_calendar(
     server: Orchestrator, page: Page, name: str
 ) -> None:

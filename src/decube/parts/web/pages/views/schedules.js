@@ -11,7 +11,8 @@ import { DataTable, stateColumn } from "../show/table.js";
 import { Age, span, useNow } from "../show/time.js";
 
 const DAYS = 7;
-const HOUR_MS = 3_600_000;
+/** Midnight is at a multiple of this in every time zone. */
+const QUARTER_HOUR_MS = 900_000;
 const SINGLE_MAX = 3;
 const NEXT_MAX = 200;
 const TIME = new Intl.DateTimeFormat([], { hour: "2-digit", minute: "2-digit" });
@@ -72,7 +73,7 @@ export function Schedules() {
 
 /** @param {{schedules: any[]}} props */
 function Calendar({ schedules }) {
-  const today = new Date(useNow(HOUR_MS));
+  const today = new Date(useNow(QUARTER_HOUR_MS));
   const days = Array.from({ length: DAYS }, (_, place) => midnightAfter(today, place));
   const active = schedules
     .filter((schedule) => !schedule.paused)
