@@ -53,6 +53,8 @@ def test_a_cluster_is_shown_once_with_its_members_also_after_a_failure(tmp_path:
                 assert not page.get_by_text("0 of 0").count()
                 # A spare counted as an unhealthy member.
                 machines = known["status"]["machines"]
+                for member in machines:
+                    member["healthy"] = True  # The status is from just after the start.
                 machines.append({**machines[0], "name": "d", "role": "spare", "healthy": False})
                 page.route(
                     "**/api/v1/clusters?*", lambda route: route.fulfill(json={"clusters": [known]})
