@@ -107,10 +107,9 @@ class Cluster:
         assert "team" not in kubectl("get", "clusterrolebindings", "-o=jsonpath={..subjects}")
 
 
-@pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    directory = tmp_path_factory.mktemp("restores")
-    with Orchestrator(directory, DECUBE_SNAPSHOT_ENABLED="false") as server:
+@pytest.fixture
+def cluster(tmp_path: Path) -> Iterator[Cluster]:
+    with Orchestrator(tmp_path, DECUBE_SNAPSHOT_ENABLED="false") as server:
         server.ensure_started()
         yield Cluster(server)
 
