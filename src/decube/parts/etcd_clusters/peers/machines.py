@@ -96,8 +96,8 @@ class GossipView:
         if self._discovered is not None:
             count = self._count_machines(self._discovered)
         else:
-            counts = (peer.discovered_count for peer in self.alive() if self.discovery_problem)
-            if (count := max(filter(None, counts), default=0)) == 0:
+            count = max((peer.discovered_count for peer in self.alive()), default=0)
+            if not (self.discovery_problem and count):
                 return None
         present = 1 + sum(machine.state == "alive" for machine in self.others())
         return max(0, count - present)

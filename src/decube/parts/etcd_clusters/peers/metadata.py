@@ -104,8 +104,8 @@ class MemberMetadata(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tr
     last_verified: str = ""
     # On the leader's machine: why backups cannot be created or verified.
     backup_problem: str = ""
-    # How many machines its discovery lists, None until that has succeeded.
-    discovered_count: int | None = None
+    # How many machines its discovery lists, 0 until that has succeeded.
+    discovered_count: int = 0
     # The gossip addresses in that list that are this machine's own.
     discovered_as: tuple[str, ...] = ()
 

@@ -112,10 +112,12 @@ class CertificateRenewer:
             for path in (ca.certificate, *self._certificate_paths(ca))
             if (expires := expiry_of(path)) is not None
         ]
-        if not expiries or min(expiries)[0] - self._clock.now() > _WARNING_PERIOD:
+        if not expiries:
             return ""
         # The CA is first, and so wins against the certificates that end with it.
         expires, path = min(expiries, key=lambda expiry: expiry[0])
+        if expires - self._clock.now() > _WARNING_PERIOD:
+            return ""
         if path == ca.certificate:
             return f"{path} expires on {expires:%F}: {REPLACE_CA}"
         return f"{path} expires on {expires:%F}: replace it, and etcd uses the new one at once"
