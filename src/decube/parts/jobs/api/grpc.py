@@ -324,15 +324,19 @@ class ScheduleRpcHandlers:
         self, request: pb.PauseScheduleRequest, caller: Caller
     ) -> pb.ScheduleResponse:
         """Pause a schedule."""
-        self._user_of(caller)
-        return self._to_response(await self._schedules.set_paused(request.name, paused=True))
+        schedule = await self._schedules.set_paused(
+            request.name, self._user_of(caller), paused=True
+        )
+        return self._to_response(schedule)
 
     async def resume_schedule(
         self, request: pb.ResumeScheduleRequest, caller: Caller
     ) -> pb.ScheduleResponse:
         """Resume a paused schedule."""
-        self._user_of(caller)
-        return self._to_response(await self._schedules.set_paused(request.name, paused=False))
+        schedule = await self._schedules.set_paused(
+            request.name, self._user_of(caller), paused=False
+        )
+        return self._to_response(schedule)
 
     async def trigger_schedule(
         self, request: pb.TriggerScheduleRequest, caller: Caller
@@ -400,15 +404,15 @@ class TriggerRpcHandlers:
 
     async def pause_trigger(self, request: pb.TriggerRequest, caller: Caller) -> pb.TriggerResponse:
         """Pause a trigger."""
-        self._user_of(caller)
-        return _to_trigger_response(await self._triggers.set_paused(request.name, paused=True))
+        trigger = await self._triggers.set_paused(request.name, self._user_of(caller), paused=True)
+        return _to_trigger_response(trigger)
 
     async def resume_trigger(
         self, request: pb.TriggerRequest, caller: Caller
     ) -> pb.TriggerResponse:
         """Resume a paused trigger."""
-        self._user_of(caller)
-        return _to_trigger_response(await self._triggers.set_paused(request.name, paused=False))
+        trigger = await self._triggers.set_paused(request.name, self._user_of(caller), paused=False)
+        return _to_trigger_response(trigger)
 
     async def delete_trigger(
         self, request: pb.TriggerRequest, caller: Caller

@@ -77,6 +77,15 @@ class JobCatalog:
                     )
         return jobs
 
+    async def authorize(self, name: str, user: User) -> None:
+        """Raise `Denied` unless a user may run a job, and all that its steps name.
+
+        This guards every change of a schedule or trigger, except pausing and deleting it. A job
+        that is gone denies nobody, so that these can move to another one.
+        """
+        for job in (await self.reachable_jobs(name)).values():
+            _authorize(job, user)
+
     async def admit(self, job: Job, user: User, given: Mapping[str, str]) -> RunArguments:
         """Authorize a user to run a job and validate the arguments. Raises `Denied`, `Invalid`."""
         _authorize(job, user)

@@ -52,6 +52,10 @@ class ScheduledRun(msgspec.Struct, frozen=True, kw_only=True):
 class RunSubmitter(Protocol):
     """The operations on runs that schedules need."""
 
+    async def authorize(self, name: str, user: User) -> None:
+        """Raise `Denied` unless a user may run a job, and all that its steps name."""
+        ...
+
     async def admit(
         self, user: User, job: str, arguments: Mapping[str, str], kept: StoredArguments
     ) -> StoredArguments:
@@ -107,12 +111,14 @@ class QueueSubmitter:
         self._catalog = catalog
         self._dispatcher = dispatcher
         self.new_id = runs.new_id
+        self.authorize = catalog.authorize
         self.unset_secrets = catalog.unset_secrets
 
     async def admit(
         self, user: User, job: str, arguments: Mapping[str, str], kept: StoredArguments
     ) -> StoredArguments:
         """Authorize a user to run a job, and validate new arguments merged with stored ones."""
+        await self.authorize(job, user)
         definition = await self._catalog.get(job)
         given = {**kept.plain, **self._catalog.open(kept.secret), **arguments}
         for parameter in definition.spec.env_vars.args:

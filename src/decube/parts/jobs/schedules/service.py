@@ -130,11 +130,13 @@ class ScheduleService:
 
         Launch times before the update are not caught up. Raises like `create`, and `Conflict`.
         """
-        apply = await self._prepare_update(await self.get(name), change, user)
+        apply = await self._prepare_update(await self._get_authorized(name, user), change, user)
         return await self._objects.update("", name, apply, expected=expected)
 
-    async def set_paused(self, name: str, *, paused: bool) -> Schedule:
+    async def set_paused(self, name: str, user: User, *, paused: bool) -> Schedule:
         """Pause or resume a schedule. Launch times during the pause are not caught up."""
+        if not paused:
+            await self._get_authorized(name, user)
 
         def change(current: Schedule) -> Schedule:
             if current.spec.paused == paused:
@@ -180,6 +182,11 @@ class ScheduleService:
             return [time.astimezone(zone) for time in times]
         except OverflowError:  # the local date is after the year 9999
             return times
+
+    async def _get_authorized(self, name: str, user: User) -> Schedule:
+        schedule = await self.get(name)
+        await self._runs.authorize(schedule.spec.job, user)
+        return schedule
 
     async def _prepare_update(
         self, schedule: Schedule, change: ScheduleChange, user: User

@@ -54,6 +54,10 @@ class RunsInMemory:
         self.before_queueing: Callable[[], Awaitable[object]] | None = None
         self.after_queueing: Callable[[], object] = lambda: None
 
+    async def authorize(self, name: str, user: User) -> None:
+        assert name
+        assert user
+
     async def admit(
         self, user: User, job: str, arguments: Mapping[str, str], kept: StoredArguments
     ) -> StoredArguments:

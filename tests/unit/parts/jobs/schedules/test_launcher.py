@@ -110,7 +110,7 @@ async def test_a_schedule_that_is_paused_at_the_last_moment_starts_nothing(scene
     paused = asyncio.Event()
 
     async def pause() -> None:
-        await scene.schedules.set_paused("hourly", paused=True)
+        await scene.schedules.set_paused("hourly", ADA, paused=True)
         paused.set()
 
     scene.runs.before_queueing = pause
@@ -120,7 +120,7 @@ async def test_a_schedule_that_is_paused_at_the_last_moment_starts_nothing(scene
         scene.runs.before_queueing = None
         await scene.clock.advance(3 * 3600)
         assert scene.runs.queued == []
-        await scene.schedules.set_paused("hourly", paused=False)
+        await scene.schedules.set_paused("hourly", ADA, paused=False)
         await scene.advance_to("17:30")
         await scene.wait_for_runs(1)
     assert scene.runs.times == ["17:00"], "times of the pause are not caught up"

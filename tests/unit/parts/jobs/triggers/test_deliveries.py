@@ -147,9 +147,9 @@ async def test_conditions_pings_and_a_pause_start_nothing(server: Server) -> Non
     assert (await server.send(ref="other")).reason == "ref is 'other', not main or v*"
     assert (await server.send()).reason == "the payload has no ref"
     assert (await server.send(ref="main", zen="a", hook_id=1)).reason == "it is a ping"
-    await server.triggers.set_paused("ci", paused=True)
+    await server.triggers.set_paused("ci", ADA, paused=True)
     assert (await server.send(ref="main")).reason == "the trigger is paused"
-    await server.triggers.set_paused("ci", paused=False)
+    await server.triggers.set_paused("ci", ADA, paused=False)
     assert (await server.send(ref="main")).result == "duplicate"
     assert await server.count(RUNS.prefix()) == 0
     assert (await server.send(ref="v1")).result == "started"

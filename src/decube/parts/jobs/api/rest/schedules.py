@@ -203,17 +203,19 @@ class ScheduleRoutes:
         return Deleted(await self._schedules.delete(name))
 
     @post("/api/v1/schedules/{name}/pause", _UPDATE, errors=(404, 409, *STORE_ERRORS))
-    async def pause_schedule(self, name: ScheduleName) -> ScheduleFound:
+    async def pause_schedule(self, scope: Scope, name: ScheduleName) -> ScheduleFound:
         """Pause a schedule."""
-        return self._to_response(await self._schedules.set_paused(name, paused=True))
+        schedule = await self._schedules.set_paused(name, user_of(scope), paused=True)
+        return self._to_response(schedule)
 
     @post("/api/v1/schedules/{name}/resume", _UPDATE, errors=(404, 409, *STORE_ERRORS))
-    async def resume_schedule(self, name: ScheduleName) -> ScheduleFound:
+    async def resume_schedule(self, scope: Scope, name: ScheduleName) -> ScheduleFound:
         """Resume a schedule.
 
         Launch times during the pause are not caught up.
         """
-        return self._to_response(await self._schedules.set_paused(name, paused=False))
+        schedule = await self._schedules.set_paused(name, user_of(scope), paused=False)
+        return self._to_response(schedule)
 
     @post(
         "/api/v1/schedules/{name}/trigger",

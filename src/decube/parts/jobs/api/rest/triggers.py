@@ -189,17 +189,19 @@ class TriggerRoutes:
         return trigger_response(*await self._triggers.rotate(name, rotation, user_of(scope)))
 
     @post("/api/v1/triggers/{name}/pause", _UPDATE, errors=_WRITE_ERRORS)
-    async def pause_trigger(self, name: TriggerName) -> TriggerFound:
+    async def pause_trigger(self, scope: Scope, name: TriggerName) -> TriggerFound:
         """Pause a trigger.
 
         Deliveries during the pause never start a run.
         """
-        return trigger_response(await self._triggers.set_paused(name, paused=True))
+        trigger = await self._triggers.set_paused(name, user_of(scope), paused=True)
+        return trigger_response(trigger)
 
     @post("/api/v1/triggers/{name}/resume", _UPDATE, errors=_WRITE_ERRORS)
-    async def resume_trigger(self, name: TriggerName) -> TriggerFound:
+    async def resume_trigger(self, scope: Scope, name: TriggerName) -> TriggerFound:
         """Resume a trigger."""
-        return trigger_response(await self._triggers.set_paused(name, paused=False))
+        trigger = await self._triggers.set_paused(name, user_of(scope), paused=False)
+        return trigger_response(trigger)
 
 
 class DeliveryRoutes:
