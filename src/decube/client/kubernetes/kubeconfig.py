@@ -68,6 +68,15 @@ def load_merged_client_config(paths: str) -> ClientConfig:
     return _MergedKubeconfig(f"KUBECONFIG={paths}", contents).client_config("")
 
 
+def may_send_credentials(destination: Destination) -> bool:
+    """Return whether a kubeconfig's token would be encrypted, or stay on this machine.
+
+    Otherwise it is omitted, as by kubectl: `kubectl proxy` needs none.
+    """
+    is_local = Address(destination.host, 0).is_loopback and not destination.proxy
+    return destination.context is not None or is_local
+
+
 def has_ca(file: Path, ca: str) -> bool:
     """Return whether the current cluster of a kubeconfig has this CA, given in PEM."""
     try:
@@ -160,8 +169,7 @@ class _MergedKubeconfig:
         token = str(user.fields.get("token") or "")
         if not token and user.fields.get("tokenFile"):
             token = read_text(user.file("tokenFile")).strip()
-        if tls is None and not Address(url.hostname, 0).is_loopback:
-            token = ""  # Nor does kubectl send it unencrypted. `kubectl proxy` needs none.
+        token = token if may_send_credentials(destination) else ""
         return ClientConfig(destination, token, str(context.get("namespace") or "default"))
 
     def _current_user(self, context: Mapping[str, Any]) -> _Entry:

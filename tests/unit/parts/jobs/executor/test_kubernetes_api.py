@@ -33,9 +33,9 @@ class Network:
         self.directory = directory
         self.ca = TestCa(directory)
 
-    def cluster(self, **user: object) -> NamespaceClient:
+    def cluster(self, server: str = "", **user: object) -> NamespaceClient:
         """Return a client with a kubeconfig that has this user."""
-        server = f"https://127.0.0.1:{self.port}"
+        server = server or f"https://127.0.0.1:{self.port}"
         cluster = {"server": server, "certificate-authority": str(self.ca.ca_file)}
         config = {
             "clusters": [{"name": "test", "cluster": cluster}],
@@ -134,3 +134,16 @@ async def test_a_socks_proxy_is_rejected(network: Network, monkeypatch: pytest.M
     monkeypatch.setenv("HTTPS_PROXY", f"socks5://ada:pass@127.0.0.1:{network.proxy_port}")
     with pytest.raises(Unavailable, match="socks5 proxies are not supported"):
         network.cluster(token="first")
+
+
+async def test_a_token_does_not_leave_the_machine_without_tls(
+    network: Network, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """It was sent in clear text, also to a proxy."""
+    async with await asyncio.start_server(network.serve_api, "127.0.0.1", 0) as plain:
+        local = f"http://127.0.0.1:{plain.sockets[0].getsockname()[1]}"
+        assert await network.cluster(local, token="first").request("GET", "/a")
+        monkeypatch.setenv("HTTP_PROXY", local)
+        for server in ("http://cluster.example", local):
+            with pytest.raises(Denied):
+                await network.cluster(server, token="first").request("GET", "/a")

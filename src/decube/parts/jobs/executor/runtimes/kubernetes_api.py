@@ -21,7 +21,7 @@ from lightkube.core.exceptions import ConfigError, LoadResourceError
 from decube.client.destination import Destination
 from decube.client.http_client import Request, Response
 from decube.client.kubernetes.client import KubernetesClient
-from decube.client.kubernetes.kubeconfig import ClientConfig
+from decube.client.kubernetes.kubeconfig import ClientConfig, may_send_credentials
 from decube.kit.crypto.trust import verifying_like_go
 from decube.kit.errors import Conflict, DecubeError, Denied, Invalid, NotFound, Unavailable
 
@@ -124,7 +124,8 @@ def _client_config(context: SingleConfig) -> ClientConfig:
         proxy=_proxy_url_for(url),
         connect_timeout_s=CONNECT_S_MAX,
     )
-    authorization = partial(_fetch_authorization, user) if user_auth(user) else None
+    authenticates = user_auth(user) and may_send_credentials(destination)
+    authorization = partial(_fetch_authorization, user) if authenticates else None
     return ClientConfig(destination, "", context.namespace, authorization)
 
 
