@@ -93,7 +93,6 @@ class Credentials(ClientTls):
         Parameter(
             env_var="DECUBE_CACERT",
             help="CA of the server (PEM); by default the CAs of this system.",
-            allow_empty=False,
             group="Connection",
         ),
     ] = None
@@ -102,7 +101,6 @@ class Credentials(ClientTls):
         Parameter(
             env_var="DECUBE_CERT",
             help="Client certificate (PEM).",
-            allow_empty=False,
             group="Connection",
         ),
     ] = None
@@ -112,7 +110,6 @@ class Credentials(ClientTls):
             name="--key",
             env_var="DECUBE_KEY",
             help="Private key (PEM) of --cert.",
-            allow_empty=False,
             group="Connection",
         ),
     ] = None
@@ -120,7 +117,6 @@ class Credentials(ClientTls):
         Path | None,
         Parameter(
             help="File with the token; by default DECUBE_TOKEN, or the one of `decube login`.",
-            allow_empty=False,
             group="Connection",
         ),
     ] = None

@@ -191,9 +191,7 @@ class RestResource:
 
 
 def path_segment(name: str) -> str:
-    """Escape a name for a route. Raises `Invalid` for an empty one, which is another route."""
-    if not name:
-        raise Invalid("the name is empty", field="name")
+    """Escape a name for a route."""
     return quote(name, safe="")
 
 

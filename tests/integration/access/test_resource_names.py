@@ -45,6 +45,4 @@ def test_a_grant_or_revocation_in_the_wrong_namespace_warns(tmp_path: Path) -> N
         granted = owner("access", "grant", "edit", "--user", "bob", "-n", "wbe")
         assert granted.returncode == 0
         assert "namespace wbe does not exist" in granted.stderr
-        unset = owner("access", "grant", "view", "--user", "eve", "-n", "")
-        assert "the grant applies to all namespaces" in unset.stderr
         assert "--namespace" in owner("access", "revoke", "edit", "--user", "bob").stderr

@@ -18,8 +18,12 @@ Namespace = Annotated[
     Parameter(name=["--namespace", "-n"], help="For a namespaced resource; usually default."),
 ]
 GrantNamespace = Annotated[
-    str | None,
-    Parameter(name=["--namespace", "-n"], help="Only there; by default in all namespaces."),
+    str,
+    Parameter(
+        name=["--namespace", "-n"],
+        help="Only there; by default in all namespaces.",
+        allow_empty=False,
+    ),
 ]
 ToUser = Annotated[str, Parameter(help="The user.")]
 ToGroup = Annotated[str, Parameter(help="The group, instead of a user.")]
@@ -116,7 +120,7 @@ def grant(
     *,
     user: ToUser = "",
     group: ToGroup = "",
-    namespace: GrantNamespace = None,
+    namespace: GrantNamespace = "",
     server: Server = Server(),
     output: Output = "table",
 ) -> None:
@@ -132,12 +136,7 @@ def grant(
     client = server.client()
     client.call("PUT", _grants_route(namespace), query=_grant_query(role, user, group))
     _print_grant_change(role, user, group, namespace, "granted", output)
-    if namespace == "":  # Probably an unset variable.
-        report(
-            "warning: --namespace is empty, so the grant applies to all namespaces",
-            "if that is wrong, run `decube access revoke` with the same arguments",
-        )
-    elif namespace and is_namespace_missing(server, namespace):
+    if namespace and is_namespace_missing(server, namespace):
         report(
             f"warning: namespace {namespace} does not exist; the grant applies once it is created",
             "if the name is wrong, run `decube access revoke` with the same arguments",
@@ -150,7 +149,7 @@ def revoke(
     *,
     user: ToUser = "",
     group: ToGroup = "",
-    namespace: GrantNamespace = None,
+    namespace: GrantNamespace = "",
     server: Server = Server(),
     output: Output = "table",
 ) -> None:
@@ -173,7 +172,7 @@ def revoke(
         report("grants in single namespaces stay: revoke them with --namespace")
 
 
-def _grants_route(namespace: str | None) -> str:
+def _grants_route(namespace: str) -> str:
     return (
         f"{ACCESS}/namespaces/{quote(namespace, safe='')}/grants"
         if namespace
@@ -188,11 +187,11 @@ def _grant_query(role: str, user: str, group: str) -> dict[str, str]:
 
 
 def _print_grant_change(  # noqa: PLR0917 - the fields of a grant
-    role: str, user: str, group: str, namespace: str | None, verb: str, output: OutputFormat
+    role: str, user: str, group: str, namespace: str, verb: str, output: OutputFormat
 ) -> None:
     subject = f"user/{user}" if user else f"group/{group}"
     if output in ("json", "yaml"):
-        fields = {"role": role, "subject": subject, "namespace": namespace or ""}
+        fields = {"role": role, "subject": subject, "namespace": namespace}
         print_object({**fields, "result": verb}, output)
     elif output == "name":
         print_line(subject)

@@ -52,18 +52,21 @@ DataDir = Annotated[
 ]
 ConfigFile = Annotated[
     Path | None,
-    Parameter(
-        help="Octavius' executor_config.json; by default the one in this directory.",
-        allow_empty=False,
-    ),
+    Parameter(help="Octavius' executor_config.json; by default the one in this directory."),
 ]
 Socket = Annotated[
     Path | None,
-    Parameter(help="The socket of containerd; by default /run/containerd/containerd.sock."),
+    Parameter(
+        help="The socket of containerd; by default /run/containerd/containerd.sock.",
+        allow_empty=True,
+    ),
 ]
 RegistriesFile = Annotated[
     Path | None,
-    Parameter(help="Mirrors, credentials and CAs; by default /etc/decube/registries.yaml."),
+    Parameter(
+        help="Mirrors, credentials and CAs; by default /etc/decube/registries.yaml.",
+        allow_empty=True,
+    ),
 ]
 
 

@@ -80,7 +80,7 @@ def drain(
 
     async def work(session: Session) -> None:
         kinds = await session.kinds()
-        (nodes, _), (pods,) = parse_one_target(kinds, ["nodes", name]), kinds.named("pods")
+        (nodes, _), (pods,) = parse_one_target(kinds, [f"node/{name}"]), kinds.named("pods")
         path = nodes.resource.path("", name)
         await session.api.call("GET", path)
         evicted: list[str] = []

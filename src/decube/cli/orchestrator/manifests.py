@@ -20,7 +20,6 @@ Files = Annotated[
         name=["--file", "-f"],
         negative=(),
         allow_leading_hyphen=True,
-        allow_empty=False,
         help="YAML or JSON, or a directory with such files; - is standard input. Can be repeated.",
     ),
 ]

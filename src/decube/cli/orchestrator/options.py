@@ -35,7 +35,10 @@ AllNamespaces = Annotated[
 ]
 Targets = Annotated[
     str,
-    Parameter(help="TYPE, TYPE NAME... or TYPE/NAME...; several types are written as a,b."),
+    Parameter(
+        help="TYPE, TYPE NAME... or TYPE/NAME...; several types are written as a,b.",
+        allow_empty=False,
+    ),
 ]
 
 
@@ -76,9 +79,7 @@ class _ClusterOptions(Credentials):
     kubeconfig: Annotated[
         Path | None,
         Parameter(
-            help="A kubeconfig; by default $KUBECONFIG, else the DeCube server.",
-            allow_empty=False,
-            group="Connection",
+            help="A kubeconfig; by default $KUBECONFIG, else the DeCube server.", group="Connection"
         ),
     ] = None
     address: Address = DEFAULT_ADDRESS
@@ -149,8 +150,6 @@ def parse_targets(kinds: "ResourceMapper", arguments: Sequence[str]) -> list[Tar
         raise Invalid(
             "name a resource type, like pods or deploy/web", hint="`all` shows the usual ones"
         )
-    if not all(arguments):  # The path of an object without a name is that of all objects.
-        raise Invalid("a name is empty", field="name")
     if not any("/" in argument for argument in arguments):
         matched = [kind for name in arguments[0].split(",") if name for kind in kinds.named(name)]
         return [Target(kind, list(arguments[1:])) for kind in dict.fromkeys(matched)]

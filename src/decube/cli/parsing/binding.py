@@ -125,7 +125,7 @@ def _convert(argument: Argument, text: str) -> object:
     value_type = argument.value_type
     is_null = argument.annotation.is_optional and text.lower() in ("none", "null")
     is_json = argument.is_repeatable and value_type is not str and text.lstrip()[:1] in "[{"
-    if is_null or is_json:
+    if is_null or is_json or not (text or argument.allows_empty):
         raise _NotWellFormed
     if converter := argument.settings.get("converter"):
         return converter(text)

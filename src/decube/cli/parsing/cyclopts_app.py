@@ -16,7 +16,7 @@ import cyclopts
 from decube.cli.parsing.declarations import HELP_FLAGS, App, Function, ParameterSettings
 from decube.cli.parsing.help import format_default
 from decube.cli.parsing.paths import parse_path
-from decube.cli.parsing.signature import read_annotations
+from decube.cli.parsing.signature import Argument, read_annotations, read_arguments
 from decube.kit.errors import Invalid
 
 _UNDECODED: Final = re.compile("[\udc80-\udcff]")
@@ -60,35 +60,33 @@ def _translate_function(function: Function) -> Function:
     def command(*arguments: object, **options: object) -> object:
         return function(*arguments, **options)
 
-    command.__annotations__ = _translate_annotations(function)
+    command.__annotations__ = _translate_annotations(function, read_arguments(function))
     return command
 
 
-def _translate_annotations(owner: Function) -> dict[str, object]:
+def _translate_annotations(
+    owner: Function, arguments: Sequence[Argument], option_set: str = ""
+) -> dict[str, object]:
+    own = {arg.parameter.name: arg for arg in arguments if arg.option_set == option_set}
     hints: dict[str, object] = {}
     for name, annotation in read_annotations(owner).items():
-        hint = annotation.type
+        hint, conversion = annotation.type, None
         if annotation.is_option_set:
-            hint = type(hint.__name__, (hint,), {"__annotations__": _translate_annotations(hint)})
-        default = "." if annotation.settings.get("allow_empty", True) else ""
-        paths = (
-            cyclopts.Parameter(converter=functools.partial(_convert_paths, default))
-            if Path in (hint, *get_args(hint))
-            else None
-        )
+            namespace = {"__annotations__": _translate_annotations(hint, arguments, name)}
+            hint = type(hint.__name__, (hint,), namespace)
+        elif own[name].value_type is Path or not own[name].allows_empty:
+            conversion = cyclopts.Parameter(converter=functools.partial(_convert, own[name]))
         hint = hint | None if annotation.is_optional else hint
-        hints[name] = Annotated[hint, paths, _translate_settings(annotation.settings)]
+        hints[name] = Annotated[hint, conversion, _translate_settings(annotation.settings)]
     return hints
 
 
-def _convert_paths(default: str, hint: type, tokens: Sequence[cyclopts.Token]) -> object:
-    parsed = [
-        token.evolve(value=str(parse_path(token.value or default)))
-        if "~" in token.value or not token.value
-        else token
-        for token in tokens
-    ]
-    return cyclopts.convert(hint, parsed)
+def _convert(argument: Argument, hint: type, tokens: Sequence[cyclopts.Token]) -> object:
+    if not (argument.allows_empty or all(token.value for token in tokens)):
+        raise ValueError("it is empty")
+    if argument.value_type is Path:
+        tokens = [token.evolve(value=str(parse_path(token.value))) for token in tokens]
+    return cyclopts.convert(hint, tokens)
 
 
 def _translate_settings(settings: ParameterSettings) -> cyclopts.Parameter:

@@ -28,7 +28,7 @@ class ParameterSettings(TypedDict, total=False):
     allow_any_encoding: bool
     """Accepts text that is not UTF-8."""
     allow_empty: bool
-    """False rejects an empty path, which otherwise is the current directory."""
+    """Overrides the default of `Argument.allows_empty`."""
     converter: Callable[[str], object]
     """Raises `ValueError` with the reason, as does `validator`."""
     validator: Callable[[Any], None]

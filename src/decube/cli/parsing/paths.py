@@ -6,12 +6,7 @@ from decube.kit.text import expand_home
 
 
 def parse_path(text: str) -> Path:
-    """Return a path argument. Raises `ValueError` for an empty one, which would become `.`.
-
-    In `./~` and in an unknown `~user`, `~` is part of a name.
-    """
-    if not text:
-        raise ValueError("the path is empty")
+    """Return a path argument. In `./~` and in an unknown `~user`, `~` is part of a name."""
     path = Path(text)
     if not str(path).startswith("~"):
         return path

@@ -3,6 +3,7 @@
 import dataclasses
 import inspect
 from collections.abc import Iterator
+from pathlib import Path
 from types import NoneType, UnionType
 from typing import (
     Annotated,
@@ -68,6 +69,13 @@ class Argument(NamedTuple):
     def value_type(self) -> Any:  # noqa: ANN401 - a class or a `Literal`
         """The type of a single value."""
         return get_args(self.annotation.type)[0] if self.is_repeatable else self.annotation.type
+
+    @property
+    def allows_empty(self) -> bool:
+        """Whether "" is valid. An unset shell variable must not become `.`, or all objects."""
+        is_path = self.value_type is Path and self.parameter.default != Path()
+        is_name = self.value_type is str and self.is_positional and self.is_required
+        return self.settings.get("allow_empty", not (is_path or is_name))
 
     @property
     def choices(self) -> tuple[object, ...]:

@@ -38,7 +38,9 @@ app = App(name="certs", help="Create and inspect certificates for TLS.")
 CA_NAME = "ca"
 _YEAR = Duration.of_seconds(365 * 86_400)
 _TEN_YEARS = Duration.of_seconds(3650 * 86_400)
-Directory = Annotated[Path, Parameter(name="--dir", help="The directory of NAME.pem and NAME.key.")]
+Directory = Annotated[
+    Path, Parameter(name="--dir", help="The directory of NAME.pem and NAME.key.", allow_empty=True)
+]
 Force = Annotated[bool, Parameter(help="Replace existing files.", negative=())]
 _NAME_LENGTH_MAX = 64  # the standard's limit for a common name
 _FILE_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]*")

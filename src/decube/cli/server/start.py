@@ -85,10 +85,10 @@ def parse_simple_options(arguments: Sequence[str]) -> StartupOptions | None:
         option, equals, value = remaining.pop(0).partition("=")
         if option in _BOOLEAN_OPTIONS and not equals:
             value = "true"
-        elif not equals:
-            if not remaining or remaining[0].startswith("-"):
-                return None
+        elif not equals and remaining and not remaining[0].startswith("-"):
             value = remaining.pop(0)
+        if not value:
+            return None
         if option == "--config":
             config = value
         elif option == "--set":

@@ -9,13 +9,6 @@ from decube.cli.parsing.declarations import Parameter
 _GROUP: Final = "Without a server"
 
 
-def _parse_non_empty(text: str) -> str:
-    """Reject "", as from an unset variable: the default would restore into the running server."""
-    if not text:
-        raise ValueError("the value is empty")
-    return text
-
-
 @Parameter(name="*")
 @dataclass(frozen=True, kw_only=True)
 class OfflineOptions:
@@ -27,7 +20,7 @@ class OfflineOptions:
             name="--from",
             help="LOCATION, or LOCATION/ID or LOCATION/NAME: a folder, s3://, gs:// or az://. "
             "Without an id or name, the newest snapshot is restored; it must be readable.",
-            converter=_parse_non_empty,
+            allow_empty=False,
             group=_GROUP,
         ),
     ] = ""
@@ -55,7 +48,7 @@ class OfflineOptions:
         str,
         Parameter(
             help="The endpoints of an empty etcd to fill, by commas.",
-            converter=_parse_non_empty,
+            allow_empty=False,
             group=_GROUP,
         ),
     ] = ""

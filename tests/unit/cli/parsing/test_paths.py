@@ -1,4 +1,4 @@
-"""`~` and empty values in the paths of commands."""
+"""`~` in the paths of commands, and empty values."""
 
 from __future__ import annotations
 
@@ -62,13 +62,26 @@ def test_a_directory_can_be_called_tilde(
         (("get", "pods", "--kubeconfig", ""), "--kubeconfig"),
         (("whoami", "--cacert="), "--cacert"),
         (("executor", "start", "--config", ""), "--config"),
+        (("config", "check", "--config", ""), "--config"),
+        (("health", "--data-dir", ""), "--data-dir"),
+        (("up", "--data-dir", "", "--set", "not an assignment"), "--data-dir"),
+        (("access", "apply", "--file", ""), "--file"),
+        (("access", "grant", "view", "--user", "eve", "-n", ""), "-n"),
+        (("access", "revoke", "view", "--user", "eve", "--namespace="), "--namespace"),
+        (("snapshots", "restore", "a", "--from", ""), "--from"),
+        (("snapshots", "restore", "a", "--to-endpoint", ""), "--to-endpoint"),
+        (("delete", "cm", ""), "RESOURCES"),
+        (("delete", "cm", "a", "", "--wait=no"), "RESOURCES"),
+        (("history", "cm", ""), "RESOURCE"),
+        (("drain", ""), "NODE"),
+        (("access", "delete", "clusterroles", ""), "NAME"),
+        (("jobs", "secrets", "remove", "a", ""), "NAME"),
     ],
 )
-def test_an_empty_file_name_is_rejected(typed: tuple[str, ...], name: str) -> None:
-    """The error was about `.`, and `delete -f "$UNSET"` read the current directory."""
-    done = InnerCli()(*typed)
-    assert (done.returncode, name in done.stderr) == (2, True), done.stderr
-    assert "the path is empty" in done.stderr
+def test_an_empty_value_is_rejected(typed: tuple[str, ...], name: str) -> None:
+    """An unset variable selected all objects or namespaces, `.`, or a restore in place."""
+    done = InnerCli({"DECUBE_ADDRESS": "127.0.0.1:1"})(*typed)
+    assert (done.returncode, f"for {name}: it is empty" in done.stderr) == (2, True), done.stderr
 
 
 @pytest.mark.parametrize(
@@ -77,18 +90,14 @@ def test_an_empty_file_name_is_rejected(typed: tuple[str, ...], name: str) -> No
         (("certs", "init", "--dir", ""), "directory", Path()),
         (("executor", "start", "--registries", ""), "registries", Path()),
         (("executor", "start", "--containerd", ""), "containerd", Path()),
+        (("jobs", "download", "a", "--to", ""), "to", Path()),
+        (("exec", "web", "--", "echo", ""), "command", ("echo", "")),
+        (("get", "pods", "-l", ""), "selector", ""),
     ],
 )
-def test_other_empty_paths_are_the_current_directory(
+def test_other_empty_values_are_accepted(
     typed: tuple[str, ...], name: str, expected: object
 ) -> None:
     """Scripts broke that name the current directory so, or pass an option that is not used."""
     _, bound, _ = to_cyclopts(app, typed).parse_args(typed, exit_on_error=False)
     assert bound.arguments[name] == expected
-
-
-@pytest.mark.parametrize("option", ["--from", "--to-endpoint"])
-def test_an_empty_option_does_not_select_a_restore_in_place(option: str) -> None:
-    """With an unset variable, the restore replaced the data of the running server."""
-    done = InnerCli({"DECUBE_ADDRESS": "127.0.0.1:1"})("snapshots", "restore", "a", option, "")
-    assert (done.returncode, f"{option}: the value is empty" in done.stderr) == (2, True), done
