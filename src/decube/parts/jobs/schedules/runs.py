@@ -120,8 +120,15 @@ class QueueSubmitter:
         """Authorize a user to run a job, and validate new arguments merged with stored ones."""
         await self.authorize(job, user)
         definition = await self._catalog.get(job)
-        given = {**kept.plain, **self._catalog.open(kept.secret), **arguments}
+        kept_secret = self._catalog.open(kept.secret)
+        given = {**kept.plain, **kept_secret, **arguments}
         for parameter in definition.spec.env_vars.args:
+            if parameter.name in kept_secret and not parameter.secret:
+                raise Invalid(
+                    f"parameter {parameter.name} is not secret in job {job}, whose runs would show "
+                    "the schedule's secret value: give the arguments again",
+                    field=parameter.name,
+                )
             if parameter.type == "file" and parameter.name in given:
                 raise Invalid(
                     f"a schedule cannot have the file parameter {parameter.name}: uploads expire",

@@ -141,6 +141,19 @@ async def test_a_schedule_needs_a_user_who_may_run_the_job(product: Product) -> 
         await product.schedules.trigger("nightly", eve)
 
 
+@pytest.mark.parametrize("pattern", ["", "other"])
+async def test_a_move_to_another_job_reveals_no_secret(product: Product, pattern: str) -> None:
+    """Its runs showed the secret argument, or the error about its value did."""
+    variables = EnvVars(args=(Parameter("PASSWORD", pattern=pattern),))
+    await product.jobs.create("open", JobSpec(command=("true",), env_vars=variables), {})
+    change = ScheduleChange(job="backup", cron="@daily", arguments={"PASSWORD": "hidden"})
+    await product.schedules.create("nightly", change, ADA)
+    with pytest.raises(Invalid, match="PASSWORD is not secret in job open"):
+        await product.schedules.update("nightly", ScheduleChange(job="open"), ADA)
+    change = ScheduleChange(job="open", arguments={"PASSWORD": "other"})
+    await product.schedules.update("nightly", change, ADA)
+
+
 async def test_all_authors_of_a_schedule_are_requesters_of_its_workflow(product: Product) -> None:
     """After an update or a manual start by a colleague, the author could approve their own run."""
     await product.jobs.create("release", JobSpec(steps=(Step("a", command=("true",)),)), {})
