@@ -151,6 +151,10 @@ class PolicyCaches:
                 if entry.view.namespace == namespace:
                     yield entry.view
 
+    def namespaces_of(self, subject: str) -> Iterator[str]:
+        """Return the namespace of each RoleBinding of a subject."""
+        return (entry.view.namespace for entry in self._bindings.select(_BY_SUBJECT, subject))
+
 
 def _role(obj: AnyRole) -> CachedRole:
     selectors = None
@@ -167,7 +171,8 @@ def _to_cached_binding(obj: AnyBinding) -> CachedBinding:
 
 
 def _subject_keys(binding: CachedBinding) -> Iterable[str]:
-    return {f"{binding.namespace}/{subject.key(binding.namespace)}" for subject in binding.subjects}
+    keys = {subject.key(binding.namespace) for subject in binding.subjects}
+    return keys | {f"{binding.namespace}/{key}" for key in keys}
 
 
 def _view(

@@ -9,11 +9,12 @@ controller copies them into the role; here they are resolved on demand.
 from __future__ import annotations
 
 import shlex
+from itertools import chain, islice
 from typing import TYPE_CHECKING, Final
 
 from decube.access.authorization.rules import Rule, RuleSet
 from decube.access.authorization.types import RoleRef
-from decube.access.permissions import Permission
+from decube.access.permissions import GROUP, Permission
 from decube.access.users import EXECUTOR_PREFIX, EXECUTORS, UNAUTHENTICATED
 from decube.kit.errors import Denied
 
@@ -25,6 +26,7 @@ if TYPE_CHECKING:
     from decube.access.users import User
 
 _CACHE_ENTRIES_MAX: Final = 4096
+_HINT_BINDINGS_MAX: Final = 10
 WORK: Final = Permission("update", "executors/work")
 _BASIC_USER: Final = "system:basic-user"
 _ROLES_WEAKEST_FIRST: Final = ("view", "edit", "admin", "cluster-admin")
@@ -65,6 +67,12 @@ class RuleResolver:
             rule_set = self._by_role[key] = RuleSet(self._collect_role_rules(role))
         return rule_set
 
+    def namespaces_that_allow(self, user: User, action: Attributes) -> list[str]:
+        """Return some of the namespaces in which a user's roles include an action."""
+        bound = chain.from_iterable(map(self._policies.namespaces_of, _subjects_of(user)))
+        namespaces = sorted(set(islice(bound, _HINT_BINDINGS_MAX)))
+        return [name for name in namespaces if self.rules_of(user, name).allows(action)]
+
     def _clear_cache(self) -> None:
         self._changes = self._policies.changes
         self._by_user.clear()
@@ -74,7 +82,7 @@ class RuleResolver:
         yield from _implicit_rules(user)
         roles = dict.fromkeys(
             self.rules_of_role(binding.role, binding.namespace)
-            for subject in (f"user {user.name}", *(f"group {group}" for group in user.groups))
+            for subject in _subjects_of(user)
             for binding in self._policies.bindings_of(subject, namespace)
         )
         for role in filter(None, roles):
@@ -94,6 +102,10 @@ class RuleResolver:
                 ):
                     seen.add(candidate.name)
                     pending.append(candidate)
+
+
+def _subjects_of(user: User) -> list[str]:
+    return [f"user {user.name}", *(f"group {group}" for group in user.groups)]
 
 
 def _implicit_rules(user: User) -> tuple[Rule, ...]:
@@ -131,19 +143,21 @@ def denial(resolver: RuleResolver, user: User, action: Attributes) -> Denied:
             user=user.name,
             hint=f"an administrator gets its command with `{command}`",
         )
-    command = grant_command(role, user.name, action.namespace)
+    where = ["--namespace", action.namespace] if action.namespace else []
+    command = shlex.join(["decube", "access", "grant", role, "--user", user.name, *where])
+    hint = f"an administrator can grant it with `{command}`"
+    if not action.path and (namespaces := resolver.namespaces_that_allow(user, action)):
+        is_cluster_scoped = action.permission.group == GROUP
+        choice = ", but" if is_cluster_scoped else f": use `--namespace {namespaces[0]}`, or"
+        hint = (
+            f"{display_name(user)} has such a role only in {', '.join(namespaces)}{choice} {hint}"
+        )
     return Denied(
         f"{display_name(user)} may not {action}: the role {role} allows it",
         user=user.name,
         role=role,
-        hint=f"an administrator can grant it with `{command}`",
+        hint=hint,
     )
-
-
-def grant_command(role: str, user: str, namespace: str = "") -> str:
-    """Return the command that grants a ClusterRole to a user."""
-    where = ["--namespace", namespace] if namespace else []
-    return shlex.join(["decube", "access", "grant", role, "--user", user, *where])
 
 
 def display_name(user: User) -> str:

@@ -136,6 +136,26 @@ async def test_a_rejection_names_the_role_and_the_command_that_grants_it(access:
     access.authorizer.check(JANE, action("delete pods", "team", "web"))
 
 
+async def test_a_rejection_names_the_namespaces_that_need_no_new_grant(access: Access) -> None:
+    """After a forgotten `--namespace`, the hint only asked for a wider grant."""
+
+    def hint(text: str, namespace: str) -> str:
+        with pytest.raises(Denied) as rejected:
+            access.authorizer.check(JANE, action(text, namespace))
+        return str(rejected.value.details["hint"]).partition("an administrator")[0]
+
+    await access.create(
+        bind("edit", "jane", namespace="team"),
+        bind("view", "group:system:authenticated", namespace="docs"),
+        bind("edit", "dave", namespace="other"),
+    )
+    both = "jane has such a role only in docs, team: use `--namespace docs`, or "
+    assert hint("list pods", "default") == hint("list pods", "") == both
+    assert "only in team: use `--namespace team`" in hint("delete pods", "docs")
+    assert hint("create runs.decube", "") == "jane has such a role only in team, but "
+    assert hint("create roles.rbac.authorization.k8s.io", "team") == ""
+
+
 async def test_who_can_names_subjects_with_their_bindings(access: Access) -> None:
     await access.create(bind("edit", "jane", namespace="team"), bind("view", "dave", "group:ops"))
     found = access.authorizer.who_can(action("list pods", "team"))
