@@ -177,6 +177,16 @@ def test_a_starting_object_shows_what_it_waits_for(server: Orchestrator, cli: In
     ]
 
 
+def test_a_terminating_object_shows_what_it_waits_for(server: Orchestrator, cli: InnerCli) -> None:
+    held = item("v1", "ConfigMap", "leaving")
+    held["metadata"]["finalizers"] = ["example.org/hold"]
+    server.kubectl("create", "-f", "-", given=json.dumps(held))
+    server.kubectl("delete", "cm/leaving", "--wait=false")
+    wait_until(lambda: "example.org/hold" in cli("why", "cm/leaving").stdout, "it is terminating")
+    assert "ConfigMap leaving is terminating: it has the" in cli("why", "cm/leaving").stdout
+    server.kubectl("patch", "cm/leaving", "--type=merge", '-p={"metadata":{"finalizers":null}}')
+
+
 def test_kinds_and_names_are_completed(cli: InnerCli) -> None:
     def candidates(*words: str) -> list[str]:
         return cli("__complete", "words", "why", *words).stdout.split()

@@ -62,7 +62,7 @@ def _lines(title: str, diagnosis: "Object") -> "Iterator[str]":
     elif pending:
         yield "This is not a problem yet: objects have a minute or more to become ready"
     elif not causes:
-        yield f"{title} has no known problem"
+        yield f"{title} {diagnosis.get('note') or 'has no known problem'}"
     if root_step:
         yield f"Next step: {root_step}"
     if causes and causes[0].get("next_step", root_step) != root_step:

@@ -13,7 +13,7 @@ from decube.parts.orchestrator.diagnosis.findings import (
     Diagnosis,
     ReadForbidden,
 )
-from decube.parts.orchestrator.diagnosis.rules import RULES, diagnose
+from decube.parts.orchestrator.diagnosis.rules import RULES, describe_inactivity, diagnose
 from decube.parts.orchestrator.diagnosis.services import (
     INGRESSES,
     SELECTABLE_WORKLOADS,
@@ -168,7 +168,9 @@ def _diagnose_with_pending_problems(
     """Diagnose an object. If it has no problem but is still starting, report what it waits for."""
     if finding := diagnose(view, kind, obj):
         return Diagnosis.from_finding(finding)
-    view.allows_startup = False
+    if (note := describe_inactivity(kind, obj)) or not view.has_allowed_startup:
+        return Diagnosis(note=note)
+    view.allows_startup = False  # Not at first: a starting pod would hide a failing one.
     try:
         return Diagnosis(pending=Diagnosis.from_finding(diagnose(view, kind, obj)).causes)
     except ReadForbidden:

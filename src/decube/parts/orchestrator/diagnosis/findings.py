@@ -115,6 +115,8 @@ class Diagnosis(msgspec.Struct, frozen=True, kw_only=True):
     stopped: str = ""
     pending: list[Problem] = []
     """Without `causes`: the chain that becomes a problem if it outlasts the startup time."""
+    note: str = ""
+    """Without `causes`: why the object does nothing, such as "is terminating"."""
 
     @classmethod
     def from_finding(cls, finding: Finding | None) -> Diagnosis:

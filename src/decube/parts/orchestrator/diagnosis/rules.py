@@ -48,12 +48,34 @@ def diagnose(view: UserScopedLister, kind: ResourceKind, obj: Object) -> Finding
     return rule(view, obj) if rule else None
 
 
+def describe_inactivity(kind: ResourceKind, obj: Object) -> str:
+    """Return why an object without a problem does nothing, or ""."""
+    if is_terminating(obj):
+        detail, _ = _deletion_blocker(DiagnosedObjectRef.from_object(kind, obj), obj)
+        return f"is terminating{detail and ': '}{detail}"
+    status = obj["status"] if kind is kinds.DAEMON_SETS else {}
+    if status.get("observedGeneration") and not status.get("desiredNumberScheduled"):
+        return (
+            "matches no node: compare its nodeSelector, affinity and tolerations with "
+            "`decube describe nodes`"
+        )
+    return ""
+
+
 def _diagnose_stuck_deletion(
     view: UserScopedLister, subject: DiagnosedObjectRef, obj: Object
 ) -> Finding | None:
     since = obj["metadata"]["deletionTimestamp"]  # It includes the grace period.
-    if view.seconds_since(since) < STARTUP_S:
+    detail, step = _deletion_blocker(subject, obj)
+    if not step or view.seconds_since(since) < STARTUP_S:
         return None
+    message = f"is stuck in deletion: {detail}"
+    return Finding(subject, "Terminating", message, step, "warning", since)
+
+
+def _deletion_blocker(subject: DiagnosedObjectRef, obj: Object) -> tuple[str, str]:
+    """Return what a terminating object waits for, and the next step if that lasts."""
+    detail = step = ""
     if finalizers := obj["metadata"].get("finalizers"):
         detail = f"it has the finalizers {', '.join(finalizers)}"
         patch = """'{"metadata":{"finalizers":null}}'"""
@@ -72,11 +94,7 @@ def _diagnose_stuck_deletion(
     elif subject.kind is kinds.PODS:
         node = obj["spec"].get("nodeName")
         detail, step = f"the node {node} has not stopped it", f"run `decube why node/{node}`"
-    else:
-        return None
-    return Finding(
-        subject, "Terminating", f"is stuck in deletion: {detail}", step, "warning", since
-    )
+    return detail, step
 
 
 def _diagnose_custom_resource(

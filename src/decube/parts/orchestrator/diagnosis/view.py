@@ -77,6 +77,8 @@ class UserScopedLister:
         self._cache_of = cache_of
         self.allows_startup = True
         """False lets rules also report what is not a problem yet, because it has just begun."""
+        self.has_allowed_startup = False
+        """Whether a rule has held back a finding for that reason."""
         self.indexes = DiagnosisIndexes(may_read)
         """Filled by the creator of the view, before rules run."""
 
@@ -86,7 +88,9 @@ class UserScopedLister:
 
     def is_within_startup_grace_period(self, timestamp: str | None, extra_s: float = 0) -> bool:
         """Return whether a timestamp is within the grace period in which objects may be unready."""
-        return self.allows_startup and self.seconds_since(timestamp) < STARTUP_S + extra_s
+        is_within = self.allows_startup and self.seconds_since(timestamp) < STARTUP_S + extra_s
+        self.has_allowed_startup |= is_within
+        return is_within
 
     def is_recently_created(self, obj: AnyObject) -> bool:
         """Return whether an object was created so recently that it may still be starting."""

@@ -17,6 +17,7 @@ from tests.support.orchestrator.diagnosis import (
     workload,
 )
 
+from decube.parts.orchestrator.diagnosis.rules import RULES
 from decube.parts.orchestrator.diagnosis.services import INGRESSES
 from decube.parts.orchestrator.model import kinds
 
@@ -72,6 +73,14 @@ async def test_the_list_of_one_kind_has_the_objects_that_a_workload_stands_for()
     async with evaluator_of([WEB, REPLICAS, pod("a", REPLICAS, **crashed())]) as evaluator:
         problems = await evaluator.list_problems(lambda *_: True, kinds.PODS)
     assert [problem.subject for problem in problems] == ["Pod default/a"]
+
+
+async def test_a_healthy_object_is_evaluated_once(monkeypatch: pytest.MonkeyPatch) -> None:
+    evaluated: list[object] = []
+    monkeypatch.setitem(RULES, kinds.DEPLOYMENTS, lambda _, obj: evaluated.append(obj))
+    async with evaluator_of([WEB]) as evaluator:
+        await evaluator.diagnose(kinds.DEPLOYMENTS, "default", "web", lambda *_: True)
+    assert len(evaluated) == 1
 
 
 async def test_lists_are_evaluated_one_after_the_other() -> None:

@@ -118,6 +118,24 @@ async def test_stuck_deletions() -> None:
     await check([pod("a", None, DELETED)], "the node one has not stopped it", "why node/one")
 
 
+async def test_notes_explain_what_is_not_a_problem() -> None:
+    """`decube why` said nothing about a new deletion, or about a DaemonSet without pods."""
+
+    async def note(subject: Stored) -> str:
+        kind, obj = subject
+        async with evaluator_of([subject]) as evaluator:
+            assert await evaluator.list_problems(lambda *_: True) == []
+            diagnosis = await evaluator.diagnose(kind, *key_of(obj), lambda *_: True)
+        assert diagnosis.causes == diagnosis.pending == []
+        return diagnosis.note
+
+    deleted = DELETED | {"deletionTimestamp": JUST_NOW}
+    assert await note(pod("a", None, deleted)) == "is terminating: the node one has not stopped it"
+    assert await note(stored(kinds.NAMESPACES, "a", None, deleted)) == "is terminating"
+    assert "matches no node" in await note(workload(kinds.DAEMON_SETS, "a", observedGeneration=1))
+    assert await note(workload(kinds.DAEMON_SETS, "not-reconciled")) == ""
+
+
 async def test_a_rollout_that_fails_while_the_old_pods_serve() -> None:
     counts = {"replicas": 2, "readyReplicas": 1, "updatedReplicas": 1}
     web = workload(kinds.DEPLOYMENTS, "web", **counts)
