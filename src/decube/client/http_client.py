@@ -27,6 +27,8 @@ if TYPE_CHECKING:
     from decube.client.http_connection import Connection, Streams
 
 _IDLE_CONNECTIONS_MAX: Final = 256
+_STREAM_OPEN_TIMEOUT_S: Final = 60.0
+"""Also a stream that may be idle forever, such as a log, sends its status at once."""
 _UNKNOWN_RESULT_HINT: Final = "it may have executed the request: check that before you repeat it"
 
 
@@ -103,7 +105,7 @@ class HttpClient:
             with closing(connection), ExitStack() as stack:
                 if failover is not None and server is not None:
                     stack.enter_context(failover.aborting_on_failure(server, connection.close))
-                async with asyncio.timeout(idle_timeout_s):
+                async with asyncio.timeout(min(idle_timeout_s, _STREAM_OPEN_TIMEOUT_S)):
                     await connection.send(encode_request(self._destination, request, token))
                     body = b"" if is_success(connection.status) else await connection.read_body()
                 response = Response(connection.status, body)

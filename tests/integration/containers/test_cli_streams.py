@@ -13,7 +13,7 @@ import socket
 import struct
 import subprocess
 import termios
-from contextlib import ExitStack, closing, contextmanager, suppress
+from contextlib import ExitStack, aclosing, closing, contextmanager, suppress
 from typing import TYPE_CHECKING
 
 import pytest
@@ -25,7 +25,7 @@ from tests.support.waiting import wait_until
 
 from decube.client.kubernetes.client import KubernetesClient
 from decube.client.kubernetes.kubeconfig import load_client_config
-from decube.client.kubernetes.pod_streams import CommandStreams, execute_command
+from decube.client.kubernetes.pod_streams import CommandStreams, execute_command, read_log
 from decube.parts.orchestrator.model.kinds import PODS
 
 if TYPE_CHECKING:
@@ -120,6 +120,18 @@ def test_mistakes_are_explained(cli: InnerCli, command: str, code: int, message:
     done = cli(*command.split())
     assert (done.returncode, done.stdout) == (code, ""), done.stderr
     assert message in done.stderr
+
+
+def test_a_silent_log_opens_before_its_first_line(cluster: Cluster, web: str) -> None:
+    """Clients limit the wait for the status of a stream."""
+
+    async def open_log() -> bytes:
+        query = {"container": "side", "follow": "true", "tailLines": "0"}
+        with closing(KubernetesClient(load_client_config(cluster.kubeconfig))) as api:
+            async with aclosing(read_log(api, ("default", web), query)) as chunks:
+                return await anext(chunks)
+
+    assert asyncio.run(open_log()) == b""
 
 
 def test_a_log_is_followed_until_its_container_ends(cluster: Cluster, cli: InnerCli) -> None:

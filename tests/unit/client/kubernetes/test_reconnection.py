@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import itertools
 import ssl
+import threading
 from contextlib import closing, contextmanager
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING
@@ -14,6 +15,7 @@ from cryptography.hazmat.primitives.asymmetric import ed25519
 from tests.support.access.certificates import self_signed
 from tests.support.network.http_server import responding, send
 
+from decube.client import http_client
 from decube.client.kubernetes import reconnection
 from decube.client.kubernetes.client import KubernetesClient
 from decube.client.kubernetes.informer import watch_object
@@ -92,6 +94,18 @@ async def test_an_outage_has_a_limit(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(reconnection, "_OUTAGE_S_MAX", 0.05)
     with pytest.raises(Unavailable, match="cannot reach"):
         await follow(lambda request: send_log(request, 1))
+
+
+async def test_a_log_must_open_in_time(monkeypatch: pytest.MonkeyPatch) -> None:
+    """`decube logs -f` waited forever for a server that never responded."""
+    monkeypatch.setattr(http_client, "_STREAM_OPEN_TIMEOUT_S", 0.01)
+    monkeypatch.setattr(reconnection, "_OUTAGE_S_MAX", 0)
+    is_done = threading.Event()
+    with client_of(lambda _: is_done.wait(60)) as api:
+        reconnector = reconnection.Reconnector(api, print)
+        with pytest.raises(Unavailable, match="did not respond in time"):
+            await anext(follow_log(api, ("a", "b"), {"follow": "true"}, reconnector))
+        is_done.set()
 
 
 @pytest.mark.parametrize("is_log", [True, False], ids=["log", "watch"])
