@@ -171,5 +171,35 @@ def test_a_drain_waits_for_a_budget_across_an_outage(
     monkeypatch.setattr(KubernetesClient, "call", fail_at_first)
     monkeypatch.setattr(drain, "_RETRY_S", 0.01)
     done = cli("drain", node, "--force")
-    printed(cli, "drain", node, "--undo")
+    printed(cli, "drain", f"nodes/{node}", "--undo")
     assert (done.returncode, "pod default/patient evicted" in done.stdout) == (0, True), done.stderr
+
+
+def test_a_drain_reports_a_pod_that_the_server_cannot_evict(
+    cli: InnerCli, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """After its first attempt, it took the status 500 for an outage."""
+    printed(cli, "run", "twice")
+    printed(cli, "wait", "pod/twice", "--for", "condition=Ready")
+    pod = json.loads(cli("get", "pod/twice", "-o", "json").stdout)
+    spec = {"selector": {"matchLabels": pod["metadata"]["labels"]}}
+    for name in ("first", "second"):
+        budget = {"apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "spec": spec}
+        manifest = json.dumps(budget | {"metadata": {"name": name}})
+        assert cli("apply", "-f", "-", typed=manifest).returncode == 0
+    call, errors = KubernetesClient.call, [Exhausted("the budget")]
+
+    async def wait_at_first(
+        api: KubernetesClient, method: str, path: str, *rest: object, **options: str
+    ) -> object:
+        if path.endswith("/twice/eviction") and errors:
+            raise errors.pop()
+        return await call(api, method, path, *rest, **options)
+
+    monkeypatch.setattr(KubernetesClient, "call", wait_at_first)
+    monkeypatch.setattr(drain, "_RETRY_S", 0.01)
+    done = cli("drain", pod["spec"]["nodeName"], "--force", "--timeout", "30s")
+    printed(cli, "drain", pod["spec"]["nodeName"], "--undo")
+    printed(cli, "delete", "pdb/first", "pdb/second", "pod/twice")
+    assert "pod default/twice cannot be evicted: This pod has more than one" in done.stderr
+    assert (done.returncode, "trying again" in done.stderr) == (1, False)

@@ -5,6 +5,7 @@ import itertools
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from http import HTTPStatus
 from typing import TYPE_CHECKING, Annotated, Final, cast
 
 from decube.cli.options import Output
@@ -23,7 +24,7 @@ from decube.cli.orchestrator.wait import (
 from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import print_line, print_object
-from decube.kit.errors import Conflict, Exhausted, Invalid, NotFound, Unavailable
+from decube.kit.errors import Conflict, Exhausted, Internal, Invalid, NotFound, Unavailable
 from decube.kit.text import count_of
 
 if TYPE_CHECKING:
@@ -76,7 +77,7 @@ def drain(
         decube drain worker-1 --ignore-daemonsets
         decube drain worker-1 --undo
     """
-    name = node.removeprefix("node/")
+    name = node.removeprefix("node/").removeprefix("nodes/")
 
     async def work(session: Session) -> None:
         kinds = await session.kinds()
@@ -128,6 +129,7 @@ async def _evict_pods(
         for pod in pods
     }
     waits = [WaitCondition(ref, deletion_condition(uid)) for ref, uid in pending.items()]
+    failures: list[str] = []
     try:
         async with asyncio.timeout(timeout_s):
             for attempt in itertools.count():
@@ -135,11 +137,13 @@ async def _evict_pods(
                 async with reconnector.attempt(is_first=not attempt):
                     for ref, uid in list(pending.items()):
                         try:
-                            await _evict_pod(session, ref, uid, grace_period)
+                            failures.append(await _evict_pod(session, ref, uid, grace_period))
                             del pending[ref]
                         except Exhausted as error:
                             if not attempt:
                                 report(f"pod {ref.namespace}/{ref.name} must wait: {error.message}")
+                if failure := next(filter(None, failures), ""):
+                    raise Internal(failure, hint="the node stays cordoned; --undo reverts that")
                 if not pending:
                     break
                 await asyncio.sleep(_RETRY_S)
@@ -154,8 +158,11 @@ async def _evict_pods(
     return waits
 
 
-async def _evict_pod(session: Session, ref: ObjectRef, uid: str, grace_period: int | None) -> None:
-    """Evict a pod, unless it is gone or replaced. Raises `Exhausted` if it must wait."""
+async def _evict_pod(session: Session, ref: ObjectRef, uid: str, grace_period: int | None) -> str:
+    """Evict a pod, unless it is gone or replaced. Raises `Exhausted` if it must wait.
+
+    Returns "", or why a ready server cannot evict it, such as two budgets for one pod.
+    """
     grace = {} if grace_period is None else {"gracePeriodSeconds": grace_period}
     eviction = {
         "apiVersion": "policy/v1",
@@ -164,8 +171,14 @@ async def _evict_pod(session: Session, ref: ObjectRef, uid: str, grace_period: i
         "deleteOptions": {**grace, "preconditions": {"uid": uid}},
     }
     path = ref.kind.resource.path(ref.namespace, ref.name, "eviction")
-    with suppress(NotFound, Conflict):
-        await session.api.call("POST", path, eviction)
+    try:
+        with suppress(NotFound, Conflict):
+            await session.api.call("POST", path, eviction)
+    except Internal as error:
+        if await session.api.probe_readiness() >= HTTPStatus.INTERNAL_SERVER_ERROR:
+            raise
+        return f"pod {ref.namespace}/{ref.name} cannot be evicted: {error.message}"
+    return ""
 
 
 def plan_drain(pods: Sequence["Pod"], options: DrainOptions) -> list["Pod"]:
