@@ -41,7 +41,7 @@ or `DECUBE_ENDPOINTS`; by default it asks the server for them. These and the opt
 `decube --address HOST:8080 get pods`.
 
 An empty path or required name, as from an unset shell variable, is a usage error. So is an empty
-`--namespace` of a grant.
+`--namespace` of a grant, or `--expires` of a token.
 
 Commands accept snapshots and leases by id, or by a unique name. With [completion
 installed](#decube-completion-install), Tab completes names and ids.

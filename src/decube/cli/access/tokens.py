@@ -58,7 +58,9 @@ def create(
     ] = (),
     executor: Annotated[str, Parameter(help="Instead of a user: the name of an executor.")] = "",
     service: Annotated[str, Parameter(help="Instead of a user: the name of a service.")] = "",
-    expires: Annotated[str, Parameter(help="The time until it expires, like 90d.")] = "",
+    expires: Annotated[
+        str, Parameter(help="The time until it expires, like 90d.", allow_empty=False)
+    ] = "",
     note: Annotated[str, Parameter(help="What it is for, such as the machine.")] = "",
     signed: Annotated[
         bool, Parameter(negative=(), help="Create a short-lived token instead, for an hour.")

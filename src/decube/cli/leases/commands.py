@@ -145,7 +145,9 @@ def delete(
 @app.command
 def run(
     *command: Annotated[str, Parameter(allow_leading_hyphen=True, allow_any_encoding=True)],
-    name: Annotated[str, Parameter(help="The name that only one holder has at a time.")],
+    name: Annotated[
+        str, Parameter(allow_empty=False, help="The name that only one holder has at a time.")
+    ],
     ttl: Annotated[str, Parameter(help="The TTL of the lease after its last renewal.")] = "30s",
     holder: Annotated[
         str,

@@ -70,6 +70,8 @@ def test_a_directory_can_be_called_tilde(
         (("access", "revoke", "view", "--user", "eve", "--namespace="), "--namespace"),
         (("snapshots", "restore", "a", "--from", ""), "--from"),
         (("snapshots", "restore", "a", "--to-endpoint", ""), "--to-endpoint"),
+        (("access", "tokens", "create", "bob", "--expires", ""), "--expires"),
+        (("leases", "run", "--name", "", "--", "true"), "--name"),
         (("delete", "cm", ""), "RESOURCES"),
         (("delete", "cm", "a", "", "--wait=no"), "RESOURCES"),
         (("history", "cm", ""), "RESOURCE"),
