@@ -10,6 +10,7 @@ from types import MappingProxyType
 from typing import TYPE_CHECKING, Final, NamedTuple, Self
 
 from decube.kit.clock import SystemClock
+from decube.kit.net.local_addresses import own_addresses
 from decube.kit.version import product_version
 from decube.model.timestamps import rfc3339
 from decube.parts.etcd_clusters.admin.member_changes import MemberChanges
@@ -132,6 +133,7 @@ class Manager:
             installed=binaries.versions,
             manager_version=product_version(),
             api_address=options.api_address,
+            hosts=tuple(own_addresses()),
         )
         listeners = ManagerListeners.open(options.directory, options.api_listen)
         try:

@@ -173,18 +173,14 @@ async def test_each_search_finds_the_machines_of_that_moment(machines: Machines)
     assert await discovery.find() == ()
 
 
-async def test_a_source_that_fails_is_unavailable_and_leaves_the_known_machines(
-    machines: Machines,
-) -> None:
-    """The silent machines of the last list were forgotten, and a second cluster bootstrapped."""
+async def test_a_source_that_fails_is_unavailable(machines: Machines) -> None:
+    """With `initialPeers`, a failure passed for a complete list."""
     machines.replace("10.0.0.11", "10.0.0.12")
     with_peers = machines.discovery("10.0.0.12", "node-1")
     assert await with_peers.find() == ("10.0.0.11:7980", "10.0.0.12:7980", "node-1:7980")
     machines.fail()
-    assert await with_peers.find() == ("10.0.0.11:7980", "10.0.0.12:7980", "node-1:7980")
-    assert await machines.discovery("node-1").find() == ("node-1:7980",)
     with pytest.raises(Unavailable):
-        await machines.discovery().find()
+        await with_peers.find()
 
 
 async def test_static_peers_are_found_without_a_source() -> None:

@@ -100,12 +100,3 @@ async def test_other_tasks_run_during_a_request(droplets: DigitalOcean) -> None:
         await asyncio.to_thread(asked.wait)
         response.set()
         assert await found == ("10.0.0.1:7980",)
-
-
-async def test_a_rejected_token_leaves_the_initial_peers(droplets: DigitalOcean) -> None:
-    """After the token had expired, a new machine did not even contact them."""
-    settings = DiscoverySettings(
-        type="digitalocean/tags", matches={"etcd": ""}, initial_peers=("node-1",)
-    )
-    environment = {"ACCESS_TOKEN": "expired", "DIGITALOCEAN_API_URL": droplets.url}
-    assert await open_discovery(settings, 7980, environment).find() == ("node-1:7980",)

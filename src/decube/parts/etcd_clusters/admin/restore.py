@@ -48,7 +48,7 @@ class RestoreCommand:
             return self._join_pending_restore(request, pending)
         backup = None if request.empty else await self._select_backup(request.snapshot)
         owners = sorted(peer.name for peer in peers if peer.has_data)
-        missing = max(machines.desired_size(0) - len(peers), machines.missing_count() or 0)
+        missing = max(machines.desired_size(0) - len(peers), len(machines.missing()))
         loses = _describe_data_loss(
             [*owners, *sorted(peer.name for peer in absent)], missing, backup
         )

@@ -89,13 +89,13 @@ def bootstrap_blocker(
     own: MemberMetadata,
     machines: Sequence[Machine],
     remembered: Sequence[MemberMetadata],
-    missing: int | None,
+    missing: Sequence[str] | None,
 ) -> str:
     """Return why bootstrapping a new cluster is unsafe now, "" if it is safe.
 
-    `missing` is the number of discovered machines that do not respond, None until a discovery has
-    succeeded. If they could form a quorum, they may be running the cluster. A cluster of one
-    bootstraps alone.
+    `missing` has the addresses of the discovered machines that do not respond, and is None until a
+    discovery has succeeded. If they could form a quorum, they may be running the cluster. A cluster
+    of one bootstraps alone.
     """
     silent = [
         machine.address
@@ -113,10 +113,14 @@ def bootstrap_blocker(
     if own.size == 1:
         return ""
     if missing is None:
-        return "the list of machines is not known yet"
-    if missing >= quorum(own.size):
         return (
-            f"{missing} machines that discovery lists do not respond, and could run the cluster: "
-            "start them, or run `decube cluster restore --empty` if they have no data"
+            "the list of machines is not known yet: wait until discovery works, or run "
+            "`decube cluster restore --empty` if this is the first start"
+        )
+    if len(missing) >= quorum(own.size):
+        return (
+            f"{len(missing)} machines that discovery lists do not respond, such as "
+            f"{' and '.join(missing[:2])}, and could run the cluster: start them, correct the "
+            "list, or run `decube cluster restore --empty` if they have no data"
         )
     return ""

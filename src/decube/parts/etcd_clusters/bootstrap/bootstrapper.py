@@ -96,7 +96,7 @@ class Bootstrapper:
                 own,
                 self._machines.others(),
                 self._state_file.current.with_data,
-                self._machines.missing_count(),
+                self._machines.missing() if self._machines.knows_all_machines else None,
             )
         ):
             return Wait(reason)

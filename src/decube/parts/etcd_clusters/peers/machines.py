@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from functools import partial
+from itertools import islice
 from typing import TYPE_CHECKING, Final
 
 import msgspec
@@ -10,17 +12,16 @@ import structlog
 from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import DecubeError
-from decube.kit.net.addresses import Address, parse_address
 from decube.kit.net.local_addresses import own_addresses
+from decube.kit.tasks import run_in_network_thread
 from decube.parts.etcd_clusters.peers.metadata import (
     MemberMetadata,
     decode_metadata,
     encode_metadata,
 )
+from decube.parts.etcd_clusters.peers.missing import missing_addresses, resolve_aliases
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
-
     from decube.parts.etcd_clusters.discovery.discovery import Discovery
     from decube.parts.etcd_clusters.peers.gossip import Gossip
 
@@ -29,6 +30,8 @@ _SYSTEM_CLOCK: Final = SystemClock()
 # runs discovery rarely.
 _DISCOVERY_BACKOFF: Final = BackoffPolicy(initial_s=0.5, max_s=15.0)
 _RUNNING_DISCOVERY_INTERVAL_S: Final = 300.0
+# Metadata is limited to 64 KiB.
+_PUBLISHED_ADDRESSES_MAX: Final = 100
 _log = structlog.get_logger("decube.cluster")
 
 
@@ -61,8 +64,9 @@ class GossipView:
         self.metadata = metadata
         self.are_trusted = are_trusted
         self.discovery_problem = ""
-        # The addresses from the last successful discovery, None before the first.
-        self._discovered: Sequence[str] | None = None
+        # The addresses from the last successful discovery with their aliases, or `initialPeers`.
+        self._listed: dict[str, tuple[str, ...]] = {}
+        self._has_discovered = False
 
     def update(self, **fields: object) -> None:
         """Update fields of this machine's metadata, and publish it if it changed."""
@@ -86,30 +90,26 @@ class GossipView:
             if machine.metadata is not None and machine.state == "alive"
         ]
 
-    def missing_count(self) -> int | None:
-        """Return a lower bound for the number of discovered machines that gossip cannot reach.
+    @property
+    def knows_all_machines(self) -> bool:
+        """Whether a discovery has succeeded: this machine's, or if that fails, another's."""
+        return self._has_discovered or (
+            bool(self.discovery_problem) and any(peer.discovered for peer in self.alive())
+        )
 
-        Returns None until a discovery has succeeded: this machine's, or if that fails, another's.
-        A machine can be discovered under another address than it advertises, so only the numbers
-        are compared.
-        """
-        if self._discovered is not None:
-            count = self._count_machines(self._discovered)
-        else:
-            count = max((peer.discovered_count for peer in self.alive()), default=0)
-            if not (self.discovery_problem and count):
-                return None
-        present = 1 + sum(machine.state == "alive" for machine in self.others())
-        return max(0, count - present)
-
-    def _count_machines(self, addresses: Sequence[str]) -> int:
-        """Count the machines behind addresses. Only a machine itself can tell that it has several.
-
-        A guess from the IP families would hide silent machines, and allow a second cluster.
-        """
-        listed = set(addresses)
-        claims = [listed & set(peer.discovered_as) for peer in (self.metadata, *self.alive())]
-        return len(listed.difference(*claims)) + sum(map(bool, claims))
+    def missing(self) -> list[str]:
+        """Return the addresses of the discovered machines that gossip cannot reach."""
+        listed: dict[str, tuple[str, ...]] = {}
+        if not self._has_discovered:
+            for peer in self.alive():
+                listed |= peer.discovered
+        live = {
+            machine.address: machine.metadata.hosts if machine.metadata else None
+            for machine in self.others()
+            if machine.state == "alive"
+        }
+        live[self._gossip.address] = self.metadata.hosts
+        return missing_addresses(listed | self._listed, live)
 
     def desired_size(self, override: int) -> int:
         """Return the desired number of etcd members. A size set by `decube cluster resize` wins.
@@ -133,26 +133,32 @@ class GossipView:
         await self._gossip.wait_for_change(within_s)
 
     async def run_discovery(self, discovery: Discovery) -> None:
-        """Run discovery periodically, and pass its addresses to gossip as seeds."""
+        """Run discovery periodically, and pass its addresses to gossip as seeds.
+
+        While it fails, its last addresses stay: their machines may be running the cluster.
+        """
         backoff = Backoff(_DISCOVERY_BACKOFF, clock=self._clock)
-        previous: Sequence[str] = ()
+        addresses = discovery.initial_peers
         while True:
+            previous = addresses if self._has_discovered else ()
             try:
-                addresses = await discovery.find()
+                addresses, problem = await discovery.find(), ""
             except DecubeError as error:
-                _log.warning("discovery failed", error=error.message)
-                self.discovery_problem = error.message
-            else:
-                if addresses != previous:
-                    _log.info("found machines", addresses=", ".join(addresses))
-                    previous = addresses
-                    backoff.reset()
-                self._discovered, self.discovery_problem = addresses, ""
-                port = parse_address(self._gossip.address).port
-                own = {str(Address(host, port)) for host in own_addresses()}
-                self.update(discovered_as=tuple(sorted(own.intersection(addresses))))
-                self.update(discovered_count=self._count_machines(addresses))
-                self._gossip.join(addresses)
+                problem = error.message
+                _log.warning("discovery failed", error=problem)
+            if not problem and addresses != previous:
+                _log.info("found machines", addresses=", ".join(addresses))
+                backoff.reset()
+            self._gossip.join(addresses)
+            listed = await run_in_network_thread(
+                partial(resolve_aliases, addresses, self._gossip.address)
+            )
+            self._listed, self.discovery_problem = listed, problem
+            self._has_discovered |= not problem
+            published = dict(islice(listed.items(), _PUBLISHED_ADDRESSES_MAX))
+            self.update(
+                hosts=tuple(own_addresses()), discovered=published if self._has_discovered else {}
+            )
             if self.metadata.phase == "running":
                 await self._clock.sleep(_RUNNING_DISCOVERY_INTERVAL_S)
             else:

@@ -104,10 +104,10 @@ class MemberMetadata(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tr
     last_verified: str = ""
     # On the leader's machine: why backups cannot be created or verified.
     backup_problem: str = ""
-    # How many machines its discovery lists, 0 until that has succeeded.
-    discovered_count: int = 0
-    # The gossip addresses in that list that are this machine's own.
-    discovered_as: tuple[str, ...] = ()
+    # The IP addresses of its interfaces. None from a release that does not publish them.
+    hosts: tuple[str, ...] | None = None
+    # The gossip addresses from its last successful discovery, each with its aliases.
+    discovered: dict[str, tuple[str, ...]] = {}
 
 
 def encode_metadata(metadata: MemberMetadata) -> bytes:

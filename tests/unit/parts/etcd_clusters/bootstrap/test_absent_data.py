@@ -42,7 +42,7 @@ def heard(found: MemberMetadata, state: str = "alive") -> Machine:
 def test_a_machine_remembers_who_had_data() -> None:
     own, member = metadata("m4"), metadata("m1", has_data=True, cluster_id=OLD, phase="running")
     remembered = machines_with_data(own, [heard(member)], ())
-    assert "m1 has data, but is away" in bootstrap_blocker(own, [], remembered, 0)
+    assert "m1 has data, but is away" in bootstrap_blocker(own, [], remembered, ())
     assert machines_with_data(own, [], remembered) == remembered
     # It came back without data.
     assert machines_with_data(own, [heard(metadata("m1"))], remembered) == ()
@@ -68,7 +68,7 @@ class DividedMachine:
 
     def step(self, others: Sequence[MemberMetadata]) -> None:
         step = next_step(self.metadata, others)
-        missing = self._total - len(others) - 1
+        missing = ["away:7980"] * (self._total - len(others) - 1)
         if isinstance(step, Propose | Accept | Commit) and bootstrap_blocker(
             self.metadata, [heard(other) for other in others], (), missing
         ):

@@ -11,9 +11,9 @@ from tests.support.waiting import wait_until_asleep
 
 from decube.kit.clock import ManualClock
 from decube.kit.tasks import cancel_and_wait
+from decube.parts.etcd_clusters.bootstrap.absent_data import bootstrap_blocker
 from decube.parts.etcd_clusters.discovery.discovery import open_discovery
 from decube.parts.etcd_clusters.discovery.settings import DiscoverySettings
-from decube.parts.etcd_clusters.peers import machines as machines_module
 from decube.parts.etcd_clusters.peers.gossip import Gossip, GossipOptions
 from decube.parts.etcd_clusters.peers.machines import GossipView
 from decube.parts.etcd_clusters.peers.metadata import MemberMetadata, encode_metadata
@@ -27,7 +27,8 @@ PATIENCE_S = 30.0
 
 
 def metadata(name: str, size: int) -> MemberMetadata:
-    return MemberMetadata(name=name, peer_url=f"http://{name}:2380", client_url=name, size=size)
+    url = f"http://{name}:2380"
+    return MemberMetadata(name=name, peer_url=url, client_url=name, size=size, hosts=())
 
 
 async def test_the_size_stays_while_a_machine_is_away() -> None:
@@ -53,7 +54,7 @@ async def test_the_size_stays_while_a_machine_is_away() -> None:
 
 @asynccontextmanager
 async def discovering(
-    file: Path, clock: ManualClock, hosts: str = ""
+    file: Path, clock: ManualClock, hosts: str = "", peers: tuple[str, ...] = ()
 ) -> AsyncIterator[tuple[GossipView, str]]:
     """Run discovery from a file, which `hosts` creates, and yield the view and its address.
 
@@ -65,7 +66,7 @@ async def discovering(
     machines = GossipView(gossip, own, clock=clock)
     if hosts:
         await asyncio.to_thread(file.write_text, hosts.replace(" ", "\n"))
-    settings = DiscoverySettings(type="file", file=str(file))
+    settings = DiscoverySettings(type="file", file=str(file), initial_peers=peers)
     discovery = open_discovery(settings, int(gossip.address.rpartition(":")[2]))
     task = asyncio.create_task(machines.run_discovery(discovery))
     try:
@@ -76,61 +77,77 @@ async def discovering(
         await gossip.close()
 
 
-async def wait_until_met(machines: GossipView) -> None:
+async def wait_until_met(machines: GossipView, count: int = 1) -> None:
     async with asyncio.timeout(PATIENCE_S):
-        while not machines.alive():
+        while len(machines.alive()) < count:
             await machines.wait_for_change(PATIENCE_S)
 
 
-async def test_a_failed_discovery_does_not_mean_that_nobody_is_missing(tmp_path: Path) -> None:
-    """Machines that a spare had contacted bootstrapped a cluster while a quorum was away."""
+async def discover_again(clock: ManualClock) -> None:
+    await clock.advance(60)
+    await wait_until_asleep(clock)
+
+
+@pytest.mark.parametrize("peers", [(), ("127.0.0.1",)])
+async def test_a_failed_discovery_does_not_mean_that_nobody_is_missing(
+    tmp_path: Path, peers: tuple[str, ...]
+) -> None:
+    """Machines that knew each other bootstrapped a cluster while a quorum was away."""
     file, clock = tmp_path / "machines", ManualClock()
-    async with discovering(file, clock) as (machines, _):
-        assert machines.missing_count() is None
+    async with discovering(file, clock, peers=peers) as (machines, _):
+        assert not machines.knows_all_machines
+        assert "cannot read" in machines.discovery_problem
         file.write_text("127.0.0.1")
-        await clock.advance(60)
-        await wait_until_asleep(clock)
-        assert (machines.missing_count(), machines.discovery_problem) == (0, "")
+        await discover_again(clock)
+        assert machines.knows_all_machines
+        assert (machines.missing(), machines.discovery_problem) == ([], "")
+
+
+async def test_initial_peers_are_contacted_while_discovery_fails(tmp_path: Path) -> None:
+    """They are no complete list, neither for this machine nor for the other."""
+    async with (
+        discovering(tmp_path / "m1", ManualClock()) as (first, address),
+        discovering(tmp_path / "m2", ManualClock(), peers=(address,)) as (second, _),
+    ):
+        await wait_until_met(first)
+        await wait_until_met(second)
+        assert (first.knows_all_machines, second.knows_all_machines) == (False, False)
+
+
+async def test_the_last_list_stays_while_discovery_fails(tmp_path: Path) -> None:
+    """Its silent machines were forgotten, and a second cluster bootstrapped."""
+    file, clock = tmp_path / "machines", ManualClock()
+    async with discovering(file, clock, "127.0.0.2", ("127.0.0.1",)) as (machines, address):
+        file.write_text("not an address")
+        await discover_again(clock)
+        assert machines.discovery_problem
+        assert machines.knows_all_machines
+        assert machines.missing() == [address.replace(".1:", ".2:")]
 
 
 @pytest.mark.parametrize(("silent", "missing"), [("", 0), ("127.0.0.2 127.0.0.3", 2)])
-async def test_a_machine_whose_discovery_fails_uses_the_count_of_another(
+async def test_a_machine_whose_discovery_fails_uses_the_list_of_another(
     tmp_path: Path, silent: str, missing: int
 ) -> None:
     """It blocked the bootstrap for ever, although the others had found it and missed nobody."""
     async with (
         discovering(tmp_path / "m1", ManualClock()) as (machines, address),
-        discovering(tmp_path / "m2", ManualClock(), f"{address} 127.0.0.1 {silent}"),
+        discovering(tmp_path / "m2", ManualClock(), f"{address} localhost {silent}"),
+        asyncio.timeout(PATIENCE_S),
     ):
-        await wait_until_met(machines)
-        assert machines.missing_count() == missing
+        while not machines.knows_all_machines:
+            await machines.wait_for_change(PATIENCE_S)
+        assert len(machines.missing()) == missing
 
 
-async def test_a_dual_stack_machine_counts_once(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """Three machines with A and AAAA records waited for three others, and never bootstrapped."""
-    monkeypatch.setattr(machines_module, "own_addresses", lambda: ["127.0.0.1", "::1"])
-    async with discovering(tmp_path / "m1", ManualClock(), "127.0.0.1 [::1]") as (_, address):
-        hosts = f"127.0.0.1 [::1] {address} {address.replace('127.0.0.1', '[::1]')}"
-        async with discovering(tmp_path / "m2", ManualClock(), hosts) as (machines, _):
-            await wait_until_met(machines)
-            assert machines.missing_count() == 0
-
-
-async def test_a_silent_address_of_the_other_family_is_a_missing_machine(tmp_path: Path) -> None:
-    """New machines with only IPv4 bootstrapped a second cluster beside one with only IPv6."""
-    async with discovering(tmp_path / "m1", ManualClock(), "127.0.0.1 [::1]") as (machines, _):
-        assert machines.missing_count() == 1
-
-
-async def test_an_address_that_machines_share_hides_no_missing_one(tmp_path: Path) -> None:
-    """Docker gives its bridge the same address on each machine."""
-    async with discovering(tmp_path / "m1", ManualClock()) as (peer, address):
-        shared, second, silent = (address.replace(".1:", f".{end}:") for end in (10, 2, 3))
-        peer.update(discovered_as=(shared, address))
-        hosts = f"{address} {shared} {second} {silent}"
-        async with discovering(tmp_path / "m2", ManualClock(), hosts) as (machines, _):
-            machines.update(discovered_as=(shared, second))
-            await wait_until_met(machines)
-            assert machines.missing_count() == 1
+async def test_unlisted_machines_do_not_replace_a_silent_quorum(tmp_path: Path) -> None:
+    """Only the numbers were compared, so they bootstrapped a second cluster."""
+    hosts = "127.0.0.1 127.0.0.2 127.0.0.3"
+    async with (
+        discovering(tmp_path / "m1", ManualClock(), hosts) as (machines, address),
+        discovering(tmp_path / "m4", ManualClock(), address),
+        discovering(tmp_path / "m5", ManualClock(), address),
+    ):
+        await wait_until_met(machines, 2)
+        reason = bootstrap_blocker(machines.metadata, machines.others(), (), machines.missing())
+        assert reason.startswith("2 machines that discovery lists do not respond, such as 127.0")

@@ -1,0 +1,70 @@
+"""Matches the addresses that discovery lists with the live machines, to find the missing ones.
+
+Numbers alone do not tell: a live machine that is not listed would hide a missing one. But a machine
+can be listed under another address than it advertises: a name, another interface, or a public
+address that NAT translates.
+"""
+
+from __future__ import annotations
+
+from ipaddress import ip_address
+from typing import TYPE_CHECKING
+
+from decube.kit.net.addresses import Address
+from decube.kit.net.local_addresses import resolve_host
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Mapping, Sequence
+
+
+def resolve_aliases(addresses: Iterable[str], own_address: str) -> dict[str, tuple[str, ...]]:
+    """Return the other addresses that each one stands for on this machine. May block on DNS."""
+    own = _split(own_address)
+    aliases = {}
+    for listed in map(_split, addresses):
+        hosts = [listed.host] if listed.is_ip else resolve_host(listed.host)
+        found = {Address(host, listed.port) for host in hosts}
+        # A host's own name often resolves to loopback.
+        if any(alias.is_loopback for alias in found) and not (own.is_ip and own.is_loopback):
+            found.add(Address(own.host, listed.port))
+        aliases[str(listed)] = tuple(sorted(map(str, found - {listed})))
+    return aliases
+
+
+def missing_addresses(
+    listed: Mapping[str, Sequence[str]], live: Mapping[str, Sequence[str] | None]
+) -> list[str]:
+    """Return the listed addresses that belong to no live machine. Pure.
+
+    `listed` has the aliases of each address. `live` has the IP addresses of each machine by its
+    gossip address, or None if they are unknown.
+    """
+    missing = {address: {address, *aliases} for address, aliases in listed.items()}
+    all_listed = set[str]().union(*missing.values())
+    unlisted = []
+    for address, hosts in live.items():
+        port = _split(address).port
+        own = {address, *(str(Address(host, port)) for host in hosts or ())}
+        missing = {entry: names for entry, names in missing.items() if own.isdisjoint(names)}
+        if own.isdisjoint(all_listed):
+            unlisted.append(address)
+    for address in unlisted:
+        # No machine knows its address behind NAT, so each may account for one public address.
+        candidates = (
+            entry
+            for entry, names in missing.items()
+            if live[address] is None or (not _is_public(address) and any(map(_is_public, names)))
+        )
+        missing.pop(next(candidates, ""), None)
+    return sorted(missing)
+
+
+def _is_public(text: str) -> bool:
+    address = _split(text)
+    return address.is_ip and ip_address(address.host).is_global
+
+
+def _split(text: str) -> Address:
+    """Split an address from DNS or gossip, which `parse_address` could reject."""
+    host, _, port = text.rpartition(":")
+    return Address(host.strip("[]"), int(port) if port.isdecimal() else 0)
