@@ -114,6 +114,23 @@ async def test_another_document_is_no_empty_list(
         await location.list_folders("snapshots")
 
 
+@pytest.mark.parametrize("method", ["list_folders", "list_objects"])
+async def test_obstore_takes_no_web_page_for_an_empty_list(
+    server: S3Faults, monkeypatch: pytest.MonkeyPatch, method: str
+) -> None:
+    """It did, and it lists for GCS, and for S3 without access keys."""
+    monkeypatch.setenv("AWS_SKIP_SIGNATURE", "true")
+    listing = getattr(open_location("s3://backups", os.environ), method)
+    server.rule = lambda _: http_response("200 OK", "<html><p>Welcome</p></html>")
+    with pytest.raises(Unavailable, match="such as a proxy"):
+        await listing("snapshots")
+    # Credentials that may only list a prefix get 403 for a missing object.
+    empty = http_response("200 OK", "<ListBucketResult/>")
+    for absent in (error("404 Not Found", "NoSuchKey"), error("403 Forbidden", "AccessDenied")):
+        server.rule = lambda request, absent=absent: empty if "?" in request.target else absent
+        assert not await listing("snapshots")
+
+
 @pytest.mark.parametrize("variable", ["AWS_ENDPOINT_URL", "AWS_SESSION_TOKEN"])
 async def test_a_malformed_variable_is_an_error_of_the_location(
     server: S3Faults, monkeypatch: pytest.MonkeyPatch, variable: str

@@ -13,6 +13,7 @@ server is gone.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import functools
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar
@@ -23,7 +24,15 @@ from decube.archives.location.bucket_errors import (
     translate_bucket_error,
 )
 from decube.archives.location.protocol import StoredObject
-from decube.kit.errors import Closed, DecubeError, Denied, Invalid, Unauthenticated, Unavailable
+from decube.kit.errors import (
+    Closed,
+    DecubeError,
+    Denied,
+    Invalid,
+    NotFound,
+    Unauthenticated,
+    Unavailable,
+)
 from decube.kit.tasks import cancel_and_wait
 
 if TYPE_CHECKING:
@@ -205,6 +214,8 @@ class BucketLocation:
         self._require_credentials()
         listing = obstore.list_with_delimiter_async(self._bucket, prefix)
         result = await self._call_obstore("list", prefix, listing)
+        if not result["common_prefixes"]:
+            await self._confirm_empty(prefix)
         return [path.rstrip("/").rpartition("/")[2] for path in result["common_prefixes"]]
 
     async def list_objects(self, prefix: str) -> Sequence[StoredObject]:
@@ -213,10 +224,27 @@ class BucketLocation:
 
         self._require_credentials()
         listing = obstore.list(self._bucket, prefix).collect_async()
+        results = await self._call_obstore("list", prefix, listing)
+        if not results:
+            await self._confirm_empty(prefix)
         return [
             StoredObject(result["path"], result["size"], result["last_modified"])
-            for result in await self._call_obstore("list", prefix, listing)
+            for result in results
         ]
+
+    async def _confirm_empty(self, prefix: str) -> None:
+        """Raise `Unavailable` if the server also has an object that does not exist.
+
+        obstore takes any XML for an empty list, and then a cluster could start without its backup.
+        """
+        import obstore  # noqa: PLC0415
+
+        key = f"{prefix}/does-not-exist"
+        with contextlib.suppress(NotFound, Denied):
+            await self._call_obstore("read", key, obstore.get_async(self._bucket, key))
+            raise Unavailable(
+                f"cannot list {self._url}/{prefix}: another server responds, such as a proxy"
+            )
 
     async def delete(self, keys: Sequence[str]) -> None:
         """Delete objects; see `Location.delete`."""
