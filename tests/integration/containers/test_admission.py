@@ -75,7 +75,7 @@ def test_extended_resources_in_the_capacity_become_allocatable(cluster: Cluster)
 
 def test_a_full_node_rejects_only_new_pods(cluster: Cluster) -> None:
     (agent,) = cluster.agents
-    sysctls = {"sysctls": [{"name": "kernel.msgmax", "value": "5000"}]}
+    sysctls = {"sysctls": [{"name": "net.core.somaxconn", "value": "5000"}]}
     cluster.run_pod("first", nodeName="one", containers=using(str(CORES)), securityContext=sysctls)
     cluster.run_pod("second", nodeName="one", containers=using("1m"))
     assert outcome(cluster, "first") == "Running"
@@ -89,7 +89,7 @@ def test_a_full_node_rejects_only_new_pods(cluster: Cluster) -> None:
     agent.stop()
     write_static_pod(agent, "static", containers=using(str(CORES + 1)))
     write_static_pod(agent, "unsafe", containers=using("0"), securityContext=sysctls)
-    agent.set_option(SETTING, None)
+    agent.set_option(SETTING, "kernel.msg*")
     agent.start()
     assert outcome(cluster, "static-one") == "Running"
     assert outcome(cluster, "first") == "Running"

@@ -110,14 +110,17 @@ def test_a_retained_volume_outlives_its_objects_until_it_is_removed(cluster: Clu
     cluster.kubectl("delete", "pvc", "retained")
     cluster.kubectl("delete", "pv", volume.name)
     wait_for_condition(cluster, "OrphanedVolumes", volume, is_named=True)
-    (listed,) = json.loads(volumes(cluster, "list", "-o", "json"))["volumes"]
+    found = json.loads(volumes(cluster, "list", "-o", "json"))["volumes"]
+    (listed,) = (entry for entry in found if entry["name"] == volume.name)
     assert (listed["status"], listed["claim"]) == ("Orphaned", "default/retained")
     assert "OrphanedVolumeDirectory" in cluster.kubectl("get", "events")
     assert "--yes" in volumes(cluster, "remove", volume.name, is_ok=False)
     assert volume.file.exists()
+    storage = volume.file.parents[1]
+    others = set(storage.iterdir()) - {volume.file.parent}
     volumes(cluster, "remove", volume.name, "--yes")
     wait_until_gone(cluster, volume)
-    assert not list(volume.file.parents[1].iterdir())
+    assert set(storage.iterdir()) <= others
     wait_for_condition(cluster, "OrphanedVolumes", volume, is_named=False)
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import json
 import os
 import signal
@@ -35,14 +36,21 @@ if TYPE_CHECKING:
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     with cluster_of_machines(tmp_path_factory.mktemp("cluster"), ("one",)) as running:
-        running.run_pod("web")
-        running.wait_for_ready_pods("web")
         yield running
 
 
-@pytest.fixture
+@pytest.fixture(autouse=True)
 def agent(cluster: Cluster) -> Agent:
-    return cluster.agents[0]
+    """Return the agent with a running pod. Tests reset the agent, and delete its node."""
+    (agent,) = cluster.agents
+    if not agent.kubeconfig.exists():
+        cluster.kubectl("delete", "node", "one")
+        cluster.kubectl("delete", "pods", "--all", "--force")
+        agent.set_option("--name", "one")
+        agent.start()
+    cluster.run_pod("web")
+    cluster.wait_for_ready_pods("web")
+    return agent
 
 
 def resolve(agent: Agent, service: str) -> str:
@@ -113,9 +121,24 @@ def test_dns_and_the_api_outlast_a_crash_and_the_node_keeps_its_name(
 def test_the_node_follows_its_address(cluster: Cluster, agent: Agent) -> None:
     """The agent has `--ip`, as that of an installed machine does."""
     assert agent.machine is not None
-    external = [{"type": "ExternalIP", "address": "203.0.113.7"}]
-    patch = json.dumps({"status": {"addresses": external}})
-    cluster.kubectl("patch", "node", "one", "--subresource=status", "-p", patch)
+    attempts = map(str, itertools.count(1))
+
+    def has_adopted_external_address() -> bool:
+        """Patch it in. An agent that has not seen it yet drops it with a status update."""
+        external = [{"type": "ExternalIP", "address": "203.0.113.7"}]
+        # The agent copies this to `allocatable` when it sees the patch.
+        marker = {"example.com/attempt": next(attempts)}
+        patch = json.dumps({"status": {"addresses": external, "capacity": marker}})
+        cluster.kubectl("patch", "node", "one", "--subresource=status", "-p", patch)
+        node = cluster.objects.wait_for(
+            NODES,
+            "one",
+            lambda node: marker.items() <= node["status"]["allocatable"].items(),
+            "the agent has seen the patch",
+        )
+        return "ExternalIP" in addresses_of(node)
+
+    wait_until(has_adopted_external_address, "the node has an external address")
     new = agent.machine.address + "2"
     with agent.machine.entered():
         shell(f"ip address flush dev eth0; ip address add {new}/24 dev eth0")

@@ -93,10 +93,11 @@ def test_a_check_of_a_node_sends_traffic_and_leaves_nothing(cluster: Cluster) ->
     agent = cluster.agents[0]
     machine = agent.containerd
     wait_until(lambda: has_set_up_network(machine), "the agent has its rules and its tunnel")
-    before = state_of(machine)
+    addresses = agent.directory / "data" / "addresses"
+    before, reserved = state_of(machine), set(addresses.glob("*/10.*"))
     assert not failed_checks(machine)
     assert state_of(machine) == before
-    assert not list((agent.directory / "data" / "addresses").glob("*/10.*"))
+    assert set(addresses.glob("*/10.*")) == reserved
 
 
 def test_changed_tables_of_policies_are_replaced(cluster: Cluster) -> None:
@@ -145,7 +146,7 @@ def test_a_deployment_responds_by_the_name_of_its_service_on_both_machines(
     }
     create(cluster, web)
     cluster.kubectl("expose", "deployment", "web", "--port=80", "--target-port=8080")
-    pods = json.loads(cluster.kubectl("get", "pods", "-o", "json"))["items"]
+    pods = json.loads(cluster.kubectl("get", "pods", "-l", "app=web", "-o", "json"))["items"]
     assert {pod["spec"]["nodeName"] for pod in pods} == {"one", "two"}
     names = {pod["metadata"]["name"] for pod in pods}
     request = 'printf "GET /name HTTP/1.0\\r\\n\\r\\n" | nc -w 3 "$1" 80 | tail -n 1'
@@ -175,6 +176,8 @@ def test_the_setting_selects_the_tunnel(cluster: Cluster) -> None:
     set_mode("auto")
     wait_until(lambda: "dev decube1" not in routes(), "the route is direct")
     cluster.objects.wait_for(NODES, "one", lambda node: not problems_of(node), "it has recovered")
+    set_mode("vxlan")
+    wait_until(lambda: "dev decube1" in routes(), "the tunnel is back")
 
 
 def test_failures_are_conditions_and_events_until_they_are_repaired(

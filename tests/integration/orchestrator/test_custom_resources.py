@@ -88,10 +88,10 @@ def widget(name: str, **spec: Any) -> str:  # noqa: ANN401 - any JSON
 
 def test_lists_select_by_fields_of_the_definition(server: Orchestrator) -> None:
     """Definitions with such fields were rejected, so cert-manager could not be installed."""
-    for name, size in (("one", "small"), ("two", "large")):
+    for name, size in (("one", "small"), ("two", "medium")):
         server.kubectl("create", "-f", "-", given=widget(name, size=size))
     by_size = ("get", "widgets", "-o", "name", "--field-selector")
-    assert server.kubectl(*by_size, "spec.size=large") == "widget.example.com/two\n"
+    assert server.kubectl(*by_size, "spec.size=medium") == "widget.example.com/two\n"
     rejected = server.kubectl(*by_size, "spec.replicas=1", is_ok=False)
     assert "field label not supported: spec.replicas" in rejected
     server.kubectl("delete", "widgets", "one", "two")
@@ -116,7 +116,7 @@ def test_objects_are_applied_scaled_and_shown(server: Orchestrator) -> None:
     server.kubectl("scale", "wd/a", "--replicas=3")
     ready = '{"status":{"conditions":[{"type":"Ready","status":"True"}],"replicas":3}}'
     server.kubectl("patch", "wd", "a", "--subresource=status", "--type=merge", "-p", ready)
-    lines = server.kubectl("get", "tools").splitlines()
+    lines = server.kubectl("get", "tools", "--field-selector=metadata.name=a").splitlines()
     assert [line.split() for line in lines] == [["NAME", "WANTED", "READY"], ["a", "3", "True"]]
     path = "-o=jsonpath={.metadata.generation} {.spec.size}"
     assert server.kubectl("get", "widget", "a", path) == "3 large"
@@ -152,15 +152,17 @@ def test_old_versions_show_the_same_objects(server: Orchestrator) -> None:
 
 def test_a_deleted_definition_takes_its_objects(server: Orchestrator) -> None:
     text = WIDGETS.replace("widget", "wheel").replace("Widget", "Wheel").replace("[wd]", "[wh]")
-    define(server, text, "wheels.example.com")
-    wheel = widget("a").replace("Widget", "Wheel")
+    # Other tests list the group and the category of widgets.
+    text = text.replace("example.com", "example.net").replace("[tools]", "[vehicles]")
+    define(server, text, "wheels.example.net")
+    wheel = widget("a").replace("Widget", "Wheel").replace("example.com", "example.net")
     server.kubectl("create", "namespace", "road")
     server.kubectl("create", "-n", "road", "-f", "-", given=wheel)
     server.kubectl("create", "-f", "-", given=wheel)
     server.kubectl("delete", "namespace", "road", "--timeout=30s")
-    server.kubectl("delete", "crd", "wheels.example.com", "--timeout=30s")
+    server.kubectl("delete", "crd", "wheels.example.net", "--timeout=30s")
     assert "could not find the requested resource" in server.kubectl("get", "wheels", is_ok=False)
-    define(server, text, "wheels.example.com")
+    define(server, text, "wheels.example.net")
     assert server.kubectl("get", "wheels", "-A", "-o", "name") == ""
 
 

@@ -69,13 +69,22 @@ NAMES = {
 
 
 @pytest.fixture(scope="module")
-def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Orchestrator]:
+def shared_server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Orchestrator]:
     """Run in a network that has only loopback, where port 53 is free."""
     directory = tmp_path_factory.mktemp("orchestrator")
     with closing(LoopbackOnly()) as network, network.entered(), Orchestrator(directory) as opened:
         opened.ensure_started()
         opened.kubectl("apply", "-f", "-", given=SERVICES)
         yield opened
+
+
+@pytest.fixture
+def server(shared_server: Orchestrator) -> Orchestrator:
+    """Undo what the test of an outage leaves."""
+    if shared_server.process is None:
+        shared_server.ensure_started()
+        shared_server.kubectl("apply", "-f", "-", given=SERVICES)
+    return shared_server
 
 
 @pytest.fixture

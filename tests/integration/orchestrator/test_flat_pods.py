@@ -42,9 +42,13 @@ def flat(server: Orchestrator, name: str) -> dict[str, Any]:
 
 
 def test_released_pods_are_unchanged_and_visible(server: Orchestrator) -> None:
-    assert json.loads(decube(server, "pods", "list", "-A", "-o", "json")) == WRITTEN["pods"]
-    listed = server.kubectl("get", "pods", "-A", "--no-headers")
-    assert [line.split()[:4] for line in listed.splitlines()] == [
+    listed = json.loads(decube(server, "pods", "list", "-A", "-o", "json"))
+    # Other tests add pods.
+    pods = [pod for pod in listed["pods"] if pod["name"] in ("web", "db")]
+    assert listed["count"] == len(listed["pods"])
+    assert listed | {"pods": pods, "count": len(pods)} == WRITTEN["pods"]
+    rows = map(str.split, server.kubectl("get", "pods", "-A", "--no-headers").splitlines())
+    assert [row[:4] for row in rows if row[1] in ("web", "db")] == [
         ["default", "web", "0/0", "Unknown"],
         ["prod", "db", "0/0", "Unknown"],
     ]

@@ -45,7 +45,10 @@ def test_the_end_of_a_timeline_is_no_error(cli: InnerCli, server: Orchestrator) 
     """Each timeline ended with `decube:` and a setting on stderr, also a complete one."""
     server.kubectl("create", "configmap", "new")
     done = cli("history", "cm/new")
-    assert (done.stderr, "retention" in done.stdout) == ("", False)
+    # The restore of another test compacts the history.
+    timeline = json.loads(server.kubectl("get", "--raw", f"{PATH}/configmaps/new"))
+    is_compacted = bool(timeline.get("compactedRevision"))
+    assert (done.stderr, "retention" in done.stdout) == ("", is_compacted)
 
 
 def test_a_deleted_secret_comes_back_and_its_values_are_never_shown(server: Orchestrator) -> None:

@@ -34,8 +34,12 @@ def test_kubectl_top_shows_nodes_and_pods(server: Orchestrator) -> None:
     wait_until(is_measured, "the pod is measured")
     pods = [row.split() for row in server.kubectl("top", "pods", "-A").splitlines()]
     assert ["default", "busy", "250m", "64Mi"] in pods
-    nodes = [row.split() for row in server.kubectl("top", "nodes", "--no-headers").splitlines()]
-    assert sorted(row[1] for row in nodes) == ["300m", "50m"]
+
+    def cpu_of_nodes() -> list[str]:
+        rows = server.kubectl("top", "nodes", "--no-headers").splitlines()
+        return sorted(row.split()[1] for row in rows)
+
+    wait_until(lambda: cpu_of_nodes() == ["300m", "50m"], "only this pod adds to the nodes")
 
 
 @pytest.mark.parametrize("command", [("nodes",), ("pods", "-A"), ("pods", "--sort-by=cpu")])
@@ -69,3 +73,4 @@ def test_a_busy_deployment_grows(server: Orchestrator) -> None:
     wait_until(lambda: "SuccessfulRescale" in server.kubectl(*described), "an event")
     older = server.kubectl("get", "--raw", f"{OLDER}/web")
     assert '"targetCPUUtilizationPercentage":50' in older
+    server.kubectl("delete", "hpa,deployment", "web", "--wait=false")
