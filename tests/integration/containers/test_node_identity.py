@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import itertools
 import json
 import os
 import signal
@@ -121,24 +120,9 @@ def test_dns_and_the_api_outlast_a_crash_and_the_node_keeps_its_name(
 def test_the_node_follows_its_address(cluster: Cluster, agent: Agent) -> None:
     """The agent has `--ip`, as that of an installed machine does."""
     assert agent.machine is not None
-    attempts = map(str, itertools.count(1))
-
-    def has_adopted_external_address() -> bool:
-        """Patch it in. An agent that has not seen it yet drops it with a status update."""
-        external = [{"type": "ExternalIP", "address": "203.0.113.7"}]
-        # The agent copies this to `allocatable` when it sees the patch.
-        marker = {"example.com/attempt": next(attempts)}
-        patch = json.dumps({"status": {"addresses": external, "capacity": marker}})
-        cluster.kubectl("patch", "node", "one", "--subresource=status", "-p", patch)
-        node = cluster.objects.wait_for(
-            NODES,
-            "one",
-            lambda node: marker.items() <= node["status"]["allocatable"].items(),
-            "the agent has seen the patch",
-        )
-        return "ExternalIP" in addresses_of(node)
-
-    wait_until(has_adopted_external_address, "the node has an external address")
+    external = [{"type": "ExternalIP", "address": "203.0.113.7"}]
+    patch = json.dumps({"status": {"addresses": external}})
+    cluster.kubectl("patch", "node", "one", "--subresource=status", "-p", patch)
     new = agent.machine.address + "2"
     with agent.machine.entered():
         shell(f"ip address flush dev eth0; ip address add {new}/24 dev eth0")

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final, cast
 
 import structlog
 
-from decube.kit.errors import AlreadyExists, DecubeError, NotFound
+from decube.kit.errors import AlreadyExists, Conflict, DecubeError, NotFound
 from decube.kit.tasks import run_all, wait_at_most
 from decube.parts.orchestrator.agent.node_status_builder import (
     NodeStatusBuilder,
@@ -322,16 +322,29 @@ class NodeStatusUpdater:
         patch: dict[str, object] = {**status}
         patch["allocatable"] = {**status["allocatable"], **_extended_resources_patch(node)}
         del patch["addresses"]
-        if node:  # Their merge key is `type`, which two addresses share if dual-stack.
-            addresses = _merge_external_node_addresses(status["addresses"], node)
-            patch["addresses"] = [*addresses, {"$patch": "replace"}]
         path = NODES.path(name=self._host.name, subresource="status")
         media_type = "application/strategic-merge-patch+json"
-        await self._api.call("PATCH", path, {"status": patch}, media_type=media_type)
+        written = await self._api.call("PATCH", path, {"status": patch}, media_type=media_type)
         old = _ready_condition_status(node.get("status", {})) or self._written_readiness
         new = self._written_readiness = _ready_condition_status(status)
         if old not in (None, new):
             self._record_status_event("NodeReady" if new == "True" else "NodeNotReady")
+        await self._patch_node_addresses(status["addresses"], written)
+
+    async def _patch_node_addresses(self, own: list[NodeAddress], node: Node) -> None:
+        """Replace the agent's own addresses, unless someone has changed the Node meanwhile.
+
+        The list cannot be merged: its key is `type`, which two addresses share if dual-stack.
+        """
+        addresses = _merge_external_node_addresses(own, node)
+        if addresses == node["status"].get("addresses"):
+            return
+        precondition = {"resourceVersion": node["metadata"]["resourceVersion"]}
+        patch = {"metadata": precondition, "status": {"addresses": addresses}}
+        try:
+            await self._api.patch(NODES, "", self._host.name, patch, "status")
+        except Conflict:
+            self._problems.changed.set()
 
 
 def _ready_condition_status(status: NodeStatus) -> str | None:

@@ -32,6 +32,8 @@ class Lab:
         self.runtime.features_by_handler.side_effect = Unavailable("down")
         addresses, pressure = Mock(addresses=["127.0.0.1"]), Mock(node_conditions=dict)
         self.host = NodeStatusBuilder("one", addresses, "test", directory, 0, pressure)
+        self.addresses = self.host.status([], ManualClock().now())["addresses"]
+        self.api.call.return_value = {"status": {"addresses": self.addresses}}
         self.updater = NodeStatusUpdater(
             Mock(with_timeout=lambda _: self.api),
             self.runtime,
@@ -80,6 +82,19 @@ async def test_each_change_of_the_images_is_one_write(lab: Lab) -> None:
         lab.images = images
         await lab.updater._sync_node_status()
     assert [status.get("images", "kept") for status in lab.written()] == ["kept", some, []]
+
+
+async def test_addresses_are_not_replaced_from_the_cache(lab: Lab) -> None:
+    """An `ExternalIP` that the informer had not seen yet was lost."""
+    old = {"type": "InternalIP", "address": "192.0.2.1"}
+    external = {"type": "ExternalIP", "address": "203.0.113.7"}
+    lab.nodes.objects["", "one"] = {"status": {"addresses": [old]}}
+    version = {"resourceVersion": "7"}
+    lab.api.call.return_value = {"metadata": version, "status": {"addresses": [old, external]}}
+    await lab.updater._sync_node_status()
+    assert "addresses" not in lab.written()[0]
+    expected = {"metadata": version, "status": {"addresses": [*lab.addresses, external]}}
+    assert lab.api.patch.call_args.args[3] == expected
 
 
 async def test_changes_of_readiness_are_events(lab: Lab) -> None:
