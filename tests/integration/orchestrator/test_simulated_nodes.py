@@ -152,8 +152,6 @@ def test_pods_leave_a_drained_node(server: Orchestrator) -> None:
 
 
 def test_nodes_continue_with_a_server_that_was_killed(server: Orchestrator) -> None:
-    # The simulator tries only once to create it, and another test needs it.
-    server.kubectl("wait", "--for=create", "storageclass/simulated", "--timeout=50s")
     server.kill()
     server.start()
     server.wait_until_ready()

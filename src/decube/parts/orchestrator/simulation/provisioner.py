@@ -7,13 +7,15 @@ from all nodes, and are deleted with their claims.
 from __future__ import annotations
 
 import asyncio
-from contextlib import contextmanager
+from contextlib import suppress
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 import structlog
 
 from decube.client.kubernetes.informer import Informer
-from decube.kit.errors import AlreadyExists, DecubeError, NotFound, Unauthenticated
+from decube.kit.backoff import Backoff
+from decube.kit.errors import AlreadyExists, DecubeError, NotFound, Unauthenticated, Unavailable
 from decube.parts.orchestrator.model.kinds import (
     PERSISTENT_VOLUME_CLAIMS,
     PERSISTENT_VOLUMES,
@@ -28,7 +30,7 @@ from decube.parts.orchestrator.model.volumes import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Awaitable, Callable
 
     from decube.client.kubernetes.client import KubernetesClient
     from decube.parts.orchestrator.model.api import (
@@ -55,29 +57,31 @@ _log = structlog.get_logger("decube.simulation")
 
 async def run_provisioner(api: KubernetesClient) -> None:
     """Provision and delete volumes until cancelled. Raises `Unauthenticated`."""
-    with _log_and_suppress_api_errors():
-        classes, _ = await api.list(STORAGE_CLASSES, {})
-        if not classes:
-            await api.create(STORAGE_CLASSES, "", _DEFAULT_CLASS)
+    await _retry(partial(_create_default_class, api))
     async with asyncio.TaskGroup() as tasks:
         tasks.create_task(_provision_volumes(api), name="simulated-claims")
         tasks.create_task(_delete_released_volumes(api), name="simulated-volumes")
+
+
+async def _create_default_class(api: KubernetesClient) -> None:
+    classes, _ = await api.list(STORAGE_CLASSES, {})
+    if not classes:
+        await api.create(STORAGE_CLASSES, "", _DEFAULT_CLASS)
 
 
 async def _provision_volumes(api: KubernetesClient) -> None:
     async for changes in Informer(api, PERSISTENT_VOLUME_CLAIMS).changes():
         for _, claim in changes:
             if claim and claim_awaits_provisioner(claim, _PROVISIONER):
-                with _log_and_suppress_api_errors():
-                    await api.create(PERSISTENT_VOLUMES, "", _new_volume_for_claim(claim))
+                volume = _new_volume_for_claim(claim)
+                await _retry(partial(api.create, PERSISTENT_VOLUMES, "", volume))
 
 
 async def _delete_released_volumes(api: KubernetesClient) -> None:
     async for changes in Informer(api, PERSISTENT_VOLUMES).changes():
         for key, volume in changes:
             if volume and should_provisioner_delete_pv(volume, _PROVISIONER):
-                with _log_and_suppress_api_errors():
-                    await api.delete(PERSISTENT_VOLUMES, *key)
+                await _retry(partial(api.delete, PERSISTENT_VOLUMES, *key))
 
 
 def _new_volume_for_claim(claim: PersistentVolumeClaim) -> PersistentVolume:
@@ -89,14 +93,18 @@ def _new_volume_for_claim(claim: PersistentVolumeClaim) -> PersistentVolume:
     return {"apiVersion": "v1", "kind": "PersistentVolume", **volume}
 
 
-@contextmanager
-def _log_and_suppress_api_errors() -> Iterator[None]:
-    """Log API errors, except those caused by another simulator provisioning the same volume."""
-    try:
-        yield
-    except Unauthenticated:
-        raise
-    except (AlreadyExists, NotFound):
+async def _retry(write: Callable[[], Awaitable[object]]) -> None:
+    """Repeat a write while the server is unavailable. Another simulator may have made it."""
+    backoff = Backoff()
+    while True:
+        try:
+            with suppress(AlreadyExists, NotFound):
+                await write()
+        except Unauthenticated:
+            raise
+        except DecubeError as error:
+            _log.warning("failed to simulate storage", error=str(error))
+            if isinstance(error, Unavailable):
+                await backoff.pause()
+                continue
         return
-    except DecubeError as error:
-        _log.warning("failed to simulate storage", error=str(error))

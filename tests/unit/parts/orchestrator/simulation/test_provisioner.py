@@ -1,0 +1,38 @@
+"""The provisioner of simulated volumes outlasts an outage of the server."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Any
+
+from decube.client.kubernetes.client import KubernetesClient
+from decube.kit.errors import Unavailable
+from decube.kit.tasks import cancel_and_wait
+from decube.parts.orchestrator.simulation.provisioner import run_provisioner
+
+
+class RestartingApi(KubernetesClient):
+    """An empty API that is down for its first request."""
+
+    def __init__(self) -> None:
+        self.is_down = True
+        self.created: asyncio.Queue[str] = asyncio.Queue()
+
+    async def call(self, method: str, path: str, body: Any = None, **_: str) -> Any:  # noqa: ANN401
+        """Serve a request."""
+        if self.is_down:
+            self.is_down = False
+            raise Unavailable("the server restarts")
+        if method == "POST":
+            self.created.put_nowait(body["kind"])
+        elif "storageclasses" not in path:
+            await asyncio.Future()
+        return {"items": [], "metadata": {}}
+
+
+async def test_the_default_class_is_created_after_an_outage() -> None:
+    """It was tried only once, and all claims stayed pending."""
+    api = RestartingApi()
+    provisioner = asyncio.create_task(run_provisioner(api))
+    assert await api.created.get() == "StorageClass"
+    await cancel_and_wait(provisioner)
