@@ -10,6 +10,7 @@ from cyclopts import (
     MissingArgumentError,
     UnknownOptionError,
     UnusedCliTokensError,
+    ValidationError,
 )
 
 from decube.cli.command_list import app
@@ -70,6 +71,9 @@ def _format_usage_error(error: CycloptsError) -> str:
         flag, value = error.token.keyword, error.token.value
         if error.token.source == "cli":
             return f'{flag} needs no value: write {flag} without "={value}"'
+    values = error.argument.value if error.argument else None
+    if isinstance(error, ValidationError) and isinstance(values, tuple):
+        error.value = " ".join(map(str, values))  # instead of Python's syntax
     text = str(error)
     if isinstance(error, CoercionError) and error.argument and text == error.msg:
         return f"invalid value for {error.argument.name}: {text}"

@@ -84,6 +84,7 @@ def test_other_arguments_that_are_not_utf8_are_rejected_by_name(
     assert (done.returncode, done.stdout) == (2, ""), done.stderr
     assert "is not UTF-8" in done.stderr
     assert f" {argument}" in done.stderr
+    assert "('" not in done.stderr
     assert "Traceback" not in done.stderr
 
 
