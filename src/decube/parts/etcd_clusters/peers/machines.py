@@ -149,13 +149,15 @@ class GossipView:
             if not problem and addresses != previous:
                 _log.info("found machines", addresses=", ".join(addresses))
                 backoff.reset()
+            # DNS can be slow, and the new list must count before its machines are met.
+            self._listed = {address: self._listed.get(address, ()) for address in addresses}
+            self.discovery_problem = problem
+            self._has_discovered |= not problem
             self._gossip.join(addresses)
-            listed = await run_in_network_thread(
+            self._listed = await run_in_network_thread(
                 partial(resolve_aliases, addresses, self._gossip.address)
             )
-            self._listed, self.discovery_problem = listed, problem
-            self._has_discovered |= not problem
-            published = dict(islice(listed.items(), _PUBLISHED_ADDRESSES_MAX))
+            published = dict(islice(self._listed.items(), _PUBLISHED_ADDRESSES_MAX))
             self.update(
                 hosts=tuple(own_addresses()), discovered=published if self._has_discovered else {}
             )

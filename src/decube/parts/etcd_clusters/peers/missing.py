@@ -7,7 +7,9 @@ address that NAT translates.
 
 from __future__ import annotations
 
+from collections import Counter
 from ipaddress import ip_address
+from itertools import chain
 from typing import TYPE_CHECKING
 
 from decube.kit.net.addresses import Address
@@ -41,10 +43,15 @@ def missing_addresses(
     """
     missing = {address: {address, *aliases} for address, aliases in listed.items()}
     all_listed = set[str]().union(*missing.values())
+    claims = {
+        address: {str(Address(host, _split(address).port)) for host in hosts or ()}
+        for address, hosts in live.items()
+    }
+    claim_counts = Counter(chain.from_iterable(claims.values()))
     unlisted = []
-    for address, hosts in live.items():
-        port = _split(address).port
-        own = {address, *(str(Address(host, port)) for host in hosts or ())}
+    for address, claimed in claims.items():
+        # An address of several machines, such as that of Docker's bridge, identifies none.
+        own = {address, *(claim for claim in claimed if claim_counts[claim] == 1)}
         missing = {entry: names for entry, names in missing.items() if own.isdisjoint(names)}
         if own.isdisjoint(all_listed):
             unlisted.append(address)

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import socket
+import threading
 from contextlib import AsyncExitStack, asynccontextmanager
 from typing import TYPE_CHECKING
 
@@ -123,6 +125,28 @@ async def test_the_last_list_stays_while_discovery_fails(tmp_path: Path) -> None
         assert machines.discovery_problem
         assert machines.knows_all_machines
         assert machines.missing() == [address.replace(".1:", ".2:")]
+
+
+async def test_a_new_list_counts_while_its_names_are_resolved(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """While DNS was slow, the old list counted, so a cluster could start beside silent machines."""
+    has_asked, may_respond = threading.Event(), threading.Event()
+
+    def resolve_slowly(*_: object, **__: object) -> list[object]:
+        has_asked.set()
+        may_respond.wait(PATIENCE_S)
+        return []
+
+    file, clock = tmp_path / "machines", ManualClock()
+    async with discovering(file, clock, "127.0.0.1") as (machines, _):
+        monkeypatch.setattr(socket, "getaddrinfo", resolve_slowly)
+        file.write_text("127.0.0.1\nlocalhost:1")
+        await clock.advance(60)
+        assert await asyncio.to_thread(has_asked.wait, PATIENCE_S)
+        missing = machines.missing()
+        may_respond.set()
+        assert missing == ["localhost:1"]
 
 
 @pytest.mark.parametrize(("silent", "missing"), [("", 0), ("127.0.0.2 127.0.0.3", 2)])

@@ -15,7 +15,8 @@ CASES = {
     "another port is another machine": (["10.0.0.1:2"], {A: ["10.0.0.1"]}, ["10.0.0.1:2"]),
     "dual stack": ([A, "[fd00::1]:1"], {A: ["fd00::1"]}, []),
     "a silent machine of the other family": ([A, "[fd00::2]:1"], {A: []}, ["[fd00::2]:1"]),
-    "a bridge's address on each machine": ([A, B, C, D], {A: ["10.0.0.4"], B: ["10.0.0.4"]}, [C]),
+    "an address of several machines": ([A, B, D], {A: ["10.0.0.4"], B: ["10.0.0.4"]}, [D]),
+    "unless one advertises it": ([A, B], {A: ["10.0.0.2"], B: ["10.0.0.2"]}, []),
     "NAT": (PUBLIC[:3], {A: [], B: [], C: []}, []),
     "a listed machine is not behind NAT": ([A, PUBLIC[0]], {A: []}, [PUBLIC[0]]),
     "nor is one with a public address": (PUBLIC[:2], {PUBLIC[3]: []}, PUBLIC[:2]),
@@ -29,6 +30,12 @@ def test_missing_machines(
     listed: list[str], live: dict[str, list[str] | None], missing: list[str]
 ) -> None:
     assert missing_addresses(dict.fromkeys(listed, ()), live) == missing
+
+
+def test_the_address_of_a_bridge_hides_no_silent_machine() -> None:
+    """Every machine with Docker passed for each name that also resolves to `docker0`."""
+    listed = {"a:1": [A, "172.17.0.1:1"], "b:1": [B, "172.17.0.1:1"]}
+    assert missing_addresses(listed, {B: ["172.17.0.1"], C: ["172.17.0.1"]}) == ["a:1"]
 
 
 @pytest.mark.parametrize(
