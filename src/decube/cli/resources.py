@@ -108,7 +108,7 @@ class RestResource:
 
     def path(self, argument: str) -> str:
         """Return the route of one object. Raises `Invalid`."""
-        return f"{self.route}/{path_segment(self.parse(argument))}"
+        return f"{self.route}/{quote(self.parse(argument), safe='')}"
 
     def print_listing(self, listing: Listing, output: OutputFormat) -> None:
         """Print a list, and report on stderr how many objects the server could not read."""
@@ -188,11 +188,6 @@ class RestResource:
             print_object({"deleted": deleted, "not_found": missing}, output)
         if missing and not ignore_not_found:
             raise NotFound(f"no such {self.name}{scope}: {', '.join(missing)}")
-
-
-def path_segment(name: str) -> str:
-    """Escape a name for a route."""
-    return quote(name, safe="")
 
 
 def read_all_pages(client: RestClient, path: str, query: dict[str, str], limit: int = 0) -> Listing:

@@ -2,10 +2,10 @@
 
 from pathlib import Path
 from typing import Annotated, Any, Final, Literal
+from urllib.parse import quote
 
 from decube.cli.options import Output, Server
 from decube.cli.parsing.declarations import Parameter
-from decube.cli.resources import path_segment
 from decube.cli.terminal.errors import report_error
 from decube.cli.terminal.inputs import read_manifests
 from decube.cli.terminal.output import OutputFormat, print_line, print_object
@@ -162,7 +162,7 @@ def list_rbac_objects(client: RestClient, kind: Kind, namespace: str) -> list[di
 
 
 def _rbac_object_path(kind: Kind, name: str) -> str:
-    return f"{ACCESS}/{kind}/{path_segment(name)}"
+    return f"{ACCESS}/{kind}/{quote(name, safe='')}"
 
 
 def _namespace_query(kind: Kind, namespace: str) -> dict[str, str]:

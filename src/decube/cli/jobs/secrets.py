@@ -4,12 +4,12 @@ import codecs
 import sys
 from pathlib import Path
 from typing import Annotated, Final
+from urllib.parse import quote
 
 from decube.cli.jobs.client import job_client
 from decube.cli.jobs.output import JOB
 from decube.cli.options import Output, Server
 from decube.cli.parsing.declarations import App, Parameter
-from decube.cli.resources import path_segment
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.inputs import prompt_hidden, read_input
 from decube.cli.terminal.output import print_line, print_object
@@ -118,7 +118,7 @@ def rotate(*, server: Server = Server(), output: Output = "table") -> None:
 
 
 def _secret_url_path(job: str, name: str) -> str:
-    return f"{JOB.path(job)}/secrets/{path_segment(name)}"
+    return f"{JOB.path(job)}/secrets/{quote(name, safe='')}"
 
 
 def _read_secret_value(file: Path | None, name: str) -> str:
