@@ -85,9 +85,11 @@ def parse_simple_options(arguments: Sequence[str]) -> StartupOptions | None:
         option, equals, value = remaining.pop(0).partition("=")
         if option in _BOOLEAN_OPTIONS and not equals:
             value = "true"
-        elif not equals and remaining and not remaining[0].startswith("-"):
+        elif not equals:
+            if not remaining or remaining[0].startswith("-"):
+                return None
             value = remaining.pop(0)
-        if not value:
+        if not value and option in ("--config", "--data-dir"):
             return None
         if option == "--config":
             config = value

@@ -61,6 +61,14 @@ def test_other_arguments_are_left_to_the_parser(typed: list[str]) -> None:
     assert parse_simple_options(typed) is None
 
 
+def test_an_empty_value_is_read_unless_it_is_a_path() -> None:
+    """`decube doctor` did not find the settings of a server that had an empty option."""
+    assert parse_simple_options(["--lost-secret="]) == StartupOptions(
+        None, (("--lost-secret", ""),)
+    )
+    assert parse_simple_options(["--config="]) is None
+
+
 def test_the_fast_reader_knows_all_options_of_the_parser() -> None:
     typed = {f"--{name.replace('_', '-')}" for name in up.__annotations__ if name != "return"}
     assert typed == {*OPTION_KEYS, "--config", "--assignments"}
