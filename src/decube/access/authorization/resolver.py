@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final
 
 from decube.access.authorization.rules import Rule, RuleSet
 from decube.access.authorization.types import RoleRef
-from decube.access.permissions import GROUP, Permission
+from decube.access.permissions import Permission
 from decube.access.users import EXECUTOR_PREFIX, EXECUTORS, UNAUTHENTICATED
 from decube.kit.errors import Denied
 
@@ -27,6 +27,7 @@ if TYPE_CHECKING:
 
 _CACHE_ENTRIES_MAX: Final = 4096
 _HINT_BINDINGS_MAX: Final = 10
+_NAMESPACED: Final = ("pods", "roles", "rolebindings")
 WORK: Final = Permission("update", "executors/work")
 _BASIC_USER: Final = "system:basic-user"
 _ROLES_WEAKEST_FIRST: Final = ("view", "edit", "admin", "cluster-admin")
@@ -147,8 +148,8 @@ def denial(resolver: RuleResolver, user: User, action: Attributes) -> Denied:
     command = shlex.join(["decube", "access", "grant", role, "--user", user.name, *where])
     hint = f"an administrator can grant it with `{command}`"
     if not action.path and (namespaces := resolver.namespaces_that_allow(user, action)):
-        is_cluster_scoped = action.permission.group == GROUP
-        choice = ", but" if is_cluster_scoped else f": use `--namespace {namespaces[0]}`, or"
+        is_namespaced = action.permission.resource in _NAMESPACED
+        choice = f": use `--namespace {namespaces[0]}`, or" if is_namespaced else ", but"
         hint = (
             f"{display_name(user)} has such a role only in {', '.join(namespaces)}{choice} {hint}"
         )

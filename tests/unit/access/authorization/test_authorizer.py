@@ -154,6 +154,9 @@ async def test_a_rejection_names_the_namespaces_that_need_no_new_grant(access: A
     assert "only in team: use `--namespace team`" in hint("delete pods", "docs")
     assert hint("create runs.decube", "") == "jane has such a role only in team, but "
     assert hint("create roles.rbac.authorization.k8s.io", "team") == ""
+    await access.create(bind("cluster-admin", "jane", namespace="own"))
+    assert "`--namespace own`" in hint("list roles.rbac.authorization.k8s.io", "")
+    assert hint("list clusterroles.rbac.authorization.k8s.io", "").endswith("only in own, but ")
 
 
 async def test_who_can_names_subjects_with_their_bindings(access: Access) -> None:
