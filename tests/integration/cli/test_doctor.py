@@ -14,6 +14,7 @@ from tests.support.network.shell import shell
 from tests.support.node import NodeProcess
 from tests.support.waiting import wait_until
 
+from decube.cli.doctor.discovery import _startup_of_server
 from decube.client.kubernetes.kubeconfig import read_client_certificate
 
 if TYPE_CHECKING:
@@ -34,6 +35,7 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[NodeProcess]:
     )
     (directory / "config.yaml").chmod(0o600)
     with NodeProcess(directory, DECUBE_CONFIG=str(directory / "config.yaml")) as process:
+        process.command += ["--lost-secret", ""]  # as from an unset variable
         process.ensure_started()
         yield process
 
@@ -68,6 +70,12 @@ def test_a_healthy_server_has_only_warnings(server: NodeProcess) -> None:
     assert (code, warnings) == (0, {"backups/location", "cluster/nodes"})
     assert "matches the store" in findings["secret/store"][0]["message"]
     assert doctor(server, "backups/location", "--strict")[0] == 7
+
+
+def test_the_settings_are_those_of_the_running_server(server: NodeProcess) -> None:
+    """An empty argument of the server hid all of them."""
+    startup, _ = _startup_of_server(server.directory / "data", None)
+    assert startup.config == server.directory / "config.yaml"
 
 
 @pytest.mark.requires("nft")

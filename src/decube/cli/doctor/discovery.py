@@ -122,4 +122,4 @@ def _startup_of_server(
 
 
 def _read_words(file: Path) -> list[str]:
-    return [os.fsdecode(word) for word in file.read_bytes().split(b"\0") if word]
+    return [os.fsdecode(word) for word in file.read_bytes().split(b"\0")[:-1]]
