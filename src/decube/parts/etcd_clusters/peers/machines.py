@@ -109,7 +109,8 @@ class GossipView:
             if machine.state == "alive"
         }
         live[self._gossip.address] = self.metadata.hosts
-        return missing_addresses(listed | self._listed, live)
+        silent = [machine.address for machine in self.others() if machine.state != "alive"]
+        return missing_addresses(listed | self._listed, live, silent)
 
     def desired_size(self, override: int) -> int:
         """Return the desired number of etcd members. A size set by `decube cluster resize` wins.

@@ -1,8 +1,8 @@
 """Matches the addresses that discovery lists with the live machines, to find the missing ones.
 
 Numbers alone do not tell: a live machine that is not listed would hide a missing one. But a machine
-can be listed under another address than it advertises: a name, another interface, or a public
-address that NAT translates.
+can be listed under another address than it advertises: a name, another interface, or an address
+that NAT translates.
 """
 
 from __future__ import annotations
@@ -34,12 +34,14 @@ def resolve_aliases(addresses: Iterable[str], own_address: str) -> dict[str, tup
 
 
 def missing_addresses(
-    listed: Mapping[str, Sequence[str]], live: Mapping[str, Sequence[str] | None]
+    listed: Mapping[str, Sequence[str]],
+    live: Mapping[str, Sequence[str] | None],
+    silent: Iterable[str] = (),
 ) -> list[str]:
     """Return the listed addresses that belong to no live machine. Pure.
 
     `listed` has the aliases of each address. `live` has the IP addresses of each machine by its
-    gossip address, or None if they are unknown.
+    gossip address, or None if they are unknown. `silent` has the gossip addresses of the others.
     """
     missing = {address: {address, *aliases} for address, aliases in listed.items()}
     all_listed = set[str]().union(*missing.values())
@@ -55,6 +57,9 @@ def missing_addresses(
         missing = {entry: names for entry, names in missing.items() if own.isdisjoint(names)}
         if own.isdisjoint(all_listed):
             unlisted.append(address)
+    # Machines meet through the list. If it names none of them, it must have translated addresses.
+    if len(unlisted) == len(live) > 1 and all_listed.isdisjoint(silent):
+        return sorted(missing)[len(live) :]
     for address in unlisted:
         # No machine knows its address behind NAT, so each may account for one public address.
         candidates = (

@@ -18,6 +18,7 @@ CASES = {
     "an address of several machines": ([A, B, D], {A: ["10.0.0.4"], B: ["10.0.0.4"]}, [D]),
     "unless one advertises it": ([A, B], {A: ["10.0.0.2"], B: ["10.0.0.2"]}, []),
     "NAT": (PUBLIC[:3], {A: [], B: [], C: []}, []),
+    "Services or port mappings": ([A, B], {C: [], D: []}, []),
     "a listed machine is not behind NAT": ([A, PUBLIC[0]], {A: []}, [PUBLIC[0]]),
     "nor is one with a public address": (PUBLIC[:2], {PUBLIC[3]: []}, PUBLIC[:2]),
     "an older release may be listed under any address": ([A, B], {C: None, D: None}, []),
@@ -30,6 +31,10 @@ def test_missing_machines(
     listed: list[str], live: dict[str, list[str] | None], missing: list[str]
 ) -> None:
     assert missing_addresses(dict.fromkeys(listed, ()), live) == missing
+
+
+def test_machines_that_a_listed_one_has_introduced_do_not_replace_it() -> None:
+    assert missing_addresses({A: (), B: ()}, {C: [], D: []}, silent=[A]) == [A, B]
 
 
 def test_the_address_of_a_bridge_hides_no_silent_machine() -> None:
