@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import subprocess
 import tarfile
 from contextlib import closing
 from typing import TYPE_CHECKING, Any
@@ -14,7 +15,7 @@ from tests.support.network.shell import shell
 from tests.support.node import NodeProcess
 from tests.support.waiting import wait_until
 
-from decube.cli.doctor.discovery import _startup_of_server
+from decube.cli.doctor.discovery import NODE_FILE, _startup_of_server
 from decube.client.kubernetes.kubeconfig import read_client_certificate
 
 if TYPE_CHECKING:
@@ -35,7 +36,6 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[NodeProcess]:
     )
     (directory / "config.yaml").chmod(0o600)
     with NodeProcess(directory, DECUBE_CONFIG=str(directory / "config.yaml")) as process:
-        process.command += ["--lost-secret", ""]  # as from an unset variable
         process.ensure_started()
         yield process
 
@@ -72,10 +72,13 @@ def test_a_healthy_server_has_only_warnings(server: NodeProcess) -> None:
     assert doctor(server, "backups/location", "--strict")[0] == 7
 
 
-def test_the_settings_are_those_of_the_running_server(server: NodeProcess) -> None:
-    """An empty argument of the server hid all of them."""
-    startup, _ = _startup_of_server(server.directory / "data", None)
-    assert startup.config == server.directory / "config.yaml"
+def test_an_empty_argument_of_the_server_hides_no_other(tmp_path: Path) -> None:
+    config = tmp_path / "config.yaml"
+    command = ["sh", "-c", "echo; read line", "up", "--lost-secret", "", "--config", str(config)]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
+        process.stdout.readline()
+        (tmp_path / NODE_FILE).write_text(json.dumps({"pid": process.pid}))
+        assert _startup_of_server(tmp_path, None)[0].config == config
 
 
 @pytest.mark.requires("nft")
