@@ -201,7 +201,7 @@ def test_a_command_may_end_before_its_input(cluster: Cluster, web: str) -> None:
     asyncio.run(run_commands())
 
 
-def test_a_terminal_is_raw_follows_the_window_and_is_restored(cli: InnerCli, web: str) -> None:
+def test_a_terminal_is_raw_follows_the_window_and_is_reset(cli: InnerCli, web: str) -> None:
     ours, theirs = pty.openpty()
     before = termios.tcgetattr(theirs)
 
@@ -214,9 +214,14 @@ def test_a_terminal_is_raw_follows_the_window_and_is_restored(cli: InnerCli, web
         def is_shown() -> bool:
             with suppress(BlockingIOError):
                 shown.extend(os.read(ours, 4096))
+            assert process.poll() is None
             return text in shown
 
-        wait_until(is_shown, f"the terminal shows {text!r}")
+        try:
+            wait_until(is_shown, f"the terminal shows {text!r}")
+        except AssertionError as error:
+            error.add_note(f"it ends with {shown[-500:]!r}")
+            raise
 
     os.set_blocking(ours, False)
     resize(30, 100)
