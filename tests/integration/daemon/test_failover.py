@@ -101,7 +101,8 @@ def executor(cluster: Cluster, name: str) -> Iterator[list[str]]:
 
 @contextmanager
 def world_readable_directory() -> Iterator[Path]:
-    with tempfile.TemporaryDirectory() as name:
+    # The supervisor of a killed executor may still be cleaning up in it.
+    with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as name:
         Path(name).chmod(0o755)
         yield Path(name)
 
