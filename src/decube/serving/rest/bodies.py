@@ -101,6 +101,7 @@ class BodyReader(Generic[S]):
         validate_media_type(headers)
         body = to_utf8(body, headers[b"content-type"].decode("latin-1"))
         try:
+            text = body.decode()
             decoded = self._decoder.decode(body)
         except msgspec.ValidationError as error:
             message, field = explain_validation_error(str(error), self._body_type, body)
@@ -113,7 +114,7 @@ class BodyReader(Generic[S]):
             raise _json_syntax_error(str(error), body) from error
         # msgspec silently uses the last of two keys.
         try:
-            _validate_unique_keys(body.decode())
+            _validate_unique_keys(text)
         except (RecursionError, ValueError) as error:  # in a field that the struct ignores
             raise HttpError(_BAD_REQUEST, "invalid", f"the body cannot be read: {error}") from error
         return decoded
