@@ -85,5 +85,5 @@ def _decode_or_none(kind: Kind[Any], row: KeyValue) -> Any:  # noqa: ANN401 - an
     """Decode a stored RBAC object; None for an unreadable one, which grants nothing."""
     try:
         return msgspec.json.decode(row.value, type=kind.type)
-    except (msgspec.DecodeError, UnicodeDecodeError):
+    except msgspec.DecodeError:
         return None

@@ -30,7 +30,7 @@ async def mark_planted_tokens(store: Store, write: Callable[[Txn], Awaitable[Txn
     if await has_namespaces(store):
         return
     async for row in read_all(store, TOKENS.scope()):
-        with suppress(msgspec.DecodeError, UnicodeDecodeError):  # such a row identifies nobody
+        with suppress(msgspec.DecodeError):  # such a row identifies nobody
             token = msgspec.json.decode(row.value, type=Token)
             if token.spec.created_by:
                 continue

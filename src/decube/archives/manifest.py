@@ -130,7 +130,7 @@ class ManifestFormat(Generic[ManifestT]):
                     reason="newer_format",
                 )
             manifest = msgspec.json.decode(content, type=self.type)
-        except (msgspec.DecodeError, UnicodeDecodeError) as error:
+        except msgspec.DecodeError as error:
             raise Damaged(f"the manifest of {title} is damaged: {error}") from error
         defect = (
             _find_id_or_time_error(manifest, expected_id)

@@ -132,7 +132,7 @@ class RowCodec(Generic[Row]):
         """Read the JSON of a row. Raises `UnreadableRow`."""
         try:
             return self._decoder.decode(text)
-        except (msgspec.DecodeError, UnicodeDecodeError) as error:
+        except msgspec.DecodeError as error:
             raise self._unreadable(key, error) from error
 
     def _unreadable(self, key: bytes, error: Exception) -> UnreadableRow:

@@ -53,7 +53,7 @@ def read_server_state(directory: Path) -> ServerState | None:
         return None
     except OSError as error:
         raise Denied(f"cannot read {file}: {system_reason(error)}") from error
-    except (msgspec.DecodeError, UnicodeDecodeError) as error:
+    except msgspec.DecodeError as error:
         raise Corrupt(
             f"{file} is damaged: {error}",
             hint="delete it; then repeat `decube join`, unless this is the only server",

@@ -59,7 +59,7 @@ def decode(value: bytes) -> KeyringRow:
     """Parse the stored value of the keyring. Raises `Corrupt`."""
     try:
         return msgspec.json.decode(value, type=KeyringRow)
-    except (msgspec.DecodeError, UnicodeDecodeError) as error:
+    except msgspec.DecodeError as error:
         raise Corrupt("it is not a keyring") from error
 
 

@@ -186,7 +186,7 @@ def _find_encrypted_values(
     node = None
     # Most runs have no secret parameters, and need not be decoded.
     if b'"%b"' % location.path[-1].encode() in content:
-        with suppress(msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+        with suppress(msgspec.DecodeError, RecursionError):
             node = _lookup_json_path(msgspec.json.decode(content), location.path)
     texts = node if isinstance(node, dict) else {"": node}
     return [

@@ -39,7 +39,7 @@ def read_timeline(value: bytes) -> Timeline:
     """Decode the record of the store's last rollback. A corrupt one counts as absent."""
     try:
         return msgspec.json.decode(value, type=Timeline)
-    except (msgspec.DecodeError, UnicodeDecodeError):
+    except msgspec.DecodeError:
         return Timeline()
 
 
@@ -97,5 +97,5 @@ def decode_object(value: bytes) -> dict[str, Any]:
     """Decode a stored value as a JSON object; return an empty one if it is corrupt."""
     try:
         return msgspec.json.decode(value, type=dict[str, Any])
-    except (msgspec.DecodeError, UnicodeDecodeError):
+    except msgspec.DecodeError:
         return {}

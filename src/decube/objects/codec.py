@@ -63,7 +63,7 @@ class Codec(Generic[T]):
         """Decode a stored object; report it and raise `Corrupt` if it is unreadable."""
         try:
             obj = self._decoder.decode(row.value)
-        except (msgspec.DecodeError, UnicodeDecodeError) as error:
+        except msgspec.DecodeError as error:
             raise self._corrupt_value_error(row, str(error)) from error
         namespace, name = self._kind.identity(row.key)
         if obj.metadata.name != name or obj.metadata.namespace != namespace:

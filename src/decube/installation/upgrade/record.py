@@ -70,7 +70,7 @@ def read_upgrade(layout: Layout) -> Upgrade | None:
         return None
     except OSError as error:
         raise Invalid(f"cannot read {file}: {system_reason(error)}") from error
-    except (msgspec.DecodeError, UnicodeDecodeError) as error:
+    except msgspec.DecodeError as error:
         hint = "delete it, and check the services with `decube doctor`"
         raise Invalid(f"{file} is damaged: {error}", hint=hint) from error
 

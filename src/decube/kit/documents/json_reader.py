@@ -54,7 +54,7 @@ def decode_json(content: bytes) -> tuple[Any, list[str]]:
     check_limits(content)
     try:
         value = msgspec.json.decode(content)
-    except (msgspec.DecodeError, UnicodeDecodeError) as error:
+    except msgspec.DecodeError as error:
         if (repaired := _replace_invalid_utf8(content)) == content:
             raise ValueError(str(error)) from error
         content = repaired

@@ -232,7 +232,7 @@ def _finished_run_key(key: bytes) -> bytes:
 def _try_decode_json(value: bytes, kind: type[T]) -> T | None:
     try:
         return msgspec.json.decode(value, type=kind)
-    except (msgspec.DecodeError, UnicodeDecodeError):
+    except msgspec.DecodeError:
         return None
 
 

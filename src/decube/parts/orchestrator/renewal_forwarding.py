@@ -101,7 +101,7 @@ class LeaseRenewalForwarder:
     def _merge_renewals_received_from_peer(self, row: KeyValue) -> None:
         try:
             batch = msgspec.json.decode(row.value, type=_LeaseRenewalBatch)
-        except (msgspec.DecodeError, UnicodeDecodeError) as error:
+        except msgspec.DecodeError as error:
             _log.warning("an unreadable batch of node lease renewals is skipped", error=str(error))
         else:
             self._leases.merge_renewals_from_peer(batch.renewals)

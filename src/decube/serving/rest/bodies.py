@@ -295,7 +295,7 @@ def _key_with_wrong_value(path: str, body: bytes) -> str:
     """Return the path of the map entry that is not a string. msgspec names only the map."""
     try:
         entries = msgspec.json.decode(body).get(path)
-    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+    except (msgspec.DecodeError, RecursionError):
         # The JSON after that value is malformed.
         return path
     if not isinstance(entries, dict):

@@ -96,5 +96,5 @@ async def _namespace_in_body(request: Request) -> str:
     content_type = headers_of(request.scope).get(b"content-type", b"").decode("latin-1")
     try:
         return _namespace_decoder.decode(to_utf8(await request.body(), content_type)).namespace
-    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+    except (msgspec.DecodeError, RecursionError):
         return ""

@@ -175,7 +175,7 @@ def change_route(body_type: type[Body], change: Callable[[Body], Awaitable[Chang
     async def route(request: Request) -> Response:
         try:
             decoded = msgspec.json.decode(request.body or b"{}", type=body_type)
-        except (msgspec.DecodeError, UnicodeDecodeError) as error:
+        except msgspec.DecodeError as error:
             raise Invalid(f"the request cannot be read: {error}") from error
         return json_response(await change(decoded))
 

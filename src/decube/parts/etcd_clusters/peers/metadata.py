@@ -119,5 +119,5 @@ def decode_metadata(content: bytes) -> MemberMetadata | None:
     """Decode member metadata. Return None if it is empty or this release cannot parse it."""
     try:
         return msgspec.json.decode(content, type=MemberMetadata)
-    except (msgspec.DecodeError, UnicodeDecodeError):
+    except msgspec.DecodeError:
         return None

@@ -107,7 +107,7 @@ class LogForwarder:
     def _log(self, line: bytes) -> None:
         try:
             fields: dict[str, Any] = msgspec.json.decode(line, type=dict[str, Any])
-        except (msgspec.DecodeError, UnicodeDecodeError):
+        except msgspec.DecodeError:
             text = line[:LINE_BYTES_MAX].decode(errors="replace")
             self._is_trace |= text.startswith("goroutine ")
             if not self._is_trace:

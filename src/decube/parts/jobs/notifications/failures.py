@@ -57,6 +57,6 @@ async def delete_expired_failures(store: Store, now: datetime) -> None:
 def _decode_unless_expired(row: KeyValue, now: datetime) -> DeliveryFailure | None:
     try:
         failure = msgspec.json.decode(row.value, type=DeliveryFailure)
-    except (msgspec.DecodeError, UnicodeDecodeError):
+    except msgspec.DecodeError:
         return None
     return failure if now - failure.failed_at < _RETENTION else None

@@ -46,7 +46,7 @@ def plan_triggers(rollback: Rollback, plan: RecoveryPlan) -> None:
 def _decode(value: bytes) -> Trigger | None:
     try:
         return msgspec.json.decode(value, type=Trigger)
-    except (msgspec.DecodeError, UnicodeDecodeError):
+    except msgspec.DecodeError:
         return None
 
 

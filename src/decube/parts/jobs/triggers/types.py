@@ -142,5 +142,5 @@ def decode_record(value: bytes) -> DeliveryRecord:
     """Decode the record of a delivery. An unreadable one still marks it as handled."""
     try:
         return msgspec.json.decode(value, type=DeliveryRecord)
-    except (msgspec.DecodeError, UnicodeDecodeError):
+    except msgspec.DecodeError:
         return DeliveryRecord()

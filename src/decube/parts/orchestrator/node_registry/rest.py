@@ -78,7 +78,7 @@ class LegacyNodeHeartbeatRoutes:
         """Record a node's heartbeat in its Node."""
         try:
             sent = msgspec.json.decode(body, type=Heartbeat)
-        except (msgspec.DecodeError, UnicodeDecodeError) as error:
+        except msgspec.DecodeError as error:
             return _json_response(_BAD_REQUEST, {"error": str(error)})
         registered = self._config.nodes.get(sent.name)
         if registered is None:

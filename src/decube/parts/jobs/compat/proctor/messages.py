@@ -168,7 +168,7 @@ def decode_body(kind: type[T], body: bytes, message: str) -> T:
     """
     try:
         return msgspec.convert(_remove_nulls(msgspec.json.decode(body)), kind)
-    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
+    except (msgspec.DecodeError, RecursionError) as error:
         raise Invalid(message) from error
 
 

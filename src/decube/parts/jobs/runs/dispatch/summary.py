@@ -67,7 +67,7 @@ def decode_summary(row: KeyValue) -> RunSummary:
     """Decode the summary of a stored run. Raises `Corrupt`."""
     try:
         return _SUMMARY_DECODER.decode(row.value)
-    except (msgspec.DecodeError, UnicodeDecodeError) as error:
+    except msgspec.DecodeError as error:
         raise Corrupt(f"the stored run {escape_bytes(row.key)} cannot be read: {error}") from error
 
 

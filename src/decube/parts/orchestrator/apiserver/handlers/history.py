@@ -159,7 +159,7 @@ class ObjectChangeHistoryHandler:
             raise denial
         try:
             body = msgspec.json.decode(await request.read_body(), type=RevertRequest)
-        except (msgspec.DecodeError, UnicodeDecodeError) as error:
+        except msgspec.DecodeError as error:
             raise bad_request(f"the body is not a request to revert: {error}") from error
         await self._watch_caches.wait_until_synced(target.kind)
         store = store_with_version_conversion(self._store, target.kind, self._converter)

@@ -153,7 +153,7 @@ async def _decode_cpu_and_memory_usage_reports(content: bytes, media_type: str) 
     Reports are large, so JSON is decoded straight into the structs, without an intermediate dict.
     """
     if media_type.startswith("application/json"):
-        with suppress(msgspec.DecodeError, UnicodeDecodeError):  # the slow path has better errors
+        with suppress(msgspec.DecodeError):  # the slow path has better errors
             return _DECODER.decode(content)
     return parse_usage_reports((await decode_body(content, media_type)).as_json_object())
 

@@ -89,7 +89,7 @@ def _decode_protobuf(content: bytes) -> DecodedRequestBody:
     check_limits(converted)
     try:
         value = msgspec.json.decode(converted)  # Protobuf has no duplicate fields to look for.
-    except (msgspec.DecodeError, UnicodeDecodeError):
+    except msgspec.DecodeError:
         value = decode_json(converted)[0]
     return DecodedRequestBody(value, [], estimate_json_cost(converted))
 

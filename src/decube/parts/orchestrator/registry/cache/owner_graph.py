@@ -103,7 +103,7 @@ def decode_graph_node(row: KeyValue) -> GraphNode:
             metadata, is_record = pod.metadata, not pod.spec.containers
         else:
             metadata = _DECODER.decode(row.value).metadata
-    except (msgspec.DecodeError, UnicodeDecodeError):
+    except msgspec.DecodeError:
         return _graph_node_of_unreadable_object(row.key)
     return GraphNode(
         metadata.uid,

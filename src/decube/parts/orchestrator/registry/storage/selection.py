@@ -164,7 +164,7 @@ def decode_indexed_fields(row: KeyValue) -> IndexedObjectFields:
             if row.key.startswith(containerless_pods.POD_KEY_PREFIX_BYTES):
                 raise
             fields = IndexedObjectFields(_CUSTOM_DECODER.decode(row.value).metadata)
-    except (msgspec.DecodeError, UnicodeDecodeError) as error:
+    except msgspec.DecodeError as error:
         raise Corrupt(
             f"the stored object {escape_bytes(row.key)} cannot be read: {error}"
         ) from error

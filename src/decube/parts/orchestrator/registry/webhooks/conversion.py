@@ -103,7 +103,7 @@ def _decode_converted_objects(body: bytes, uid: str | None, count: int) -> list[
     """Return the `convertedObjects` of a successful ConversionReview. Raises `WebhookFailed`."""
     try:
         response = _DECODER.decode(body).response
-    except (msgspec.DecodeError, UnicodeDecodeError) as error:
+    except msgspec.DecodeError as error:
         raise WebhookFailed(f"cannot read the response: {error}") from error
     if response is None:
         raise WebhookFailed("no response provided")

@@ -61,7 +61,7 @@ def decode_and_verify_response(
             response.status = normalize_json_as_go_struct(
                 response.status, "meta/v1.Status", UnknownFieldCollector()
             )
-    except (msgspec.DecodeError, UnicodeDecodeError, JsonUnmarshalError) as error:
+    except (msgspec.DecodeError, JsonUnmarshalError) as error:
         raise WebhookFailed(f"failed to call webhook: cannot read the response: {error}") from error
     if problem := _invalid_response_reason(review, uid, version, is_mutating=is_mutating):
         raise WebhookFailed(f"received invalid webhook response: {problem}")
@@ -109,7 +109,7 @@ def parse_patch(response: AdmissionResponse) -> list[Object]:
         raise WebhookFailed(f'unsupported patch type "{response.patch_type}"')
     try:
         operations = _PATCH_DECODER.decode(base64.b64decode(response.patch))
-    except (msgspec.DecodeError, UnicodeDecodeError, binascii.Error) as error:
+    except (msgspec.DecodeError, binascii.Error) as error:
         message = f"received undecodable patch in webhook response: {error}"
         raise WebhookFailed(message) from error
     return operations or []
