@@ -31,6 +31,10 @@ READY_SECONDS_MAX = 60.0
 STOP_SECONDS_MAX = 30.0
 
 
+class CrashedError(AssertionError):
+    """The server died of a fault in native code; the text contains the end of its output."""
+
+
 class NotReadyError(AssertionError):
     """The server exited or was not ready in time; the text contains the end of its output."""
 
@@ -124,11 +128,12 @@ class ServerProcess:
         return self.log.read_text(errors="replace")[-4000:]
 
     def kill(self) -> None:
-        """Kill it as `kill -9` does."""
+        """Kill it as `kill -9` does. Raises `CrashedError` if it had crashed before."""
         if self.process is not None:
             self.process.kill()
-            self.process.wait()
-            self.process = None
+            code, self.process = self.process.wait(), None
+            if -code in (signal.SIGSEGV, signal.SIGBUS, signal.SIGILL):
+                raise CrashedError(f"{signal.Signals(-code).name}: {self.last_output()}")
 
     def stop(self) -> int:
         """Send SIGTERM and return the exit code."""

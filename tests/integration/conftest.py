@@ -26,7 +26,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """Repeat a failed test once. The summary lists it as RERUN: an unreliable test is a bug."""
     for item in items:
         if item.path.is_relative_to(DIRECTORY) and not NEVER_RERUN.search(item.nodeid):
-            item.add_marker(pytest.mark.flaky(reruns=1))
+            item.add_marker(pytest.mark.flaky(reruns=1, rerun_except="CrashedError"))
 
 
 @pytest.hookimpl(wrapper=True)

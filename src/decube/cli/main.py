@@ -2,6 +2,7 @@
 
 import contextlib
 import errno
+import faulthandler
 import gc
 import os
 import sys
@@ -20,6 +21,8 @@ _GC_THRESHOLD: Final = 20_000
 
 def main(arguments: Sequence[str] | None = None) -> None:
     """Run the command line and exit."""
+    if sys.__stderr__ is not None:
+        faulthandler.enable(sys.__stderr__)  # otherwise a crash in native code leaves no trace
     code = run(sys.argv[1:] if arguments is None else arguments)
     if "obstore" in sys.modules:
         _exit_without_finalizing(code)

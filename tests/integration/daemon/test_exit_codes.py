@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import os
+import resource
 import shutil
+import signal
 import socket
 import subprocess
 from contextlib import contextmanager
@@ -12,6 +14,7 @@ from typing import TYPE_CHECKING
 import pytest
 from tests.support.cli import Cli
 from tests.support.tools import require
+from tools.servers import CrashedError
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -39,6 +42,15 @@ def rejected(
     assert first.startswith("decube: ")
     assert hint.startswith("  ")
     return done
+
+
+def test_a_segmentation_fault_leaves_the_stacks_in_the_output(node: NodeProcess) -> None:
+    node.ensure_started()
+    resource.prlimit(node.pid, resource.RLIMIT_CORE, (0, 0))
+    node.running.send_signal(signal.SIGSEGV)
+    node.running.wait()
+    with pytest.raises(CrashedError, match="most recent call first"):
+        node.kill()
 
 
 def test_a_second_start_on_the_same_directory_names_the_pid(node: NodeProcess) -> None:
