@@ -58,7 +58,8 @@ def missing_addresses(
         if own.isdisjoint(all_listed):
             unlisted.append(address)
     # Machines meet through the list. If it names none of them, it must have translated addresses.
-    if len(unlisted) == len(live) > 1 and all_listed.isdisjoint(silent):
+    is_resolved = all(aliases or _split(entry).is_ip for entry, aliases in listed.items())
+    if is_resolved and len(unlisted) == len(live) > 1 and all_listed.isdisjoint(silent):
         return sorted(missing)[len(live) :]
     for address in unlisted:
         # No machine knows its address behind NAT, so each may account for one public address.

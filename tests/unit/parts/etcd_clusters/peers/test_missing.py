@@ -19,6 +19,7 @@ CASES = {
     "unless one advertises it": ([A, B], {A: ["10.0.0.2"], B: ["10.0.0.2"]}, []),
     "NAT": (PUBLIC[:3], {A: [], B: [], C: []}, []),
     "Services or port mappings": ([A, B], {C: [], D: []}, []),
+    "unresolved names are not translated": (["a:1", "b:1"], {C: [], D: []}, ["a:1", "b:1"]),
     "a listed machine is not behind NAT": ([A, PUBLIC[0]], {A: []}, [PUBLIC[0]]),
     "nor is one with a public address": (PUBLIC[:2], {PUBLIC[3]: []}, PUBLIC[:2]),
     "an older release may be listed under any address": ([A, B], {C: None, D: None}, []),
