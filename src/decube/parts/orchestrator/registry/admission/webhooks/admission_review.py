@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import base64
-import binascii
 from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
@@ -109,7 +108,7 @@ def parse_patch(response: AdmissionResponse) -> list[Object]:
         raise WebhookFailed(f'unsupported patch type "{response.patch_type}"')
     try:
         operations = _PATCH_DECODER.decode(base64.b64decode(response.patch))
-    except (msgspec.DecodeError, binascii.Error) as error:
+    except ValueError as error:
         message = f"received undecodable patch in webhook response: {error}"
         raise WebhookFailed(message) from error
     return operations or []
