@@ -121,12 +121,12 @@ class NodeStatusUpdater:
             # Like the kubelet's `reconcileDefaultLabels`: the machine may have been replaced.
             if not host.labels().items() <= labels_of(existing).items():
                 await self._api.patch(NODES, "", host.name, {"metadata": node["metadata"]})
-            await self._patch_node_status(status, existing)
             boot_id = status["nodeInfo"]["bootID"]
             old_boot_id = existing.get("status", {}).get("nodeInfo", {}).get("bootID")
             if old_boot_id and old_boot_id != boot_id:
                 message = f"Node {host.name} has been rebooted, boot id: {boot_id}"
                 self._events.record_node_event("Rebooted", message, is_warning=True)
+            await self._patch_node_status(status, existing)
         else:
             self._written_readiness = _ready_condition_status(status)
             self._events.record_node_event("Registered", "the agent has registered this node")
