@@ -15,7 +15,15 @@ import structlog
 
 from decube.client.kubernetes.informer import Informer
 from decube.kit.backoff import Backoff
-from decube.kit.errors import AlreadyExists, DecubeError, NotFound, Unauthenticated, Unavailable
+from decube.kit.errors import (
+    AlreadyExists,
+    DecubeError,
+    Exhausted,
+    Internal,
+    NotFound,
+    Unauthenticated,
+    Unavailable,
+)
 from decube.parts.orchestrator.model.kinds import (
     PERSISTENT_VOLUME_CLAIMS,
     PERSISTENT_VOLUMES,
@@ -94,7 +102,7 @@ def _new_volume_for_claim(claim: PersistentVolumeClaim) -> PersistentVolume:
 
 
 async def _retry(write: Callable[[], Awaitable[object]]) -> None:
-    """Repeat a write while the server is unavailable. Another simulator may have made it."""
+    """Repeat a write while the server is down or overloaded. Another simulator may have made it."""
     backoff = Backoff()
     while True:
         try:
@@ -104,7 +112,7 @@ async def _retry(write: Callable[[], Awaitable[object]]) -> None:
             raise
         except DecubeError as error:
             _log.warning("failed to simulate storage", error=str(error))
-            if isinstance(error, Unavailable):
+            if isinstance(error, Unavailable | Exhausted | Internal):
                 await backoff.pause()
                 continue
         return
