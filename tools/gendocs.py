@@ -77,7 +77,8 @@ def exit_codes() -> str:
     )
     tail = (
         "\nA second signal ends a stopping server at once: 143 for SIGTERM, 130 for Ctrl-C.\n"
-        "No acknowledged write is lost.\n"
+        "No acknowledged write is lost. After a crash in native code, such as 139 for SIGSEGV,\n"
+        "stderr has the stacks of the Python threads: add them to your bug report.\n"
         "\n`decube jobs run --wait` ends with the exit code of the job: 124 after its timeout,\n"
         "and 130 if somebody cancelled it. `decube executor start` has the codes 20 and 22, too.\n"
         "`decube diff` ends with 1 if there are differences. `decube exec` ends with the exit\n"

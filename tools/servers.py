@@ -131,16 +131,17 @@ class ServerProcess:
         """Kill it as `kill -9` does. Raises `CrashedError` if it had crashed before."""
         if self.process is not None:
             self.process.kill()
-            code, self.process = self.process.wait(), None
-            if -code in (signal.SIGSEGV, signal.SIGBUS, signal.SIGILL):
-                raise CrashedError(f"{signal.Signals(-code).name}: {self.last_output()}")
+            self._wait_for_exit()
 
     def stop(self) -> int:
-        """Send SIGTERM and return the exit code."""
-        process = self.running
-        process.send_signal(signal.SIGTERM)
-        code = process.wait(timeout=STOP_SECONDS_MAX)
-        self.process = None
+        """Send SIGTERM and return the exit code. Raises `CrashedError`."""
+        self.running.send_signal(signal.SIGTERM)
+        return self._wait_for_exit(STOP_SECONDS_MAX)
+
+    def _wait_for_exit(self, timeout_s: float | None = None) -> int:
+        code, self.process = self.running.wait(timeout_s), None
+        if -code in (signal.SIGSEGV, signal.SIGBUS, signal.SIGILL, signal.SIGABRT):
+            raise CrashedError(f"{signal.Signals(-code).name}: {self.last_output()}")
         return code
 
 

@@ -171,8 +171,8 @@ class RealApiServer(ServerProcess):
     def kill(self) -> None:
         """Kill both."""
         self.connection.close()
-        super().kill()
-        self._etcd.kill()
+        with self._etcd:
+            super().kill()
 
     def wait_until_ready(self) -> None:
         """Wait until the namespace `default` exists."""

@@ -102,8 +102,8 @@ class ValidationApiServer(ServerProcess):
     def kill(self) -> None:
         """Kill both."""
         self.connection.close()
-        super().kill()
-        self._etcd.kill()
+        with self._etcd:
+            super().kill()
 
     def call(
         self, method: str, path: str, body: object = None, media: str = "application/json"
