@@ -68,7 +68,7 @@ def _intersect_versions(value: bytes, later: bytes | None) -> bytes | None:
         return later
     try:
         restored, newer = _decode_rbac_object(value), _decode_rbac_object(later)
-    except (msgspec.DecodeError, UnicodeDecodeError):
+    except msgspec.DecodeError:
         return None  # an unreadable version allows nothing
     if restored.get("roleRef") != newer.get("roleRef"):
         return None

@@ -103,13 +103,14 @@ class GossipView:
         if not self._has_discovered:
             for peer in self.alive():
                 listed |= peer.discovered
+        others = self.others()
         live = {
             machine.address: machine.metadata.hosts if machine.metadata else None
-            for machine in self.others()
+            for machine in others
             if machine.state == "alive"
         }
         live[self._gossip.address] = self.metadata.hosts
-        silent = [machine.address for machine in self.others() if machine.state != "alive"]
+        silent = [machine.address for machine in others if machine.state != "alive"]
         return missing_addresses(listed | self._listed, live, silent)
 
     def desired_size(self, override: int) -> int:
