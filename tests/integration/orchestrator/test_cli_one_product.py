@@ -172,13 +172,25 @@ def test_health_finds_the_server_of_make_up(
     assert cli("health", "--data-dir", str(tmp_path / "other")).returncode == 7
 
 
-@pytest.mark.parametrize("typed", [("delete", "cm/"), ("delete", "-f", "-"), ("drain", "node/")])
-def test_an_empty_name_is_rejected(cli: InnerCli, typed: tuple[str, ...]) -> None:
+@pytest.mark.parametrize(
+    ("typed", "reason"),
+    [
+        (("delete", "cm", ""), "it is empty"),
+        (("delete", "-f", "-"), "name is empty"),
+        (("drain", ""), "it is empty"),
+        (("access", "delete", "clusterroles", ""), "it is empty"),
+        (("jobs", "secrets", "set", "a", ""), "it is empty"),
+        (("jobs", "secrets", "remove", "a", ""), "it is empty"),
+        (("delete", "cm/"), "TYPE/NAME"),
+        (("drain", "node/"), "TYPE/NAME"),
+    ],
+)
+def test_an_empty_name_is_rejected(cli: InnerCli, typed: tuple[str, ...], reason: str) -> None:
     """It was the route of the collection, so all objects were deleted."""
     assert cli("apply", "-f", "-", typed=SETTINGS).returncode == 0
     done = cli(*typed, typed=SETTINGS.replace("settings", '""'))
     assert cli("delete", "cm/settings").returncode == 0
-    assert (done.returncode, "name" in done.stderr.lower()) == (2, True), done.stderr
+    assert (done.returncode, reason in done.stderr) == (2, True), done.stderr
 
 
 def test_another_identity_in_kubeconfig_is_named(server: Orchestrator, tmp_path: Path) -> None:
