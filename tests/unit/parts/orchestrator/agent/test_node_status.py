@@ -118,6 +118,16 @@ async def test_only_a_new_boot_id_is_a_reboot(lab: Lab) -> None:
     assert lab.reasons() == ["Starting", "Rebooted"]
 
 
+async def test_a_reboot_is_recorded_even_if_the_response_to_the_status_is_lost(lab: Lab) -> None:
+    """The next attempt found the new boot id, so there was no event."""
+    lab.api.create.side_effect = AlreadyExists("one")
+    lab.api.get.return_value = {"metadata": {}, "status": {"nodeInfo": {"bootID": "earlier"}}}
+    lab.api.call.side_effect = Unavailable("the connection was lost")
+    with pytest.raises(Unavailable):
+        await lab.updater.register()
+    assert lab.reasons() == ["Starting", "Rebooted"]
+
+
 async def test_an_os_release_that_is_not_utf8_does_not_prevent_the_registration(
     lab: Lab, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

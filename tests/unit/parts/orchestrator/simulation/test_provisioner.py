@@ -5,16 +5,19 @@ from __future__ import annotations
 import asyncio
 from typing import Any
 
+import pytest
+
 from decube.client.kubernetes.client import KubernetesClient
-from decube.kit.errors import Unavailable
+from decube.client.kubernetes.errors import error_from_status
 from decube.kit.tasks import cancel_and_wait
 from decube.parts.orchestrator.simulation.provisioner import run_provisioner
 
 
 class RestartingApi(KubernetesClient):
-    """An empty API that is down for its first request."""
+    """An empty API that fails its first request with a `Status` of this reason."""
 
-    def __init__(self) -> None:
+    def __init__(self, reason: str) -> None:
+        self.reason = reason
         self.is_down = True
         self.created: asyncio.Queue[str] = asyncio.Queue()
 
@@ -22,7 +25,7 @@ class RestartingApi(KubernetesClient):
         """Serve a request."""
         if self.is_down:
             self.is_down = False
-            raise Unavailable("the server restarts")
+            raise error_from_status({"reason": self.reason})
         if method == "POST":
             self.created.put_nowait(body["kind"])
         elif "storageclasses" not in path:
@@ -30,9 +33,10 @@ class RestartingApi(KubernetesClient):
         return {"items": [], "metadata": {}}
 
 
-async def test_the_default_class_is_created_after_an_outage() -> None:
+@pytest.mark.parametrize("reason", ["ServiceUnavailable", "TooManyRequests", "InternalError"])
+async def test_the_default_class_is_created_after_an_outage(reason: str) -> None:
     """It was tried only once, and all claims stayed pending."""
-    api = RestartingApi()
+    api = RestartingApi(reason)
     provisioner = asyncio.create_task(run_provisioner(api))
     assert await api.created.get() == "StorageClass"
     await cancel_and_wait(provisioner)
