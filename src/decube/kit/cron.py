@@ -51,7 +51,7 @@ class CronSchedule:
     def after(self, start: datetime) -> Iterator[datetime]:
         """Yield the fire times after `start`, ascending and in UTC. The sequence may be finite."""
         previous = start
-        for local_time in _HalfHourAwareCronSim(self.expression, start.astimezone(self.zone)):
+        for local_time in _ClockChangeAwareCronSim(self.expression, start.astimezone(self.zone)):
             fire_time = local_time.astimezone(UTC)
             # Around a clock change, a later local time can be the same or an earlier instant.
             if fire_time > previous:
@@ -91,14 +91,24 @@ def ever_fires(expression: str) -> bool:
     return next(CronSim(expression, _REFERENCE_TIME), None) is not None
 
 
-class _HalfHourAwareCronSim(CronSim):
-    """Corrects CronSim for zones that shift by half an hour, such as Australia/Lord_Howe.
+class _ClockChangeAwareCronSim(CronSim):
+    """Corrects CronSim, which assumes that clocks change by whole hours, and on the hour.
 
-    CronSim advances by whole hours of elapsed time. After such a shift each step would land on
-    minute 30, and the first half of every hour would be skipped for the rest of the day.
+    Lord Howe shifts by half an hour, Chatham at 02:45, and Havana skips midnight.
     """
 
+    def tick(self, seconds: int = 1) -> None:
+        """Advance, but not beyond a change of the clocks."""
+        start = self.dt
+        super().tick(seconds)
+        if seconds > _MINUTE_S and self.dt.utcoffset() != start.utcoffset():
+            self.dt = start
+            while self.dt.utcoffset() == start.utcoffset():
+                super().tick(_MINUTE_S - self.dt.second)
+
     def advance_hour(self) -> bool:
+        if self.dt.hour == 0 and self.dt.tzinfo:  # CronSim jumps to midnight, which may not exist
+            self.dt = self.dt.astimezone(UTC).astimezone(self.dt.tzinfo)
         if self.dt.hour in self.hours:
             return False
         while self.dt.hour not in self.hours:
@@ -106,12 +116,3 @@ class _HalfHourAwareCronSim(CronSim):
             if self.dt.hour == 0:
                 break  # the caller must check the new day
         return True
-
-    def advance_minute(self) -> bool:
-        start = self.dt
-        has_advanced = super().advance_minute()
-        if has_advanced and self.dt.utcoffset() != start.utcoffset():
-            self.dt = start.replace(second=0)
-            while self.dt.minute not in self.minutes:
-                self.tick(_MINUTE_S)
-        return has_advanced

@@ -84,6 +84,19 @@ def test_clocks_can_change_by_half_an_hour(
     assert times_on(day, cron, zone) == expected
 
 
+def test_clocks_can_change_within_an_hour() -> None:
+    """From 03:45 to 02:45 and back. The quarter of an hour after the change was missed."""
+    zone = "Pacific/Chatham"
+    assert times_on("2026-04-05", "*/15 2 * * *", zone)[3:] == ["02:45+1345", "02:45+1245"]
+    assert times_on("2026-09-27", "*/15 3 * * *", zone) == ["03:45+1345"]
+
+
+def test_a_day_can_lack_its_midnight() -> None:
+    """It fired at 01:00 if the search came from an earlier day."""
+    found = parse_cron("*/30 0 * * SUN", "America/Havana").after(datetime(2026, 3, 5, tzinfo=UTC))
+    assert next(found) == datetime(2026, 3, 15, 4, tzinfo=UTC)
+
+
 def test_a_start_in_the_repeated_hour_does_not_repeat_what_ran_in_the_first_one() -> None:
     second_0210 = datetime(2026, 10, 25, 1, 10, tzinfo=UTC)
     after = next(parse_cron("30 2 * * *", BERLIN).after(second_0210))
