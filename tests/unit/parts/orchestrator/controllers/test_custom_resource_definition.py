@@ -234,3 +234,23 @@ async def test_dependents_are_collected_after_their_owners_definition_is_gone() 
             CUSTOM_RESOURCE_DEFINITIONS, "", "routes.example.com", DeleteOptions()
         )
         await it.until(lambda: "owned-" not in str(it.all(CONFIG_MAPS)), "all are collected")
+
+
+async def test_a_definition_finds_its_objects_without_a_scan(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """Deleting a CRD read all objects of the cluster, several times."""
+    async with cluster() as it:
+        for plural in ("route", "routes", "routes0"):
+            await it.create(CUSTOM_RESOURCE_DEFINITIONS, sibling(plural, f"short-{plural}"))
+        await it.until(lambda: len(it.caches.catalogue.custom_kinds()) == 3, "established")
+        graph = it.caches.owner_graph
+        for cache in graph.caches:
+            monkeypatch.setattr(cache, "entries", None)
+        for name in ("b", "a"):
+            for kind in it.caches.catalogue.custom_kinds():
+                route = {"apiVersion": kind.api_version, "kind": kind.kind}
+                await it.registry.create(kind, route | {"metadata": {"name": name}}, WriteOptions())
+            await graph.wait_for_revision(Revision(await it.registry.current_store_revision()))
+            keys = [entry.row.key for entry in graph.objects_of_resource("example.com", "routes")]
+        assert keys == [b"/decube/kubernetes/example.com/routes/" + name for name in (b"a", b"b")]

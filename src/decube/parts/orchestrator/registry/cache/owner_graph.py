@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import sys
+from bisect import bisect_left
 from collections import Counter, OrderedDict
 from itertools import chain
 from operator import attrgetter
@@ -247,12 +248,15 @@ class OwnerGraph:
         return counts
 
     def objects_of_resource(self, group: str, resource: str) -> Iterator[Entry[GraphNode]]:
-        """Yield all objects of a `GroupResource`."""
-        prefix = f"{group}/{resource}/".encode()
-        for cache in self.caches:
-            for entry in cache.entries():
-                if entry.row.key.removeprefix(_KEY_PREFIX).startswith(prefix):
-                    yield entry
+        """Return all objects of a `GroupResource` other than pods. Do not await while iterating.
+
+        Sorted keys take 8 bytes for each object, much less than an index.
+        """
+        cache, _ = self.caches
+        keys = cache.sorted_keys()
+        bounds = KeyRange.prefix(_KEY_PREFIX + f"{group}/{resource}/".encode())
+        start, end = bisect_left(keys, bounds.key), bisect_left(keys, bounds.end)
+        return filter(None, cache.get_each(keys[start:end]))
 
     def record_owner_deletion(self, owner: Entry[GraphNode]) -> None:
         """Remember a deleted custom resource, in case its CRD is gone before its dependents are.
