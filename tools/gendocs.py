@@ -40,8 +40,10 @@ or `DECUBE_ENDPOINTS`; by default it asks the server for them. These and the opt
 [below](#connection-options). They can also stand before the command, as in
 `decube --address HOST:8080 get pods`.
 
-An empty path or required name, as from an unset shell variable, is a usage error. So is an empty
-`--namespace` of a grant, or `--expires` of a token.
+An empty argument, as from an unset shell variable, is a usage error: omit the option instead. It is
+accepted where it has a meaning, such as for keys, values, prefixes, selectors, comments, the
+arguments of a program, and `--namespace` except in a grant. An empty environment variable counts
+as unset.
 
 Commands accept snapshots and leases by id, or by a unique name. With [completion
 installed](#decube-completion-install), Tab completes names and ids.

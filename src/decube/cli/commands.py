@@ -13,15 +13,6 @@ from decube.cli.parsing.help_layout import detect_screen
 from decube.cli.parsing.signature import read_arguments
 from decube.kit.errors import DecubeError, Invalid
 
-_VARIABLES: Final = (
-    "DECUBE_ADDRESS",
-    "DECUBE_CACERT",
-    "DECUBE_CERT",
-    "DECUBE_CONFIG",
-    "DECUBE_ENDPOINTS",
-    "DECUBE_KEY",
-)
-"""The environment variables that set options. A test compares this list with the options."""
 LEADING_OPTIONS: Final = (
     "--address",
     "--timeout",
@@ -40,9 +31,6 @@ LEADING_OPTIONS: Final = (
 
 def run_command(arguments: Sequence[str]) -> int:
     """Parse and run a command; return its exit code. Raises `DecubeError`."""
-    for name in _VARIABLES:
-        if os.environ.get(name) == "":
-            del os.environ[name]  # scripts write an empty variable for one that is not set
     arguments = move_options_after_subcommand(arguments)
     reject_unknown_command(arguments)
     try:
@@ -61,8 +49,12 @@ def _parse_and_run(arguments: Sequence[str]) -> object:
         if (text := _help_for(arguments)) is not None:
             print(text)
             return 0
-    elif (call := bind_arguments(command.default_command, rest)) is not None:
-        return call()
+    else:
+        for argument in read_arguments(command.default_command):
+            if os.environ.get(name := argument.settings.get("env_var", "")) == "":
+                del os.environ[name]  # scripts write an empty variable for one that is not set
+        if (call := bind_arguments(command.default_command, rest)) is not None:
+            return call()
     from decube.cli.usage_errors import run_with_cyclopts
 
     return run_with_cyclopts(arguments)

@@ -95,21 +95,23 @@ def expand_aliases(arguments: Sequence[str]) -> Sequence[str]:
 
 
 def _dispatch_command(arguments: Sequence[str]) -> int:  # noqa: PLR0911 - one for each command
-    if arguments and arguments[0] == "up" and "--help" not in arguments:
+    # Only the full parser knows which options accept an empty value.
+    is_simple = all(word.split("=", 1)[-1] for word in arguments)
+    if is_simple and arguments and arguments[0] == "up" and "--help" not in arguments:
         _import_msgspec()
         from decube.cli.server.start import parse_simple_options, start_server
 
         startup = parse_simple_options(arguments[1:])
         if startup is not None:
             return start_server(startup)
-    if list(arguments[:2]) == ["cluster", "run"]:
+    if is_simple and list(arguments[:2]) == ["cluster", "run"]:
         _import_msgspec()
         from decube.cli.cluster import start as manager
 
         manager_options = manager.parse_simple_options(arguments[2:])
         if manager_options is not None:
             return manager.run_cluster_manager(manager_options)
-    if list(arguments[:2]) == ["executor", "start"]:
+    if is_simple and list(arguments[:2]) == ["executor", "start"]:
         _import_msgspec()
         from decube.cli.executor import start as executor
 

@@ -15,14 +15,17 @@ from decube.kit.errors import Denied, Invalid
 
 Namespace = Annotated[
     str | None,
-    Parameter(name=["--namespace", "-n"], help="For a namespaced resource; usually default."),
+    Parameter(
+        name=["--namespace", "-n"],
+        help="For a namespaced resource; usually default.",
+        allow_empty=True,
+    ),
 ]
 GrantNamespace = Annotated[
     str,
     Parameter(
         name=["--namespace", "-n"],
         help="Only there; by default in all namespaces.",
-        allow_empty=False,
     ),
 ]
 ToUser = Annotated[str, Parameter(help="The user.")]

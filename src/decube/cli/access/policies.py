@@ -22,7 +22,7 @@ File = Annotated[
     ),
 ]
 Namespace = Annotated[
-    str, Parameter(name=["--namespace", "-n"], help="For roles and rolebindings.")
+    str, Parameter(name=["--namespace", "-n"], help="For roles and rolebindings.", allow_empty=True)
 ]
 _ROUTES: Final[dict[str, Kind]] = {
     "Role": "roles",

@@ -58,10 +58,10 @@ def create(
     ] = (),
     executor: Annotated[str, Parameter(help="Instead of a user: the name of an executor.")] = "",
     service: Annotated[str, Parameter(help="Instead of a user: the name of a service.")] = "",
-    expires: Annotated[
-        str, Parameter(help="The time until it expires, like 90d.", allow_empty=False)
+    expires: Annotated[str, Parameter(help="The time until it expires, like 90d.")] = "",
+    note: Annotated[
+        str, Parameter(help="What it is for, such as the machine.", allow_empty=True)
     ] = "",
-    note: Annotated[str, Parameter(help="What it is for, such as the machine.")] = "",
     signed: Annotated[
         bool, Parameter(negative=(), help="Create a short-lived token instead, for an hour.")
     ] = False,

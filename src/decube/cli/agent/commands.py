@@ -42,7 +42,8 @@ ImageDirectory = Annotated[
     Path, Parameter(help="A directory with image archives, which are imported and kept.")
 ]
 ApiServer = Annotated[
-    str, Parameter(help="HOST:PORT of the Kubernetes API that this machine joins.")
+    str,
+    Parameter(help="HOST:PORT of the Kubernetes API that this machine joins.", allow_empty=True),
 ]
 NodeAddresses = Annotated[
     str,
@@ -58,6 +59,7 @@ Sysctls = Annotated[
     Parameter(
         env_var="DECUBE_ALLOWED_UNSAFE_SYSCTLS",
         help="More sysctls that pods may set, such as `net.core.somaxconn,kernel.msg*`.",
+        allow_empty=True,
     ),
 ]
 NodeName = Annotated[str, Parameter(help="The node's name; by default the last, or the host name.")]
@@ -93,7 +95,9 @@ app = App(name="agent", help="Run pods as containers on this machine.")
 def agent(
     *,
     server: ApiServer = "",
-    token: Annotated[str, Parameter(help="What `decube nodes token create` printed.")] = "",
+    token: Annotated[
+        str, Parameter(help="What `decube nodes token create` printed.", allow_empty=True)
+    ] = "",
     name: NodeName = "",
     ip: NodeAddresses = "",
     kubeconfig: Kubeconfig = None,

@@ -10,7 +10,7 @@ from decube.cli.server.certs import parse_hosts, print_written_paths
 app = App(name="certs", help="Make the certificates of an etcd cluster.")
 
 Directory = Annotated[
-    Path, Parameter(name="--cert-dir", help="The directory of ca.crt and ca.key.")
+    Path, Parameter(name="--cert-dir", help="The directory of ca.crt and ca.key.", allow_empty=True)
 ]
 _LOOPBACK: Final = ("localhost", "127.0.0.1")
 

@@ -12,7 +12,9 @@ app = App(name="dev")
 
 @app.default
 def dev(
-    *command: Annotated[str, Parameter(help="A command to run with the cluster, after --.")],
+    *command: Annotated[
+        str, Parameter(help="A command to run with the cluster, after --.", allow_empty=True)
+    ],
     demo: Annotated[
         bool, Parameter(negative=(), help="Add the application hello and the job greet.")
     ] = False,

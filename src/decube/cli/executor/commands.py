@@ -34,7 +34,7 @@ class KubernetesFlags:
         str, Parameter(help="The file with credentials; by default that of kubectl, or the pod's.")
     ] = ""
     context: Annotated[str, Parameter(help="A context of that file.")] = ""
-    namespace: Annotated[str, Parameter(help="The namespace of the jobs.")] = ""
+    namespace: Annotated[str, Parameter(help="The namespace of the jobs.", allow_empty=True)] = ""
     service_account: Annotated[str, Parameter(help="The service account of the jobs.")] = ""
     annotation: Annotated[
         tuple[str, ...],
@@ -97,7 +97,9 @@ def start_executor(
     count: Annotated[
         int | None, Parameter(help="The number of simulated executors in this process.")
     ] = None,
-    user: Annotated[str, Parameter(help="The user of the jobs. Root must give one.")] = "",
+    user: Annotated[
+        str, Parameter(help="The user of the jobs. Root must give one.", allow_empty=True)
+    ] = "",
     data_dir: DataDir = None,
     grace: Annotated[
         Timeout | None,

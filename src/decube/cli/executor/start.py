@@ -84,13 +84,11 @@ def parse_simple_options(arguments: Sequence[str]) -> dict[str, Any] | None:
     remaining = list(arguments)
     while remaining:
         option, equals, value = remaining.pop(0).partition("=")
-        if not equals and remaining:
-            value = remaining.pop(0)
-        if option not in _OPTIONS or not value:
+        if option not in _OPTIONS or not (equals or remaining):
             return None
         field, parse = _OPTIONS[option]
         try:
-            parsed = parse(value)
+            parsed = parse(value if equals else remaining.pop(0))
         except ValueError:
             return None
         flags[field] = flags.get(field, {}) | parsed if field == "labels" else parsed

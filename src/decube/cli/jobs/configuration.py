@@ -15,9 +15,13 @@ from decube.kit.files import replace_file
 
 def config(
     *,
-    cp_host: Annotated[str, Parameter(help="Address of the server's REST API.")],
-    email_id: Annotated[str, Parameter(help="Your e-mail address, for information.")] = "",
-    token: Annotated[str, Parameter(help="Your token. `decube login` keeps it, too.")] = "",
+    cp_host: Annotated[str, Parameter(help="Address of the server's REST API.", allow_empty=True)],
+    email_id: Annotated[
+        str, Parameter(help="Your e-mail address, for information.", allow_empty=True)
+    ] = "",
+    token: Annotated[
+        str, Parameter(help="Your token. `decube login` keeps it, too.", allow_empty=True)
+    ] = "",
     time_out: Annotated[int, Parameter(help="Seconds for a request; 0 is the default.")] = 0,
     yes: Yes = False,
     output: Output = "table",

@@ -164,7 +164,9 @@ def list_jobs(
     long: Annotated[
         bool, Parameter(name=["--long", "-l"], negative=(), help="Also show descriptions.")
     ] = False,
-    selector: Annotated[str, Parameter(help="By label: team=web,tier in (a,b),!old.")] = "",
+    selector: Annotated[
+        str, Parameter(help="By label: team=web,tier in (a,b),!old.", allow_empty=True)
+    ] = "",
     server: Server = Server(),
     output: Output = "table",
 ) -> None:

@@ -108,7 +108,11 @@ def execute(
     job_name: Annotated[str, Parameter(help="The job.")],
     args: Annotated[
         tuple[str, ...],
-        Parameter(negative=(), help="Parameters as NAME=VALUE,NAME=VALUE; can be repeated."),
+        Parameter(
+            negative=(),
+            help="Parameters as NAME=VALUE,NAME=VALUE; can be repeated.",
+            allow_empty=True,
+        ),
     ] = (),
     server: Server = Server(),
     output: Output = "table",

@@ -48,7 +48,9 @@ def download(
     to: Annotated[
         Path,
         Parameter(
-            allow_leading_hyphen=True, help="The directory; - prints one file to standard output."
+            allow_leading_hyphen=True,
+            help="The directory; - prints one file to standard output.",
+            allow_empty=True,
         ),
     ] = Path(),
     force: Annotated[bool, Parameter(negative=(), help="Replace files that exist.")] = False,

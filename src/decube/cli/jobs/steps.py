@@ -18,7 +18,10 @@ from decube.kit.errors import Conflict, Invalid
 
 StepName = Annotated[str, Parameter(help="The step; needed only if several await approval.")]
 Comment = Annotated[
-    str, Parameter(name=["--comment", "-m"], help="The reason, which is shown with the step.")
+    str,
+    Parameter(
+        name=["--comment", "-m"], help="The reason, which is shown with the step.", allow_empty=True
+    ),
 ]
 
 

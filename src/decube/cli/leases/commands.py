@@ -144,14 +144,17 @@ def delete(
 
 @app.command
 def run(
-    *command: Annotated[str, Parameter(allow_leading_hyphen=True, allow_any_encoding=True)],
-    name: Annotated[
-        str, Parameter(allow_empty=False, help="The name that only one holder has at a time.")
+    *command: Annotated[
+        str, Parameter(allow_leading_hyphen=True, allow_any_encoding=True, allow_empty=True)
     ],
+    name: Annotated[str, Parameter(help="The name that only one holder has at a time.")],
     ttl: Annotated[str, Parameter(help="The TTL of the lease after its last renewal.")] = "30s",
     holder: Annotated[
         str,
-        Parameter(help="The shown holder, to which the process is added; by default the host."),
+        Parameter(
+            help="The shown holder, to which the process is added; by default the host.",
+            allow_empty=True,
+        ),
     ] = "",
     wait: Annotated[bool, Parameter(help="Wait while another holder has the name.")] = True,
     wait_timeout: Annotated[

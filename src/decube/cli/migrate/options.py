@@ -84,7 +84,7 @@ class SourceOptions:
     from_key: Annotated[
         Path | None, Parameter(help="Private key (PEM) of --from-cert.", group="Source")
     ] = None
-    from_user: Annotated[str, Parameter(help=_USER_HELP, group="Source")] = ""
+    from_user: Annotated[str, Parameter(help=_USER_HELP, allow_empty=True, group="Source")] = ""
     from_password_file: Annotated[Path | None, Parameter(help=_PASSWORD_HELP, group="Source")] = (
         None
     )
@@ -112,7 +112,7 @@ class TargetOptions:
     to_key: Annotated[
         Path | None, Parameter(help="Private key (PEM) of --to-cert.", group="Target")
     ] = None
-    to_user: Annotated[str, Parameter(help=_USER_HELP, group="Target")] = ""
+    to_user: Annotated[str, Parameter(help=_USER_HELP, allow_empty=True, group="Target")] = ""
     to_password_file: Annotated[Path | None, Parameter(help=_PASSWORD_HELP, group="Target")] = None
 
     def to_client_options(self, passwords: Mapping[str, str]) -> RemoteOptions:

@@ -26,7 +26,9 @@ app = App(name="exec")
 def execute(
     pod: PodReference,
     /,
-    *command: Annotated[str, Parameter(help="The command and its arguments, after --.")],
+    *command: Annotated[
+        str, Parameter(help="The command and its arguments, after --.", allow_empty=True)
+    ],
     container: ContainerName = "",
     stdin: Annotated[
         bool, Parameter(name=["--stdin", "-i"], negative=(), help="Pass on standard input.")

@@ -35,7 +35,9 @@ def get(
     *resources: Targets,
     all_namespaces: AllNamespaces = False,
     selector: Selector = "",
-    field_selector: Annotated[str, Parameter(help="By field: status.phase=Running.")] = "",
+    field_selector: Annotated[
+        str, Parameter(help="By field: status.phase=Running.", allow_empty=True)
+    ] = "",
     show_labels: Annotated[bool, Parameter(negative=(), help="Add a column with labels.")] = False,
     watch: Annotated[
         bool, Parameter(name=["--watch", "-w"], negative=(), help="Print changes until Ctrl-C.")

@@ -30,9 +30,7 @@ class _Subject(NamedTuple):
 
 @app.default
 def history(
-    *resource: Annotated[
-        str, Parameter(help="TYPE/NAME or TYPE NAME; by default the namespace.", allow_empty=False)
-    ],
+    *resource: Annotated[str, Parameter(help="TYPE/NAME or TYPE NAME; by default the namespace.")],
     limit: Annotated[int, Parameter(help="The number of entries.")] = 20,
     status: Annotated[bool, Parameter(negative=(), help="Also show changes of status.")] = False,
     dependents: Annotated[

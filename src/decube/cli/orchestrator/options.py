@@ -23,7 +23,10 @@ T = TypeVar("T")
 STRATEGIC_MERGE_PATCH = "application/strategic-merge-patch+json"
 WideOutput = Annotated[Literal["table", "wide", "json", "yaml", "name"], OUTPUT]
 Selector = Annotated[
-    str, Parameter(name=["--selector", "-l"], help="By label: app=web,tier in (a,b),!old.")
+    str,
+    Parameter(
+        name=["--selector", "-l"], help="By label: app=web,tier in (a,b),!old.", allow_empty=True
+    ),
 ]
 AllNamespaces = Annotated[
     bool,
@@ -37,7 +40,6 @@ Targets = Annotated[
     str,
     Parameter(
         help="TYPE, TYPE NAME... or TYPE/NAME...; several types are written as a,b.",
-        allow_empty=False,
     ),
 ]
 
@@ -74,7 +76,10 @@ class _ClusterOptions(Credentials):
     """Selects the cluster: by default from $KUBECONFIG, else the DeCube server."""
 
     namespace: Annotated[
-        str, Parameter(name=["--namespace", "-n"], help="The namespace; usually default.")
+        str,
+        Parameter(
+            name=["--namespace", "-n"], help="The namespace; usually default.", allow_empty=True
+        ),
     ] = ""
     kubeconfig: Annotated[
         Path | None,

@@ -23,7 +23,12 @@ def run(
     image: Annotated[str, Parameter(help="The image, like nginx:1.29; with --image, the name.")],
     /,
     *command: Annotated[
-        str, Parameter(help="Arguments of the container, after --.", allow_leading_hyphen=True)
+        str,
+        Parameter(
+            help="Arguments of the container, after --.",
+            allow_empty=True,
+            allow_leading_hyphen=True,
+        ),
     ],
     name: Annotated[str, Parameter(help="The name; by default that of the image.")] = "",
     image_option: Annotated[

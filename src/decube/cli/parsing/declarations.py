@@ -28,7 +28,7 @@ class ParameterSettings(TypedDict, total=False):
     allow_any_encoding: bool
     """Accepts text that is not UTF-8."""
     allow_empty: bool
-    """Overrides the default of `Argument.allows_empty`."""
+    """Accepts "" for a text or path, where it has a meaning of its own."""
     converter: Callable[[str], object]
     """Raises `ValueError` with the reason, as does `validator`."""
     validator: Callable[[Any], None]

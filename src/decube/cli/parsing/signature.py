@@ -72,10 +72,8 @@ class Argument(NamedTuple):
 
     @property
     def allows_empty(self) -> bool:
-        """Whether "" is valid. An unset shell variable must not become `.`, or all objects."""
-        is_path = self.value_type is Path and self.parameter.default != Path()
-        is_name = self.value_type is str and self.is_positional and self.is_required
-        return self.settings.get("allow_empty", not (is_path or is_name))
+        """Whether "" reaches the converter. An unset shell variable must not select a default."""
+        return self.value_type not in (str, Path) or self.settings.get("allow_empty", False)
 
     @property
     def choices(self) -> tuple[object, ...]:

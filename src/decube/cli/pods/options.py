@@ -30,7 +30,8 @@ class NamespaceOption:
     """The `--namespace` option of a command for one pod."""
 
     namespace: Annotated[
-        str, Parameter(name=["--namespace", "-n"], help="The namespace of the pod.")
+        str,
+        Parameter(name=["--namespace", "-n"], help="The namespace of the pod.", allow_empty=True),
     ] = "default"
 
 
@@ -40,7 +41,8 @@ class PodSelection:
     """Pods of one namespace or of all, selected by label."""
 
     namespace: Annotated[
-        str, Parameter(name=["--namespace", "-n"], help="The namespace of the pods.")
+        str,
+        Parameter(name=["--namespace", "-n"], help="The namespace of the pods.", allow_empty=True),
     ] = "default"
     all_namespaces: Annotated[
         bool,
@@ -52,7 +54,11 @@ class PodSelection:
     ] = False
     selector: Annotated[
         str,
-        Parameter(name=["--selector", "-l"], help="By label: app=web,tier in (a,b),!old."),
+        Parameter(
+            name=["--selector", "-l"],
+            help="By label: app=web,tier in (a,b),!old.",
+            allow_empty=True,
+        ),
     ] = ""
 
     def query(self) -> dict[str, str]:
@@ -66,8 +72,12 @@ class PodSelection:
 class PodFields:
     """Options that set fields of a pod. Other fields stay as they are."""
 
-    status: Annotated[str | None, Parameter(help="The status, for example running.")] = None
-    node_name: Annotated[str | None, Parameter(help="The node that runs the pod.")] = None
+    status: Annotated[
+        str | None, Parameter(help="The status, for example running.", allow_empty=True)
+    ] = None
+    node_name: Annotated[
+        str | None, Parameter(help="The node that runs the pod.", allow_empty=True)
+    ] = None
     label: Annotated[
         tuple[str, ...],
         Parameter(

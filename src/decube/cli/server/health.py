@@ -78,7 +78,7 @@ def _check_local_health(
     except NoServer:
         if is_selected:
             raise
-        address = os.environ.get("DECUBE_ADDRESS", f"http://{DEFAULT_ADDRESS}")
+        address = os.environ.get("DECUBE_ADDRESS") or f"http://{DEFAULT_ADDRESS}"
         with suppress(DecubeError):
             # A healthy server on another machine must not hide that this one is down.
             client = Server(**vars(credentials), address=address).client()

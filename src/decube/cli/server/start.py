@@ -89,9 +89,7 @@ def parse_simple_options(arguments: Sequence[str]) -> StartupOptions | None:
             if not remaining or remaining[0].startswith("-"):
                 return None
             value = remaining.pop(0)
-        if not value and option in ("--config", "--data-dir"):
-            return None
-        if option == "--config":
+        if option == "--config" and value:
             config = value
         elif option == "--set":
             assignments.append(value)

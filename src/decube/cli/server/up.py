@@ -37,7 +37,8 @@ def up(
         str | None,
         Parameter(
             help="Start without a cluster secret that is lost for good, by the id that a failed "
-            "start names. Deletes the values that it encrypts, and logs each one."
+            "start names. Deletes the values that it encrypts, and logs each one.",
+            allow_empty=True,
         ),
     ] = None,
     assignments: Assignments = (),

@@ -20,7 +20,6 @@ class OfflineOptions:
             name="--from",
             help="LOCATION, or LOCATION/ID or LOCATION/NAME: a folder, s3://, gs:// or az://. "
             "Without an id or name, the newest snapshot is restored; it must be readable.",
-            allow_empty=False,
             group=_GROUP,
         ),
     ] = ""
@@ -48,7 +47,6 @@ class OfflineOptions:
         str,
         Parameter(
             help="The endpoints of an empty etcd to fill, by commas.",
-            allow_empty=False,
             group=_GROUP,
         ),
     ] = ""

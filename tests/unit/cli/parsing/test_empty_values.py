@@ -1,0 +1,99 @@
+"""An unset shell variable never selects a default: "" is rejected, unless it has a meaning."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import pytest
+from tests.support.cli import InnerCli
+
+from decube.cli.command_list import app
+from decube.cli.parsing.signature import Argument, read_arguments
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+    from pathlib import Path
+
+    from decube.cli.parsing.declarations import App
+
+# An argument of all commands that have it, or a command and its argument.
+ACCEPTED = {
+    "as in kubectl": ("--namespace", "--selector", "--field-selector"),
+    "bytes": ("KEY", "END", "VALUE", "--prefix", "--to-prefix"),
+    "arguments of a program": ("COMMAND",),
+    "free text": ("--comment", "--note", "--email-id", "leases run --holder"),
+    "clears a field": ("--node-name", "--status", "jobs config --token"),
+    "an empty list": ("--args", "--allowed-unsafe-sysctls", "up --lost-secret"),
+    "no user": ("--from-user", "--to-user", "executor start --user"),
+    "the current directory": ("--dir", "--cert-dir", "jobs download --to"),
+    "only for containers": ("executor start --containerd", "executor start --registries"),
+    "only for the first start": ("agent --server", "agent --token"),
+    "rejected by the command": ("--cp-host",),
+}
+NOT_IN_ALL_NAMESPACES = {"access grant --namespace", "access revoke --namespace"}
+
+
+def arguments_below(group: App, path: str = "") -> Iterator[tuple[str, Argument]]:
+    if group.default_command is not None:
+        for argument in read_arguments(group.default_command):
+            yield path + argument.names[0], argument
+    for name in group.subcommands:
+        yield from arguments_below(group[name], f"{path}{name} ")
+
+
+def converts_empty(argument: Argument) -> bool:
+    try:
+        argument.settings["converter"]("")
+    except ValueError:
+        return False
+    return True
+
+
+def test_only_the_listed_arguments_accept_an_empty_value() -> None:
+    listed = {name for names in ACCEPTED.values() for name in names}
+    used = set()
+    for name, argument in arguments_below(app):
+        if argument.value_type in (bool, int, float) or argument.choices:
+            continue
+        entries = set() if name in NOT_IN_ALL_NAMESPACES else listed & {name, argument.names[0]}
+        used |= entries
+        has_converter = "converter" in argument.settings
+        is_accepted = converts_empty(argument) if has_converter else argument.allows_empty
+        assert is_accepted == bool(entries), name
+    assert used == listed
+
+
+@pytest.mark.parametrize(
+    "typed",
+    [
+        "access can-i get pods --as",
+        "access can-i get pods --as eve --as-group",
+        "kv put a b --lease",
+        "jobs runs --job",
+        "snapshots restore a --to-time",
+    ],
+)
+def test_an_empty_option_is_not_taken_as_absent(typed: str, tmp_path: Path) -> None:
+    """`can-i` responded for the caller, the key never expired, and the restore went too far."""
+    words = typed.split()
+    done = InnerCli()(*words, "", "--address", f"unix:{tmp_path}/absent")
+    assert (done.returncode, f"for {words[-1]}: it is empty" in done.stderr) == (2, True)
+
+
+@pytest.mark.parametrize("empty", [("--config", ""), ("--config=",), ("-c", "")])
+def test_a_manager_does_not_start_with_an_empty_file_name(
+    empty: tuple[str, ...], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """It ran with the file in the current directory, or with the defaults."""
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "config.yaml").write_text("[")
+    done = InnerCli()("cluster", "run", *empty)
+    assert (done.returncode, "it is empty" in done.stderr) == (2, True), done.stderr
+
+
+@pytest.mark.parametrize("options", [(), ("--pod-mtu=0x1",)], ids=["own parser", "cyclopts"])
+def test_an_empty_variable_is_absent(options: tuple[str, ...]) -> None:
+    """The variables of the agent were missing in a list, so that it did not start."""
+    variables = {arg.settings.get("env_var") for _, arg in arguments_below(app["agent"])} - {None}
+    done = InnerCli(dict.fromkeys(variables, ""))("agent", "--shutdown-grace-period=x", *options)
+    assert (done.returncode, '"x"' in done.stderr) == (2, True), done.stderr
