@@ -5,7 +5,6 @@ import itertools
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from http import HTTPStatus
 from typing import TYPE_CHECKING, Annotated, Final, cast
 
 from decube.cli.options import Output
@@ -29,6 +28,7 @@ from decube.kit.text import count_of
 
 if TYPE_CHECKING:
     from decube.client.kubernetes.discovery import ApiResource
+    from decube.client.kubernetes.reconnection import Reconnector
     from decube.parts.orchestrator.model.api import Pod
 
 app = App(name="drain")
@@ -137,7 +137,8 @@ async def _evict_pods(
                 async with reconnector.attempt(is_first=not attempt):
                     for ref, uid in list(pending.items()):
                         try:
-                            failures.append(await _evict_pod(session, ref, uid, grace_period))
+                            failure = await _evict_pod(session, reconnector, ref, uid, grace_period)
+                            failures.append(failure)
                             del pending[ref]
                         except Exhausted as error:
                             if not attempt:
@@ -158,7 +159,9 @@ async def _evict_pods(
     return waits
 
 
-async def _evict_pod(session: Session, ref: ObjectRef, uid: str, grace_period: int | None) -> str:
+async def _evict_pod(
+    session: Session, reconnector: "Reconnector", ref: ObjectRef, uid: str, grace_period: int | None
+) -> str:
     """Evict a pod, unless it is gone or replaced. Raises `Exhausted` if it must wait.
 
     Returns "", or why a ready server cannot evict it, such as two budgets for one pod.
@@ -175,7 +178,7 @@ async def _evict_pod(session: Session, ref: ObjectRef, uid: str, grace_period: i
         with suppress(NotFound, Conflict):
             await session.api.call("POST", path, eviction)
     except Internal as error:
-        if await session.api.probe_readiness() >= HTTPStatus.INTERNAL_SERVER_ERROR:
+        if not await reconnector.is_from_ready_server(error):
             raise
         return f"pod {ref.namespace}/{ref.name} cannot be evicted: {error.message}"
     return ""

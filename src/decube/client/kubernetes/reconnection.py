@@ -21,7 +21,6 @@ _STABLE_S: Final = 15.0
 _RETRY_S: Final = 0.5
 _DENIED_PROBES_MAX: Final = 40
 """A starting kube-apiserver denies probes until it has read its roles. Some clusters always do."""
-_NOT_FAILING: Final = range(HTTPStatus.INTERNAL_SERVER_ERROR)
 _PROBE_INTERVAL_S: Final = 2.0
 _PROBE_TIMEOUT_S: Final = 5.0
 
@@ -56,12 +55,16 @@ class Reconnector:
                 if now_s() - self._opened_s > _STABLE_S:
                     self._deadline_s = None
         except (Unavailable, Exhausted, Internal) as error:
-            is_response = not isinstance(error.__cause__, OSError | EOFError)
-            if is_first and is_response and await self._api.probe_readiness() in _NOT_FAILING:
+            if is_first and await self.is_from_ready_server(error):
                 raise
             self.current_outage = error
             await self._wait_until_ready(error)
             self.current_outage = None
+
+    async def is_from_ready_server(self, error: DecubeError) -> bool:
+        """Return whether an error is the response of a ready server, and so not an outage."""
+        is_response = not isinstance(error.__cause__, OSError | EOFError)
+        return is_response and await self._api.probe_readiness() < HTTPStatus.INTERNAL_SERVER_ERROR
 
     def mark_open(self) -> None:
         """Note that the server has accepted the stream of this attempt."""
