@@ -161,3 +161,4 @@ CLUSTER_ROLE_BINDINGS: Final = Kind(
     is_namespaced=False,
     check_name=validate_path_segment,
 )
+RBAC_KINDS: Final = (ROLES, CLUSTER_ROLES, ROLE_BINDINGS, CLUSTER_ROLE_BINDINGS)

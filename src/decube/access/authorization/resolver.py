@@ -12,6 +12,7 @@ import shlex
 from itertools import chain, islice
 from typing import TYPE_CHECKING, Final
 
+from decube.access.authorization.kinds import RBAC_KINDS
 from decube.access.authorization.rules import Rule, RuleSet
 from decube.access.authorization.types import RoleRef
 from decube.access.permissions import Permission
@@ -27,7 +28,7 @@ if TYPE_CHECKING:
 
 _CACHE_ENTRIES_MAX: Final = 4096
 _HINT_BINDINGS_MAX: Final = 10
-_NAMESPACED: Final = ("pods", "roles", "rolebindings")
+_NAMESPACED: Final = ("pods", *(kind.resource for kind in RBAC_KINDS if kind.is_namespaced))
 WORK: Final = Permission("update", "executors/work")
 _BASIC_USER: Final = "system:basic-user"
 _ROLES_WEAKEST_FIRST: Final = ("view", "edit", "admin", "cluster-admin")

@@ -29,7 +29,7 @@ GROUPS: Final = {
     "pods": "",
 }
 """The API group of each resource that a server has without the orchestrator."""
-_CLUSTER_SCOPED: Final = frozenset({"clusterroles", "clusterrolebindings", "namespaces", "nodes"})
+CLUSTER_SCOPED: Final = frozenset({"clusterroles", "clusterrolebindings", "namespaces", "nodes"})
 _NOT_DISCOVERABLE: Final = frozenset({"*", "users", "groups", "uids", "userextras", "signers"})
 
 
@@ -74,7 +74,7 @@ def _resolve(kind: str, group: str, server: Server | None) -> _Resource:
 
 
 def _with_usual_scope(plural: str, group: str) -> _Resource:
-    return _Resource(plural, group, group != "decube" and plural not in _CLUSTER_SCOPED)
+    return _Resource(plural, group, group != "decube" and plural not in CLUSTER_SCOPED)
 
 
 def _find_resource(resources: "ResourceMapper", kind: str, group: str) -> _Resource:

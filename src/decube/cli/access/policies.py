@@ -4,6 +4,7 @@ from pathlib import Path
 from typing import Annotated, Any, Final, Literal
 from urllib.parse import quote
 
+from decube.cli.access.actions import CLUSTER_SCOPED
 from decube.cli.options import Output, Server
 from decube.cli.parsing.declarations import Parameter
 from decube.cli.terminal.errors import report_error
@@ -30,7 +31,6 @@ _ROUTES: Final[dict[str, Kind]] = {
     "RoleBinding": "rolebindings",
     "ClusterRoleBinding": "clusterrolebindings",
 }
-_NAMESPACED: Final = ("roles", "rolebindings")
 
 
 def apply(*, file: File, server: Server = Server(), output: Output = "table") -> int:
@@ -166,7 +166,7 @@ def _rbac_object_path(kind: Kind, name: str) -> str:
 
 
 def _namespace_query(kind: Kind, namespace: str) -> dict[str, str]:
-    return {"namespace": namespace} if kind in _NAMESPACED else {}
+    return {} if kind in CLUSTER_SCOPED else {"namespace": namespace}
 
 
 def _print_rbac_objects(objects: list[dict[str, Any]], output: OutputFormat) -> None:

@@ -9,12 +9,7 @@ import msgspec
 
 from decube.access.authentication.bearer_tokens.types import TOKENS
 from decube.access.authentication.signed_tokens.keys import SIGNING_KEYS
-from decube.access.authorization.kinds import (
-    CLUSTER_ROLE_BINDINGS,
-    CLUSTER_ROLES,
-    ROLE_BINDINGS,
-    ROLES,
-)
+from decube.access.authorization.kinds import RBAC_KINDS
 from decube.access.state import KEY, AccessState
 from decube.keyring import row as keyring
 from decube.kit.clock import SystemClock
@@ -46,7 +41,7 @@ if TYPE_CHECKING:
     from decube.store.types import KeyValue
 
 _KINDS: Final[tuple[Kind[Any], ...]] = (
-    *(TOKENS, SIGNING_KEYS, ROLES, CLUSTER_ROLES, ROLE_BINDINGS, CLUSTER_ROLE_BINDINGS),
+    *(TOKENS, SIGNING_KEYS, *RBAC_KINDS),
     *(JOBS, RUNS, FINISHED_RUNS, SCHEDULES, EXECUTORS, OCTAVIUS_EXECUTORS, LEASES),
 )
 _KUBERNETES: Final = f"{ROOT}kubernetes/".encode()
