@@ -11,10 +11,11 @@
 import json
 import os
 from dataclasses import replace
-from functools import partial
+from functools import cache, partial
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from decube.cli.terminal.errors import report
 from decube.client.logins import Login, find_login, refresh_login
 from decube.client.rest import DEFAULT_ADDRESS, RestClient
 from decube.client.tls import ClientTls
@@ -57,7 +58,18 @@ def open_client(
         # On the socket everybody is the owner, whatever their credentials.
         address, ca = local.rest_address, local.directory / "kubernetes" / "ca.crt"
         tls = replace(tls, cacert=ca) if local.etcd_tls.is_given and ca.exists() else tls
-    return with_token(RestClient(address, timeout_s, tls), token_file)
+    client = RestClient(address, timeout_s, tls)
+    client.on_unencrypted_token = warn_about_unencrypted_token
+    return with_token(client, token_file)
+
+
+@cache
+def warn_about_unencrypted_token() -> None:
+    """Print the warning, only once for all clients and requests of a command."""
+    report(
+        "warning: the token travels without encryption: others on the network can read it",
+        "docs/howto/tls.md describes TLS",
+    )
 
 
 def _client_of_login(

@@ -70,6 +70,8 @@ class RestClient:
         """Whether the token came from a flag or variable, rather than from `decube login`."""
         self.find_local_token: Callable[[RestClient], str] | None = None
         """Looks up the owner's local token when a route requires it."""
+        self.on_unencrypted_token: Callable[[], None] | None = None
+        """Runs before a request takes the token to another machine without TLS."""
         self.accept = ""
         """The `Accept` header, if not empty."""
         self.peer: tuple[str, int] | None = None
@@ -356,6 +358,9 @@ class RestClient:
     ) -> None:
         """Send a request; `body` is a JSON value, None for no body, or an `Upload`."""
         headers = {"Authorization": f"Bearer {self.token}"} if self.token else {}
+        is_private = self._context or self._socket or Address(connection.host, 0).is_loopback
+        if self.token and self.on_unencrypted_token and not is_private:
+            self.on_unencrypted_token()
         if self.accept:
             headers["Accept"] = self.accept
         if not isinstance(body, Upload):

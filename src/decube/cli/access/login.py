@@ -11,6 +11,7 @@ from typing import Annotated, Any
 from decube.cli.access.lookups import warn_about_kubeconfig
 from decube.cli.options import CaFingerprint, Output, Server
 from decube.cli.parsing.declarations import App, Parameter
+from decube.cli.server_selection import warn_about_unencrypted_token
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.inputs import InputFile, prompt_hidden
 from decube.cli.terminal.output import print_line, print_object
@@ -78,11 +79,6 @@ def login(
         save_login(Login(name, client.urls), ca_pem)
         if output == "table":
             report(f"commands use {name} from now on", "`decube logout` ends that")
-    if client.address.startswith("http://") and not client.is_local:
-        report(
-            "the token travels without encryption: others on the network can read it",
-            "docs/howto/tls.md describes TLS",
-        )
     if os.environ.get(tokens.TOKEN_VARIABLE, "").strip() not in ("", client.token):
         report(f"warning: commands use the token in {tokens.TOKEN_VARIABLE} while that is set")
     warn_about_kubeconfig(Server() if ca_pem else replace(server, token_file=None))
@@ -169,6 +165,7 @@ def _unauthenticated_client(server: Server, ca_pem: str) -> tuple[RestClient, st
         return server.client(), saved.address
     else:
         client = RestClient(server.address, timeout_s, server)
+        client.on_unencrypted_token = warn_about_unencrypted_token
     return client, client.address
 
 
