@@ -14,8 +14,8 @@ use tokio::time::Instant;
 /// How soon after the request its client can close and still expect the response.
 const HALF_CLOSE_TIME: Duration = Duration::from_millis(100);
 
-/// How long that response may take, because the client may have left after all.
-const RESPONSE_TIME: Duration = Duration::from_secs(5);
+/// How long that response may pause. Only a write shows whether the client has left after all.
+const SILENCE_TIME: Duration = Duration::from_secs(5);
 
 /// What the end of the client's input means for one complete request.
 #[derive(Default)]
@@ -30,7 +30,8 @@ enum State {
     },
     Impossible,
     Happened {
-        deadline: Instant,
+        /// `None` while a write waits for the client.
+        silent_since: Option<Instant>,
         timer: Timer,
     },
 }
@@ -40,6 +41,13 @@ impl HalfClose {
     pub(crate) fn begin_response(&mut self) {
         if !matches!(self.0, State::Happened { .. }) {
             self.0 = State::Impossible;
+        }
+    }
+
+    /// Notes the outcome of a write, so that a slow client gets all of a long response.
+    pub fn note_write<T>(&mut self, written: &Poll<T>) {
+        if let State::Happened { silent_since, .. } = &mut self.0 {
+            *silent_since = written.is_ready().then(Instant::now);
         }
     }
 
@@ -54,10 +62,10 @@ impl HalfClose {
         }
         let Poll::Ready(Ok(())) = end_of_input else { return end_of_input.is_ready() };
         if matches!(self.0, State::Possible { until } if Instant::now() < until) {
-            let deadline = Instant::now() + RESPONSE_TIME;
-            self.0 = State::Happened { deadline, timer: Timer::default() };
+            let silent_since = Some(Instant::now());
+            self.0 = State::Happened { silent_since, timer: Timer::default() };
         }
-        let State::Happened { deadline, timer } = &mut self.0 else { return true };
-        timer.has_passed(*deadline, context)
+        let State::Happened { silent_since, timer } = &mut self.0 else { return true };
+        silent_since.is_some_and(|since| timer.has_passed(since + SILENCE_TIME, context))
     }
 }

@@ -126,13 +126,14 @@ async fn run_hyper(socket: &Socket, connection: &Rc<Connection>) -> (Result<(), 
     let server = &connection.client.server;
     let header_bytes_max = server.limits.header_bytes_max;
     let io = ObservedSocket { socket: socket.clone(), connection: Rc::clone(connection) };
+    let service = service_fn(|request| connection.begin(request, socket.clone()));
     let mut hyper = Builder::new()
         .header_read_timeout(None)
         .half_close(true)
         .max_headers(HEADERS_MAX)
         .max_header_size(header_bytes_max)
         .max_buf_size(header_bytes_max.max(BUFFER_BYTES))
-        .serve_connection(TokioIo::new(io), service_fn(|request| connection.begin(request)));
+        .serve_connection(TokioIo::new(io), service);
     let mut draining = pin!(server.shared.draining.cancelled());
     let (mut is_draining, mut timer) = (false, Timer::default());
     let ended = poll_fn(|context| {
@@ -210,6 +211,7 @@ impl Connection {
     fn begin(
         self: &Rc<Self>,
         request: Request<Incoming>,
+        socket: Socket,
     ) -> impl Future<Output = io::Result<Response<ResponseBody>>> + Unpin + use<> {
         let began = match self.phase.replace(Phase::Responding) {
             Phase::Receiving { since } => since,
@@ -220,6 +222,10 @@ impl Connection {
         self.half_close.take();
         let connection = Rc::clone(self);
         poll_fn(move |context| {
+            // The response can be ready at the first poll, so look for a half-close before it.
+            if connection.is_client_gone(&socket, context) {
+                return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
+            }
             let mut transfer = connection.transfer.borrow_mut();
             let transfer = transfer.as_mut().ok_or(io::ErrorKind::ConnectionAborted)?;
             let head = ready!(transfer.poll_head(context));
@@ -359,7 +365,9 @@ impl AsyncWrite for ObservedSocket {
             // hyper's own response to a malformed head, which has no body. `serve` sends ours.
             return Poll::Ready(Ok(slices.iter().map(|slice| slice.len()).sum()));
         }
-        Pin::new(&mut self.socket).poll_write_vectored(context, slices)
+        let written = Pin::new(&mut self.socket).poll_write_vectored(context, slices);
+        self.connection.half_close.borrow_mut().note_write(&written);
+        written
     }
 
     fn is_write_vectored(&self) -> bool {

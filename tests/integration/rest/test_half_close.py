@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import socket
 from typing import TYPE_CHECKING
 
 import pytest
@@ -18,11 +19,14 @@ LIST_PODS = GET_HEALTH.replace(b"/health", b"/api/v1/pods")
 WATCH_PODS = GET_HEALTH.replace(b"/health", b"/api/v1/pods?watch=1")
 
 
-async def send_and_half_close(api: RestApi, request: bytes) -> bytes:
-    """Return all that the server sends until it closes."""
+async def send_and_half_close(api: RestApi, request: bytes, pause_s: float = 0) -> bytes:
+    """Return all that the server sends until it closes, and pause before reading it."""
     async with connected(api) as client, asyncio.timeout(WAIT_S_MAX):
+        # The request and its end leave in one segment, even if this process is preempted.
+        client.writer.get_extra_info("socket").setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, 1)
         client.writer.write(request)
         client.writer.write_eof()
+        await asyncio.sleep(pause_s)
         return await client.reader.read()
 
 
@@ -43,6 +47,13 @@ async def test_a_large_response_is_complete(api: RestApi) -> None:
     for number in range(8):
         await create(api, f"p{number}", annotations={"a": "~" * 200_000})
     assert (await send_and_half_close(api, LIST_PODS)).count(b"~") == 8 * 200_000
+
+
+async def test_a_stream_waits_for_them_to_read(api: RestApi) -> None:
+    """It exceeds the sockets' buffers, and the pause exceeds the 5 s for which it may be silent."""
+    for number in range(40):
+        await create(api, f"p{number}", annotations={"a": "~" * 200_000})
+    assert (await send_and_half_close(api, WATCH_PODS, pause_s=6)).count(b"~") == 40 * 200_000
 
 
 async def test_their_watch_ends_because_they_may_have_left(api: RestApi) -> None:

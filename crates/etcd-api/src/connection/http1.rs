@@ -188,8 +188,9 @@ impl AsyncWrite for SharedSocket {
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        let State { stream, unsent, is_write_blocked, .. } = &mut *self.0.lock();
+        let State { stream, unsent, half_close, is_write_blocked, .. } = &mut *self.0.lock();
         let written = unsent.poll_write(stream, context, &[IoSlice::new(bytes)]);
+        half_close.note_write(&written);
         *is_write_blocked = written.is_pending();
         written
     }

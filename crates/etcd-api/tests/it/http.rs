@@ -1,11 +1,12 @@
 //! The HTTP endpoints, over plain HTTP/1.1.
 
-use std::io::{Read, Write};
+use std::io::{self, Read, Write};
 use std::net::{Shutdown, TcpStream};
 use std::sync::Arc;
 use std::time::Duration;
 
 use decube_engine::{Alarm, AlarmKind, Command, Completion, Error, Mailbox};
+use socket2::SockRef;
 
 use crate::served::{Served, serve};
 
@@ -113,43 +114,50 @@ async fn unknown_paths_are_404_and_other_methods_405() {
     check(&served, "/etcdserverpb.KV/Range", 415, "this is gRPC\n");
 }
 
-/// Sends requests as `printf ... | nc` does, and returns all until the server closes.
-fn post_and_half_close(served: &Served, path: &str, body: &str, count: usize) -> String {
+/// Sends requests as `printf ... | nc` does.
+fn post_and_half_close(served: &Served, path: &str, body: &str, count: usize) -> TcpStream {
     let mut stream = TcpStream::connect(served.server.local_address()).expect("a connection");
     stream.set_read_timeout(Some(Duration::from_secs(20))).expect("a timeout");
+    // The requests and their end leave in one segment, even if this thread is preempted.
+    SockRef::from(&stream).set_tcp_cork(true).expect("a corked socket");
     let head = format!("POST {path} HTTP/1.1\r\nHost: localhost\r\nContent-Length: {}", body.len());
     stream.write_all(format!("{head}\r\n\r\n{body}").repeat(count).as_bytes()).expect("requests");
     stream.shutdown(Shutdown::Write).expect("a half-close");
-    // Small reads let the server's buffers fill.
-    let (mut responses, mut part) = (Vec::new(), [0; 32]);
-    while let length @ 1.. = stream.read(&mut part).expect("the end of the connection") {
-        responses.extend(part.iter().take(length));
-    }
-    String::from_utf8(responses).expect("text")
+    stream
+}
+
+fn read_until_closed(stream: TcpStream) -> String {
+    io::read_to_string(stream).expect("the end of the connection")
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_that_half_closes_gets_its_responses() {
     let served = serve();
     for count in [1, 3].repeat(5) {
-        let responses = post_and_half_close(&served, "/v3/kv/put", r#"{"key":"YQ=="}"#, count);
+        let stream = post_and_half_close(&served, "/v3/kv/put", r#"{"key":"YQ=="}"#, count);
+        let responses = read_until_closed(stream);
         assert_eq!(responses.matches("200 OK").count(), count, "{responses}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn its_watch_ends_because_it_may_have_left() {
-    let body = r#"{"create_request":{"key":"YQ=="}}"#;
-    assert!(post_and_half_close(&serve(), "/v3/watch", body, 1).contains("200 OK"));
+    let (served, body) = (serve(), r#"{"create_request":{"key":"YQ=="}}"#);
+    let stream = post_and_half_close(&served, "/v3/watch", body, 1);
+    assert!(read_until_closed(stream).contains("200 OK"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn its_large_response_is_complete() {
-    let (served, value) = (serve(), "ZZZZ".repeat(250_000));
-    for letter in 'a'..='h' {
-        let body = format!(r#"{{"key":"aaa{letter}","value":"{value}"}}"#);
-        post_and_half_close(&served, "/v3/kv/put", &body, 1);
+async fn its_large_response_is_complete_however_slowly_it_reads() {
+    // More than the buffers of both sockets hold.
+    let (served, value) = (serve(), "x".repeat(1 << 20));
+    for key in ["a", "b", "c", "d"] {
+        served.put_directly(key, &value);
     }
-    let body = r#"{"key":"AA==","range_end":"AA=="}"#;
-    assert!(post_and_half_close(&served, "/v3/kv/range", body, 1).len() > 8 * value.len());
+    let stream =
+        post_and_half_close(&served, "/v3/kv/range", r#"{"key":"AA==","range_end":"AA=="}"#, 1);
+    stream.peek(&mut [0]).expect("the first byte");
+    tokio::time::sleep(Duration::from_secs(6)).await;
+    let response = read_until_closed(stream);
+    assert!(response.contains(r#""count":"4"}"#), "cut off after {} bytes", response.len());
 }
