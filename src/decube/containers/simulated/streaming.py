@@ -20,11 +20,11 @@ from decube.kit.http.messages import (
     read_request_head,
 )
 from decube.kit.http.spdy import UPGRADE_HEADERS, SpdyConnection, SpdyStream
-from decube.kit.tasks import cancel_and_wait
+from decube.kit.tasks import cancel_and_wait, wait_for_any
 from decube.pb.cri import runtime_pb2 as pb
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
+    from collections.abc import AsyncIterator, Callable
 
     from decube.containers.simulated.containers import SimulatedContainer, SimulatedSandbox
     from decube.containers.simulated.processes import Sink
@@ -202,33 +202,46 @@ async def _execute_command(
 async def _attach_to_container(
     container: SimulatedContainer, streams: dict[str, SpdyStream], send_output: Sink
 ) -> dict[str, Any]:
-    """Attach to the main process of a container until it exits."""
+    """Attach to the main process of a container until it exits.
+
+    As in containerd, the end of the input closes stdin only with `stdinOnce` and without a
+    terminal. Otherwise it detaches the client, and a later one can write again.
+    """
     container.sinks.add(send_output)
-    feeding = asyncio.create_task(_forward_input(streams, container.streams), name="runtime-input")
+    closes_stdin = container.config.stdin_once and not container.config.tty
+    detached = asyncio.Event()
+    forwarding = _forward_input(streams, container.streams, None if closes_stdin else detached.set)
+    feeding = asyncio.create_task(forwarding, name="runtime-input")
     try:
-        if "stdin" in streams and container.config.stdin_once:
+        if closes_stdin:
             await asyncio.wait((feeding,))
-        await container.exited.wait()
+        await wait_for_any(container.exited.wait(), detached.wait())
     finally:
         container.sinks.discard(send_output)
         await cancel_and_wait(feeding)
     return _SUCCESS
 
 
-async def _forward_input(streams: dict[str, SpdyStream], stdio: StandardStreams | None) -> None:
-    """Forward stdin and terminal sizes to a process."""
+async def _forward_input(
+    streams: dict[str, SpdyStream],
+    stdio: StandardStreams | None,
+    on_eof: Callable[[], None] | None = None,
+) -> None:
+    """Forward stdin and terminal sizes to a process. By default, EOF closes its stdin."""
     if stdio is None:
         return
 
     async def feed() -> None:
         while data := await streams["stdin"].receive():
             await stdio.write(data)
-        stdio.close_stdin()
+        (on_eof or stdio.close_stdin)()
 
     async def resize() -> None:
+        rest = b""
         while data := await streams["resize"].receive():
-            size = json.loads(data)
-            stdio.resize(size["Width"], size["Height"])
+            *objects, rest = (rest + data).split(b"}")  # Frames need not end with an object.
+            for size in (json.loads(text + b"}") for text in objects):
+                stdio.resize(size["Width"], size["Height"])
 
     copiers = [
         copier() for name, copier in (("stdin", feed), ("resize", resize)) if name in streams
