@@ -145,6 +145,15 @@ def test_the_page_counts_links_and_marks_problems_until_they_are_gone(server: Se
         page.get_by_role("link", name="brief").wait_for(state="detached")
         wait_until(lambda: len(server.problems(resource="pods")) == 3, "the pod is gone")
 
+        containers = [{"name": "a", "image": "a"}]
+        template = {"metadata": {"labels": {"a": "b"}}, "spec": {"containers": containers}}
+        spec = {"selector": {"matchLabels": {"a": "b"}}, "template": template}
+        daemons = {"apiVersion": "apps/v1", "kind": "DaemonSet", "metadata": {"name": "logs"}}
+        server.kubectl("create", "-f", "-", given=json.dumps({**daemons, "spec": spec}))
+        page.goto(f"http://{server.rest_address}/#/kubernetes/apps/daemonsets/default/logs")
+        note = page.locator(".diagnosis", has_text="DaemonSet logs matches no node")
+        assert note.locator("code").inner_text() == "decube describe nodes"
+
 
 def test_a_problem_column_leaves_room_for_the_names_of_pods(server: Server) -> None:
     """At 1280 px their ends were cut off, which tell the pods of a Deployment apart."""

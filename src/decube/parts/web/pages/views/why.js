@@ -24,7 +24,7 @@ export function Why({ kind, object: { metadata } }) {
       const nowMs = performance.now();
       pendingSinceMs.current = result?.pending?.length ? pendingSinceMs.current || nowMs : 0;
       const isLasting = pendingSinceMs.current && nowMs - pendingSinceMs.current >= PENDING_MS_MIN;
-      setDiagnosis(result?.causes.length || isLasting ? result : null);
+      setDiagnosis(result?.causes.length || result?.note || isLasting ? result : null);
     };
     call(path).then(show, () => show(null));
     return () => {
@@ -32,7 +32,10 @@ export function Why({ kind, object: { metadata } }) {
     };
   }, [path, metadata.resourceVersion, now]);
   if (!diagnosis) return null;
-  const { causes, pending, next_step: step, stopped } = diagnosis;
+  const { causes, pending, next_step: step, stopped, note } = diagnosis;
+  if (note) {
+    return html`<section class="note diagnosis pending">${kind.kind} ${metadata.name} ${withCommands(note)}.</section>`;
+  }
   if (!causes.length) {
     return html`<section class="note diagnosis pending"><h2>Starting</h2><${Chain} causes=${pending} />
       <p class="soft">This is not a problem yet: objects have a minute or more to become ready.</p>
