@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     from playwright.sync_api import Browser, Page, Route
 
 CLICKS_MAX = 5
+LARGE = 2**53 + 1
 MANIFESTS = """\
 apiVersion: v1
 kind: Namespace
@@ -172,7 +173,9 @@ def field(server: Orchestrator, name: str, path: str) -> str:
 def test_a_bad_rollout_is_found_and_rolled_back_in_a_few_clicks(
     server: Orchestrator, page: Page
 ) -> None:
-    roll_out(server, workload("Deployment", "checkout"))
+    """The rollback rounded the 64-bit integers of the template."""
+    tolerations = [{"operator": "Exists", "effect": "NoExecute", "tolerationSeconds": LARGE}]
+    roll_out(server, workload("Deployment", "checkout", tolerations=tolerations))
     server.kubectl("set", "resources", "deployment/checkout", "--requests=memory=900Ti")
     with few_clicks_from_the_overview(page):
         page.locator(".attention").get_by_role("link", name="checkout").click()
@@ -184,6 +187,7 @@ def test_a_bad_rollout_is_found_and_rolled_back_in_a_few_clicks(
         press(page, "Roll back to revision 1")
         see(page, "1 of 1 pod available")
     assert field(server, "deployment/checkout", ".spec.template..resources") == "{}"
+    assert field(server, "deployment/checkout", ".spec..tolerationSeconds") == str(LARGE)
 
 
 def test_a_node_is_drained_in_a_few_clicks(server: Orchestrator, page: Page) -> None:
@@ -234,6 +238,10 @@ def test_objects_are_created_after_their_errors_are_corrected(
     paste(page, "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\ndatum: {}\n")
     press(page, "Review…", "Line 4")
     see(page, 'unknown field "datum"')
+    paste(page, json.dumps(workload("Deployment", "a", terminationGracePeriodSeconds=LARGE)))
+    press(page, "Review…")
+    page.get_by_role("dialog").get_by_text(str(LARGE)).wait_for()
+    press(page, "Cancel")
     paste(page, INVALID_SERVICE)
     press(page, "Review…")
     see(page, "Line 9 spec.ports[1].port: Invalid value: 70000")
@@ -243,6 +251,16 @@ def test_objects_are_created_after_their_errors_are_corrected(
     press(page, "Review…", "Create")
     page.get_by_role("link", name="ConfigMap shop/settings").wait_for()
     assert "colour: red" in server.kubectl("get", "cm", "settings", "-n", "shop", "-o", "yaml")
+
+
+def test_an_old_browser_sends_no_rounded_integer(page: Page) -> None:
+    go(page, "create")
+    paste(page, json.dumps(workload("Deployment", "a", terminationGracePeriodSeconds=LARGE)))
+    page.evaluate("() => { window.rawJSON = JSON.rawJSON; delete JSON.rawJSON; }")
+    press(page, "Review…")
+    see(page, "this browser rounds large integers")
+    page.evaluate("() => { JSON.rawJSON = window.rawJSON; }")
+    paste(page, "")
 
 
 def test_an_edited_object_is_saved_or_rejected(server: Orchestrator, page: Page) -> None:

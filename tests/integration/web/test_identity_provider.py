@@ -156,17 +156,33 @@ async def test_streams_outlast_tokens_but_not_groups(tmp_path: Path) -> None:
 
 
 async def test_an_edit_outlasts_a_restart_and_the_visit_to_the_provider(tmp_path: Path) -> None:
-    """The end of a session dropped all unsaved edits."""
+    """The end of a session dropped all unsaved edits. Later, a rounded number was a conflict."""
+    large = 2**53 + 1
     with oidc_provider(tmp_path) as provider, protected(provider, tmp_path) as node:
+        node.kubectl("create", "rolebinding", "edit", "--clusterrole=cluster-admin", "--user=ada")
+        spec = {"terminationGracePeriodSeconds": large, "containers": [{"name": "a", "image": "a"}]}
+        template = {"kind": "PodTemplate", "metadata": {"name": "a"}, "template": {"spec": spec}}
+        node.kubectl("create", "-f", "-", given=yaml.safe_dump({"apiVersion": "v1", **template}))
         url = provider.redirect = f"http://{node.rest_address}/"
-        async with visiting(f"{url}#/create", []) as page:
+        editor = f"{url}#/kubernetes/core/podtemplates/default/a?tab=yaml"
+        async with visiting(editor, []) as page:
             await sign_in(page)
+            await page.get_by_role("button", name="Discard").wait_for()
+            await page.get_by_text(str(large)).click()
+            await page.keyboard.press("End")
+            await page.keyboard.type("0")
+            await page.goto(f"{url}#/create")
+            await page.get_by_role("heading", name="Create from YAML").wait_for()
             await page.locator(".cm-content").fill("half-written")
             node.kill()
             node.ensure_started()
             await sign_in(page)
             await page.get_by_text("half-written").wait_for()
             assert "half-written" not in await page.evaluate("JSON.stringify(sessionStorage)")
+            await page.goto(editor)
+            await page.get_by_role("button", name="Review changes").click()
+            await page.locator("ins").get_by_text(f"{large}0").wait_for()
+            assert "someone else" not in await page.get_by_role("dialog").inner_text()
 
 
 async def test_a_secret_is_not_stored_for_the_visit_to_the_provider(tmp_path: Path) -> None:

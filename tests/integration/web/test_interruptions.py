@@ -482,6 +482,8 @@ def test_an_edit_keeps_large_integers(
     rules = server.kubectl("get", "policy", name, "-o", "jsonpath={.spec.rules}")
     assert json.loads(rules) == [large, "older"]
     page.get_by_role("textbox", name="YAML").get_by_text(str(large)).wait_for()
+    page.get_by_role("tab", name="History").click()
+    page.locator(".history .change").get_by_text(str(large)).first.wait_for()
 
 
 @pytest.mark.parametrize(

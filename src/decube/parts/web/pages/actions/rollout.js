@@ -1,9 +1,9 @@
 // Restarts and rolls back Deployments, StatefulSets and DaemonSets, like `kubectl rollout`.
-import { call } from "../core/api.js";
+import { callExactly } from "../core/api.js";
 import { html, useMemo, useState } from "../core/html.js";
 import { commonKind, pathOf } from "../core/kubernetes.js";
 import { JSON_PATCH, patchObject, STRATEGIC_MERGE_PATCH } from "../core/writes.js";
-import { toYaml } from "../core/yaml.js";
+import { parseExactJson, toYaml } from "../core/yaml.js";
 import { Problem } from "../show/basics.js";
 import { Confirm, useLoaded } from "../show/dialog.js";
 import { Diff } from "../show/diff.js";
@@ -110,7 +110,7 @@ function templateText(template) {
     value?.constructor === Object
       ? Object.fromEntries(Object.entries(value).sort(([a], [b]) => (a < b ? -1 : 1)))
       : (value ?? undefined);
-  return toYaml(JSON.parse(JSON.stringify(template, sorted))).trimStart();
+  return toYaml(parseExactJson(JSON.stringify(template, sorted))).trimStart();
 }
 
 /** Return the revisions of a workload, the newest first. @returns {Promise<Revision[]>} */
@@ -118,7 +118,8 @@ async function readRevisions(workload) {
   const { metadata, spec } = workload;
   const labels = Object.entries(spec.selector.matchLabels ?? {}).map((pair) => pair.join("="));
   const query = new URLSearchParams({ labelSelector: labels.join(",") });
-  const { items } = await call(`${pathOf(revisionKindOf(workload), metadata.namespace)}?${query}`);
+  const path = pathOf(revisionKindOf(workload), metadata.namespace);
+  const { items } = await callExactly(`${path}?${query}`);
   return items
     .filter((item) => item.metadata.ownerReferences?.some(({ uid }) => uid === metadata.uid))
     .map(workload.kind === "Deployment" ? fromReplicaSet : fromControllerRevision)

@@ -48,7 +48,7 @@ export function checkOpen(path) {
 /**
  * @typedef {object} Options
  * @property {string} [method]
- * @property {unknown} [body] sent as JSON, or a text with its own `type`
+ * @property {unknown} [body] a file, or data that is sent as JSON
  * @property {string} [type]
  * @property {string} [accept]
  * @property {AbortSignal} [signal]
@@ -66,15 +66,10 @@ export async function request(path, { method = "GET", body, type, accept, signal
   checkOpen(path);
   if (used) headers.authorization = `Bearer ${used}`;
   if (body !== undefined) headers["content-type"] = type ?? "application/json";
-  const content = type === undefined && body !== undefined ? JSON.stringify(body) : body;
+  const content = body instanceof Blob ? body : JSON.stringify(body, rejectRounded);
   let response;
   try {
-    response = await fetch(base + path, {
-      method,
-      headers,
-      body: /** @type {any} */ (content),
-      signal,
-    });
+    response = await fetch(base + path, { method, headers, body: content, signal });
   } catch (error) {
     if (signal?.aborted) throw error;
     throw new Failure(0, "the server does not respond");
@@ -87,6 +82,13 @@ export async function request(path, { method = "GET", body, type, accept, signal
     else await checkToken().catch(() => {});
   }
   throw failure;
+}
+
+/** Without `JSON.rawJSON`, a 64-bit integer has lost digits, and must not be written. */
+function rejectRounded(_key, value) {
+  if ("rawJSON" in JSON || !Number.isInteger(value) || Number.isSafeInteger(value)) return value;
+  const message = `this browser rounds large integers such as ${value}: use a newer one, or kubectl`;
+  throw new Failure(400, message);
 }
 
 /** End the session if the server does not accept its token. Throws `Failure`. */

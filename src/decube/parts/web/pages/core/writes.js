@@ -31,5 +31,5 @@ export function patchObject(kind, object, patch, { type = MERGE_PATCH, subresour
     ? [{ op: "test", path: "/metadata/uid", value: uid }, ...patch]
     : { ...patch, metadata: { ...patch.metadata, uid } };
   const path = withWriteOptions(pathOfObject(kind, object, subresource));
-  return call(path, { method: "PATCH", type, body: JSON.stringify(guarded) });
+  return call(path, { method: "PATCH", type, body: guarded });
 }

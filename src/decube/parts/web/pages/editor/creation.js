@@ -1,5 +1,5 @@
 // Creates the objects of a text in their order, like `kubectl create -f`.
-import { call } from "../core/api.js";
+import { call, callExactly } from "../core/api.js";
 import { kinds } from "../core/kinds.js";
 import { pathOf } from "../core/kubernetes.js";
 import { to } from "../core/router.js";
@@ -91,8 +91,8 @@ function needs({ kind }, { document: { object: earlier } }, { status, message })
 async function post(object, namespace, isDryRun) {
   const kind = await discover(object, isDryRun ? 1 : DISCOVERY_ATTEMPTS_MAX);
   const path = pathOf(kind, kind.isNamespaced ? object.metadata?.namespace || namespace : "");
-  const stored = await call(withWriteOptions(path, isDryRun), { method: "POST", body: object });
-  return { kind, stored };
+  const options = { method: "POST", body: object };
+  return { kind, stored: await callExactly(withWriteOptions(path, isDryRun), options) };
 }
 
 /** Return the resource of an object, in the version that it names. */

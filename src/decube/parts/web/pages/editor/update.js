@@ -19,16 +19,16 @@ export class Update {
   /**
    * Throws `Rejection`.
    * @param {import("../core/kubernetes.js").Kind} kind
-   * @param {{original: any, text: string}} draft
+   * @param {{original: string, text: string}} draft the YAML before and after the edit
    */
   constructor(kind, { original, text }) {
     const documents = parseDocuments(text);
     if (documents.length !== 1 || !isMapping(documents[0].object.metadata)) {
       throw new Rejection([{ message: "the text must be one object with its metadata" }]);
     }
-    this.path = pathOfObject(kind, original);
     this.document = documents[0];
-    this.base = parseDocuments(objectText(original))[0].object;
+    this.base = parseDocuments(original)[0].object;
+    this.path = pathOfObject(kind, this.base);
   }
 
   /** Return the result of a server-side dry run. Throws `Rejection`. @returns {Promise<Review>} */

@@ -14,15 +14,15 @@ export function Editor({ kind, object }) {
   const [draft, setDraft] = useDraft([kind.group, kind.resource, namespace, name].join("/"));
   // A new version would move the cursor just before the user types.
   const [atFocus, setAtFocus] = useState(null);
-  const original = draft?.original ?? atFocus ?? object;
-  const originalText = useMemo(() => objectText(original), [original]);
+  const shown = atFocus ?? object;
+  const original = useMemo(() => draft?.original ?? objectText(shown), [draft?.original, shown]);
   const [errors, setErrors] = useState(/** @type {any[]} */ ([]));
   const [pending, setPending] = useState(/** @type {any} */ (null));
   const [isSaved, setIsSaved] = useState(false);
   const task = useTask();
   const edit = (text) => {
     setIsSaved(false);
-    setDraft(text === originalText ? null : { original, text });
+    setDraft(text === original ? null : { original, text });
   };
   const discard = () => {
     setDraft(null);
@@ -47,7 +47,7 @@ export function Editor({ kind, object }) {
   };
   return html`
     <div onFocusIn=${() => setAtFocus(object)} onFocusOut=${() => setAtFocus(null)}>
-      <${YamlField} text=${draft?.text ?? originalText} onEdit=${edit}
+      <${YamlField} text=${draft?.text ?? original} onEdit=${edit}
         isReadOnly=${!mayUpdate || task.isRunning} errors=${errors} onErrors=${setErrors} /></div>
     ${mayUpdate === false && html`<p class="soft">You may read this object, but not update it.</p>`}
     ${

@@ -1,5 +1,5 @@
 // The timeline of an object, or of all objects in a namespace, and reverts to its revisions.
-import { call } from "../core/api.js";
+import { callExactly } from "../core/api.js";
 import { html, useEffect, useState } from "../core/html.js";
 import { pathOf } from "../core/kubernetes.js";
 import { accessTo, useAllowed } from "../core/permissions.js";
@@ -99,7 +99,7 @@ async function readEntries(path, known, signal) {
   let timeline = known;
   for (let pages = 0; pages < PAGES_AT_ONCE; pages += 1) {
     const limit = known.items.length + ENTRIES_AT_ONCE - timeline.items.length;
-    const page = await call(`${path}&limit=${limit}&continue=${timeline.continue ?? ""}`, {
+    const page = await callExactly(`${path}&limit=${limit}&continue=${timeline.continue ?? ""}`, {
       signal,
     });
     timeline = { ...page, path, items: [...timeline.items, ...page.items] };
@@ -180,7 +180,7 @@ function Revert({ entry, onDone, onClose }) {
   const revision = entry.previousRevision;
   const subject = `${entry.kind} ${visible(entry.name)}`;
   const send = (isDryRun, resourceVersion = "") =>
-    call(withWriteOptions(historyPathOf(resourceOf(entry), entry), isDryRun), {
+    callExactly(withWriteOptions(historyPathOf(resourceOf(entry), entry), isDryRun), {
       method: "POST",
       body: { revision, resourceVersion },
     });
