@@ -45,6 +45,9 @@ ApiServer = Annotated[
     str,
     Parameter(help="HOST:PORT of the Kubernetes API that this machine joins.", allow_empty=True),
 ]
+JoinToken = Annotated[
+    str, Parameter(help="What `decube nodes token create` printed.", allow_empty=True)
+]
 NodeAddresses = Annotated[
     str,
     Parameter(
@@ -95,9 +98,7 @@ app = App(name="agent", help="Run pods as containers on this machine.")
 def agent(
     *,
     server: ApiServer = "",
-    token: Annotated[
-        str, Parameter(help="What `decube nodes token create` printed.", allow_empty=True)
-    ] = "",
+    token: JoinToken = "",
     name: NodeName = "",
     ip: NodeAddresses = "",
     kubeconfig: Kubeconfig = None,
