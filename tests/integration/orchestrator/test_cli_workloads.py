@@ -203,3 +203,28 @@ def test_a_drain_reports_a_pod_that_the_server_cannot_evict(
     printed(cli, "delete", "pdb/first", "pdb/second", "pod/twice")
     assert "pod default/twice cannot be evicted: This pod has more than one" in done.stderr
     assert (done.returncode, "trying again" in done.stderr) == (1, False)
+
+
+@pytest.mark.parametrize("command", ["delete", "drain"])
+def test_a_negative_grace_period_is_that_of_the_pod(cli: InnerCli, command: str) -> None:
+    """Kubectl's default of -1 left a pod one second to terminate."""
+    name = f"patient-{command}"
+    pod = {
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": {"name": name},
+        "spec": {
+            "nodeName": name,
+            "terminationGracePeriodSeconds": 300,
+            "tolerations": [{"operator": "Exists"}],
+            "containers": [{"name": "a", "image": "a"}],
+        },
+    }
+    node = {"apiVersion": "v1", "kind": "Node", "metadata": {"name": name}}
+    assert cli("apply", "-f", "-", typed=yaml.safe_dump_all((node, pod))).returncode == 0
+    arguments = ("pod", name, "--no-wait") if command == "delete" else (name, "--force")
+    with cli.start(command, *arguments, "--grace-period=-1"):
+        printed(cli, "wait", f"pod/{name}", "--for", "jsonpath={.metadata.deletionTimestamp}")
+    deleted = json.loads(cli("get", "pod", name, "-o", "json").stdout)
+    printed(cli, "delete", f"pod/{name}", f"node/{name}", "--grace-period=0")
+    assert deleted["metadata"]["deletionGracePeriodSeconds"] == 300

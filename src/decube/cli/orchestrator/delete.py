@@ -13,6 +13,7 @@ from decube.cli.orchestrator.manifests import (
     resolve_manifests,
 )
 from decube.cli.orchestrator.options import (
+    GracePeriod,
     Selector,
     Session,
     Targets,
@@ -45,10 +46,7 @@ def delete(
     every: Annotated[
         bool, Parameter(name="--all", negative=(), help="All objects of the type.")
     ] = False,
-    grace_period: Annotated[
-        int | None,
-        Parameter(help="Seconds for pods to terminate; by default, their own grace period."),
-    ] = None,
+    grace_period: GracePeriod = -1,
     cascade: Annotated[
         Literal["background", "foreground", "orphan"],
         Parameter(help="When dependents, like pods of a deployment, are deleted; orphan: never."),
@@ -79,7 +77,7 @@ def delete(
         which = f" with the labels {selector}" if selector else ""
         confirm(f"delete all {resources[0]}{which}", yes=yes)
     options: dict[str, Any] = {"propagationPolicy": cascade.capitalize()}
-    if grace_period is not None:
+    if grace_period >= 0:
         options["gracePeriodSeconds"] = grace_period
 
     deletion = _Deletion(output, ignore_not_found=ignore_not_found)

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Annotated, Final, cast
 from decube.cli.options import Output
 from decube.cli.orchestrator.options import (
     STRATEGIC_MERGE_PATCH,
+    GracePeriod,
     Session,
     WaitingCluster,
     parse_one_target,
@@ -59,10 +60,7 @@ def drain(
     /,
     *,
     options: DrainOptions = DrainOptions(),
-    grace_period: Annotated[
-        int | None,
-        Parameter(help="Seconds for pods to terminate; by default, their own grace period."),
-    ] = None,
+    grace_period: GracePeriod = -1,
     undo: Annotated[bool, Parameter(negative=(), help="Uncordon the node.")] = False,
     cluster: WaitingCluster = WaitingCluster(),
     output: Output = "table",
@@ -115,7 +113,7 @@ async def _evict_pods(
     session: Session,
     kind: "ApiResource",
     pods: list["Pod"],
-    grace_period: int | None,
+    grace_period: int,
     timeout_s: float,
 ) -> list[WaitCondition]:
     """Evict pods, each as soon as its budget allows it. Return the conditions of their deletion."""
@@ -160,13 +158,13 @@ async def _evict_pods(
 
 
 async def _evict_pod(
-    session: Session, reconnector: "Reconnector", ref: ObjectRef, uid: str, grace_period: int | None
+    session: Session, reconnector: "Reconnector", ref: ObjectRef, uid: str, grace_period: int
 ) -> str:
     """Evict a pod, unless it is gone or replaced. Raises `Exhausted` if it must wait.
 
     Returns "", or why a ready server cannot evict it, such as two budgets for one pod.
     """
-    grace = {} if grace_period is None else {"gracePeriodSeconds": grace_period}
+    grace = {} if grace_period < 0 else {"gracePeriodSeconds": grace_period}
     eviction = {
         "apiVersion": "policy/v1",
         "kind": "Eviction",

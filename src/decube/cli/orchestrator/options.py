@@ -36,6 +36,13 @@ AllNamespaces = Annotated[
         help="Objects of all namespaces; --namespace then has no effect.",
     ),
 ]
+GracePeriod = Annotated[
+    int,
+    Parameter(
+        help="Seconds for pods to terminate. -1 is their own grace period; 0 removes them at once, "
+        "without waiting for their containers."
+    ),
+]
 Targets = Annotated[
     str,
     Parameter(
