@@ -54,7 +54,7 @@ class EtcdTarget(Credentials):
 
         The given files are for the etcd port: the REST port can have another CA.
         """
-        if self.endpoints.strip(", "):
+        if self.endpoints:
             return self
         path: Path | None = local_data_directory() / OWNER_SOCKET
         if (
@@ -83,6 +83,8 @@ class EtcdTarget(Credentials):
         given = tuple(part.strip() for part in self.endpoints.split(",") if part.strip())
         if given:
             return given
+        if self.endpoints:  # as from "$A,$B"
+            raise Invalid(f'"{self.endpoints}" names no endpoint', field="endpoints")
         client = self._client()
         try:
             info = client.call("GET", "/node/info")

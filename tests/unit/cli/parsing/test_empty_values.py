@@ -80,6 +80,14 @@ def test_an_empty_option_is_not_taken_as_absent(typed: str, tmp_path: Path) -> N
     assert (done.returncode, f"for {words[-1]}: it is empty" in done.stderr) == (2, True)
 
 
+@pytest.mark.parametrize("endpoints", [",", " "])
+def test_a_list_of_empty_endpoints_selects_no_other_store(endpoints: str, tmp_path: Path) -> None:
+    """With `"$A,$B"`, a deletion or a restore went to the store of the default server."""
+    options = ("--endpoints", endpoints, "--address", f"unix:{tmp_path}/absent")
+    done = InnerCli()("kv", "del", "a", *options)
+    assert (done.returncode, "names no endpoint" in done.stderr) == (2, True), done.stderr
+
+
 @pytest.mark.parametrize("empty", [("--config", ""), ("--config=",), ("-c", "")])
 def test_a_manager_does_not_start_with_an_empty_file_name(
     empty: tuple[str, ...], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
