@@ -71,7 +71,7 @@ def _read_data_dir_setting(config: str) -> Path:
         from decube.daemon import data_directory
 
         try:
-            settings = load(file=Path(config), environment=os.environ).settings
+            settings = load(file=Path(name), environment=os.environ).settings
         except DecubeError:
             raise error from None
         return data_directory.choose_path(settings.node.data_dir, os.environ)

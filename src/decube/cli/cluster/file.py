@@ -1,8 +1,8 @@
 """Reads `cluster.yaml`, also from stdin."""
 
-from pathlib import Path
 from typing import Final
 
+from decube.cli.parsing.paths import parse_path
 from decube.cli.terminal.inputs import read_input
 from decube.kit.errors import Invalid, system_reason
 from decube.kit.text import decode
@@ -19,7 +19,7 @@ def read_config_file(config: str) -> tuple[str, str]:
     if config == STDIN:
         content, name = read_input(), "stdin"
     else:
-        path = Path(config or FILE_DEFAULT)
+        path = parse_path(config or FILE_DEFAULT)
         if not config and not path.exists():
             return "", "the defaults"
         try:

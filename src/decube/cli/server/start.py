@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
+from decube.cli.parsing.paths import parse_path
 from decube.config.load import LoadedSettings, load
 from decube.config.settings import Settings
 from decube.kit.errors import Invalid
@@ -97,7 +98,9 @@ def parse_simple_options(arguments: Sequence[str]) -> StartupOptions | None:
             options.append((option, value))
         else:
             return None
-    return StartupOptions(Path(config) if config else None, tuple(options), tuple(assignments))
+    return StartupOptions(
+        parse_path(config) if config else None, tuple(options), tuple(assignments)
+    )
 
 
 def split_set_option(assignment: str) -> tuple[str, str]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from tests.support.cli import InnerCli
+from tests.support.cli import Cli, InnerCli
 
 from decube.cli.command_list import app
 from decube.cli.executor.start import parse_simple_options
@@ -41,6 +41,15 @@ def test_the_home_directory_is_expanded_in_every_path(
     assert f"{tmp_path}/ca.pem" in InnerCli()("whoami", "--cacert=~/ca.pem").stderr
     assert f"{tmp_path}/a.yaml" in InnerCli()("apply", "--file=~/a.yaml").stderr
     assert parse_simple_options(["--data-dir=~/a"]) == {"data_dir": tmp_path / "a"}
+
+
+@pytest.mark.parametrize("command", ["up", "cluster run", "cluster status"])
+def test_the_home_directory_is_expanded_in_a_configuration_file(
+    command: str, tmp_path: Path
+) -> None:
+    """These commands read the option themselves, and did not find the file."""
+    done = Cli({"HOME": str(tmp_path)})(*command.split(), "--config=~/a.yaml")
+    assert (done.returncode, f"{tmp_path}/a.yaml" in done.stderr) == (2, True), done.stderr
 
 
 @pytest.mark.parametrize("options", [(), ("--recursive=no",)], ids=["own parser", "cyclopts"])
