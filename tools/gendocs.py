@@ -41,9 +41,9 @@ or `DECUBE_ENDPOINTS`; by default it asks the server for them. These and the opt
 `decube --address HOST:8080 get pods`.
 
 An empty argument, as from an unset shell variable, is a usage error: omit the option instead. It is
-accepted where it has a meaning, such as for keys, values, prefixes, selectors, comments, the
-arguments of a program, and `--namespace` except in a grant. An empty environment variable counts
-as unset.
+accepted where it has a meaning, such as for keys, values, prefixes, selectors, filters, comments,
+the arguments of a program, and `--namespace` except in a grant. An empty environment variable
+counts as unset.
 
 Commands accept snapshots and leases by id, or by a unique name. With [completion
 installed](#decube-completion-install), Tab completes names and ids.

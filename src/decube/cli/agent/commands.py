@@ -51,7 +51,8 @@ JoinToken = Annotated[
 NodeAddresses = Annotated[
     str,
     Parameter(
-        help="The address at which other nodes reach this machine; or one of each IP family."
+        help="The address at which other nodes reach this machine; or one of each IP family.",
+        allow_empty=True,
     ),
 ]
 Kubeconfig = Annotated[
@@ -65,7 +66,9 @@ Sysctls = Annotated[
         allow_empty=True,
     ),
 ]
-NodeName = Annotated[str, Parameter(help="The node's name; by default the last, or the host name.")]
+NodeName = Annotated[
+    str, Parameter(help="The node's name; by default the last, or the host name.", allow_empty=True)
+]
 PodMtu = Annotated[
     int,
     Parameter(

@@ -21,7 +21,9 @@ class ServerFlags(Credentials):
 
     server: Annotated[Address, Parameter(name=["--server", "--address"])] = ""
     ca_fingerprint: CaFingerprint = ""
-    token: Annotated[str, Parameter(help="The token itself.", group="Connection")] = ""
+    token: Annotated[
+        str, Parameter(help="The token itself.", group="Connection", allow_empty=True)
+    ] = ""
     timeout: Annotated[Timeout | None, Parameter(group="Connection")] = None
 
 
@@ -33,16 +35,20 @@ class KubernetesFlags:
     kubeconfig: Annotated[
         str, Parameter(help="The file with credentials; by default that of kubectl, or the pod's.")
     ] = ""
-    context: Annotated[str, Parameter(help="A context of that file.")] = ""
+    context: Annotated[str, Parameter(help="A context of that file.", allow_empty=True)] = ""
     namespace: Annotated[str, Parameter(help="The namespace of the jobs.", allow_empty=True)] = ""
-    service_account: Annotated[str, Parameter(help="The service account of the jobs.")] = ""
+    service_account: Annotated[
+        str, Parameter(help="The service account of the jobs.", allow_empty=True)
+    ] = ""
     annotation: Annotated[
         tuple[str, ...],
         Parameter(negative=(), help="KEY=VALUE for the jobs' pods; can be repeated."),
     ] = ()
 
 
-Name = Annotated[str, Parameter(help="The executor's name; by default that of this machine.")]
+Name = Annotated[
+    str, Parameter(help="The executor's name; by default that of this machine.", allow_empty=True)
+]
 DataDir = Annotated[
     Path | None,
     Parameter(

@@ -60,7 +60,9 @@ def run(
     idempotency_key: Annotated[
         str, Parameter(help="With the same key, a repeated command queues no second run.")
     ] = "",
-    callback_url: Annotated[str, Parameter(help="This URL gets the result.")] = "",
+    callback_url: Annotated[
+        str, Parameter(help="This URL gets the result.", allow_empty=True)
+    ] = "",
     server: Server = Server(),
     output: Output = "table",
 ) -> int:

@@ -45,8 +45,10 @@ def logs(
     follow: Follow = False,
     tail: Annotated[int | None, Parameter(help="Only this number of last lines.")] = None,
     attempt: Annotated[int, Parameter(help="An earlier attempt; by default the latest.")] = 0,
-    step: Annotated[str, Parameter(help="Only this step of a workflow.")] = "",
-    machine: Annotated[str, Parameter(help="Only steps on the executor with this name.")] = "",
+    step: Annotated[str, Parameter(help="Only this step of a workflow.", allow_empty=True)] = "",
+    machine: Annotated[
+        str, Parameter(help="Only steps on the executor with this name.", allow_empty=True)
+    ] = "",
     server: Server = Server(),
 ) -> int:
     """Print the output of a run.

@@ -88,11 +88,12 @@ def report_failure(run: dict[str, Any]) -> None:
 
 def runs(
     *,
-    job: Annotated[str, Parameter(help="Only runs of this job.")] = "",
+    job: Annotated[str, Parameter(help="Only runs of this job.", allow_empty=True)] = "",
     state: Annotated[
-        str, Parameter(help="Only runs in this state, such as running or in_doubt.")
+        str,
+        Parameter(help="Only runs in this state, such as running or in_doubt.", allow_empty=True),
     ] = "",
-    user: Annotated[str, Parameter(help="Only runs of this user.")] = "",
+    user: Annotated[str, Parameter(help="Only runs of this user.", allow_empty=True)] = "",
     mine: Annotated[bool, Parameter(negative=(), help="Only your own runs.")] = False,
     limit: Annotated[int, Parameter(help="The maximum number; 0 lists all.")] = _LIMIT_DEFAULT,
     server: Server = Server(),

@@ -60,8 +60,8 @@ def create(
 @app.command(name="list")
 def list_leases(
     *,
-    holder: Annotated[str, Parameter(help="Only leases of this holder.")] = "",
-    name: Annotated[str, Parameter(help="Only the lease with this name.")] = "",
+    holder: Annotated[str, Parameter(help="Only leases of this holder.", allow_empty=True)] = "",
+    name: Annotated[str, Parameter(help="Only the lease with this name.", allow_empty=True)] = "",
     limit: Annotated[int, Parameter(help="The maximum number of leases; 0 lists all.")] = 0,
     server: Server = Server(),
     output: Output = "table",

@@ -47,9 +47,11 @@ class LogOptions:
         int | None,
         Parameter(help="Only this number of last lines; -1 is all. With --selector, 10."),
     ] = None
-    since: Annotated[str, Parameter(help="Only newer lines than this, like 90s or 2h.")] = ""
+    since: Annotated[
+        str, Parameter(help="Only newer lines than this, like 90s or 2h.", allow_empty=True)
+    ] = ""
     since_time: Annotated[
-        str, Parameter(help="Only lines after a time, like 2026-01-31T12:00:00Z.")
+        str, Parameter(help="Only lines after a time, like 2026-01-31T12:00:00Z.", allow_empty=True)
     ] = ""
     timestamps: Annotated[bool, Parameter(help="Start each line with its time.")] = False
     prefix: Annotated[bool, Parameter(help="Start each line with its pod and container.")] = False

@@ -15,7 +15,10 @@ PodReference = Annotated[
     str, Parameter(help="A pod's name, or TYPE/NAME for one of its pods, like deploy/web.")
 ]
 ContainerName = Annotated[
-    str, Parameter(name=["--container", "-c"], help="The container; by default the first.")
+    str,
+    Parameter(
+        name=["--container", "-c"], help="The container; by default the first.", allow_empty=True
+    ),
 ]
 _DEFAULT_CONTAINER_ANNOTATION: Final = "kubectl.kubernetes.io/default-container"
 

@@ -23,7 +23,7 @@ _DUMP = {True: "checked", False: "not checked: the server does not have the key"
 
 @app.command
 def create(
-    name: str = "",
+    name: Annotated[str, Parameter(allow_empty=True)] = "",
     /,
     *,
     metadata: Metadata = (),

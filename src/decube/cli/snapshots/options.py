@@ -70,6 +70,7 @@ class OfflineOptions:
             help="Restore without a secret that is lost for good, by the id that a failed restore "
             "names. Leaves out the values that it encrypts, and lists them.",
             group=_GROUP,
+            allow_empty=True,
         ),
     ] = ""
     to_revision: Annotated[

@@ -18,12 +18,23 @@ if TYPE_CHECKING:
 
 # An argument of all commands that have it, or a command and its argument.
 ACCEPTED = {
-    "as in kubectl": ("--namespace", "--selector", "--field-selector"),
+    "as in kubectl": ("--namespace", "--selector", "--field-selector", "--container", "--context"),
+    "no filter of runs": ("jobs runs --job", "jobs runs --state", "jobs runs --user"),
+    "no filter of leases": ("leases list --holder", "leases list --name"),
+    "no filter of logs": ("--since", "--since-time", "--step", "--machine"),
+    "the machine's own": (
+        "agent --name",
+        "agent --ip",
+        "executor start --name",
+        "executor register --name",
+    ),
+    "none": ("--callback-url", "--service-account", "snapshots create NAME"),
+    "a server without access control": ("executor start --token", "executor register --token"),
     "bytes": ("KEY", "END", "VALUE", "--prefix", "--to-prefix"),
     "arguments of a program": ("COMMAND",),
     "free text": ("--comment", "--note", "--email-id", "leases run --holder"),
     "clears a field": ("--node-name", "--status", "jobs config --token"),
-    "an empty list": ("--args", "--allowed-unsafe-sysctls", "up --lost-secret"),
+    "an empty list": ("--args", "--allowed-unsafe-sysctls", "--lost-secret"),
     "no user": ("--from-user", "--to-user", "executor start --user"),
     "the current directory": ("--dir", "--cert-dir", "jobs download --to"),
     "only for containers": ("executor start --containerd", "executor start --registries"),
@@ -69,7 +80,6 @@ def test_only_the_listed_arguments_accept_an_empty_value() -> None:
         "access can-i get pods --as",
         "access can-i get pods --as eve --as-group",
         "kv put a b --lease",
-        "jobs runs --job",
         "snapshots restore a --to-time",
     ],
 )
