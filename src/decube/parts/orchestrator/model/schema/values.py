@@ -136,8 +136,9 @@ ZERO_VALUES: Final[dict[str, Any]] = {
     "int32": 0,
     "int64": 0,
     "float64": 0,
+    "bytes": "",
     "quantity": "0",
     "int-or-string": 0,
     "duration": "0s",
 }
-"""The zero value of each scalar type, for fields without `omitempty`. Other types have `null`."""
+"""The zero values of scalar types, for `null` and for fields without `omitempty`."""
