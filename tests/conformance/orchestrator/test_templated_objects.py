@@ -47,3 +47,16 @@ async def test_a_value_that_a_template_left_empty(
     created = Request("POST", f"{DEFAULT}/{resource}?dryRun=All", body)
     assert (await comparison.compare("create", created)).status == status
     assert not comparison.differences
+
+
+@pytest.mark.parametrize(("name", "namespace"), [("empty-namespace", ""), ("null-namespace", None)])
+async def test_an_apply_with_an_empty_namespace_can_be_repeated(
+    comparison: ApiComparison, name: str, namespace: str | None
+) -> None:
+    """The second one failed with `field is immutable`."""
+    path = f"{DEFAULT}/configmaps/{name}?fieldManager=helm"
+    for value in ("1", "2"):
+        metadata = {"name": name, "namespace": namespace}
+        body = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": {"a": value}}
+        await comparison.compare(value, Request("PATCH", path, body, APPLY))
+    assert not comparison.differences

@@ -204,7 +204,7 @@ class WriteHandler:
             raise bad_request("the metadata of a configuration is an object")
         # The configuration itself stays as the client wrote it.
         ensure_name_and_namespace_match_url(target.kind, {"metadata": {**metadata}}, *target.key)
-        if not target.kind.is_namespaced:
+        if not (target.kind.is_namespaced and metadata.get("namespace")):
             metadata.pop("namespace", None)
         obj, is_new = await server_side_apply(
             self._registry, target.kind, target.key, config, options
