@@ -60,3 +60,20 @@ async def test_an_apply_with_an_empty_namespace_can_be_repeated(
         body = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": {"a": value}}
         await comparison.compare(value, Request("PATCH", path, body, APPLY))
     assert not comparison.differences
+
+
+async def test_repeated_owner_references_are_dropped(comparison: ApiComparison) -> None:
+    """An operator that appended its reference again was rejected for having two controllers."""
+    owner = {"apiVersion": "v1", "kind": "Secret", "name": "a", "uid": "1", "controller": True}
+    metadata = {"name": "owned-twice", "ownerReferences": [owner, owner]}
+    maps, path = f"{DEFAULT}/configmaps", f"{DEFAULT}/configmaps/owned-twice"
+    append = [{"op": "add", "path": "/metadata/ownerReferences/-", "value": owner}]
+    similar = [owner, owner | {"controller": False}]
+    for label, request in {
+        "create": Request("POST", maps, {"metadata": metadata}),
+        "update": Request("PUT", path, {"metadata": metadata}),
+        "patch": Request("PATCH", path, append, "application/json-patch+json"),
+        "not equal": Request("PUT", path, {"metadata": metadata | {"ownerReferences": similar}}),
+    }.items():
+        await comparison.compare(label, request)
+    assert not comparison.differences

@@ -18,6 +18,7 @@ from decube.parts.orchestrator.registry.field_manager import (
 )
 from decube.parts.orchestrator.registry.strategies.lookup import strategy_for_kind
 from decube.parts.orchestrator.validation.metadata import (
+    drop_duplicate_owner_references,
     preserve_system_fields,
     validate_object_meta_update,
 )
@@ -61,6 +62,10 @@ def prepare_and_validate_update(
         if subresource:
             strategy.prepare_for_subresource_update(new, old, subresource)
         else:
+            warnings = drop_duplicate_owner_references(
+                new["metadata"], is_patch=attributes.options.is_patch
+            )
+            attributes.options.add_warnings(warnings)
             strategy.prepare_for_update(new, old)
         if errors := strategy.init_ip_families(new, old, networks):
             raise invalid(attributes.kind, name_of(old), errors)

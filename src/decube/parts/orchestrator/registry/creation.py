@@ -58,6 +58,7 @@ from decube.parts.orchestrator.registry.storage.versioned_store import (
 )
 from decube.parts.orchestrator.registry.strategies.lookup import strategy_for_kind
 from decube.parts.orchestrator.validation.metadata import (
+    drop_duplicate_owner_references,
     generate_name,
     init_system_metadata,
     wipe_system_metadata,
@@ -345,6 +346,7 @@ def _prepare_and_validate_new_object(
 ) -> FieldErrorList:
     """Prepare a new object after mutating admission, and return its validation errors."""
     strategy, metadata = strategy_for_kind(kind), item["metadata"]
+    options.add_warnings(drop_duplicate_owner_references(metadata, is_patch=False))
     strategy.prepare_for_create(item)
     if options.user is not None:
         strategy.set_requester_identity(item, options.user)

@@ -103,6 +103,27 @@ def preserve_system_fields(metadata: dict[str, Any], old: dict[str, Any]) -> Non
             metadata.pop(name, None)
 
 
+def drop_duplicate_owner_references(metadata: dict[str, Any], *, is_patch: bool) -> list[str]:
+    """Keep one of equal references, and return a warning: `dedupOwnerReferencesAndAddWarning`."""
+    unique: dict[frozenset[object], Object] = {}
+    uids = []
+    for reference in metadata.get("ownerReferences", ()):
+        if (key := frozenset(reference.items())) in unique:
+            uids.append(reference["uid"])
+        unique[key] = reference
+    if not uids:
+        return []
+    metadata["ownerReferences"] = list(unique.values())
+    stage = " after mutating admission happens" if is_patch else ""
+    return [
+        (
+            f".metadata.ownerReferences contains duplicate entries{stage}; API server dedups owner "
+            "references in 1.20+, and may reject such requests as early as 1.24; please fix your "
+            f"requests; duplicate UID(s) observed: {', '.join(uids)}"
+        )
+    ]
+
+
 def validate_object_meta(
     kind: ResourceKind,
     metadata: dict[str, Any],
