@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from datetime import timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Final
@@ -132,13 +133,13 @@ class RunAssigner:
             if entry.view.status.state == "ASSIGNED" and self._is_resend_due(entry)
         ]
         # The cache may be stale: the executor may have reported to another server.
-        current = await self._storage.get_all(due) if due else []
-        return [
-            self._build_assignment(run, await self._environment(run))
-            for run in current
-            if isinstance(run, Run)
-            and (run.status.state, run.status.session) == ("ASSIGNED", session)
-        ]
+        assignments = []
+        for run in await self._storage.get_all(due) if due else ():
+            if isinstance(run, Run) and _is_assigned(run) and run.status.session == session:
+                # Unreadable secrets must not hold up the executor's other runs, or their stops.
+                with suppress(DecubeError):
+                    assignments.append(self._build_assignment(run, await self._environment(run)))
+        return assignments
 
     def stops(self, session: str) -> Iterator[Stop]:
         """Yield a stop request for each cancelled run of an executor, unless sent recently."""

@@ -13,6 +13,7 @@ from decube.kit.errors import Conflict, Unavailable
 from decube.kit.tasks import cancel_and_wait
 from decube.model.metadata import NOT_STORED
 from decube.objects.codec import UnreadableRows
+from decube.parts.jobs.definitions.secrets import KeyMissing
 from decube.parts.jobs.protocol import AttemptId, Registration
 from decube.parts.jobs.runs.dispatch.long_poll import LongPoll
 from decube.parts.jobs.runs.storage import RunStorage
@@ -50,6 +51,24 @@ class BusyStore(DelegatingStore):
 
 async def status_of(store: EmbeddedStore, run_id: str) -> RunStatus:
     return (await RunStorage(store, UnreadableRows()).get(run_id)).status
+
+
+async def test_an_assignment_that_cannot_be_resent_holds_up_no_other(store: EmbeddedStore) -> None:
+    """A server without the key of its secrets failed each poll of the executor."""
+    (secret,) = await queue(store)
+
+    async def without_key(run: Run) -> dict[str, str]:
+        if run.metadata.name == secret:
+            raise KeyMissing("this server lacks the key")
+        return {}
+
+    async with dispatching(store) as first, dispatching(store, without_key) as second:
+        executor = await FakeExecutor.connect(first)
+        await executor.work(wait_s=20)
+        (other,) = await queue(store)
+        await catch_up(store, second)
+        work = await FakeExecutor(second, executor.name, executor.session).work(wait_s=20)
+        assert [assignment.run for assignment in work.assignments] == [other]
 
 
 async def test_a_session_that_is_over_gets_no_runs(store: EmbeddedStore) -> None:
