@@ -44,7 +44,11 @@ def test_an_outsider_stops_a_job_but_never_starts_it(tmp_path: Path) -> None:
                 deny("POST", f"/api/v1/{kind}", creation)
                 admin.call("POST", f"/api/v1/{kind}", body=creation)
                 deny("PUT", path, {"job": "open"})
+                deny("PUT", path, {"arguments": {}})
                 eve.call("POST", f"{path}/pause")
                 deny("POST", f"{path}/resume")
                 admin.call("POST", f"{path}/resume")
+                admin.call("PUT", path, body={"job": "open"})
+                deny("PUT", path, {"job": name})
+                admin.call("PUT", path, body={"job": name})
                 assert eve.call("DELETE", path)["deleted"]

@@ -59,7 +59,7 @@ class RunSubmitter(Protocol):
     async def admit(
         self, user: User, job: str, arguments: Mapping[str, str], kept: StoredArguments
     ) -> StoredArguments:
-        """Authorize a user to run a job, and validate new arguments merged with stored ones.
+        """Validate new arguments of a job, merged with stored ones. Call `authorize` first.
 
         Returns the merged arguments for storage. Raises `NotFound`, `Invalid` and `Denied`.
         """
@@ -117,8 +117,7 @@ class QueueSubmitter:
     async def admit(
         self, user: User, job: str, arguments: Mapping[str, str], kept: StoredArguments
     ) -> StoredArguments:
-        """Authorize a user to run a job, and validate new arguments merged with stored ones."""
-        await self.authorize(job, user)
+        """Validate new arguments of a job, merged with stored ones."""
         definition = await self._catalog.get(job)
         kept_secret = self._catalog.open(kept.secret)
         given = {**kept.plain, **kept_secret, **arguments}

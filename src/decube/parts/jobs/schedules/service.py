@@ -191,7 +191,10 @@ class ScheduleService:
     async def _prepare_update(
         self, schedule: Schedule, change: ScheduleChange, user: User
     ) -> Callable[[Schedule], Schedule]:
-        """Validate an update, and return the function that applies it to the latest version."""
+        """Validate an update, and return the function that applies it to the latest version.
+
+        The caller has authorized `user` for the job that `schedule` has so far.
+        """
         spec = change.applied_to(schedule.spec)
         given, kept = change.arguments, spec.arguments
         SCHEDULES.check(Schedule(schedule.metadata, spec))
@@ -201,6 +204,8 @@ class ScheduleService:
             raise Invalid(f"at {spec.at} is in the past", field="at")
         if given is not UNSET:
             kept = StoredArguments()
+        if spec.job != schedule.spec.job:
+            await self._runs.authorize(spec.job, user)
         admitted = await self._runs.admit(user, spec.job, given or {}, kept)
 
         def apply(current: Schedule) -> Schedule:

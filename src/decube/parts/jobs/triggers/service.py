@@ -148,8 +148,10 @@ class TriggerService:
 
     async def update(self, name: str, change: TriggerChange, user: User) -> Trigger:
         """Update a trigger. Raises like `create`, and `Conflict`."""
-        old = await self._get_authorized(name, user)
+        old = await self.get(name)
         new = replace(old, spec=change.applied_to(old.spec, user))
+        if new.spec.job != old.spec.job:
+            await self._catalog.authorize(old.spec.job, user)
         await self._admit(new)
         return await self._replace_spec(old, new.spec)
 
@@ -176,7 +178,7 @@ class TriggerService:
     async def set_paused(self, name: str, user: User, *, paused: bool) -> Trigger:
         """Pause or resume a trigger. Deliveries during the pause never start a run."""
         if not paused:
-            await self._get_authorized(name, user)
+            await self._catalog.authorize((await self.get(name)).spec.job, user)
 
         def change(current: Trigger) -> Trigger:
             if current.spec.paused == paused:
@@ -223,11 +225,6 @@ class TriggerService:
 
     def _has_previous_secret(self, spec: TriggerSpec) -> bool:
         return rfc3339(self._clock.now()) < spec.previous_secret_expires_at
-
-    async def _get_authorized(self, name: str, user: User) -> Trigger:
-        trigger = await self.get(name)
-        await self._catalog.authorize(trigger.spec.job, user)
-        return trigger
 
     async def _admit(self, trigger: Trigger) -> None:
         """Authorize the owner, and validate all that is known before a delivery."""

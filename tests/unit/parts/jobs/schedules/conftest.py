@@ -47,6 +47,7 @@ class RunsInMemory:
         self._store = store
         self._numbers = itertools.count(1)
         self.queued: list[ScheduledRun] = []
+        self.authorized: list[str] = []
         self.users: list[User] = []
         self.ended: set[str] = set()
         self.cancelled: list[str] = []
@@ -57,6 +58,7 @@ class RunsInMemory:
     async def authorize(self, name: str, user: User) -> None:
         assert name
         assert user
+        self.authorized.append(name)
 
     async def admit(
         self, user: User, job: str, arguments: Mapping[str, str], kept: StoredArguments

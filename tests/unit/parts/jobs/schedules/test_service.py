@@ -53,6 +53,13 @@ async def test_the_overlap_policy_decides_while_a_run_is_unfinished(
     assert scene.runs.times == [*queued, "16:00"]
 
 
+async def test_each_change_authorizes_its_job_once(scene: Scene) -> None:
+    await scene.schedules.create("hourly", HOURLY, ADA)
+    assert scene.runs.authorized == ["backup"]
+    await scene.schedules.update("hourly", HOURLY, BOB)
+    assert scene.runs.authorized == ["backup", "backup"]
+
+
 async def test_a_run_that_a_user_starts_counts_for_the_overlap(scene: Scene) -> None:
     await scene.schedules.create("hourly", HOURLY, ADA)
     run_id = await scene.schedules.trigger("hourly", BOB)

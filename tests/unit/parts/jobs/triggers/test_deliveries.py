@@ -7,6 +7,7 @@ import hmac
 import json
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Any
+from unittest.mock import patch
 
 import pytest
 from msgspec.structs import replace
@@ -197,6 +198,13 @@ async def test_only_who_may_run_the_job_gets_a_secret(server: Server) -> None:
         await server.triggers.rotate("ci", SecretRotation(), BOB)
     with pytest.raises(Denied):
         await server.triggers.update("ci", TriggerChange(arguments={"to": "prod"}), BOB)
+
+
+async def test_an_update_reads_an_unchanged_job_once(server: Server) -> None:
+    await server.create()
+    with patch.object(server.store, "range", wraps=server.store.range) as reads:
+        await server.triggers.update("ci", TriggerChange(job="deploy"), ADA)
+    assert sum("/jobs/deploy" in str(call) for call in reads.call_args_list) == 1
 
 
 async def test_the_previous_secret_works_only_as_long_as_requested(server: Server) -> None:
