@@ -39,6 +39,7 @@ async def dispatching(
     dispatcher = Dispatcher(rows, sessions, environment, clock, "node-1")
     running = asyncio.create_task(dispatcher.run())
     await dispatcher.runs.wait_until_loaded()
+    await dispatcher.queue.limits.jobs.wait_until_loaded()
     try:
         yield dispatcher
     finally:
@@ -47,10 +48,11 @@ async def dispatching(
 
 
 async def catch_up(store: Store, dispatcher: Dispatcher) -> None:
-    """Wait until both caches and the queue of a dispatcher have all that was written."""
+    """Wait until the caches and the queue of a dispatcher have all that was written."""
     revision = (await store.status()).revision
     await dispatcher.sessions.cache.wait_until(revision)
     await dispatcher.runs.wait_until(revision)
+    await dispatcher.queue.limits.jobs.wait_until(revision)
     await asyncio.sleep(0)  # The queue's task may wake after this one.
 
 

@@ -79,7 +79,8 @@ class DefinitionService:
     ) -> Job:
         """Replace the definition of a job, only at `resource_version` if that is given.
 
-        Queued runs keep the old definition. Raises `NotFound`, `Conflict`, `Invalid` and `Corrupt`.
+        Queued runs keep the old definition, except for `max_running`. Raises `NotFound`,
+        `Conflict`, `Invalid` and `Corrupt`.
         """
         expected = parse_resource_version(resource_version) if resource_version else None
         await self._validate(Job(ObjectMeta(name=Name(name), labels=labels), spec))

@@ -72,7 +72,7 @@ class QueueMetrics(Collector):
             spec, status = entry.view.spec, entry.view.status
             in_doubt += status.is_in_doubt
             if status.state == "PENDING":
-                pending.setdefault((spec.job, reasons.of(entry.view)), []).append(entry)
+                pending.setdefault((spec.job, reasons.of(entry)), []).append(entry)
             else:
                 kind = kind_of(spec.parent, is_workflow=spec.is_workflow)
                 active[spec.job, kind, status.state] += 1
@@ -111,12 +111,12 @@ class _PendingReasons:
 
     def __init__(self, dispatcher: Dispatcher, now: str) -> None:
         self._now = now
-        self._is_full = dispatcher.queue.is_full
+        self._queue = dispatcher.queue
         self._no_executor_reason = dispatcher.sessions.no_executor_reason
         self._latest: dict[str, tuple[object, str]] = {}
 
-    def of(self, run: RunSummary) -> str:
-        spec, status = run.spec, run.status
+    def of(self, run: Entry[RunSummary]) -> str:
+        spec, status = run.view.spec, run.view.status
         if status.is_in_doubt:
             return "in_doubt"
         if status.is_blocked:
@@ -128,11 +128,10 @@ class _PendingReasons:
             latest = self._latest[spec.job] = (spec, self._of_dispatchable(run))
         return latest[1]
 
-    def _of_dispatchable(self, run: RunSummary) -> str:
-        spec = run.spec
+    def _of_dispatchable(self, run: Entry[RunSummary]) -> str:
+        spec = run.view.spec
         required = required_labels(spec.task.requires, spec.executor, spec.features)
         if not spec.is_workflow and self._no_executor_reason(required):
             return "no_executor"
-        return (
-            "limit" if any(self._is_full(*limit) for limit in spec.limits.items()) else "capacity"
-        )
+        limits = self._queue.limits.of(run).items()
+        return "limit" if any(self._queue.is_full(*limit) for limit in limits) else "capacity"

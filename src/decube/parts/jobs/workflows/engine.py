@@ -18,6 +18,7 @@ from decube.kit.backoff import BackoffPolicy
 from decube.kit.errors import Conflict, DecubeError, Invalid, NotFound, Unavailable
 from decube.kit.offload import offload
 from decube.kit.tasks import run_all
+from decube.parts.jobs.runs.dispatch.limits import job_name_of
 from decube.parts.jobs.runs.dispatch.matching import required_labels
 from decube.parts.jobs.runs.dispatch.queue import RunClaim, cached_row, run_id_of, run_key
 from decube.parts.jobs.runs.states import cancel, give_up_pending, is_finished
@@ -33,6 +34,7 @@ if TYPE_CHECKING:
 
     from decube.kit.clock import Clock
     from decube.model.names import Name
+    from decube.objects.cache_storage import Entry
     from decube.parts.jobs.runs.dispatch.dispatcher import Dispatcher
     from decube.parts.jobs.runs.dispatch.summary import RunSummary
     from decube.parts.jobs.runs.storage import RunStorage
@@ -70,14 +72,16 @@ class WorkflowEngine:
             "workflows", self._reconcile, workers=_WORKERS, retries=_RETRIES, clock=clock
         )
         # The workflows that wait for room under a concurrency limit, and for the leadership.
-        self._limited: dict[str, RunSummary] = {}
+        self._limited: dict[str, Entry[RunSummary]] = {}
         self._deferred: set[str] = set()
 
     async def run(self) -> None:
         """Drive workflows until cancelled."""
         await self._sessions.cache.wait_until_loaded()
-        changes = list_and_watch(self._runs, self._enqueue)
-        await run_all(changes, self._loop.run(), self._enqueue_deferred())
+        await self._queue.limits.jobs.wait_until_loaded()
+        runs = list_and_watch(self._runs, self._enqueue)
+        jobs = list_and_watch(self._queue.limits.jobs, self._enqueue_for_jobs)
+        await run_all(runs, jobs, self._loop.run(), self._enqueue_deferred())
 
     def awaiting_approval(self) -> dict[str, int]:
         """Return the number of steps that await approval, by job."""
@@ -98,17 +102,20 @@ class WorkflowEngine:
             if old is not None and new is None and old.view.spec.is_workflow:
                 self._limited.pop(run_id_of(old), None)
                 self._deferred.discard(run_id_of(old))
-            if old is not None and old.view.status.slots and not (new and new.view.status.slots):
-                freed.update(old.view.spec.limits)
+            if old is not None and (new is None or new.view.status.state == "PENDING"):
+                freed.update(self._queue.limits.held_by(old))
         if freed:
             self._enqueue_limited(freed)
+
+    def _enqueue_for_jobs(self, changes: Iterable[EntryChange[int]]) -> None:
+        self._enqueue_limited({f"job/{job_name_of(new)}" for _, new in changes if new})
 
     def _enqueue_limited(self, freed: set[str]) -> None:
         """Wake the workflows that wait for one of these limits, by priority and then by age."""
         waiting = (
-            (-summary.spec.priority, run_id)
-            for run_id, summary in self._limited.items()
-            if not freed.isdisjoint(summary.spec.limits)
+            (-entry.view.spec.priority, run_id)
+            for run_id, entry in self._limited.items()
+            if f"job/{entry.view.spec.job}" in freed or not freed.isdisjoint(entry.view.spec.limits)
         )
         for _, run_id in sorted(waiting):
             self._loop.add(run_id)
@@ -130,22 +137,22 @@ class WorkflowEngine:
         if not self._is_leader():
             self._deferred.add(run_id)
             return None
-        spec, status = entry.view.spec, entry.view.status
+        status, limits = entry.view.status, self._queue.limits.of(entry)
         if status.state != "PENDING":
-            return await self._advance(run_id, ())
+            return await self._advance(run_id, None)
         if status.is_in_doubt:
             return None
         # Reserving before the first await keeps the order in which workflows were woken.
-        claim = RunClaim(run_id, self._queue.reserve(run_id, spec.limits))
+        claim = RunClaim(run_id, self._queue.reserve(run_id, limits))
         try:
-            if len(claim.slots) < len(spec.limits):
-                self._limited[run_id] = entry.view
+            if len(claim.slots) < len(limits):
+                self._limited[run_id] = entry
                 return _LIMIT_POLL_S
             return await self._advance(run_id, claim.slots)
         finally:
             self._queue.release(claim)
 
-    async def _advance(self, run_id: str, slots: tuple[str, ...]) -> float | None:
+    async def _advance(self, run_id: str, slots: tuple[str, ...] | None) -> float | None:
         """Plan and write once, and return when to look again. A pending run takes `slots`."""
         try:
             run = await self._storage.get(run_id)
@@ -154,10 +161,12 @@ class WorkflowEngine:
         is_pending = run.status.state == "PENDING"
         if is_finished(run) or (is_pending and run.status.is_in_doubt):
             return None
-        if is_pending and len(slots) < len(run.spec.limits):
-            return _LIMIT_POLL_S  # the store went back in time, and the cache has not yet
+        current = run
+        if is_pending:
+            if slots is None:
+                return _LIMIT_POLL_S  # the store went back in time, and the cache has not yet
+            current = replace(run, status=replace(run.status, slots=slots))
         snapshot = await self._take_snapshot(run)
-        current = replace(run, status=replace(run.status, slots=slots)) if is_pending else run
         try:
             planned = await offload(
                 plan_weight(run, snapshot), plan, current, snapshot, self._new_id

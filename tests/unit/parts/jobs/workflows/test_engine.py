@@ -10,6 +10,7 @@ import msgspec
 import pytest
 from tests.support.access.keyring import keyring_of
 from tests.support.jobs.executors import FakeExecutor, catch_up, dispatching
+from tests.support.jobs.queued_runs import queue
 from tests.support.jobs.workflows import ANN, BOB, step, workflow
 from tests.support.store.backends import embedded
 
@@ -118,8 +119,8 @@ async def server(tmp_path: Path) -> AsyncIterator[Server]:
         yield Server(store, jobs, runs, dispatcher, workflows, is_leader, submitter, dispatchers)
 
 
-async def take(executor: FakeExecutor) -> Assignment:
-    (assignment,) = (await executor.work(wait_s=WAIT_S)).assignments
+async def take(executor: FakeExecutor, free: int = 100) -> Assignment:
+    (assignment,) = (await executor.work(free, wait_s=WAIT_S)).assignments
     await executor.report(assignment, "RUNNING")
     return assignment
 
@@ -209,6 +210,62 @@ async def test_a_workflow_holds_its_limits_without_blocking_its_own_steps(server
     second, executor = await server.queue(), await server.connect("one")
     for run_id in (first, first, second, second):
         assert (await succeed(executor)).environment["WORKFLOW_EXECUTION_ID"] == run_id
+
+
+@pytest.mark.parametrize("is_workflow", [False, True])
+@pytest.mark.parametrize(("old", "new"), [(1, 3), (1, 0), (3, 1), (0, 2)])
+async def test_waiting_runs_follow_the_current_max_running(
+    server: Server, old: int, new: int, *, is_workflow: bool
+) -> None:
+    """They kept the limit with which they were queued."""
+
+    def limited(size: int) -> JobSpec:
+        if is_workflow:
+            return workflow(step("a"), max_running=size)
+        return JobSpec(command=("a",), max_running=size)
+
+    await server.start(limited(old))
+    executor = await server.connect("one")
+    for _ in range(2):
+        await server.queue()
+    active = [await take(executor, free=1) for _ in range(old or 3)]
+    # Without a limit, a workflow does not wait.
+    last = await server.queue() if old or not is_workflow else ""
+    await server.jobs.update("flow", limited(new), {})
+    for dispatcher in server.dispatchers:
+        await catch_up(server.store, dispatcher)
+    last = last or await server.queue()
+    active += [await take(executor, free=1) for _ in range((new or 4) - len(active))]
+    while new and len(active) >= new:
+        await catch_up(server.store, server.dispatcher)
+        assert (await executor.work()).assignments == ()
+        waiting = server.dispatcher.with_pending_reason(await server.runs.get(last))
+        assert waiting.status.reason == f"job flow has its max_running of {new} already"
+        ended = active.pop(0)
+        await executor.report(ended, "SUCCEEDED", 0)
+        await server.ended(ended.environment.get("WORKFLOW_EXECUTION_ID", ended.run))
+    if new:
+        await take(executor)
+
+
+async def test_later_steps_follow_the_current_max_running_of_their_job(server: Server) -> None:
+    await server.publish("inner", max_running=1)
+    executor = await server.connect("one")
+    await server.start(workflow(step("a"), *(step(name, "a", job="inner") for name in "bc")))
+    first = await take(executor)
+    await server.jobs.update("inner", JobSpec(command=("new",), max_running=2), {})
+    await executor.report(first, "SUCCEEDED", 0)
+    for _ in range(2):
+        assert (await take(executor, free=1)).task.command == ("inner",)
+
+
+async def test_a_run_that_is_newer_than_the_known_job_keeps_its_limit(server: Server) -> None:
+    """The cache of jobs can lag behind that of runs."""
+    await server.publish("a")
+    executor = await server.connect("one")
+    await queue(server.store, 2, limits={"job/a": 1})
+    await take(executor)
+    assert (await executor.work()).assignments == ()
 
 
 async def test_cancelling_reaches_the_steps_of_a_nested_workflow(server: Server) -> None:

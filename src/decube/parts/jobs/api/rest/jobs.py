@@ -299,9 +299,9 @@ class JobRoutes:
     ) -> ASGIApp:
         """Replace the definition of a job.
 
-        Absent fields get their defaults. Runs that exist keep the old definition. With
-        `resource_version` (in the body or the query) or `If-Match`, the update succeeds only at
-        that version.
+        Absent fields get their defaults. Runs that exist keep the old definition, except for
+        `max_running`. With `resource_version` (in the body or the query) or `If-Match`, the update
+        succeeds only at that version.
         """
         if body.name not in ("", name):
             raise Invalid(

@@ -19,6 +19,7 @@ from decube.model.names import Name
 from decube.objects.cache import Cache
 from decube.parts.jobs.protocol import Session, Verdicts, Work
 from decube.parts.jobs.runs.dispatch.assigner import RunAssigner
+from decube.parts.jobs.runs.dispatch.limits import CurrentLimits
 from decube.parts.jobs.runs.dispatch.long_poll import LongPoll
 from decube.parts.jobs.runs.dispatch.pending_reasons import with_pending_reason
 from decube.parts.jobs.runs.dispatch.queue import RunQueue, cached_row, run_id_of, run_key
@@ -110,7 +111,7 @@ class Dispatcher:
                 "parent": parents_of,
             },
         )
-        self.queue = RunQueue(self.runs, clock)
+        self.queue = RunQueue(self.runs, CurrentLimits(storage.store, self.runs), clock)
         self._storage = storage
         self.sessions = sessions
         self.assigner = RunAssigner(storage, self.queue, environment, clock, server)
@@ -120,9 +121,10 @@ class Dispatcher:
         self._lost_at_s: dict[str, float] = {}
 
     async def run(self) -> None:
-        """Keep the caches of runs and executors, and the queue, up to date until cancelled."""
+        """Keep the caches of runs, jobs and executors, and the queue, current until cancelled."""
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self.runs.run())
+            tasks.create_task(self.queue.limits.jobs.run())
             tasks.create_task(self.sessions.cache.run())
             tasks.create_task(self.queue.run())
 
@@ -138,7 +140,10 @@ class Dispatcher:
         if not self.sessions.cache.revision:  # the server has just started
             return run
         reason_of = self.sessions.no_executor_reason
-        return with_pending_reason(run, reason_of, self.queue.is_full, self._clock.now())
+        entry = self.runs.get(run_key(run.metadata.name))
+        limits = run.spec.limits if entry is None else self.queue.limits.of(entry)
+        full = (limit for limit in limits.items() if self.queue.is_full(*limit))
+        return with_pending_reason(run, reason_of, next(full, None), self._clock.now())
 
     async def unfinished(self, schedule: str, seen: ResourceVersion) -> list[Name]:
         """Return the ids of a schedule's unfinished runs, oldest first.

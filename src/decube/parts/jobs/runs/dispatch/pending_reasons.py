@@ -19,13 +19,13 @@ if TYPE_CHECKING:
 def with_pending_reason(
     run: Run,
     no_executor_reason: Callable[[Mapping[str, str]], str],
-    is_full: Callable[[str, int], bool],
+    full_limit: tuple[str, int] | None,
     now: datetime,
 ) -> Run:
     """Return a pending run with `status.reason` saying why it is not dispatched.
 
-    `no_executor_reason` takes the required labels, and `is_full` the name and size of a concurrency
-    limit. A run in backoff keeps its stored reason.
+    `no_executor_reason` takes the required labels. `full_limit` is the name and size of a limit of
+    the run that is reached. A run in backoff keeps its stored reason.
     """
     status = run.status
     if status.state != "PENDING" or status.is_in_doubt:
@@ -37,9 +37,7 @@ def with_pending_reason(
     spec = run.spec
     required = required_labels(spec.task.requires, spec.executor, spec.features)
     reason = "" if spec.is_workflow else no_executor_reason(required)
-    reason = reason or next(
-        (_full_limit_reason(*limit) for limit in spec.limits.items() if is_full(*limit)), ""
-    )
+    reason = reason or (_full_limit_reason(*full_limit) if full_limit else "")
     return replace(run, status=replace(status, reason=reason)) if reason else run
 
 

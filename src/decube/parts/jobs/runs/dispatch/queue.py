@@ -18,17 +18,21 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from decube.kit.errors import Compacted
 from decube.kit.tasks import wait_at_most
 from decube.model.timestamps import rfc3339_micro
+from decube.parts.jobs.runs.dispatch.limits import job_limit_without_slot, job_name_of
 from decube.parts.jobs.runs.dispatch.long_poll import LongPoll, LongPolls
 from decube.parts.jobs.runs.dispatch.matching import required_labels
 from decube.parts.jobs.runs.storage import RUNS
+from decube.reconcile.informer import list_and_watch
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Mapping
+    from collections.abc import Callable, Iterable, Iterator, Mapping
 
     from decube.kit.clock import Clock
     from decube.objects.cache import Cache
     from decube.objects.cache_storage import Entry
+    from decube.parts.jobs.runs.dispatch.limits import CurrentLimits
     from decube.parts.jobs.runs.dispatch.summary import RunSummary
+    from decube.reconcile.informer import EntryChange
     from decube.store.types import KeyValue
 
 _SLOT_CONFLICT_DELAY: Final = timedelta(seconds=0.1)
@@ -47,8 +51,9 @@ class RunClaim(NamedTuple):
 class RunQueue:
     """The in-memory scheduling queue of the cluster's pending runs, kept current by a watch."""
 
-    def __init__(self, runs: Cache[RunSummary], clock: Clock) -> None:
+    def __init__(self, runs: Cache[RunSummary], limits: CurrentLimits, clock: Clock) -> None:
         self.runs = runs
+        self.limits = limits
         self._clock = clock
         self._pending = FairQueue()
         self._delayed: list[tuple[str, str]] = []
@@ -56,6 +61,7 @@ class RunQueue:
         self._taken: Counter[str] = Counter()
         # Slots reserved for assignments in flight. Another server may still take them first.
         self._reserved: dict[str, str] = {}
+        self._reserved_counts: Counter[str] = Counter()
         # For each limit, one bit for each slot that a search has found taken or reserved.
         self._skipped: dict[str, int] = {}
         self._sessions: Counter[str] = Counter()
@@ -74,17 +80,15 @@ class RunQueue:
         claims = []
         count = min(count, self._polls.share_of(poll, len(self._pending)))
         for run_id, position in self._pending.take(poll.labels, count, self._has_free_slots):
-            slots: tuple[str, ...] = ()
-            if limits := position.constraints.limits:
-                slots = tuple(self._find_free_slot(*limit) for limit in limits)
-                self._reserved.update(dict.fromkeys(slots, run_id))
-            claims.append(RunClaim(run_id, slots))
+            limits = position.constraints.limits
+            claims.append(RunClaim(run_id, self.reserve(run_id, dict(limits)) if limits else ()))
         return claims
 
     def reserve(self, run_id: str, limits: Mapping[str, int]) -> tuple[str, ...]:
         """Reserve room under a run's concurrency limits, bypassing the queue, until `release`."""
         slots = tuple(filter(None, (self._find_free_slot(*limit) for limit in limits.items())))
         self._reserved.update(dict.fromkeys(slots, run_id))
+        self._reserved_counts.update(map(_concurrency_limit_of_slot, slots))
         return slots
 
     def release(self, claim: RunClaim, *, is_blocked: bool = False) -> None:
@@ -95,7 +99,7 @@ class RunQueue:
         """
         for slot in claim.slots:
             if self._reserved.get(slot) == claim.run_id:
-                del self._reserved[slot]
+                self._end_reservation(slot)
                 self._stop_skipping(slot)
         entry = self.runs.get(run_key(claim.run_id))
         if entry is not None and is_blocked:
@@ -139,13 +143,15 @@ class RunQueue:
                 self._polls.wake(constraints.labels)
 
     async def run(self) -> None:
-        """Apply the events of the run cache, and end backoff delays, until cancelled."""
+        """Apply the changes of runs and of limits, and end backoff delays, until cancelled."""
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._watch_runs())
+            tasks.create_task(list_and_watch(self.limits.jobs, self._apply_job_changes))
             tasks.create_task(self._requeue_delayed_runs())
 
     async def _watch_runs(self) -> None:
         while True:
+            await self.limits.jobs.wait_until_loaded()
             await self.runs.wait_until_loaded()
             self._rebuild_queue()
             try:
@@ -154,14 +160,30 @@ class RunQueue:
                     for change in changes:
                         self._apply_change(change.before, change.after)
                     # One executor is enough for many freed slots: `leave` wakes the next.
-                    if any(change.before and change.before.view.status.slots for change in changes):
+                    if any(
+                        change.before and self.limits.held_by(change.before) for change in changes
+                    ):
                         self.wake_for_queued_runs()
             except Compacted:
                 continue
 
+    def _apply_job_changes(self, changes: Iterable[EntryChange[int]]) -> None:
+        """Requeue the runs of jobs whose `max_running` has changed, keeping their order."""
+        jobs = {
+            job_name_of(job)
+            for old, new in changes
+            if (old and old.view) != (new and new.view) and (job := old or new)
+        }
+        if jobs and self._pending:
+            runs = (entry for entry in self.runs.entries() if entry.view.spec.job in jobs)
+            for entry in sorted(runs, key=lambda entry: entry.row.key):
+                if self._pending.remove(run_id_of(entry)):
+                    self._enqueue_if_pending(entry)
+
     def _rebuild_queue(self) -> None:
         self._pending, self._delayed, self._slots = FairQueue(), [], set()
         self._reserved.clear()
+        self._reserved_counts.clear()
         self._taken.clear()
         self._skipped.clear()
         self._sessions.clear()
@@ -180,6 +202,8 @@ class RunQueue:
         for entry, delta in ((old, -1), (new, 1)):
             if entry is not None and entry.view.status.state in ("ASSIGNED", "RUNNING"):
                 self._sessions[entry.view.status.session] += delta
+            if entry is not None and (limit := job_limit_without_slot(entry.view)):
+                self._taken[limit] += delta
         if new is None:
             if old is not None:
                 run_id = run_id_of(old)
@@ -191,7 +215,7 @@ class RunQueue:
             for slot in new.view.status.slots:
                 self._taken[_concurrency_limit_of_slot(slot)] += 1
                 self._slots.add(slot)
-                self._reserved.pop(slot, None)
+                self._end_reservation(slot)
             self._enqueue_if_pending(new)
             if new.view.status.cancelled_by:
                 self._polls.wake_session(new.view.status.session)
@@ -207,7 +231,7 @@ class RunQueue:
             return
         required = required_labels(spec.task.requires, spec.executor, spec.features)
         labels = tuple(sorted(required.items()))
-        constraints = RunConstraints(labels, tuple(sorted(spec.limits.items())))
+        constraints = RunConstraints(labels, tuple(sorted(self.limits.of(entry).items())))
         position = QueuePosition(constraints, spec.priority, spec.user)
         self._pending.add(run_id, position, is_first=status.attempt > 0)
         self._polls.wake(labels, is_short=spec.job in self._short_jobs)
@@ -228,6 +252,9 @@ class RunQueue:
 
     def _find_free_slot(self, limit: str, size: int) -> str:
         """Return the name of a free slot of a concurrency limit, or "" if it is full."""
+        # After a change of `max_running`, active runs can have no slot, or one beyond the limit.
+        if limit.startswith("job/") and self._taken[limit] + self._reserved_counts[limit] >= size:
+            return ""
         while True:
             skipped = self._skipped.get(limit, 0)
             index = (~skipped & (skipped + 1)).bit_length() - 1  # of the lowest zero bit
@@ -236,6 +263,13 @@ class RunQueue:
             if (slot := f"{limit}/{index}") not in self._slots and slot not in self._reserved:
                 return slot
             self._skipped[limit] = skipped | (1 << index)
+
+    def _end_reservation(self, slot: str) -> None:
+        if self._reserved.pop(slot, None):
+            limit = _concurrency_limit_of_slot(slot)
+            self._reserved_counts[limit] -= 1
+            if not self._reserved_counts[limit]:
+                del self._reserved_counts[limit]
 
     def _stop_skipping(self, slot: str) -> None:
         limit, _, index = slot.rpartition("/")

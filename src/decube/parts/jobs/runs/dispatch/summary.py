@@ -32,6 +32,7 @@ class _RunSpecSummary(msgspec.Struct, frozen=True):
     executor: str = ""
     is_workflow: bool = False
     parent: str = ""
+    is_inline: bool = False
 
 
 class _StepSummary(msgspec.Struct, frozen=True, gc=False):
