@@ -77,3 +77,19 @@ async def test_repeated_owner_references_are_dropped(comparison: ApiComparison) 
     }.items():
         await comparison.compare(label, request)
     assert not comparison.differences
+
+
+async def test_an_enum_keeps_its_null(comparison: ApiComparison) -> None:
+    """kube-rs writes it for an optional enum. It became `{}`."""
+    color = {"type": "string", "nullable": True, "enum": ["red", None]}
+    schema = {"openAPIV3Schema": {"type": "object", "properties": {"color": color}}}
+    spec = {
+        "group": "example.com",
+        "scope": "Cluster",
+        "names": {"plural": "paints", "kind": "Paint"},
+        "versions": [{"name": "v1", "served": True, "storage": True, "schema": schema}],
+    }
+    body = {"metadata": {"name": "paints.example.com"}, "spec": spec}
+    path = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions?dryRun=All"
+    assert (await comparison.compare("create", Request("POST", path, body))).status == 201
+    assert not comparison.differences

@@ -158,9 +158,8 @@ impl<'py> Walk<'py> {
     fn list(&mut self, item: &PyNormalizer, list: &Bound<'py, PyList>) -> PyResult<Value<'py>> {
         let result = PyList::empty(self.py);
         for (index, value) in list.iter().enumerate() {
-            let value = if value.is_none() { PyDict::new(self.py).into_any() } else { value };
             let unknown_count = self.unknown.len();
-            result.append(self.value(item, &value)?)?;
+            result.append(self.element(item, &value)?)?;
             if self.unknown.len() > unknown_count {
                 let parent = PyString::new(self.py, &format!("[{index}]"));
                 self.prefix_unknown_paths(unknown_count, &parent)?;
@@ -172,10 +171,14 @@ impl<'py> Walk<'py> {
     fn map(&mut self, item: &PyNormalizer, map: &Bound<'py, PyDict>) -> PyResult<Value<'py>> {
         let result = PyDict::new(self.py);
         for (key, value) in map {
-            let value = if value.is_none() { self.zero(item)? } else { self.value(item, &value)? };
-            result.set_item(key, value)?;
+            result.set_item(key, self.element(item, &value)?)?;
         }
         Ok(result.into_any())
+    }
+
+    /// In a list or a map, Go decodes `null` as the zero value.
+    fn element(&mut self, item: &PyNormalizer, value: &Value<'py>) -> PyResult<Value<'py>> {
+        if value.is_none() { self.zero(item) } else { self.value(item, value) }
     }
 
     fn zero(&mut self, normalizer: &PyNormalizer) -> PyResult<Value<'py>> {

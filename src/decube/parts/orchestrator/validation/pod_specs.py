@@ -115,7 +115,9 @@ def validate_pod_spec(spec: PodSpec, path: str, errors: FieldErrorList) -> None:
     validate_pod_security_context(spec, path, errors)
     _validate_scheduling_fields(spec, path, errors)
     for name in ("serviceAccountName", "nodeName", "priorityClassName", "runtimeClassName"):
-        if name in spec and (problem := formats.subdomain(spec[name])):
+        # Only `runtimeClassName` is a pointer in Go, so that it can be set but empty.
+        is_set = spec.get(name) or (name == "runtimeClassName" and name in spec)
+        if is_set and (problem := formats.subdomain(spec[name])):
             errors.invalid(f"{path}.{name}", spec[name], problem)
     deadline_s = spec.get("activeDeadlineSeconds")
     if deadline_s is not None and not 1 <= deadline_s <= _DEADLINE_MAX_S:

@@ -82,10 +82,7 @@ def _normalizer_for_type(type_name: str) -> Normalizer:
     type_name = type_name.removeprefix("message ")
     if type_name.startswith("[]"):
         reject = partial(raise_wrong_type, expected=type_name)
-        items = Normalizer.for_list(_normalizer_for_type(type_name[2:]), reject)
-        if (zero := ZERO_VALUES.get(type_name[2:])) is None:
-            return items
-        return Normalizer.for_union(partial(_normalize_list_of_scalars, items, zero))
+        return Normalizer.for_list(_normalizer_for_type(type_name[2:]), reject)
     if type_name.startswith("map "):
         reject = partial(raise_wrong_type, expected=f"map[string]{type_name[4:]}")
         return Normalizer.for_map(_normalizer_for_type(type_name[4:]), reject)
@@ -97,15 +94,6 @@ def _normalizer_for_type(type_name: str) -> Normalizer:
     name = type_name.rpartition(".")[2]
     reject = partial(raise_wrong_type, expected=name)
     return Normalizer.for_struct(name, partial(_field_normalizers, type_name), reject)
-
-
-def _normalize_list_of_scalars(
-    items: Normalizer, zero: object, value: object, unknown: UnknownFieldCollector
-) -> object:
-    """Replace each `null` with the zero value, as Go does. The walk would take it for `{}`."""
-    if type(value) is list and None in value:
-        value = [zero if item is None else item for item in value]
-    return items.normalize(value, unknown)
 
 
 def _field_normalizers(

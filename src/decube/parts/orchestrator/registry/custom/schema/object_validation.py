@@ -79,7 +79,8 @@ class SchemaValidator:
             _validate_number(value, schema, path, self._field_path_for_error(path), self._errors)
         elif isinstance(value, list):
             self._validate_array(value, schema, path, old)
-        if enum and value not in enum:
+        # In Kubernetes, `null` matches no entry, not even `null`.
+        if enum and (value is None or value not in enum):
             supported = (
                 choice if isinstance(choice, str) else json.dumps(choice) for choice in enum
             )

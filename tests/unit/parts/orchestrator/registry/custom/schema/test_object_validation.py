@@ -48,6 +48,7 @@ SPEC = {
         "labels": {"type": "object", "additionalProperties": {"type": "string"}},
         "since": {"type": "string", "format": "date-time", "nullable": True},
         "host": {"type": "string", "pattern": "^[a-z]+$"},
+        "color": {"type": "string", "nullable": True, "enum": ["red", None]},
         "either": {
             "type": "object",
             "properties": {"a": {"type": "string"}, "b": {"type": "string"}},
@@ -216,3 +217,8 @@ def test_an_object_that_needed_no_defaults_gets_those_of_a_later_schema() -> Non
         kind = replace(plain, custom=CustomResourceVersion("widgets.example.com", schema))
         served = msgspec.json.decode(stored_object_to_response_json(kind, row, 7))
         assert (served["size"], served.get("count")) == (2, expected)
+
+
+def test_null_matches_no_entry_of_an_enum() -> None:
+    (error,) = validation_errors({"size": "small", "color": None})
+    assert error == 'spec.color: Unsupported value: null: supported values: "red", "null"'
