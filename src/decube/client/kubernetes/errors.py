@@ -38,6 +38,8 @@ _ERRORS_BY_REASON: Final[Mapping[str, type[DecubeError]]] = {
     "TooManyRequests": Exhausted,
     "Unauthorized": Unauthenticated,
 }
+TRANSIENT_ERRORS: Final = (Unavailable, Exhausted, Internal)
+"""Those of an outage or of overload, after which the same request may succeed."""
 _GONE_REASONS: Final = ("Expired", "Gone")
 _SERVER_HINT: Final = "try again; if it persists, run `decube doctor` on a server"
 AGENT_UNREACHABLE: Final = "AgentUnreachable"

@@ -8,12 +8,13 @@ from contextlib import asynccontextmanager
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Final
 
-from decube.kit.errors import DecubeError, Exhausted, Internal, Unavailable
+from decube.client.kubernetes.errors import TRANSIENT_ERRORS
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Callable
 
     from decube.client.kubernetes.client import KubernetesClient
+    from decube.kit.errors import DecubeError
 
 _OUTAGE_S_MAX: Final = 300.0
 _STABLE_S: Final = 15.0
@@ -54,7 +55,7 @@ class Reconnector:
                 probing.cancel()
                 if now_s() - self._opened_s > _STABLE_S:
                     self._deadline_s = None
-        except (Unavailable, Exhausted, Internal) as error:
+        except TRANSIENT_ERRORS as error:
             if is_first and await self.is_from_ready_server(error):
                 raise
             self.current_outage = error

@@ -13,16 +13,14 @@ from typing import TYPE_CHECKING, Final
 
 import structlog
 
+from decube.client.kubernetes.errors import TRANSIENT_ERRORS
 from decube.client.kubernetes.informer import Informer
 from decube.kit.backoff import Backoff
 from decube.kit.errors import (
     AlreadyExists,
     DecubeError,
-    Exhausted,
-    Internal,
     NotFound,
     Unauthenticated,
-    Unavailable,
 )
 from decube.parts.orchestrator.model.kinds import (
     PERSISTENT_VOLUME_CLAIMS,
@@ -112,7 +110,7 @@ async def _retry(write: Callable[[], Awaitable[object]]) -> None:
             raise
         except DecubeError as error:
             _log.warning("failed to simulate storage", error=str(error))
-            if isinstance(error, Unavailable | Exhausted | Internal):
+            if isinstance(error, TRANSIENT_ERRORS):
                 await backoff.pause()
                 continue
         return
