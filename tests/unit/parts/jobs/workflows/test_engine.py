@@ -268,6 +268,20 @@ async def test_a_run_that_is_newer_than_the_known_job_keeps_its_limit(server: Se
     assert (await executor.work()).assignments == ()
 
 
+@pytest.mark.parametrize("new", [2, 0])
+async def test_a_run_that_was_queued_during_a_raise_does_not_starve(
+    server: Server, new: int
+) -> None:
+    """With the old limit of 1, it waited until no other run of its job was active."""
+    await server.publish("a", max_running=new)
+    executor = await server.connect("one")
+    await queue(server.store, 2, limits={"job/a": new} if new else {})
+    first, _ = [await take(executor, free=1) for _ in range(2)]
+    (late,) = await queue(server.store, limits={"job/a": 1})
+    await executor.report(first, "SUCCEEDED", 0)
+    assert (await take(executor)).run == late
+
+
 async def test_cancelling_reaches_the_steps_of_a_nested_workflow(server: Server) -> None:
     await server.jobs.create("inner", workflow(step("a"), step("clean", when="always")), {})
     run_id, executor = (

@@ -45,7 +45,7 @@ class CurrentLimits:
         """Return the size of each concurrency limit that a run needs to start, by name."""
         spec = run.view.spec
         limit = f"job/{spec.job}"
-        job, stored = self._job_of(run), spec.limits.get(limit, 0)
+        job, stored = self._job(spec.job), spec.limits.get(limit, 0)
         if job is None or job.view == stored or spec.is_inline:
             return spec.limits
         size = job.view
@@ -57,12 +57,17 @@ class CurrentLimits:
     def held_by(self, run: Entry[RunSummary]) -> list[str]:
         """Return the limits in which a run takes room."""
         held = [slot.rpartition("/")[0] for slot in run.view.status.slots]
-        if (job := self._job_of(run)) and job.view and (limit := job_limit_without_slot(run.view)):
+        if self.max_running(limit := job_limit_without_slot(run.view)):
             held.append(limit)
         return held
 
-    def _job_of(self, run: Entry[RunSummary]) -> Entry[int] | None:
-        return self.jobs.get(f"{JOBS.root}{run.view.spec.job}".encode())
+    def max_running(self, limit: str) -> int:
+        """Return the current size of the limit of a job; 0 without one, and for other limits."""
+        kind, _, name = limit.partition("/")
+        return job.view if kind == "job" and (job := self._job(name)) else 0
+
+    def _job(self, name: str) -> Entry[int] | None:
+        return self.jobs.get(f"{JOBS.root}{name}".encode())
 
     def _outermost(self, run: Entry[RunSummary]) -> Entry[RunSummary]:
         """Return the run that was queued with the definition of this one: its top workflow."""

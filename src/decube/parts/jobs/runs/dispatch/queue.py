@@ -253,7 +253,8 @@ class RunQueue:
     def _find_free_slot(self, limit: str, size: int) -> str:
         """Return the name of a free slot of a concurrency limit, or "" if it is full."""
         # After a change of `max_running`, active runs can have no slot, or one beyond the limit.
-        if limit.startswith("job/") and self._taken[limit] + self._reserved_counts[limit] >= size:
+        # Counted against `size`, a run that was queued during a raise would starve.
+        if 0 < self.limits.max_running(limit) <= self._taken[limit] + self._reserved_counts[limit]:
             return ""
         while True:
             skipped = self._skipped.get(limit, 0)
