@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from contextlib import AsyncExitStack
 from typing import TYPE_CHECKING, NamedTuple
+from unittest.mock import patch
 
 import msgspec
 import pytest
@@ -280,6 +281,17 @@ async def test_a_run_that_was_queued_during_a_raise_does_not_starve(
     (late,) = await queue(server.store, limits={"job/a": 1})
     await executor.report(first, "SUCCEEDED", 0)
     assert (await take(executor)).run == late
+
+
+async def test_a_change_of_a_job_visits_no_runs_of_other_jobs(server: Server) -> None:
+    """Publishing many jobs took time in proportion to their number times that of all runs."""
+    await queue(server.store)
+    await catch_up(server.store, server.dispatcher)
+    runs = server.dispatcher.runs
+    with patch.object(runs, "entries", wraps=runs.entries) as scan:
+        await server.publish("other")
+        await catch_up(server.store, server.dispatcher)
+    scan.assert_not_called()
 
 
 async def test_cancelling_reaches_the_steps_of_a_nested_workflow(server: Server) -> None:

@@ -28,6 +28,7 @@ from decube.parts.jobs.runs.dispatch.sessions import offered_labels
 from decube.parts.jobs.runs.dispatch.summary import (
     blocked_jobs_of,
     decode_summary,
+    jobs_of,
     parents_of,
     schedules_of,
     sessions_of,
@@ -107,6 +108,7 @@ class Dispatcher:
             indexes={
                 "session": sessions_of,
                 "schedule": schedules_of,
+                "job": jobs_of,
                 "blocked": blocked_jobs_of,
                 "parent": parents_of,
             },

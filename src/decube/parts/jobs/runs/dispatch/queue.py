@@ -174,9 +174,8 @@ class RunQueue:
             for old, new in changes
             if (old and old.view) != (new and new.view) and (job := old or new)
         }
-        if jobs and self._pending:
-            runs = (entry for entry in self.runs.entries() if entry.view.spec.job in jobs)
-            for entry in sorted(runs, key=lambda entry: entry.row.key):
+        for name in sorted(jobs) if self._pending else ():
+            for entry in sorted(self.runs.select("job", name), key=lambda entry: entry.row.key):
                 if self._pending.remove(run_id_of(entry)):
                     self._enqueue_if_pending(entry)
 

@@ -80,6 +80,11 @@ def schedules_of(summary: RunSummary) -> Iterator[str]:
         yield summary.spec.schedule
 
 
+def jobs_of(summary: RunSummary) -> Iterator[str]:
+    """Index a run by its job's name."""
+    yield summary.spec.job
+
+
 def blocked_jobs_of(summary: RunSummary) -> Iterator[str]:
     """Index a run by its job's name if it waits for a prerequisite, such as a secret."""
     if summary.status.is_blocked:
