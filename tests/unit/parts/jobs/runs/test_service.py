@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, NamedTuple
 import pytest
 from msgspec.structs import replace
 from tests.support.access.keyring import keyring_of
-from tests.support.jobs.executors import FakeExecutor, dispatching
+from tests.support.jobs.executors import FakeExecutor, catch_up, dispatching
 from tests.support.store.backends import embedded
 
 from decube.access.users import OWNER
@@ -90,6 +90,26 @@ async def test_a_run_waits_for_the_value_of_a_secret(server: Server) -> None:
         await RunStorage(server.store, UnreadableRows()).update(RunUpdate(run.metadata.name, again))
         (assignment,) = (await executor.work(wait_s=20)).assignments
         assert assignment.environment["KEY"] == "battery"
+
+
+async def test_an_assignment_is_not_resent_without_its_secret(
+    server: Server, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """If the first one was lost, the job started without the variable."""
+    monkeypatch.setattr("decube.parts.jobs.runs.dispatch.assigner._RESEND_INTERVAL_S", 0)
+    variables = EnvVars((SecretName("KEY"),))
+    job = await server.jobs.create("a", JobSpec(command=("true",), env_vars=variables), {})
+    await server.secrets.set(job, "KEY", "horse")
+    await server.runs.queue(OWNER, RunRequest(job="a"))
+    async with dispatching(server.store, server.environments.build) as dispatcher:
+        executor = await FakeExecutor.connect(dispatcher)
+        await executor.work(wait_s=20)
+        await server.secrets.remove("a", "KEY")
+        await catch_up(server.store, dispatcher)
+        assert (await executor.work()).assignments == ()
+        await server.secrets.set(job, "KEY", "battery")
+        (resent,) = (await executor.work()).assignments
+        assert (resent.attempt, resent.environment["KEY"]) == (1, "battery")
 
 
 @pytest.mark.parametrize("is_deleted", [True, False])

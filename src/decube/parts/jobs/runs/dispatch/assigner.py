@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
 from datetime import timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Final
+
+import structlog
 
 from decube.kit.errors import DecubeError, NotFound
 from decube.parts.jobs.protocol import Assignment, Stop
@@ -31,6 +32,7 @@ _RESEND_INTERVAL_S: Final = 5.0
 """An assignment or stop that the executor has not acknowledged is resent after this time."""
 _BLOCKED_RETRY_DELAY: Final = timedelta(seconds=30)
 """The delay before retrying a run that lacks a prerequisite, such as an encryption key."""
+_log = structlog.get_logger("decube.jobs")
 
 
 class RunAssigner:
@@ -136,10 +138,24 @@ class RunAssigner:
         assignments = []
         for run in await self._storage.get_all(due) if due else ():
             if isinstance(run, Run) and _is_assigned(run) and run.status.session == session:
-                # Unreadable secrets must not hold up the executor's other runs, or their stops.
-                with suppress(DecubeError):
-                    assignments.append(self._build_assignment(run, await self._environment(run)))
+                try:
+                    assignments.append(await self._rebuild_assignment(run))
+                except DecubeError as error:
+                    # It may have started after all, so it can neither be requeued nor fail.
+                    name = run.metadata.name
+                    self._sent_at[name] = self._clock.monotonic_s()
+                    _log.warning("an assignment cannot be resent", run=name, error=error.message)
         return assignments
+
+    async def _rebuild_assignment(self, run: Run) -> Assignment:
+        """Build an assignment again. Raises `DecubeError` if a secret is unreadable or removed."""
+        environment = await self._environment(run)
+        for name in run.spec.secret_names:
+            if name not in environment:
+                raise NotFound(
+                    f"secret {name} of job {run.spec.job} was removed: set it, or cancel the run"
+                )
+        return self._build_assignment(run, environment)
 
     def stops(self, session: str) -> Iterator[Stop]:
         """Yield a stop request for each cancelled run of an executor, unless sent recently."""
