@@ -58,7 +58,10 @@ def run(
     ] = False,
     priority: Annotated[int | None, Parameter(help="0 to 100; by default that of the job.")] = None,
     idempotency_key: Annotated[
-        str, Parameter(help="With the same key, a repeated command queues no second run.")
+        str,
+        Parameter(
+            help="With the same key, a repeated command queues no second run.", allow_empty=True
+        ),
     ] = "",
     callback_url: Annotated[
         str, Parameter(help="This URL gets the result.", allow_empty=True)

@@ -28,7 +28,7 @@ ACCEPTED = {
         "executor start --name",
         "executor register --name",
     ),
-    "none": ("--callback-url", "--service-account", "snapshots create NAME"),
+    "none": ("--callback-url", "--idempotency-key", "--service-account", "snapshots create NAME"),
     "a server without access control": ("executor start --token", "executor register --token"),
     "bytes": ("KEY", "END", "VALUE", "--prefix", "--to-prefix"),
     "arguments of a program": ("COMMAND",),
