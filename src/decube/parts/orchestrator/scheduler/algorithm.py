@@ -154,15 +154,14 @@ class SchedulingAlgorithm:
         if reservation is not None and self._should_wait_for_victims(reservation, diagnosis):
             cache.add_pod(pod.key, reservation)
             return SchedulingFailure(pod, f"{message} {_VICTIMS_TERMINATING}", reservation.node)
-        if pod.info.spec.preemption_policy == "Never":
-            return SchedulingFailure(pod, f"{message} {_POLICY_NEVER}")
         if not pod.preemption_start_row:
             pod.preemption_capacity_version = cache.free_capacity_generation
         preemption = find_best_preemption_candidate(
             self._framework, pod.info, diagnosis, pod.preemption_start_row
         )
         pod.preemption_start_row = preemption.next_row
-        message = f"{message} {preemption.message(node_count)}"
+        is_ineligible = pod.info.spec.preemption_policy == "Never" and not preemption.node
+        message = f"{message} {_POLICY_NEVER if is_ineligible else preemption.message(node_count)}"
         if not preemption.node:
             # A node that has changed since an earlier attempt of this search counts as untried.
             is_outdated = pod.preemption_capacity_version != cache.free_capacity_generation

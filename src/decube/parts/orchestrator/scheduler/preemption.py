@@ -93,7 +93,7 @@ def find_best_preemption_candidate(
             break
         untried -= 1
         node = cache.nodes.names[row]
-        potential, protected = _potential_preemption_victims(cache, node, pod.priority, budgets)
+        potential, protected = _potential_preemption_victims(cache, node, pod, budgets)
         if not potential:
             reasons[_NO_VICTIMS] += 1
             continue
@@ -126,7 +126,7 @@ def _has_only_resource_constraints(cache: SchedulerCache, pod: PodInfo) -> bool:
 
 
 def _potential_preemption_victims(
-    cache: SchedulerCache, node: str, priority: int, budgets: dict[str, _BudgetsByLabels]
+    cache: SchedulerCache, node: str, preemptor: PodInfo, budgets: dict[str, _BudgetsByLabels]
 ) -> tuple[Victims, set[ObjectKey]]:
     """Return the pods on a node that could be preempted, and the subset that a PDB protects.
 
@@ -134,7 +134,9 @@ def _potential_preemption_victims(
     As in `filterPodsWithPDBViolation`, each pod uses up one of the disruptions that a PDB allows.
     """
     pods = cache.pods_by_node.get(node, {})
-    lower = [key for key, pod in pods.items() if pod.priority < priority]
+    lower = [key for key, pod in pods.items() if pod.priority < preemptor.priority]
+    if preemptor.spec.preemption_policy == "Never":  # It still goes ahead of pending pods.
+        lower = [key for key in lower if pods[key].is_nominated]
     lower.sort(key=lambda key: (-pods[key].priority, pods[key].start_time))
     protected: set[ObjectKey] = set()
     disruptions: Counter[ObjectKey] = Counter()

@@ -28,7 +28,7 @@ class Cluster:
             node = {"metadata": {"name": f"node-{number}"}, "status": {"allocatable": allocatable}}
             self.cache.nodes.add_or_update_node(msgspec.convert(node, Node))
 
-    def pod(
+    def pod(  # noqa: PLR0913 - optional fields
         self,
         name: str,
         *,
@@ -36,6 +36,7 @@ class Cluster:
         cpu: str = "1",
         deleted: str = "",
         port: int = 0,
+        policy: str = "PreemptLowerPriority",
         **labels: str,
     ) -> QueuedPod:
         ports = [{"hostPort": port}] if port else []
@@ -43,7 +44,7 @@ class Cluster:
         metadata = {"name": name, "labels": labels, "deletionTimestamp": deleted}
         pod: dict[str, Any] = {
             "metadata": metadata,
-            "spec": {"containers": [container], "priority": priority},
+            "spec": {"containers": [container], "priority": priority, "preemptionPolicy": policy},
         }
         return QueuedPod(
             ("", name), name, self._pod_infos.get_or_create(msgspec.convert(pod, Pod)), ROW
@@ -212,3 +213,20 @@ def test_preemption_starts_over_if_a_tried_node_has_changed() -> None:
     second, third = (cluster.algorithm.schedule_one(pod).failures[0] for _ in range(2))
     assert second.has_untried_nodes
     assert third.nominated_node == "node-0"
+
+
+def test_a_pod_that_never_preempts_still_overtakes_a_nominated_one() -> None:
+    """It waited while a pending pod of lower priority took the free room."""
+    cluster = Cluster(1)
+    cluster.run("node-0", cluster.pod("low"))
+    cluster.algorithm.schedule_one(cluster.pod("middle", priority=1, cpu="2"))
+    large = cluster.pod("large", priority=2, cpu="2", policy="Never")
+    (failure,) = cluster.algorithm.schedule_one(large).failures
+    assert failure.message.endswith("not eligible due to preemptionPolicy=Never.")
+    assert (failure.nominated_node, failure.victims) == ("", ())
+    assert ("", "middle") in cluster.cache.pods
+    small = cluster.pod("small", priority=2, policy="Never")
+    (failure,) = cluster.algorithm.schedule_one(small).failures
+    assert (failure.nominated_node, failure.victims) == ("node-0", [])
+    assert cluster.algorithm.schedule_one(small).bindings == [(small, "node-0")]
+    assert ("", "middle") not in cluster.cache.pods
