@@ -12,6 +12,7 @@ from decube.parts.orchestrator.controllers.stateful_set.claim_retention import (
     with_retention_policy_owner_refs,
 )
 from decube.parts.orchestrator.controllers.stateful_set.controller import StatefulSetController
+from decube.parts.orchestrator.controllers.stateful_set.pods import claims_from_templates
 from decube.parts.orchestrator.model.kinds import PODS
 from decube.parts.orchestrator.model.metadata import new_controller_reference
 
@@ -93,3 +94,10 @@ def test_a_policy_that_another_controller_overrides_is_reported(policy: str, rea
         item, snapshot_of(datetime(2026, 1, 1, tzinfo=UTC), *objects)
     )
     assert [event.reason for event in plan.events] == reasons
+
+
+@pytest.mark.parametrize(("policy", "owners"), [("Delete", [BY_SET]), ("Retain", [])])
+def test_a_new_claim_has_its_owner_before_its_pod_exists(policy: str, owners: Json) -> None:
+    """The claim of a pod that admission rejected outlived the StatefulSet."""
+    (new,) = claims_from_templates(stateful_set(1, whenDeleted=policy), 0).values()
+    assert new["metadata"].get("ownerReferences", []) == owners

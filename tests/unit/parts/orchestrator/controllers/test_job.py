@@ -233,10 +233,11 @@ def test_a_success_policy_stops_the_other_pods_without_counting_them() -> None:
     """They counted as failed."""
     policy = {"rules": [{"succeededCount": 1}]}
     item = job({"completedIndexes": "0"}, completionMode="Indexed", successPolicy=policy)
-    steps = plan(item, pod(item, "p", "Running", **{COMPLETION_INDEX: "1"})).steps
-    assert [step.finalizer for step in steps if isinstance(step, DeleteStep)] == [
-        TRACKING_FINALIZER
-    ]
+    running = pod(item, "p", "Running", **{COMPLETION_INDEX: "1"})
+    (delete,) = (step for step in plan(item, running).steps if isinstance(step, DeleteStep))
+    (update,) = delete.after
+    assert running["metadata"]["finalizers"] == [TRACKING_FINALIZER]
+    assert not update.mutate(running)["metadata"].get("finalizers")
 
 
 @pytest.mark.parametrize(

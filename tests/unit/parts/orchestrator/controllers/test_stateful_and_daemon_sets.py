@@ -27,7 +27,7 @@ from decube.parts.orchestrator.controllers.workloads.history import (
     ControllerRevisionHistory,
 )
 from decube.parts.orchestrator.controllers.workloads.pod_summaries import PodSummary
-from decube.parts.orchestrator.model.kinds import NODES
+from decube.parts.orchestrator.model.kinds import NODES, PODS
 from decube.parts.orchestrator.model.metadata import new_controller_reference
 from decube.parts.orchestrator.model.workloads import REVISION_HASH_LABEL
 
@@ -352,3 +352,36 @@ def test_a_budget_that_cannot_count_its_pods_allows_nothing(
     assert isinstance(update, UpdateStep)
     assert update.mutate(item)["status"]["disruptionsAllowed"] == allowed
     assert [event.reason for event in found.events] == reasons
+
+
+@pytest.mark.parametrize(
+    ("policy", "missing", "is_updated"),
+    [("OrderedReady", 2, True), ("OrderedReady", 0, False), ("Parallel", 0, True)],
+)
+def test_an_update_without_a_partition_replaces_a_pod_only_once(
+    policy: str, missing: int, *, is_updated: bool
+) -> None:
+    """The pod came back with the old template, and was deleted again, without end."""
+    item = stateful_set(podManagementPolicy=policy, updateStrategy={"type": "RollingUpdate"})
+    item["status"] = {"currentRevision": "old", "currentReplicas": 3}
+    revision = {
+        "apiVersion": "apps/v1",
+        "kind": "ControllerRevision",
+        "metadata": pod("old", owner=item)["metadata"],
+        "data": {"spec": {"template": {}}},
+    }
+    pods = [pod(f"db-{number}", owner=item) for number in range(3) if number != missing]
+    steps = StatefulSetController().plan(item, snapshot_of(NOW, item, revision, *pods)).steps
+    (new,) = (step.obj for step in steps if isinstance(step, CreateStep) and step.kind is PODS)
+    assert (new["metadata"]["labels"][REVISION_HASH_LABEL] != "old") is is_updated
+
+
+@pytest.mark.parametrize(("strategy", "created_count"), [("RollingUpdate", 1), ("OnDelete", 0)])
+def test_only_a_rolling_update_surges(strategy: str, created_count: int) -> None:
+    """A `maxSurge` that was left over started a second daemon while the first one stopped."""
+    item = stateful_set(updateStrategy={"type": strategy, "rollingUpdate": {"maxSurge": 1}})
+    item["kind"] = "DaemonSet"
+    ending = pod("a", owner=item)
+    ending["metadata"]["deletionTimestamp"] = "2026-01-01T00:01:30Z"
+    steps = DaemonSetController().plan(item, snapshot_of(NOW, item, node("a"), ending)).steps
+    assert [step.kind for step in steps].count(PODS) == created_count

@@ -53,7 +53,9 @@ class DaemonSetRolloutPlanner:
 
         self._revision_hash, self._now = revision_hash, now
         self._min_ready_s = daemon_set["spec"].get("minReadySeconds", 0)
-        rolling_update = daemon_set["spec"]["updateStrategy"].get("rollingUpdate") or {}
+        strategy = daemon_set["spec"]["updateStrategy"]
+        is_on_delete = strategy.get("type") == "OnDelete"  # It can have a leftover `rollingUpdate`.
+        rolling_update = {} if is_on_delete else strategy.get("rollingUpdate") or {}
         resolve = partial(resolve_int_or_percent, total=self.desired_count, round_up=True)
         self._max_surge = resolve(rolling_update.get("maxSurge"))
         self._max_unavailable = max(1, resolve(rolling_update.get("maxUnavailable")))

@@ -20,6 +20,7 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
     EventToRecord,
     ReconcilePlan,
     Step,
+    UpdateStep,
     attach_events_to_api_write,
     plan_delete,
     plan_update,
@@ -147,7 +148,7 @@ def _plan_taint_evictions(
         if remaining_s > 0:
             plan.requeue_after_s = shortest_requeue_delay_s([plan.requeue_after_s, remaining_s])
         else:
-            plan.steps += _plan_pod_delete_for_taint(pod, snapshot.timestamp)
+            plan.steps.append(_plan_pod_delete_for_taint(pod, snapshot.timestamp))
 
 
 def _min_toleration_s(pod: Pod, taints: list[Taint]) -> float | None:
@@ -161,22 +162,21 @@ def _min_toleration_s(pod: Pod, taints: list[Taint]) -> float | None:
     return shortest_requeue_delay_s(limits_s)
 
 
-def _plan_pod_delete_for_taint(pod: Pod, now: str) -> Iterator[Step]:
-    if not is_terminal(pod):
-        disruption: PodCondition = {
-            "type": "DisruptionTarget",
-            "status": "True",
-            "reason": "DeletionByTaintManager",
-            "message": "Taint manager: deleting due to NoExecute taint",
-            "lastTransitionTime": now,
-        }
-        yield _plan_pod_condition_update(pod, disruption)
+def _plan_pod_delete_for_taint(pod: Pod, now: str) -> Step:
+    disruption: PodCondition = {
+        "type": "DisruptionTarget",
+        "status": "True",
+        "reason": "DeletionByTaintManager",
+        "message": "Taint manager: deleting due to NoExecute taint",
+        "lastTransitionTime": now,
+    }
+    updates = [] if is_terminal(pod) else [_plan_pod_condition_update(pod, disruption)]
     message = f"Marking for deletion Pod {namespace_of(pod)}/{name_of(pod)}"
     evicted = EventToRecord("TaintManagerEviction", message, involved_object=pod)
-    yield attach_events_to_api_write(plan_delete(pod), on_success=evicted)
+    return attach_events_to_api_write(plan_delete(pod, after=updates), on_success=evicted)
 
 
-def _plan_pod_condition_update(pod: Pod, condition: PodCondition) -> Step:
+def _plan_pod_condition_update(pod: Pod, condition: PodCondition) -> UpdateStep[Pod]:
     def mutate(current: Pod) -> Pod:
         status = current.get("status", {})
         conditions = with_condition(status.get("conditions"), condition)

@@ -100,8 +100,8 @@ class UpdateStep(msgspec.Struct, Generic[AnyObjectT], frozen=True):
 class DeleteStep(msgspec.Struct, frozen=True):
     """A planned API delete, with `uid` and `revision` (`resourceVersion`) as preconditions.
 
-    A `revision` of 0 is not checked. `uid` is empty when the object to delete is corrupt. If
-    `finalizer` is set, it is removed from the object before the delete. `is_cleanup` means that the
+    A `revision` of 0 is not checked. `uid` is empty when the object to delete is corrupt. The
+    updates in `after` are sent first, and the delete fails with them. `is_cleanup` means that the
     object is deleted because its owner, namespace or CRD was.
     """
 
@@ -111,7 +111,7 @@ class DeleteStep(msgspec.Struct, frozen=True):
     uid: str
     propagation_policy: str = "Background"
     revision: int = 0
-    finalizer: str = ""
+    after: Sequence[UpdateStep[Any]] = ()
     grace_period_s: int | None = None
     is_cleanup: bool = False
     on_success: EventToRecord | None = None
@@ -185,11 +185,20 @@ def plan_finalizer_removal(
 
 
 def plan_delete(
-    obj: AnyObject, *, grace_period_s: int | None = None, finalizer: str = ""
+    obj: AnyObject,
+    *,
+    grace_period_s: int | None = None,
+    finalizer: str = "",
+    after: Sequence[UpdateStep[Any]] = (),
 ) -> DeleteStep:
-    """Return an API write that deletes an object, unless it was recreated with another uid."""
+    """Return an API write that deletes an object, unless it was recreated with another uid.
+
+    It first sends the updates in `after`, and removes `finalizer`.
+    """
     kind, uid = _resource_kind_of_object(obj), uid_of(obj)
-    return DeleteStep(kind, *key_of(obj), uid, finalizer=finalizer, grace_period_s=grace_period_s)
+    if finalizer:
+        after = [*after, plan_finalizer_removal(obj, finalizer)]
+    return DeleteStep(kind, *key_of(obj), uid, after=after, grace_period_s=grace_period_s)
 
 
 def attach_events_to_api_write(
@@ -385,13 +394,8 @@ async def _send_api_write(
 
 
 async def _send_delete(registry: Registry, step: DeleteStep, field_manager: str) -> Object:
-    def drop_finalizer(current: Object) -> Object:
-        is_same_uid = uid_of(current) == step.uid
-        return without_finalizer(current, step.finalizer) if is_same_uid else current
-
-    key = (step.namespace, step.name)
-    if step.finalizer:
-        await registry.update(step.kind, key, drop_finalizer, WriteOptions(manager=field_manager))
+    for update in step.after:
+        await _send_api_write(registry, update, field_manager)
     preconditions = {"uid": step.uid}
     if step.revision:
         preconditions["resourceVersion"] = f"{step.revision}"
@@ -402,7 +406,7 @@ async def _send_delete(registry: Registry, step: DeleteStep, field_manager: str)
     )
     deleted: Object
     deleted, _ = await registry.delete(
-        step.kind, *key, options, WriteOptions(is_cleanup=step.is_cleanup)
+        step.kind, step.namespace, step.name, options, WriteOptions(is_cleanup=step.is_cleanup)
     )
     return deleted
 

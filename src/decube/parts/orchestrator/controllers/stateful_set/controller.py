@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections import Counter
 from functools import partial
-from itertools import islice
+from itertools import chain, islice
 from typing import TYPE_CHECKING
 
 from typing_extensions import override
@@ -20,6 +20,7 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
     EventToRecord,
     ReconcilePlan,
     Step,
+    UpdateStep,
     attach_events_to_api_write,
     plan_delete,
     plan_status_update,
@@ -125,8 +126,7 @@ class StatefulSetController(Controller[StatefulSet]):
                 for cached, pod in zip(owned, pods, strict=True)
                 if cached.labels.get(POD_NAME_LABEL) != pod.name and not pod.is_terminating
             ]
-            steps += rollout.plan_claim_owner_updates()
-            steps += rollout.plan_scaling_or_rolling_update()[:BURST_REPLICAS]
+            steps += rollout.plan_pod_and_claim_writes()
             in_use = {
                 *(pod.revision_hash for pod in pods),
                 rollout.current_revision,
@@ -157,6 +157,7 @@ class _StatefulSetRolloutPlanner:
         self._is_ordered = self._spec["podManagementPolicy"] != "Parallel"
         self._ordinals = desired_ordinals(stateful_set)
         self.events: list[EventToRecord] = []
+        self._claim_updates_by_pod: dict[str, list[UpdateStep[PersistentVolumeClaim]]] = {}
         self._pods = {
             ordinal: pod
             for pod in pods
@@ -166,6 +167,7 @@ class _StatefulSetRolloutPlanner:
         self.seconds_until_available = {
             pod.name: pod.seconds_until_available(min_ready_s, snapshot.now) for pod in pods
         }
+        self._revision_counts = Counter(pod.revision_hash for pod in pods if not pod.is_terminating)
         self.update_revision = name_of(history.latest)
         self.current_revision = stateful_set.get("status", {}).get("currentRevision", "")
         if self.current_revision not in map(name_of, history.older):
@@ -178,7 +180,13 @@ class _StatefulSetRolloutPlanner:
             and self.seconds_until_available[pod.name] == 0
         )
 
-    def plan_scaling_or_rolling_update(self) -> list[Step]:
+    def plan_pod_and_claim_writes(self) -> list[Step]:
+        """Plan the owners of the PVCs, and the next step of scaling or of the rolling update."""
+        self._plan_claim_owner_updates()
+        steps = self._plan_scaling_or_rolling_update()[:BURST_REPLICAS]
+        return [*chain.from_iterable(self._claim_updates_by_pod.values()), *steps]
+
+    def _plan_scaling_or_rolling_update(self) -> list[Step]:
         """Plan creating missing pods and deleting surplus ones, or else the rolling update."""
         steps: list[Step] = []
         for ordinal in self._ordinals:
@@ -244,10 +252,10 @@ class _StatefulSetRolloutPlanner:
         ):
             return []
         strategy, template = self._spec["updateStrategy"], self._spec["template"]
-        rolling_update = strategy.get("rollingUpdate")
-        partition = self._stateful_set.get("status", {}).get("currentReplicas", 0)
-        if rolling_update is not None:
-            partition = rolling_update.get("partition", 0)
+        partition = (strategy.get("rollingUpdate") or {}).get("partition", 0)
+        if self._is_ordered and strategy.get("rollingUpdate") is None:
+            # As far as the update has come. The status can still count the pod that it deleted.
+            partition = self._revision_counts[self.current_revision]
         revision = self.update_revision
         if strategy["type"] == "RollingUpdate" and ordinal < self._ordinals.start + partition:
             revision = self.current_revision
@@ -263,7 +271,10 @@ class _StatefulSetRolloutPlanner:
         return self._with_pod_event_recording(update, "update")
 
     def _plan_pod_delete(self, pod: PodSummary) -> Step:
-        return self._with_pod_event_recording(plan_delete(pod.object_reference), "delete")
+        """Plan deleting a pod after its PVCs have the owners that decide whether they stay."""
+        updates = self._claim_updates_by_pod.pop(pod.name, ())
+        delete = plan_delete(pod.object_reference, after=updates)
+        return self._with_pod_event_recording(delete, "delete")
 
     def _with_pod_event_recording(self, step: Step, verb: str) -> Step:
         """Attach the success and failure Events to a pod's write, like `recordPodEvent`."""
@@ -288,7 +299,7 @@ class _StatefulSetRolloutPlanner:
             if self._snapshot.get(PERSISTENT_VOLUME_CLAIMS, *key_of(claim)) is None
         ]
 
-    def plan_claim_owner_updates(self) -> Iterator[Step]:
+    def _plan_claim_owner_updates(self) -> None:
         """Plan updating PVCs' owner references to match `persistentVolumeClaimRetentionPolicy`."""
         if not self._spec.get("volumeClaimTemplates"):
             return
@@ -310,7 +321,8 @@ class _StatefulSetRolloutPlanner:
                     pod=pod.object_reference,
                 )
                 if mutate(claim) is not claim:
-                    yield plan_update(claim, mutate)
+                    update = plan_update(claim, mutate)
+                    self._claim_updates_by_pod.setdefault(pod.name, []).append(update)
 
     def _existing_claims_of_ordinal(
         self, ordinal: int
@@ -325,13 +337,12 @@ class _StatefulSetRolloutPlanner:
         """Return the StatefulSet's new status, advancing `currentRevision` once an update ends."""
         pods = self._pods.values()
         ready = [pod for pod in pods if pod.phase == "Running" and pod.is_ready]
-        revisions = Counter(pod.revision_hash for pod in pods if not pod.is_terminating)
-        updated = revisions[self.update_revision]
+        updated = self._revision_counts[self.update_revision]
         is_update_complete = updated == len(ready) == len(pods) == len(self._ordinals)
         current_revision = self.update_revision if is_update_complete else self.current_revision
         optional: StatefulSetStatus = {
             "readyReplicas": len(ready),
-            "currentReplicas": revisions[current_revision],
+            "currentReplicas": self._revision_counts[current_revision],
             "updatedReplicas": updated,
         }
         return {

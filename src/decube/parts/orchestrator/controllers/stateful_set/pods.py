@@ -11,6 +11,7 @@ from decube.parts.orchestrator.model.metadata import (
     labels_of,
     name_of,
     namespace_of,
+    new_controller_reference,
     with_metadata,
 )
 from decube.parts.orchestrator.model.schema.json_values import deep_copy
@@ -82,6 +83,8 @@ def claims_from_templates(
 ) -> dict[str, PersistentVolumeClaim]:
     """Return a StatefulSet pod's PVCs, built from `volumeClaimTemplates`, by volume name."""
     selector_labels = stateful_set["spec"]["selector"].get("matchLabels", {})
+    policy = stateful_set["spec"].get("persistentVolumeClaimRetentionPolicy", {})
+    owners = [stateful_set] if policy.get("whenDeleted") == "Delete" else []
     return {
         name_of(template): {
             "metadata": {
@@ -90,6 +93,7 @@ def claims_from_templates(
                 "labels": {**labels_of(template), **selector_labels},
                 "annotations": annotations_of(template),
                 "finalizers": [*template["metadata"].get("finalizers", ())],
+                "ownerReferences": [*map(new_controller_reference, owners)],
             },
             "spec": deep_copy(template["spec"]),
         }

@@ -11,7 +11,11 @@ from tests.support.orchestrator.sample_objects import kind_named, sample
 from decube.parts.orchestrator.controllers.cron_job import SCHEDULED_TIMESTAMP
 from decube.parts.orchestrator.controllers.runtime.plan import ApiWriteResults, CreateStep
 from decube.parts.orchestrator.model import conditions
-from decube.parts.orchestrator.model.metadata import name_of, new_controller_reference
+from decube.parts.orchestrator.model.metadata import (
+    is_terminating,
+    name_of,
+    new_controller_reference,
+)
 from decube.parts.orchestrator.registry.admission.webhooks.admission_review import WebhookDenial
 from decube.parts.orchestrator.registry.options import WriteOptions
 
@@ -22,6 +26,11 @@ if TYPE_CHECKING:
 
 WITH_CONDITION = ("Deployment", "ReplicaSet", "ReplicationController")
 WITH_PODS = ("ReplicaSet", "ReplicationController", "StatefulSet", "DaemonSet", "Job")
+WEB = ("default", "web")
+
+
+def emptied(item: Object) -> Object:
+    return {**item, "spec": {**item["spec"], "replicas": 0}}
 
 
 async def deny(plane: ControlPlane, operation: str, *registry: str) -> None:
@@ -112,12 +121,7 @@ async def test_a_rejected_deletion_is_not_a_failed_creation() -> None:
         await deny(plane, "DELETE", "pods")
         await plane.create(sample("ReplicaSet", "web"))
         await plane.until(lambda: plane.all("Pod"), "a pod")
-
-        def emptied(item: Object) -> Object:
-            return {**item, "spec": {**item["spec"], "replicas": 0}}
-
-        replica_sets = kind_named("ReplicaSet")
-        await plane.registry.update(replica_sets, ("default", "web"), emptied, WriteOptions())
+        await plane.registry.update(kind_named("ReplicaSet"), WEB, emptied, WriteOptions())
         await until_event(plane, "ReplicaSet", "FailedDelete", "Error deleting", "not-here")
         await plane.until(lambda: failures(plane) == ["FailedDelete"], "ReplicaFailure")
         assert not plane.events("ReplicaSet", "FailedCreate")
@@ -171,3 +175,35 @@ async def test_a_job_is_replaced_only_after_its_deletion() -> None:
         assert [*map(name_of, plane.all("Job"))] == ["old"]
         await plane.delete("ValidatingAdmissionPolicyBinding", "deny")
         await until_event(plane, "CronJob", "SuccessfulCreate")
+
+
+async def test_a_scale_down_waits_until_the_claim_belongs_to_its_pod() -> None:
+    """If that update failed, the pod was deleted anyway, and its claim stayed forever."""
+    async with new_control_plane() as plane:
+        await deny(plane, "UPDATE", "persistentvolumeclaims")
+        item = sample("StatefulSet", "web")
+        item["spec"]["persistentVolumeClaimRetentionPolicy"] = {"whenScaled": "Delete"}
+        await plane.create(item)
+        await plane.until(lambda: plane.all("Pod"), "a pod")
+        await plane.registry.update(kind_named("StatefulSet"), WEB, emptied, WriteOptions())
+        await until_event(plane, "StatefulSet", "FailedDelete", "not-here")
+        assert not is_terminating(await plane.registry.get(kind_named("Pod"), "default", "web-0"))
+        await plane.delete("ValidatingAdmissionPolicyBinding", "deny")
+        await plane.until(lambda: not plane.all("PersistentVolumeClaim"), "no claim")
+
+
+async def test_a_taint_evicts_a_pod_only_with_its_disruption_condition() -> None:
+    """If that update failed, the pod was deleted anyway, and its Job counted a failure."""
+    async with new_control_plane() as plane:
+        await deny(plane, "UPDATE", "pods/status")
+        node, pod = sample("Node", "web"), sample("Pod", "web")
+        node["spec"] = {"taints": [{"key": "away", "effect": "NoExecute"}]}
+        pod["spec"]["nodeName"] = "web"
+        await plane.create(pod)
+        await plane.create(node)
+        await until_event(plane, "Node", "FailedDelete", "not-here")
+        assert not is_terminating(await plane.registry.get(kind_named("Pod"), *WEB))
+        await plane.delete("ValidatingAdmissionPolicyBinding", "deny")
+        await plane.until(lambda: any(map(is_terminating, plane.all("Pod"))), "the eviction")
+        (evicted,) = plane.all("Pod")
+        assert conditions.is_condition_true(evicted["status"]["conditions"], "DisruptionTarget")
