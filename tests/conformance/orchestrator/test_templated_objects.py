@@ -16,6 +16,10 @@ if TYPE_CHECKING:
 
 DEFAULT = "/api/v1/namespaces/default"
 APPLY = "application/apply-patch+yaml"
+MERGE = "application/merge-patch+json"
+STRATEGIC = "application/strategic-merge-patch+json"
+JSON_PATCH = "application/json-patch+json"
+DEPLOYMENTS = "/apis/apps/v1/namespaces/default/deployments"
 CONTAINER = {"name": "main", "image": "nginx"}
 
 
@@ -25,6 +29,13 @@ async def comparison(real: RealApiServer) -> AsyncIterator[ApiComparison]:
         own = OwnApi(store, with_admission=True)
         await own.start()
         yield ApiComparison(real, own)
+
+
+def deployment(name: str, container: Object = CONTAINER, **pod: object) -> Object:
+    labels = {"app": name}
+    template = {"metadata": {"labels": labels}, "spec": {"containers": [container], **pod}}
+    spec = {"selector": {"matchLabels": labels}, "template": template}
+    return {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": name}, "spec": spec}
 
 
 @pytest.mark.parametrize(
@@ -72,7 +83,7 @@ async def test_repeated_owner_references_are_dropped(comparison: ApiComparison) 
     for label, request in {
         "create": Request("POST", maps, {"metadata": metadata}),
         "update": Request("PUT", path, {"metadata": metadata}),
-        "patch": Request("PATCH", path, append, "application/json-patch+json"),
+        "patch": Request("PATCH", path, append, JSON_PATCH),
         "not equal": Request("PUT", path, {"metadata": metadata | {"ownerReferences": similar}}),
     }.items():
         await comparison.compare(label, request)
@@ -92,4 +103,54 @@ async def test_an_enum_keeps_its_null(comparison: ApiComparison) -> None:
     body = {"metadata": {"name": "paints.example.com"}, "spec": spec}
     path = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions?dryRun=All"
     assert (await comparison.compare("create", Request("POST", path, body))).status == 201
+    assert not comparison.differences
+
+
+async def test_a_whole_float_is_an_integer_in_applies_and_strategic_patches(
+    comparison: ApiComparison,
+) -> None:
+    """Python writes 2.0 for a computed number, which was rejected."""
+    path = f"{DEPLOYMENTS}/whole-floats"
+    body = deployment("whole-floats", CONTAINER | {"ports": [{"containerPort": 80.0}]})
+    for label, request in {
+        "create": Request("PATCH", f"{path}?fieldManager=a", body, APPLY),
+        "apply": Request("PATCH", f"{path}?fieldManager=b", body, APPLY),
+        "patch": Request("PATCH", path, {"spec": {"replicas": 2.0}}, STRATEGIC),
+        "scale": Request("PATCH", f"{path}/scale", {"spec": {"replicas": 3.0}}, STRATEGIC),
+    }.items():
+        assert (await comparison.compare(label, request)).status in (200, 201)
+    assert not comparison.differences
+
+
+async def test_nulls_in_patches_and_scales(comparison: ApiComparison) -> None:
+    """A merge patch made a limit of 0 from a `null` in a list item. The others got 400."""
+    path = f"{DEPLOYMENTS}/nulls"
+    unlimited = CONTAINER | {"resources": {"limits": {"cpu": 1, "memory": None}}}
+    scale = {"apiVersion": "autoscaling/v1", "kind": "Scale", "metadata": {"name": "nulls"}}
+    await comparison.send(Request("POST", DEPLOYMENTS, deployment("nulls")))
+    for label, request in {
+        "list item": Request("PATCH", path, deployment("nulls", unlimited), MERGE),
+        "no operations": Request("PATCH", path, b"null", JSON_PATCH),
+        "replicas": Request("PUT", f"{path}/scale", scale | {"spec": {"replicas": None}}),
+        "spec": Request("PUT", f"{path}/scale", scale | {"spec": None}),
+    }.items():
+        assert (await comparison.compare(label, request)).status == 200
+    assert not comparison.differences
+
+
+async def test_writes_respond_with_metadata_if_asked(comparison: ApiComparison) -> None:
+    """They ignored `Accept`, and responded with the whole object."""
+    accept = "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1,application/json"
+    maps, path = f"{DEFAULT}/configmaps", f"{DEFAULT}/configmaps/only-metadata"
+    body = {"metadata": {"name": "only-metadata"}, "data": {"a": "b"}}
+    for label, request in {
+        "create": Request("POST", maps, body),
+        "update": Request("PUT", path, body),
+        "patch": Request("PATCH", path, {"metadata": {"labels": {"a": "b"}}}, MERGE),
+        "delete": Request("DELETE", f"{path}?dryRun=All"),
+    }.items():
+        await comparison.compare(label, request._replace(accept=accept))
+    selected = f"{maps}?fieldSelector=metadata.name=only-metadata"
+    as_list = accept.replace("Metadata", "MetadataList")
+    await comparison.compare("delete collection", Request("DELETE", selected, accept=as_list))
     assert not comparison.differences

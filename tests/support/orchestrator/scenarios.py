@@ -275,6 +275,7 @@ class Scenario:
             await self._write(f"scale with {fields}", "PUT", path, _with_metadata(body, **fields))
         patch = {"spec": {"replicas": 4}, "unknown": 1}
         await self._write("patch scale", "PATCH", path, patch, MERGE)
+        await self._write("strategic patch of scale", "PATCH", path, patch, _STRATEGIC)
         if self._kind is not WIDGETS:  # The real server fails.
             applied = f"{path}?fieldManager=third&force=1"
             await self._write("apply scale", "PATCH", applied, body, _APPLY)

@@ -55,6 +55,7 @@ from decube.parts.orchestrator.apiserver.http.responses import (
     ChunkedResponse,
     HijackedResponse,
     Response,
+    in_accepted_representation,
     json_response,
     path_not_found_error,
 )
@@ -230,9 +231,11 @@ class Router:
         await next_stage()
         request.content = await request.read_body()
         if len(request.content) < _HUGE_BODY_BYTES:
-            return await self._route_write_request(target, request, user)
-        async with self._huge_writes:
-            return await self._route_write_request(target, request, user)
+            response = await self._route_write_request(target, request, user)
+        else:
+            async with self._huge_writes:
+                response = await self._route_write_request(target, request, user)
+        return in_accepted_representation(response, request.header(b"accept"))
 
     async def _resolve_path_with_latest_crds(self, request: ApiRequest) -> ResourceRequest | None:
         """Wait for the CRD cache to catch up, then resolve the URL path to a resource again."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.apiserver.handlers.writes import (
     check_uid_precondition,
@@ -73,21 +73,20 @@ class ScaleHandler:
         body = await decode_body(content, content_type)
         sent, options.patch_weight = body.value, estimate_patch_cpu_cost(body)
         if content_type.startswith(APPLY_PATCH):
-            return await self._server_side_apply_scale(target, sent, options)
+            return await self._server_side_apply_scale(target, body.as_json_object(), options)
 
         custom, scale_kind = target.kind.custom, _scale_subresource_kind(target.kind)
         options.strict_errors += body.strict_errors
         patch = (
-            patcher_for_content_type(scale_kind, sent, content_type)
+            patcher_for_content_type(target.kind, sent, content_type, scale_kind)
             if target.verb == "patch"
             else lambda _: sent
         )
 
         def set_replicas_from_scale(obj: Object) -> Object:
-            scale = patch(to_scale_subresource(obj, custom))
-            replicas = _parse_scale_replicas(target, scale)
-            scale = decode_request_object(scale_kind, scale, options)
-            ensure_name_and_namespace_match_url(scale_kind, scale, *target.key)
+            scale, replicas = _decode_scale(
+                target, patch(to_scale_subresource(obj, custom)), options
+            )
             check_uid_precondition(target, scale["metadata"], obj["metadata"])
             version = scale["metadata"].get("resourceVersion", "")
             metadata = {**obj["metadata"], "resourceVersion": version}
@@ -97,25 +96,20 @@ class ScaleHandler:
         return _scale_response(to_scale_subresource(obj, custom))
 
     async def _server_side_apply_scale(
-        self,
-        target: ResourceRequest,
-        sent: Any,  # noqa: ANN401
-        options: WriteOptions,
+        self, target: ResourceRequest, sent: Object, options: WriteOptions
     ) -> Response:
         """Server-side apply a `Scale`, by applying its replica count to the parent object."""
-        replicas, kind = _parse_scale_replicas(target, sent), target.kind
+        kind = target.kind
         if (sent.get("apiVersion"), sent.get("kind")) != ("autoscaling/v1", "Scale"):
             message = f"invalid object type: {sent.get('apiVersion')}, Kind={sent.get('kind')}"
             raise bad_request(message)
-        scale_kind = _scale_subresource_kind(kind)
-        scale = decode_request_object(scale_kind, sent, options)
-        ensure_name_and_namespace_match_url(scale_kind, scale, *target.key)
+        scale, replicas = _decode_scale(target, sent, options)
         metadata = {"namespace": target.namespace, "name": target.name}
         # Permission to scale does not cover the parent's labels, finalizers or owners.
         for precondition in scale["metadata"].keys() & {"uid", "resourceVersion"}:
             metadata[precondition] = scale["metadata"][precondition]
         config = {"apiVersion": kind.api_version, "kind": kind.kind, "metadata": metadata}
-        if "replicas" in sent.get("spec", {}):
+        if "replicas" in (sent.get("spec") or {}):
             config = with_replicas({**config, "spec": {}}, replicas, kind.custom)
         obj, _ = await server_side_apply(self._registry, kind, target.key, config, options)
         return _scale_response(to_scale_subresource(obj, kind.custom))
@@ -131,13 +125,17 @@ def _scale_subresource_kind(parent: ResourceKind) -> ResourceKind:
     return ResourceKind("autoscaling", "v1", parent.resource, "Scale", parent.is_namespaced, ())
 
 
-def _parse_scale_replicas(target: ResourceRequest, scale: Any) -> int:  # noqa: ANN401 - what a client sent
-    spec = scale.get("spec", {}) if isinstance(scale, dict) else None
-    replicas = spec.get("replicas", 0) if isinstance(spec, dict) else None
-    if type(replicas) is not int:
-        raise bad_request("spec.replicas of a scale is a number")
-    if replicas < 0:
+def _decode_scale(
+    target: ResourceRequest, sent: object, options: WriteOptions
+) -> tuple[Object, int]:
+    """Decode and validate a `Scale`, and also return its replica count. Raises `StatusError`."""
+    if not isinstance(sent, dict):
+        raise bad_request("a scale is an object")
+    scale_kind = _scale_subresource_kind(target.kind)
+    scale = decode_request_object(scale_kind, sent, options)
+    ensure_name_and_namespace_match_url(scale_kind, scale, *target.key)
+    if (replicas := scale["spec"].get("replicas", 0)) < 0:
         errors = FieldErrorList()
         errors.invalid("spec.replicas", replicas, NOT_NEGATIVE)
-        raise invalid(_scale_subresource_kind(target.kind), target.name, errors)
-    return replicas
+        raise invalid(scale_kind, target.name, errors)
+    return scale, replicas

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, Final, cast
 
 from decube.parts.orchestrator.apiserver.http.content import (
     APPLY_PATCH,
+    STRATEGIC_PATCH,
     decode_body,
     estimate_patch_cpu_cost,
 )
@@ -246,22 +247,27 @@ def patcher_for_content_type(
     kind: ResourceKind,
     patch: Any,  # noqa: ANN401 - any JSON
     content_type: str,
+    body_kind: ResourceKind | None = None,
 ) -> Callable[[Object], Object]:
-    """Return a function that applies a patch of the given content type. Raises `StatusError`."""
+    """Return a function that applies a patch of the given content type. Raises `StatusError`.
+
+    `body_kind` is the kind of the subresource to patch, if it differs from `kind`.
+    """
     media_type = content_type.partition(";")[0].strip()
     if media_type == "application/json-patch+json":
-        return lambda obj: apply_json_patch(obj, patch)
+        # Go encodes an empty list of operations as `null`.
+        return lambda obj: apply_json_patch(obj, [] if patch is None else patch)
     if not isinstance(patch, dict):
         raise bad_request("a patch is an object")
     if media_type == "application/merge-patch+json":
         return lambda obj: apply_merge_patch(obj, patch)
-    if media_type == "application/strategic-merge-patch+json" and kind.custom is None:
-        struct = go_struct_name_of_kind(kind.api_version, kind.kind)
+    if media_type == STRATEGIC_PATCH and kind.custom is None:
+        body_kind = body_kind or kind
+        struct = go_struct_name_of_kind(body_kind.api_version, body_kind.kind)
         return lambda obj: apply_strategic_merge_patch(obj, patch, struct)
-    strategic = "" if kind.custom else "application/strategic-merge-patch+json, "
+    strategic = "" if kind.custom else f"{STRATEGIC_PATCH}, "
     raise StatusError(
         "UnsupportedMediaType",
         "the body of the request was in an unknown format - accepted media types include: "
-        f"application/json-patch+json, application/merge-patch+json, {strategic}"
-        "application/apply-patch+yaml",
+        f"application/json-patch+json, application/merge-patch+json, {strategic}{APPLY_PATCH}",
     )

@@ -14,6 +14,7 @@ from decube.kit.offload import LARGE, estimate_json_cost, offload
 from decube.kit.text import decode
 from decube.parts.orchestrator.model.errors import StatusError, bad_request
 from decube.parts.orchestrator.model.schema import protobuf
+from decube.parts.orchestrator.model.schema.json_values import whole_float_as_int
 
 if TYPE_CHECKING:
     from decube.kit.documents.yaml_parser import DuplicateKey
@@ -23,6 +24,10 @@ _PROTOBUF: Final = protobuf.MEDIA_TYPE
 _JSON: Final = ("application/json", "", "*/*")
 _YAML: Final = "application/yaml"
 APPLY_PATCH: Final = "application/apply-patch+yaml"
+STRATEGIC_PATCH: Final = "application/strategic-merge-patch+json"
+_WHOLE_FLOATS_AS_INTS: Final = msgspec.json.Decoder(
+    float_hook=lambda text: whole_float_as_int(float(text))
+)
 # How many bytes cost as much to decode as one JSON value, the unit of `kit.offload`.
 _PROTOBUF_BYTES: Final = 8
 _YAML_BYTES: Final = 8
@@ -61,7 +66,7 @@ async def decode_body(content: bytes, content_type: str) -> DecodedRequestBody:
         if media_type in (_YAML, APPLY_PATCH):
             return await _decode_json_or_yaml_body(content)
         if media_type in _JSON or media_type.endswith("+json"):
-            return await _decode_json_body(content)
+            return await _decode_json_body(content, is_untyped=media_type == STRATEGIC_PATCH)
     except KeyError as error:
         raise bad_request(f"no kind {error.args[0]} is registered") from error
     except TooLarge as error:
@@ -100,7 +105,7 @@ async def _decode_json_or_yaml_body(content: bytes) -> DecodedRequestBody:
     with suppress(ValueError):
         if (
             content.lstrip().startswith(b"{")
-            and not (body := await _decode_json_body(content)).strict_errors
+            and not (body := await _decode_json_body(content, is_untyped=True)).strict_errors
         ):
             return body
     # Always offload: YAML aliases can expand a tiny document to a large one.
@@ -123,9 +128,12 @@ def _decode_yaml(content: bytes) -> DecodedRequestBody:
     return body
 
 
-async def _decode_json_body(content: bytes) -> DecodedRequestBody:
+async def _decode_json_body(content: bytes, *, is_untyped: bool) -> DecodedRequestBody:
+    """Decode JSON. If Kubernetes reads it into untyped maps first, 80.0 is the integer 80."""
     weight = estimate_json_cost(content)
     value, duplicates = await offload(weight, decode_json, content)
+    if is_untyped:
+        value = await offload(weight, _WHOLE_FLOATS_AS_INTS.decode, msgspec.json.encode(value))
     return DecodedRequestBody(value, [f'duplicate field "{path}"' for path in duplicates], weight)
 
 
@@ -134,14 +142,19 @@ def prefers_protobuf(accept: str) -> bool:
     return accept.startswith(_PROTOBUF)
 
 
+def prefers_partial_object_metadata(accept: str) -> bool:
+    """Return whether the first choice of `Accept` is `PartialObjectMetadata`, in any encoding."""
+    return ";as=PartialObjectMetadata" in accept.partition(",")[0]
+
+
 def prefers_protobuf_partial_object_metadata(accept: str) -> bool:
     """Return whether `Accept` wants `PartialObjectMetadata` as protobuf, then JSON (client-go)."""
     preferred, _, fallbacks = accept.partition(",")
     return (
         prefers_protobuf(preferred)
-        and ";as=PartialObjectMetadata" in preferred
+        and prefers_partial_object_metadata(preferred)
         and "v=v1" in preferred.split(";")
-        and ";as=PartialObjectMetadata" in fallbacks.partition(",")[0]
+        and prefers_partial_object_metadata(fallbacks)
     )
 
 

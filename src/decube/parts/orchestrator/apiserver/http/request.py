@@ -106,7 +106,7 @@ class ApiRequest:
         preferred = self._headers_by_name.get(b"accept", b"").partition(b",")[0].strip()
         if preferred in _PROTOBUF_MEDIA_TYPES:
             return target.kind.custom is None and target.subresource not in _OPAQUE_SUBRESOURCES
-        # Writes respond with the whole object, which a metadata client can decode only as JSON.
+        # The metadata of a single object is always JSON, which a metadata client also accepts.
         is_collection_read = target.verb in ("list", "watch") and not target.subresource
         return is_collection_read and prefers_protobuf_partial_object_metadata(
             self.header(b"accept")

@@ -10,6 +10,8 @@ if TYPE_CHECKING:
 
 def apply_merge_patch(value: JsonValue, patch: JsonValue) -> JsonValue:
     """Return a value with a JSON merge patch applied. The arguments are not modified."""
+    if isinstance(patch, list):  # Unlike the RFC, Kubernetes also drops the nulls in its items.
+        return [apply_merge_patch(None, item) for item in patch]
     if not isinstance(patch, dict):
         return patch
     merged = dict(value) if isinstance(value, dict) else {}
