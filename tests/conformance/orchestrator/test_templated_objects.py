@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from typing import TYPE_CHECKING
 
 import pytest
@@ -153,4 +154,31 @@ async def test_writes_respond_with_metadata_if_asked(comparison: ApiComparison) 
     selected = f"{maps}?fieldSelector=metadata.name=only-metadata"
     as_list = accept.replace("Metadata", "MetadataList")
     await comparison.compare("delete collection", Request("DELETE", selected, accept=as_list))
+    assert not comparison.differences
+
+
+@pytest.mark.parametrize("name", ["", None])
+async def test_an_apply_with_an_unnamed_pull_secret_can_be_repeated(
+    comparison: ApiComparison, name: str | None
+) -> None:
+    """Each apply of an empty name added another item, which started a rollout."""
+    body = deployment(f"unnamed-{name}-secret".lower(), imagePullSecrets=[{"name": name}])
+    path = f"{DEPLOYMENTS}/{body['metadata']['name']}?fieldManager=helm"
+    for label in ("create", "repeat"):
+        response = await comparison.compare(label, Request("PATCH", path, body, APPLY))
+        assert json.loads(response.content)["metadata"]["generation"] == 1
+    assert name is None or not comparison.differences  # Kubernetes repeats the item for a null.
+
+
+async def test_a_renamed_item_follows_the_items_of_other_clients(comparison: ApiComparison) -> None:
+    """`kubectl apply` put a renamed variable before those of `kubectl set env`."""
+    container = CONTAINER | {"env": [{"name": "OLD"}, {"name": "FOREIGN"}]}
+    await comparison.send(Request("POST", DEPLOYMENTS, deployment("renamed-item", container)))
+    change = CONTAINER | {
+        "$setElementOrder/env": [{"name": "NEW"}],
+        "env": [{"name": "NEW"}, {"name": "OLD", "$patch": "delete"}],
+    }
+    patch = deployment("renamed-item", change)
+    request = Request("PATCH", f"{DEPLOYMENTS}/renamed-item", patch, STRATEGIC)
+    assert (await comparison.compare("patch", request)).status == 200
     assert not comparison.differences

@@ -105,6 +105,9 @@ def _patch_field(
     merged = _merge_lists_by_merge_key(
         present, change, field.patch_merge_key, field_type.removeprefix("[]")
     )
+    if order is not change:
+        # In Kubernetes, new items overwrite deleted ones in the slice that has the old order.
+        present = merged[: len(present)]
     return _apply_set_element_order(merged, present, order, field.patch_merge_key)
 
 

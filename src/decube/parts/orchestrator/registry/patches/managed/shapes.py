@@ -23,8 +23,8 @@ _GRANULAR: Final = "granular"
 _SET: Final = "set"
 _STEPS_MAX: Final = 4096
 _CACHED_KEY_LENGTH_MAX: Final = 256
-# The only keys with a default. Clients leave them out.
-_KEY_DEFAULTS: Final = {"protocol": "TCP"}
+# The only keys with a default. Clients leave out `protocol`, and storage an empty `name`.
+_KEY_DEFAULTS: Final = {"protocol": "TCP", "name": ""}
 
 
 class MergeSchema:
@@ -61,7 +61,10 @@ class MergeSchema:
         """Return the `FieldsV1` key (`k:...` or `v:...`) that identifies an item of this list."""
         if not self.keys or not isinstance(item, dict):
             return list_item_path_element("v", item)
-        values = tuple(map(item.get, self.keys, self.keys.values()))
+        values = [
+            default if (value := item.get(name)) is None else value
+            for name, default in self.keys.items()
+        ]
         for value in values:
             # A client can send a map or a list as a key, and the cache must not keep long strings.
             is_long = type(value) is str and len(value) > _CACHED_KEY_LENGTH_MAX
