@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 import pytest
 from tests.support.orchestrator.controllers import Json, snapshot_of
 
-from decube.parts.orchestrator.controllers.runtime.plan import CreateStep
+from decube.parts.orchestrator.controllers.runtime.plan import CreateStep, DeleteStep, UpdateStep
 from decube.parts.orchestrator.controllers.stateful_set.claim_retention import (
     with_retention_policy_owner_refs,
 )
@@ -101,3 +101,18 @@ def test_a_new_claim_has_its_owner_before_its_pod_exists(policy: str, owners: Js
     """The claim of a pod that admission rejected outlived the StatefulSet."""
     (new,) = claims_from_templates(stateful_set(1, whenDeleted=policy), 0).values()
     assert new["metadata"].get("ownerReferences", []) == owners
+
+
+@pytest.mark.parametrize(("replicas", "is_updated"), [(0, True), (1, False)])
+def test_a_claim_keeps_its_owners_while_the_scale_down_waits(
+    replicas: int, *, is_updated: bool
+) -> None:
+    """An eviction of its pod deleted the data, although no other member was available."""
+    item = stateful_set(replicas, whenScaled="Delete")
+    item["spec"]["ordinals"] = {"start": 1}
+    pod = new_object("v1", "Pod", "db-0", labels={"app": "db"}, ownerReferences=[BY_SET])
+    snapshot = snapshot_of(datetime(2026, 1, 1, tzinfo=UTC), item, pod | {"spec": {}}, claim())
+    steps = StatefulSetController().plan(item, snapshot).steps
+    steps += [update for step in steps if isinstance(step, DeleteStep) for update in step.after]
+    updated = [step.name for step in steps if isinstance(step, UpdateStep)]
+    assert ("data-db-0" in updated) is is_updated

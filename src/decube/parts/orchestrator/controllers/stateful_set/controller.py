@@ -303,7 +303,13 @@ class _StatefulSetRolloutPlanner:
         """Plan updating PVCs' owner references to match `persistentVolumeClaimRetentionPolicy`."""
         if not self._spec.get("volumeClaimTemplates"):
             return
+        policy = self._spec.get("persistentVolumeClaimRetentionPolicy", {})
+        must_wait = self._is_ordered and not all(
+            self._is_pod_available(self._pods.get(ordinal)) for ordinal in self._ordinals
+        )
         for ordinal, pod in self._pods.items():
+            if must_wait and ordinal not in self._ordinals and policy.get("whenScaled") == "Delete":
+                continue  # Until the scale-down can start, losing the pod must not delete its data.
             for cached in self._existing_claims_of_ordinal(ordinal):
                 self._snapshot.summary_count += 1
                 if is_claim_owner_up_to_date(cached, self._stateful_set, pod.object_reference):
