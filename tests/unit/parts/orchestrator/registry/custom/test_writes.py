@@ -65,6 +65,17 @@ async def test_valid_values_are_kept(registry: Registry, schema: Object, spec: o
     assert (await apply(registry, schema, {"spec": spec}))["spec"] == spec
 
 
+@pytest.mark.parametrize("emptied", [{"selector": {}}, {"selector": None}, {}])
+async def test_an_apply_can_empty_a_map(registry: Registry, emptied: Object) -> None:
+    """A map that was applied as `{}` was dropped, which can mean the opposite for a selector."""
+    items = struct(name=TEXT, selector={"type": "object", "additionalProperties": TEXT})
+    keys = {"x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": ["name"]}
+    schema = {"type": "array", "items": items, **keys}
+    await apply(registry, schema, {"spec": [{"name": "a", "selector": {"b": "c"}}]})
+    (item,) = (await apply(registry, schema, {"spec": [{"name": "a", **emptied}]}))["spec"]
+    assert item.get("selector") == emptied.get("selector")
+
+
 async def test_an_integer_is_stored_without_a_fraction(registry: Registry) -> None:
     """Go clients could not decode a list with such an object."""
     assert json.dumps((await apply(registry, {"type": "integer"}, {"spec": 2.0}))["spec"]) == "2"

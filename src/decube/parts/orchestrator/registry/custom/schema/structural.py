@@ -115,13 +115,13 @@ class StructuralSchema:
         `allows_unknown` says that an ancestor preserves unknown fields.
         """
         source, allows_unknown = self.source, allows_unknown or self.preserves_unknown
+        rejects_null = not self.is_nullable and self.default is None
         if self.items is not None and source.get("x-kubernetes-list-type") in ("map", "set"):
             names = sorted(source.get("x-kubernetes-list-map-keys", ()))
             declared = self.items.property_schemas
             keys = {name: declared[name].default for name in names if name in declared}
-            return MergeSchema(
-                items=self.items.merge_schema(allows_unknown=allows_unknown), keys=keys
-            )
+            item_schema = self.items.merge_schema(allows_unknown=allows_unknown)
+            return MergeSchema(items=item_schema, keys=keys, rejects_null=rejects_null)
         is_object = source.get("type", "object") == "object"
         if not is_root and (not is_object or source.get("x-kubernetes-map-type") == "atomic"):
             return ATOMIC
@@ -134,7 +134,7 @@ class StructuralSchema:
         items = SCHEMALESS if allows_unknown or self.is_map or not fields else None
         if self.additional_properties is not None:
             items = self.additional_properties.merge_schema(allows_unknown=allows_unknown)
-        return MergeSchema(lambda: fields, items)
+        return MergeSchema(lambda: fields, items, rejects_null=rejects_null)
 
 
 def prune_and_default_object(

@@ -43,6 +43,7 @@ from decube.parts.orchestrator.registry.patches.managed.typed_values import (
     ensure_named_fields_are_members,
     merge_apply_configuration,
     remove_fields,
+    restore_empty_values,
     to_field_set,
     without_unmanaged_fields,
     without_unmanaged_paths,
@@ -115,6 +116,7 @@ def apply_to_live_object(
         last_fields = recursive_difference(last["fieldsV1"], writer.ignored)
         if difference(last_fields, owned):
             item = _prune_fields_no_longer_applied(item, last_fields, owned, shape)
+            item = restore_empty_values(item, config, shape)
     diff = diff_fields(
         without_unmanaged_fields(live), without_unmanaged_fields(item), shape
     ).without_fields(writer.ignored)

@@ -32,6 +32,7 @@ class MergeSchema:
 
     `items` is the schema of a map's values or a list's items. `keys` maps the key fields of an
     associative list to their defaults; `keys` is empty for a set of scalars, and otherwise None.
+    `rejects_null` marks a map or list of a custom resource that cannot be stored as null.
     """
 
     def __init__(
@@ -41,11 +42,13 @@ class MergeSchema:
         keys: Mapping[str, Any] | None = None,
         *,
         is_atomic: bool = False,
+        rejects_null: bool = False,
     ) -> None:
         self._make_fields = fields
         self.items = items
         self.keys = keys
         self.is_atomic = is_atomic
+        self.rejects_null = rejects_null
 
     @cached_property
     def field_schemas(self) -> dict[str, MergeSchema]:

@@ -255,3 +255,23 @@ def remove_fields(value: JsonValue, fields: FieldSet, shape: MergeSchema) -> Jso
         for item, node in with_nodes
         if node is None or not includes_field_itself(node)
     ] or None
+
+
+def restore_empty_values(pruned: JsonValue, config: JsonValue, shape: MergeSchema) -> JsonValue:
+    """Put back an applied `{}` or `[]` that pruning has turned into a null, which would be lost."""
+    if pruned is None:
+        return config if shape.rejects_null else None
+    if isinstance(pruned, dict) and isinstance(config, dict):
+        fields = shape.field_schemas
+        return {
+            name: restore_empty_values(item, config.get(name), fields.get(name, shape.item_schema))
+            for name, item in pruned.items()
+        }
+    if isinstance(pruned, list) and isinstance(config, list) and shape.keys:
+        step = shape.path_element_of_item
+        applied = {step(item): item for item in config}
+        return [
+            restore_empty_values(item, applied.get(step(item)), shape.item_schema)
+            for item in pruned
+        ]
+    return pruned
