@@ -28,6 +28,8 @@ from tests.support.waiting import wait_until
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterator
 
+    from decube.parts.orchestrator.model.metadata import Object
+
 EXAMPLES = read_examples(
     *(f"examples/{name}.yaml" for name in ("common", "core", "groups", "extensions"))
 )
@@ -86,7 +88,7 @@ async def compared(real: RealApiServer, subject: str) -> AsyncIterator[tuple[Api
         with closing(real.connection):
             await prepare_namespace(comparison, namespace)
             if subject == WIDGETS.kind:
-                await define_widgets(comparison)
+                await define_kind(comparison, *read_documents("examples/widgets.crd.yaml"))
             yield comparison, namespace
     unknown = [
         f"{subject}: {label}: {line}"
@@ -104,16 +106,18 @@ async def prepare_namespace(comparison: ApiComparison, name: str) -> None:
     await comparison.send(Request("POST", accounts, {"metadata": {"name": "default"}}))
 
 
-async def define_widgets(comparison: ApiComparison) -> None:
-    (definition,) = read_documents("examples/widgets.crd.yaml")
+async def define_kind(comparison: ApiComparison, definition: Object) -> str:
+    """Establish a CRD of widgets in both servers, and return the path of its group version."""
     definitions = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
     await comparison.send(Request("POST", definitions, definition))
     established = {"type": "Established", "status": "True"}
     status = {"acceptedNames": definition["spec"]["names"], "conditions": [established]}
-    path = f"{definitions}/{WIDGETS.group_resource}/status"
+    path = f"{definitions}/{definition['metadata']['name']}/status"
     await comparison.own.send(Request("PATCH", path, {"status": status}, MERGE))
-    listing = Request("GET", WIDGETS.path())
+    version = f"/apis/{definition['spec']['group']}/v1"
+    listing = Request("GET", f"{version}/widgets")
     wait_until(lambda: comparison.real.exchange(listing).status == 200, "widgets are served")
+    return version
 
 
 async def discover(own: OwnApi) -> dict[str, list[dict[str, object]]]:
@@ -149,6 +153,25 @@ async def test_everything_in_discovery_has_a_case() -> None:
         resource = f"{example.kind.api_version} {example.kind.resource}"
         covered |= {resource, *(f"{resource}/{name}" for name in SUBRESOURCE_SCENARIOS)}
     assert served - covered == set()
+
+
+async def test_untyped_values_are_stored_and_shown_alike(real: RealApiServer) -> None:
+    """2.0 kept its fraction, which Go cannot read as an integer. A cell had unsorted keys."""
+    async with compared(real, "untyped") as (comparison, namespace):
+        schema = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}
+        (definition,) = read_documents("examples/widgets.crd.yaml")
+        definition["metadata"]["name"] = "widgets.untyped.example.com"
+        definition["spec"]["group"] = "untyped.example.com"
+        definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"] = schema
+        path = f"{await define_kind(comparison, definition)}/namespaces/{namespace}/widgets"
+        body = {"apiVersion": "untyped.example.com/v1", "kind": "Widget", "metadata": {"name": "a"}}
+        for request in (
+            Request("POST", path, body | {"spec": {"colour": {"red": 2.0}}}),
+            Request("PATCH", f"{path}/a", {"spec": {"colour": {"blue": 1.0}}}, MERGE),
+        ):
+            assert b".0" not in (await comparison.compare(request.method, request)).content
+        table = "application/json;as=Table;g=meta.k8s.io;v=v1"
+        await comparison.compare("table", Request("GET", path, accept=table))
 
 
 @pytest.mark.parametrize("example", SAMPLE, ids=name_example)

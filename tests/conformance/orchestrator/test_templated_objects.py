@@ -123,7 +123,7 @@ async def test_a_whole_float_is_an_integer_in_applies_and_strategic_patches(
     assert not comparison.differences
 
 
-async def test_nulls_in_patches_and_scales(comparison: ApiComparison) -> None:
+async def test_nulls_in_patches_scales_and_deletions(comparison: ApiComparison) -> None:
     """A merge patch made a limit of 0 from a `null` in a list item. The others got 400."""
     path = f"{DEPLOYMENTS}/nulls"
     unlimited = CONTAINER | {"resources": {"limits": {"cpu": 1, "memory": None}}}
@@ -134,6 +134,7 @@ async def test_nulls_in_patches_and_scales(comparison: ApiComparison) -> None:
         "no operations": Request("PATCH", path, b"null", JSON_PATCH),
         "replicas": Request("PUT", f"{path}/scale", scale | {"spec": {"replicas": None}}),
         "spec": Request("PUT", f"{path}/scale", scale | {"spec": None}),
+        "no options": Request("DELETE", path, b"null"),
     }.items():
         assert (await comparison.compare(label, request)).status == 200
     assert not comparison.differences

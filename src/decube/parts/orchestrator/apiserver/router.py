@@ -228,6 +228,11 @@ class Router:
             await self._watch_caches.wait_until_synced(target.kind)
         if target.verb in ("get", "list", "watch"):
             return await self._route_read_request(target, request)
+        return await self._read_body_and_write(target, request, user)
+
+    async def _read_body_and_write(
+        self, target: ResourceRequest, request: ApiRequest, user: User
+    ) -> Response | ChunkedResponse:
         await next_stage()
         request.content = await request.read_body()
         if len(request.content) < _HUGE_BODY_BYTES:
@@ -235,6 +240,8 @@ class Router:
         else:
             async with self._huge_writes:
                 response = await self._route_write_request(target, request, user)
+        if target.verb == "deletecollection" or not isinstance(response, Response):
+            return response  # A list has the accepted representation already.
         return in_accepted_representation(response, request.header(b"accept"))
 
     async def _resolve_path_with_latest_crds(self, request: ApiRequest) -> ResourceRequest | None:
@@ -322,7 +329,7 @@ class Router:
         sent = {}
         if request.content:
             body = await decode_body(request.content, request.header(b"content-type"))
-            sent = body.as_json_object()
+            sent = {} if body.value is None else body.as_json_object()
         return await self._deletions.handle(target, request, sent, options)
 
     async def _serve_auth_review_or_token_request(

@@ -110,7 +110,9 @@ class WriteHandler:
         content_type = request.header(b"content-type")
         is_apply = content_type.partition(";")[0].strip() == APPLY_PATCH
         validate_patch_options(request.query, is_apply=is_apply)
-        body = await decode_body(request.content, content_type)
+        body = await decode_body(
+            request.content, content_type, is_custom_resource=target.kind.custom is not None
+        )
         options.patch_weight = estimate_patch_cpu_cost(body)
         options.strict_errors += body.strict_errors
         if is_apply:
@@ -137,7 +139,7 @@ class WriteHandler:
     async def _bind_pod(
         self, target: ResourceRequest, request: ApiRequest, options: WriteOptions
     ) -> Response:
-        obj = await _decode_object(request, options)
+        obj = await _decode_object(target, request, options)
         ensure_name_and_namespace_match_url(target.kind, obj, *target.key)
         # The legacy `bindings` resource names the pod only in the body.
         pod = options.created_name = str(obj["metadata"].get("name") or "")
@@ -150,7 +152,9 @@ class WriteHandler:
     async def _create(
         self, target: ResourceRequest, request: ApiRequest, options: WriteOptions
     ) -> Response:
-        created = await self.create_object(target, await _decode_object(request, options), options)
+        created = await self.create_object(
+            target, await _decode_object(target, request, options), options
+        )
         return written_object_response(target.kind, created, options.stored_json, _CREATED)
 
     async def create_object(
@@ -172,7 +176,7 @@ class WriteHandler:
     async def _update(
         self, target: ResourceRequest, request: ApiRequest, options: WriteOptions
     ) -> Response:
-        kind, obj = target.kind, await _decode_object(request, options)
+        kind, obj = target.kind, await _decode_object(target, request, options)
         ensure_name_and_namespace_match_url(kind, obj, *target.key)
         metadata = obj["metadata"]
         options.replaced_version = str(metadata.get("resourceVersion") or "")
@@ -213,9 +217,12 @@ class WriteHandler:
         return json_response(obj, _CREATED if is_new else _OK)
 
 
-async def _decode_object(request: ApiRequest, options: WriteOptions) -> Object:
+async def _decode_object(
+    target: ResourceRequest, request: ApiRequest, options: WriteOptions
+) -> Object:
     """Decode the body of a POST or PUT. Raises `StatusError`."""
-    body = await decode_body(request.content, request.header(b"content-type"))
+    content_type, is_custom = request.header(b"content-type"), target.kind.custom is not None
+    body = await decode_body(request.content, content_type, is_custom_resource=is_custom)
     options.body_weight = body.weight
     options.strict_errors += body.strict_errors
     return body.as_json_object()

@@ -54,7 +54,9 @@ class DecodedRequestBody(msgspec.Struct):
         return self.value
 
 
-async def decode_body(content: bytes, content_type: str) -> DecodedRequestBody:
+async def decode_body(
+    content: bytes, content_type: str, *, is_custom_resource: bool = False
+) -> DecodedRequestBody:
     """Decode a body by its content type, in a thread if it is large. Raises `StatusError`."""
     media_type = content_type.partition(";")[0].strip().lower()
     if not content:
@@ -66,7 +68,8 @@ async def decode_body(content: bytes, content_type: str) -> DecodedRequestBody:
         if media_type in (_YAML, APPLY_PATCH):
             return await _decode_json_or_yaml_body(content)
         if media_type in _JSON or media_type.endswith("+json"):
-            return await _decode_json_body(content, is_untyped=media_type == STRATEGIC_PATCH)
+            is_untyped = is_custom_resource or media_type == STRATEGIC_PATCH
+            return await _decode_json_body(content, is_untyped=is_untyped)
     except KeyError as error:
         raise bad_request(f"no kind {error.args[0]} is registered") from error
     except TooLarge as error:
@@ -129,12 +132,16 @@ def _decode_yaml(content: bytes) -> DecodedRequestBody:
 
 
 async def _decode_json_body(content: bytes, *, is_untyped: bool) -> DecodedRequestBody:
-    """Decode JSON. If Kubernetes reads it into untyped maps first, 80.0 is the integer 80."""
     weight = estimate_json_cost(content)
     value, duplicates = await offload(weight, decode_json, content)
     if is_untyped:
-        value = await offload(weight, _WHOLE_FLOATS_AS_INTS.decode, msgspec.json.encode(value))
+        value = await offload(weight, _with_whole_floats_as_ints, value)
     return DecodedRequestBody(value, [f'duplicate field "{path}"' for path in duplicates], weight)
+
+
+def _with_whole_floats_as_ints(value: object) -> object:
+    """Turn 80.0 into 80, as happens to a body that Kubernetes reads into untyped maps."""
+    return _WHOLE_FLOATS_AS_INTS.decode(msgspec.json.encode(value))
 
 
 def prefers_protobuf(accept: str) -> bool:

@@ -109,14 +109,12 @@ def written_object_response(
     return Response(status, stored_object_to_response_json(kind, stored_json, revision))
 
 
-def in_accepted_representation(
-    response: Response | ChunkedResponse, accept: str
-) -> Response | ChunkedResponse:
+def in_accepted_representation(response: Response, accept: str) -> Response:
     """Reduce the object in the response to a write to its metadata, if `Accept` asks for that."""
-    if not (prefers_partial_object_metadata(accept) and isinstance(response, Response)):
+    if not prefers_partial_object_metadata(accept):
         return response
     fields = msgspec.json.decode(response.body, type=dict[str, msgspec.Raw])
-    if bytes(fields["kind"]) in (b'"Status"', b'"PartialObjectMetadataList"'):
+    if bytes(fields["kind"]) == b'"Status"':
         return response
     return json_response(partial_object_metadata(fields), response.status)
 

@@ -21,6 +21,7 @@ from decube.parts.orchestrator.apiserver.tables.workloads import (
 )
 from decube.parts.orchestrator.model.field_errors import format_value
 from decube.parts.orchestrator.registry.custom.json_path import evaluate_json_path
+from decube.parts.orchestrator.registry.patches.managed.field_sets import encode_json_like_go
 from decube.parts.orchestrator.registry.storage.rows import (
     decode_stored_object,
     stored_object_to_response_json,
@@ -157,6 +158,8 @@ def _json_path_cell_renderer(column: PrinterColumn) -> Cell:
 def _convert_to_column_type(value: Any, column_type: str, now: datetime) -> Any:  # noqa: ANN401 - any JSON
     """Convert a value to its column's type, or return None if it has another type."""
     if column_type == "string":
+        if isinstance(value, dict | list):
+            return encode_json_like_go(value)
         return value if isinstance(value, str) else format_value(value)
     if column_type == "date":
         try:

@@ -29,7 +29,7 @@ _CHARACTERS_MAX: Final = 1024
 _TOKEN: Final = re.compile(
     r"""\.(?P<name>(?:\\.|[^.\[\]\\(){}\s"'])+)"""
     r"""|\[(?P<quote>['"])(?P<quoted>(?:\\.|(?!(?P=quote))[^\\])+)(?P=quote)\]"""
-    r"""|\[(?P<number>-?\d{1,9}|\*)\]"""
+    r"""|\[(?P<number>-?\d{1,9}|\*|)\]"""
     r"""|\[(?P<slice>(?:-?\d{1,9})?:(?:-?\d{1,9})?)\]"""
     r"""|\[\?\(\s*@?(?P<field>(?:\.(?:\\.|[^.\[\]\\(){}\s"'=!<>])+)+)"""
     r"""(?:\s*(?P<operator>==|!=|<=|>=|<|>)\s*"""
@@ -79,7 +79,7 @@ def _parse_path_segment(match: re.Match[str]) -> Step:
     if "*" in (number, match["name"]):
         return lambda value: value.values() if isinstance(value, dict) else list_or_empty(value)
     if number is not None:
-        index = int(number)
+        index = int(number or 0)
         return lambda value: list_or_empty(value)[index : index + 1 or None]
     name = re.sub(r"\\(.)", r"\1", match["name"] or match["quoted"])
     return lambda value: (value[name],) if isinstance(value, dict) and name in value else ()

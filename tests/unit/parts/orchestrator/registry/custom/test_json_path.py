@@ -9,7 +9,13 @@ from decube.parts.orchestrator.registry.custom.json_path import evaluate_json_pa
 
 @pytest.mark.parametrize(
     ("path", "expected"),
-    [(".a[-1:].b", [2]), (".a[:1].*", [1]), (".a[?(.b==2)].b", [2]), (".a[?(@.b==c)]", [])],
+    [
+        (".a[].b", [1]),
+        (".a[-1:].b", [2]),
+        (".a[:1].*", [1]),
+        (".a[?(.b==2)].b", [2]),
+        (".a[?(@.b==c)]", []),
+    ],
 )
 def test_paths_that_kubernetes_accepts_are_evaluated(path: str, expected: list[int]) -> None:
     """CRDs with these were rejected."""
