@@ -169,6 +169,8 @@ async def test_an_apply_with_an_unnamed_pull_secret_can_be_repeated(
         response = await comparison.compare(label, Request("PATCH", path, body, APPLY))
         assert json.loads(response.content)["metadata"]["generation"] == 1
     assert name is None or not comparison.differences  # Kubernetes repeats the item for a null.
+    patched = await comparison.own.send(Request("PATCH", path, body, STRATEGIC))  # There: 500
+    assert patched.item["metadata"]["generation"] == 1
 
 
 async def test_a_renamed_item_follows_the_items_of_other_clients(comparison: ApiComparison) -> None:

@@ -122,7 +122,9 @@ def _merge_lists_by_merge_key(
             raise bad_request(f"map: {item} does not contain declared merge key: {key}")
         if item.get(_DIRECTIVE, "merge") not in ("merge", "delete"):
             raise bad_request(f"Unknown patch type found: {item[_DIRECTIVE]}")
-    deleted = {_hashable_json(item[key]) for item in change if item.get(_DIRECTIVE) == "delete"}
+    deleted = {
+        _merge_key_value_of_item(item, key) for item in change if item.get(_DIRECTIVE) == "delete"
+    }
     merged = [
         item
         for item in present
@@ -132,7 +134,7 @@ def _merge_lists_by_merge_key(
     for item in change:
         if item.get(_DIRECTIVE) == "delete":
             continue
-        identity = _hashable_json(item[key])
+        identity = _merge_key_value_of_item(item, key)
         position = positions.setdefault(identity, len(merged))
         if position == len(merged):
             merged.append(_strip_patch_directives(item))
@@ -191,7 +193,10 @@ def _list_positions_by_merge_key(items: list[Any], key: str) -> dict[Hashable, i
 
 
 def _merge_key_value_of_item(item: object, key: str) -> Hashable:
-    return _hashable_json(item.get(key) if key and isinstance(item, dict) else item)
+    """Return what identifies a list item. Storage omits a key that is empty or null."""
+    if key and isinstance(item, dict):
+        item = "" if item.get(key) is None else item[key]
+    return _hashable_json(item)
 
 
 def _hashable_json(value: object) -> Hashable:
