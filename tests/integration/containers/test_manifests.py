@@ -179,7 +179,11 @@ def test_hooks_run_before_every_stop(cluster: Cluster, tmp_path: Path) -> None:
         mounts = [{"name": "out", "mountPath": "/out"}]
         return container(WAIT, name, lifecycle=hook, volumeMounts=mounts, **more)
 
-    probe = {"exec": {"command": ["test", "-f", "$(FILE)"]}, "failureThreshold": 1}
+    probe = {
+        "exec": {"command": ["test", "-f", "$(FILE)"]},
+        "failureThreshold": 1,
+        "periodSeconds": 1,
+    }
     file = [{"name": "FILE", "value": "/out/stops"}]
     cluster.run_pod(
         "web",

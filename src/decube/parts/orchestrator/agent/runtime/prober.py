@@ -2,6 +2,9 @@
 
 Each probe of a running container is a task. Liveness and readiness probes wait until the startup
 probe has succeeded.
+
+A new container is probed at once, which is earlier than the kubelet's next tick or sync. So a
+failure of that first attempt does not count, and a readiness probe repeats it after a second.
 """
 
 from __future__ import annotations
@@ -30,6 +33,7 @@ if TYPE_CHECKING:
 _STARTUP: Final = "Startup"
 _LIVENESS: Final = "Liveness"
 _READINESS: Final = "Readiness"
+_EARLY_READINESS_RETRY_S: Final = 1.0
 
 
 class _ContainerProbeState:
@@ -163,19 +167,20 @@ class Prober:
         target: ProbeOrHookTarget,
     ) -> None:
         """Probe every `periodSeconds`, until cancelled or until the result is final."""
-        period_s = probe.get("periodSeconds", 10)
+        period_s, delay_s = probe.get("periodSeconds", 10), probe.get("initialDelaySeconds", 0)
         # The delay counts from the container's start, which may precede that of the agent.
         age_s = self._clock.unix_s() - probed.started_ns / 1e9 if probed.started_ns else 0.0
-        await asyncio.sleep(probe.get("initialDelaySeconds", 0) - max(0.0, age_s))
+        await self._clock.sleep(delay_s - max(0.0, age_s))
         if probe_type != _STARTUP:
             await probed.started.wait()
         successes = failures = 0
+        is_early = age_s < delay_s + period_s
         while True:
             target = target._replace(pod_ip=probed.pod_ip)
             failure = await self._run_probe_once(pod, probe_type, probe, target)
             result = "unknown" if failure is None else "failed" if failure else "successful"
             probed.result_counts[probe_type, result] += 1
-            if failure is not None:
+            if failure is not None and not (failure and is_early):
                 successes, failures = (0, failures + 1) if failure else (successes + 1, 0)
             if successes >= probe.get("successThreshold", 1):
                 self._record_probe_result(probed, probe_type, failure="")
@@ -188,7 +193,11 @@ class Prober:
                 if probe_type != _READINESS:
                     probed.grace_s = probe.get("terminationGracePeriodSeconds")
                     return  # Like the kubelet's `onHold`: the container is about to stop.
-            await asyncio.sleep(period_s * random.uniform(0.95, 1.0))  # noqa: S311 - no secret
+            pause_s = period_s * random.uniform(1.0, 1.05)  # noqa: S311 - no secret
+            if failure and is_early and probe_type == _READINESS:
+                pause_s = _EARLY_READINESS_RETRY_S
+            is_early = False
+            await self._clock.sleep(pause_s)
 
     async def _run_probe_once(
         self, pod: Pod, probe_type: str, probe: Probe, target: ProbeOrHookTarget

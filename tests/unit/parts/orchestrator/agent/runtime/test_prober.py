@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import closing
 from typing import TYPE_CHECKING, cast
 from unittest.mock import AsyncMock, Mock
 
@@ -10,7 +11,7 @@ import pytest
 from tests.unit.parts.orchestrator.agent.runtime.test_plan import instance
 
 from decube.containers.types import ContainerInstance
-from decube.kit.clock import SystemClock
+from decube.kit.clock import ManualClock, SystemClock
 from decube.kit.errors import Internal
 from decube.parts.orchestrator.agent.runtime.prober import Prober
 from decube.parts.orchestrator.agent.runtime.state import PodRuntimeState
@@ -83,3 +84,43 @@ async def test_a_container_that_failed_its_probe_is_not_probed_while_it_stops(fi
         assert runtime.exec_sync.await_count == 2
     finally:
         prober.close()
+
+
+async def probe_new_container(
+    field: str, probe: Probe, runtime: Mock
+) -> tuple[Prober, ManualClock]:
+    clock = ManualClock()
+    prober = Prober(runtime, Mock(), Mock(), clock)
+    container = {"name": "a", field: probe | {"exec": {"command": ["check"]}}}
+    pod = cast("Pod", {"metadata": {"uid": "uid"}, "spec": {"containers": [container]}})
+    state = PodRuntimeState([], [instance("a", started_ns=int(clock.unix_s()) * 10**9)])
+    prober.sync_probes_of_pod(pod, state, "127.0.0.1")
+    for _ in range(3):
+        await clock.advance(0)
+    return prober, clock
+
+
+@pytest.mark.parametrize("field", ["livenessProbe", "startupProbe"])
+@pytest.mark.parametrize(("delay_s", "threshold"), [(0, 1), (0, 3), (15, 3)])
+async def test_a_new_container_has_a_period_for_each_failure(
+    field: str, delay_s: int, threshold: int
+) -> None:
+    """It was killed a period early: with a threshold of 1, at the moment of its start."""
+    probe: Probe = {"initialDelaySeconds": delay_s, "failureThreshold": threshold}
+    runtime = Mock(exec_sync=AsyncMock(return_value=(1, b"")))
+    prober, clock = await probe_new_container(field, probe, runtime)
+    with closing(prober):
+        await clock.advance(delay_s + threshold * 10 - 0.1)
+        assert not prober.startup_and_liveness_result("a-0").failure
+        await clock.advance(2)
+        assert prober.startup_and_liveness_result("a-0").failure
+
+
+async def test_the_first_readiness_probe_of_a_new_container_is_repeated_soon() -> None:
+    """It came before any server could listen, so pods took a whole period to become ready."""
+    runtime = Mock(exec_sync=AsyncMock(return_value=(1, b"")))
+    prober, clock = await probe_new_container("readinessProbe", {"periodSeconds": 60}, runtime)
+    with closing(prober):
+        for duration_s in (2, 50):
+            await clock.advance(duration_s)
+            assert runtime.exec_sync.await_count == 2
