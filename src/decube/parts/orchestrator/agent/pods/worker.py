@@ -93,6 +93,7 @@ class PodWorker:
         self._node = node
         self._needs_sync = asyncio.Event()
         self._sync_task: asyncio.Task[float | None] | None = None
+        self._state_of_executing_plan: PodRuntimeState | None = None
         self._waiting_reasons = node.waiting_reasons.setdefault(uid_of(pod), {})
         self._resizer = PodResizer(node, pod, lambda: find_resize_deferral(self.pod))
         self._syncer = PodSyncer(
@@ -170,6 +171,10 @@ class PodWorker:
     def wake(self) -> None:
         """Request a sync, after a change of the pod's containers or probe results."""
         self._needs_sync.set()
+        # Readiness must not wait for a pull, hook or grace period. A newer runtime state would
+        # report a container as ready during its `postStart` hook.
+        if self._state_of_executing_plan is not None:
+            self._status.queue_status_update(self._state_of_executing_plan)
 
     def _request_sync(self, *, is_urgent: bool) -> None:
         if is_urgent and self._sync_task is not None:
@@ -307,7 +312,11 @@ class PodWorker:
             return await self._cache_api_objects_for_restart_while_idle(state, plan.requeue_after_s)
         # Actions are slow, so the status that the previous sync produced is written meanwhile.
         self._status.queue_status_update(state)
-        retry_after_s = await self._execute_sync_plan(plan.actions, state)
+        self._state_of_executing_plan = state
+        try:
+            retry_after_s = await self._execute_sync_plan(plan.actions, state)
+        finally:
+            self._state_of_executing_plan = None
         await self._status.wait_for_status_update()
         if retry_after_s is None:
             return 0.0

@@ -362,3 +362,17 @@ async def test_a_crashed_target_does_not_block_debugging_with_shared_processes(l
     create.side_effect = hang
     await lab.run_until(lambda: create.called)
     assert create.call_args.args[2].name == "debugger"
+
+
+async def test_readiness_is_reported_while_a_container_is_slow_to_stop(lab: Lab) -> None:
+    """A hanging container that had failed both probes got traffic for its whole grace period."""
+    prober, running = lab.node.prober, frozenset({"a-0"})
+    prober.sync_probes_of_pod.return_value = (running, running)
+    prober.startup_and_liveness_result.return_value = HEALTHY._replace(failure="failed")
+    lab.node.runtime.stop_container.side_effect = hang
+    await lab.run_until(lambda: lab.node.runtime.stop_container.called)
+    await lab.run_until(lambda: "status" in lab.worker.pod)
+    assert lab.worker.pod["status"]["containerStatuses"][0]["ready"]
+    prober.sync_probes_of_pod.return_value = (running, frozenset())
+    lab.worker.wake()
+    await lab.run_until(lambda: not lab.worker.pod["status"]["containerStatuses"][0]["ready"])
