@@ -17,6 +17,8 @@ from decube.parts.orchestrator.scheduler.framework import (
 from decube.parts.orchestrator.scheduler.plugins.node_resources import insufficient_resource_reason
 
 if TYPE_CHECKING:
+    from numpy.typing import NDArray
+
     from decube.model.selector import Selector
     from decube.parts.orchestrator.scheduler.pod_info import PodInfo
 
@@ -74,9 +76,9 @@ def find_best_preemption_candidate(
     PodDisruptionBudgets are violated only if there is no other way.
     """
     cache = framework.cache
-    resolvable = np.flatnonzero(diagnosis.nodes_where_preemption_might_help())
+    resolvable = _candidate_rows(cache, pod, diagnosis)
     reasons = Counter({_NOT_HELPFUL: cache.nodes.node_count - len(resolvable)})
-    if not cache.has_lower_priority_pod(pod.priority):
+    if not len(resolvable) or not cache.has_lower_priority_pod(pod.priority):
         reasons[_NO_VICTIMS] = len(resolvable)
         return PreemptionResult("", [], +reasons)
     needs_dry_run = not _has_only_resource_constraints(cache, pod)
@@ -111,6 +113,17 @@ def find_best_preemption_candidate(
         return PreemptionResult("", [], +reasons, next_row)
     best = min(candidates, key=_preemption_cost)
     return PreemptionResult(best.node, best.victims, Counter())
+
+
+def _candidate_rows(
+    cache: SchedulerCache, pod: PodInfo, diagnosis: FilterDiagnosis
+) -> NDArray[np.intp]:
+    """Return the nodes to search. A pod that never preempts can only displace nominated pods."""
+    if pod.spec.preemption_policy != "Never":
+        return np.flatnonzero(diagnosis.nodes_where_preemption_might_help())
+    nodes = {other.node for other in cache.nominated_pods.values() if other.priority < pod.priority}
+    rows = np.array(sorted(map(cache.nodes.get_or_add_node_index, nodes)), np.intp)
+    return rows[diagnosis.nodes_where_preemption_might_help()[rows]] if nodes else rows
 
 
 def _has_only_resource_constraints(cache: SchedulerCache, pod: PodInfo) -> bool:

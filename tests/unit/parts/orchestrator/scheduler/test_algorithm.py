@@ -9,7 +9,9 @@ import pytest
 
 from decube.parts.orchestrator.scheduler.algorithm import SchedulingAlgorithm
 from decube.parts.orchestrator.scheduler.cache.cache import AssignedPod, SchedulerCache
+from decube.parts.orchestrator.scheduler.framework import Framework
 from decube.parts.orchestrator.scheduler.pod_info import GROUP_LABEL, GROUP_SIZE_LABEL, PodInfoCache
+from decube.parts.orchestrator.scheduler.preemption import find_best_preemption_candidate
 from decube.parts.orchestrator.scheduler.queue import QueuedPod
 from decube.parts.orchestrator.scheduler.structs import Node, Pod, PodDisruptionBudget
 from decube.store.types import KeyValue, Revision
@@ -230,3 +232,21 @@ def test_a_pod_that_never_preempts_still_overtakes_a_nominated_one() -> None:
     assert (failure.nominated_node, failure.victims) == ("node-0", [])
     assert cluster.algorithm.schedule_one(small).bindings == [(small, "node-0")]
     assert ("", "middle") not in cluster.cache.pods
+
+
+@pytest.mark.parametrize("nominated_count", [0, 1])
+def test_a_pod_that_never_preempts_searches_only_nodes_with_nominated_pods(
+    nominated_count: int,
+) -> None:
+    """Each attempt of each pod of a batch queue went through the pods of all nodes."""
+    cluster = Cluster(3)
+    for number in range(3):
+        cluster.run(f"node-{number}", cluster.pod(f"low-{number}", cpu="2"))
+    for name in ("removed", "bound", "waiting")[: 2 + nominated_count]:
+        pod = cluster.pod(name, priority=1)
+        cluster.cache.add_pod(pod.key, AssignedPod(pod.info, "node-1", name, is_nominated=True))
+    cluster.cache.remove_pod(("", "removed"))
+    cluster.run("node-1", cluster.pod("bound", priority=1))
+    framework, info = Framework(cluster.cache), cluster.pod("a", priority=2, policy="Never").info
+    result = find_best_preemption_candidate(framework, info, framework.run_filters(info))
+    assert result.reasons["Preemption is not helpful for scheduling"] == 3 - nominated_count

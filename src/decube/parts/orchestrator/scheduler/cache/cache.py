@@ -95,6 +95,7 @@ class SchedulerCache:
         self.disruption_budgets: dict[ObjectKey, structs.PodDisruptionBudget] = {}
         self.pods: dict[ObjectKey, AssignedPod] = {}
         self.pods_by_node: dict[str, dict[ObjectKey, AssignedPod]] = {}
+        self.nominated_pods: dict[ObjectKey, AssignedPod] = {}
         self.pod_counts = MatchingPodCounter(self.nodes)
         self.host_ports: dict[tuple[str, int], dict[int, list[str]]] = {}
         """By protocol and port number, and then by row: the host IPs on which the port is used."""
@@ -122,17 +123,20 @@ class SchedulerCache:
         """Add a pod to its node in the scheduler's cache, replacing its previous version."""
         old = self.pods.get(key)
         if old is not None and (old.info, old.node, old.uid) == (pod.info, pod.node, pod.uid):
-            self.pods[key] = self.pods_by_node[pod.node][key] = pod
-            return
-        if old is not None:
-            self.remove_pod(key)
+            self.nominated_pods.pop(key, None)
+        else:
+            if old is not None:
+                self.remove_pod(key)
+            self._account_for_pod_on_node(pod, 1)
         self.pods[key] = self.pods_by_node.setdefault(pod.node, {})[key] = pod
-        self._account_for_pod_on_node(pod, 1)
+        if pod.is_nominated:
+            self.nominated_pods[key] = pod
 
     def remove_pod(self, key: ObjectKey) -> AssignedPod | None:
         """Remove a pod from its node and return it, None if it was not on a node."""
         pod = self.pods.pop(key, None)
         if pod is not None:
+            self.nominated_pods.pop(key, None)
             on_node = self.pods_by_node[pod.node]
             del on_node[key]
             if not on_node:
