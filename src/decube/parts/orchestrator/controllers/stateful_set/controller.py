@@ -49,6 +49,7 @@ from decube.parts.orchestrator.controllers.workloads.adoption import (
 )
 from decube.parts.orchestrator.controllers.workloads.counts import (
     omit_empty_fields,
+    parse_non_negative_int,
     resolve_int_or_percent,
 )
 from decube.parts.orchestrator.controllers.workloads.history import (
@@ -78,6 +79,8 @@ from decube.parts.orchestrator.model.metadata import (
     key_of,
     name_of,
     namespace_of,
+    uid_of,
+    without_owner_references_to,
 )
 from decube.parts.orchestrator.model.workloads import POD_NAME_LABEL
 
@@ -183,7 +186,8 @@ class _StatefulSetRolloutPlanner:
     def plan_pod_and_claim_writes(self) -> list[Step]:
         """Plan the owners of the PVCs, and the next step of scaling or of the rolling update."""
         self._plan_claim_owner_updates()
-        steps = self._plan_scaling_or_rolling_update()[:BURST_REPLICAS]
+        steps = [*self._plan_claim_releases()]
+        steps += self._plan_scaling_or_rolling_update()[:BURST_REPLICAS]
         return [*chain.from_iterable(self._claim_updates_by_pod.values()), *steps]
 
     def _plan_scaling_or_rolling_update(self) -> list[Step]:
@@ -246,11 +250,14 @@ class _StatefulSetRolloutPlanner:
     def _plan_pod_and_claim_creates(self, ordinal: int) -> list[Step]:
         """Plan creating a pod's PVCs, then the pod from the template that `partition` selects."""
         pod_name = f"{name_of(self._stateful_set)}-{ordinal}"
-        if any(
-            is_claim_terminating_or_stale(self._snapshot.decode_full_object(claim), pod_name)
-            for claim in self._existing_claims_of_ordinal(ordinal)
-        ):
-            return []
+        for cached in self._existing_claims_of_ordinal(ordinal):
+            if is_claim_terminating_or_stale(self._snapshot.decode_full_object(cached), pod_name):
+                message = (
+                    f"create Pod {pod_name} in StatefulSet {name_of(self._stateful_set)} failed "
+                    f"error: pvc {cached.name} is being deleted"
+                )
+                self.events.append(warning_event("FailedCreate", message))
+                return []
         strategy, template = self._spec["updateStrategy"], self._spec["template"]
         partition = (strategy.get("rollingUpdate") or {}).get("partition", 0)
         if self._is_ordered and strategy.get("rollingUpdate") is None:
@@ -329,6 +336,20 @@ class _StatefulSetRolloutPlanner:
                 if mutate(claim) is not claim:
                     update = plan_update(claim, mutate)
                     self._claim_updates_by_pod.setdefault(pod.name, []).append(update)
+
+    def _plan_claim_releases(self) -> Iterator[Step]:
+        """Plan applying `whenDeleted: Retain` to the PVCs of missing pods and waiting ones."""
+        policy = self._spec.get("persistentVolumeClaimRetentionPolicy", {})
+        if policy.get("whenDeleted") == "Delete":
+            return
+        name, uid = name_of(self._stateful_set), uid_of(self._stateful_set)
+        for cached in self._snapshot.list_owned_undecoded_objects(PERSISTENT_VOLUME_CLAIMS, uid):
+            ordinal = parse_non_negative_int(cached.name.rpartition("-")[2])
+            if ordinal is None or f"{name}-{ordinal}" in self._claim_updates_by_pod:
+                continue
+            if any(own.name == cached.name for own in self._existing_claims_of_ordinal(ordinal)):
+                claim = self._snapshot.decode_full_object(cached)
+                yield plan_update(claim, partial(without_owner_references_to, uids={uid}))
 
     def _existing_claims_of_ordinal(
         self, ordinal: int
