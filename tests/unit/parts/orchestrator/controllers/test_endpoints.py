@@ -365,3 +365,13 @@ def test_the_topology_mode_precedes_the_traffic_distribution(
     hints = [endpoint["hints"] for endpoint in written["endpoints"] if "hints" in endpoint]
     assert "".join(sorted(hint["forZones"][0]["name"] for hint in hints)) == zones
     assert "".join(event.reason for event in found.events) == reason
+
+
+@pytest.mark.parametrize("annotations", [{"a": "2"}, {}])
+def test_a_change_of_only_the_annotations_is_mirrored(annotations: Json) -> None:
+    """Added, changed and removed annotations did not reach the slice."""
+    manual, changed = service(selector=None), endpoints(annotations=annotations)
+    slices = carried_out(mirrored(endpoints(annotations={"a": "1"}), manual))
+    (copy,) = carried_out(mirrored(changed, manual, *slices), *slices)
+    assert copy["metadata"]["annotations"] == annotations
+    assert mirrored(changed, manual, copy).steps == []

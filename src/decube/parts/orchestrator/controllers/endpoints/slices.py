@@ -28,6 +28,7 @@ from decube.parts.orchestrator.model.api import (
 )
 from decube.parts.orchestrator.model.kinds import ENDPOINT_SLICES
 from decube.parts.orchestrator.model.metadata import (
+    annotations_of,
     controller_of,
     is_terminating,
     labels_of,
@@ -35,7 +36,6 @@ from decube.parts.orchestrator.model.metadata import (
     namespace_of,
     new_controller_reference,
     uid_of,
-    with_annotations,
     with_metadata,
 )
 from decube.parts.orchestrator.model.networks import SERVICE_NAME
@@ -57,7 +57,10 @@ class DesiredEndpoint(NamedTuple):
 
 
 class EndpointSliceTemplate(NamedTuple):
-    """The owner, metadata, address type and capacity of the EndpointSlices to write."""
+    """The owner, metadata, address type and capacity of the EndpointSlices to write.
+
+    A mirrored slice has exactly the `annotations`. Any other gains them with its next change.
+    """
 
     owner: Service | Endpoints
     labels: dict[str, str]
@@ -199,15 +202,18 @@ def _plan_slice_create_or_update(
             **deep_copy(content),
         }
         return [CreateStep(ENDPOINT_SLICES, new)]
+    is_mirrored = template.owner["kind"] == "Endpoints"
     if (
         not planned.has_changed_endpoints
         and _port_set_key(planned.stored["ports"]) == _port_set_key(planned.ports)
         and labels_of(planned.stored) == template.labels
+        and (not is_mirrored or annotations_of(planned.stored) == template.annotations)
     ):
         return []
 
     def mutate(current: EndpointSlice) -> EndpointSlice:
-        current = with_metadata(current, {"labels": template.labels})
-        return {**with_annotations(current, template.annotations), **deep_copy(content)}
+        annotations = {**({} if is_mirrored else annotations_of(current)), **template.annotations}
+        current = with_metadata(current, {"labels": template.labels, "annotations": annotations})
+        return {**current, **deep_copy(content)}
 
     return [plan_update(planned.stored, mutate)]
