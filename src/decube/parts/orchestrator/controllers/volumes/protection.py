@@ -1,7 +1,8 @@
-"""Storage object in use protection: removes the `pvc-protection` and `pv-protection` finalizers.
+"""Storage object in use protection: manages the `pvc-protection` and `pv-protection` finalizers.
 
-Admission adds the finalizers on creation. The deletion of a claim is also recorded on its local
-volume, because only that annotation permits the agent to delete the files.
+Admission adds the finalizers on creation, and these controllers restore them if an update drops
+them. The deletion of a claim is also recorded on its local volume, because only that annotation
+permits the agent to delete the files.
 """
 
 from __future__ import annotations
@@ -16,6 +17,7 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
     Step,
     UpdateStep,
     plan_finalizer_removal,
+    plan_update,
     warning_event,
 )
 from decube.parts.orchestrator.controllers.runtime.watches import (
@@ -31,6 +33,7 @@ from decube.parts.orchestrator.model.api import PersistentVolume, PersistentVolu
 from decube.parts.orchestrator.model.kinds import PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES, PODS
 from decube.parts.orchestrator.model.local_volumes import DELETED_CLAIM, is_local_path_volume
 from decube.parts.orchestrator.model.metadata import (
+    AnyObjectT,
     ObjectKey,
     has_finalizer,
     is_terminating,
@@ -39,6 +42,7 @@ from decube.parts.orchestrator.model.metadata import (
     namespace_of,
     uid_of,
     with_annotations,
+    with_finalizer,
 )
 from decube.parts.orchestrator.model.volumes import is_volume_bound_to_claim
 from decube.parts.orchestrator.registry.admission.plugins.storage import (
@@ -84,7 +88,7 @@ class ClaimProtectionController(Controller[PersistentVolumeClaim]):
     @override
     def plan(self, claim: PersistentVolumeClaim, snapshot: CacheSnapshot) -> ReconcilePlan:
         if not is_terminating(claim) or not has_finalizer(claim, CLAIM_FINALIZER):
-            return ReconcilePlan()
+            return _plan_finalizer_restoration(claim, CLAIM_FINALIZER)
         steps = _plan_recording_pvc_deletion_on_local_pv(claim)
         if _is_claim_in_use(claim, snapshot):
             return ReconcilePlan(steps)
@@ -103,6 +107,13 @@ class ClaimProtectionController(Controller[PersistentVolumeClaim]):
         return ReconcilePlan(
             [*steps, plan_finalizer_removal(claim, CLAIM_FINALIZER, is_claim_unused)]
         )
+
+
+def _plan_finalizer_restoration(obj: AnyObjectT, finalizer: str) -> ReconcilePlan:
+    def mutate(current: AnyObjectT) -> AnyObjectT:
+        return current if is_terminating(current) else with_finalizer(current, finalizer)
+
+    return ReconcilePlan([] if mutate(obj) is obj else [plan_update(obj, mutate)])
 
 
 def _is_claim_in_use(claim: PersistentVolumeClaim, snapshot: CacheSnapshot) -> bool:
@@ -143,5 +154,5 @@ class VolumeProtectionController(Controller[PersistentVolume]):
     def plan(self, volume: PersistentVolume, snapshot: CacheSnapshot) -> ReconcilePlan:
         is_bound = volume.get("status", {}).get("phase") == "Bound"
         if is_bound or not is_terminating(volume) or not has_finalizer(volume, VOLUME_FINALIZER):
-            return ReconcilePlan()
+            return _plan_finalizer_restoration(volume, VOLUME_FINALIZER)
         return ReconcilePlan([plan_finalizer_removal(volume, VOLUME_FINALIZER)])

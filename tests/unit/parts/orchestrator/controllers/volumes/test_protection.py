@@ -8,6 +8,7 @@ import pytest
 from tests.support.orchestrator.controllers import Json, cluster, snapshot_of
 from tests.support.store.backends import embedded
 
+from decube.parts.orchestrator.controllers.runtime.plan import UpdateStep
 from decube.parts.orchestrator.controllers.volumes.protection import (
     ClaimProtectionController,
     VolumeProtectionController,
@@ -77,3 +78,27 @@ async def test_foreground_deletion_of_a_pod_with_an_ephemeral_volume_ends() -> N
         )
         await it.delete(PODS, "a", "Foreground")
         await it.until(lambda: not it.all(PODS) + it.all(PERSISTENT_VOLUME_CLAIMS), "both are gone")
+
+
+@pytest.mark.parametrize(
+    ("kind", "finalizer"),
+    [("PersistentVolumeClaim", "pvc-protection"), ("PersistentVolume", "pv-protection")],
+)
+async def test_a_lost_finalizer_comes_back(kind: str, finalizer: str) -> None:
+    """After `kubectl replace`, storage that was in use could be deleted."""
+    terminating = deleted(kind, finalizer)
+    terminating["metadata"]["finalizers"] = []
+    item = {**terminating, "metadata": {"name": "data", "namespace": "default", "uid": "1"}}
+    async with embedded() as store:
+        controllers = (
+            ClaimProtectionController(WatchCacheManager(store)),
+            VolumeProtectionController(),
+        )
+        (controller,) = (found for found in controllers if found.kind.kind == kind)
+        (step,) = controller.plan(item, snapshot_of(NOW, item)).steps
+        assert isinstance(step, UpdateStep)
+        protected = step.mutate(item)
+        assert protected["metadata"]["finalizers"] == [f"kubernetes.io/{finalizer}"]
+        assert step.mutate(terminating) == terminating
+        for settled in (protected, terminating):
+            assert not controller.plan(settled, snapshot_of(NOW, settled)).steps
