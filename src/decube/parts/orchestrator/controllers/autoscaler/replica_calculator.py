@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.parts.orchestrator.model.metadata import is_terminating, name_of
 from decube.parts.orchestrator.model.pods import is_sidecar, ready_condition
-from decube.parts.orchestrator.model.resource_lists import parse_resource_requests
+from decube.parts.orchestrator.model.resource_lists import parse_resource_requests, pod_requests
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -158,12 +158,12 @@ def _may_cpu_sample_include_startup(pod: Pod, metric: PodMetric, now: datetime) 
 def _pod_resource_request_milli_value(pod: Pod, target: ParsedMetricTarget) -> int:
     """Return a pod's request for an HPA metric's resource, like `calculateRequests`.
 
-    Ignores init containers. Raises `MetricError` if a container does not request the resource.
+    Ignores init containers, unless the pod has pod-level requests. Raises `MetricError` if a
+    container does not request the resource.
     """
     name, spec, resource = name_of(pod), pod["spec"], target.resource
-    pod_level = parse_resource_requests(spec)
-    if pod_level and not target.container:
-        if resource not in pod_level:
+    if parse_resource_requests(spec) and not target.container:
+        if resource not in (pod_level := pod_requests(spec)):
             raise MetricError(f"missing pod-level request for {resource} in Pod {name}")
         return pod_level[resource].milli_value
     containers = [

@@ -79,3 +79,11 @@ def test_pods_without_requests_have_no_utilization() -> None:
 def test_without_measurements_nothing_is_decided() -> None:
     with pytest.raises(MetricError, match="no metrics returned from resource metrics API"):
         calculate_replica_proposal([pod("a")], {}, HALF, 1, NOW)
+
+
+def test_pod_level_requests_count_with_the_overhead() -> None:
+    """The utilization of a sandboxed pod was too high."""
+    item = pod("a")
+    item["spec"] |= {"resources": {"requests": {"cpu": "1"}}, "overhead": {"cpu": "1"}}
+    metrics = {"a": PodMetric(1000, NOW, 10)}
+    assert calculate_replica_proposal([item], metrics, HALF, 1, NOW).utilization == 50
