@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import base64
 from typing import TYPE_CHECKING, Final, NamedTuple, TypedDict
 
@@ -49,6 +50,7 @@ if TYPE_CHECKING:
 
 CACHE_REFRESH_S_MAX: Final = 5.0
 """A container restarts with the values of its last start if the API server takes longer."""
+_SERVICES_WAIT_S_MAX: Final = 10.0
 _TOKEN_REFRESH_FRACTION: Final = 0.8
 """A token is replaced after this fraction of its lifetime."""
 _TOKEN_AGE_S_MAX: Final = 24 * 3600
@@ -99,6 +101,7 @@ class PodReferencedObjectReader:
         self._tokens: dict[str, dict[tuple[str, int], tuple[ServiceAccountToken, datetime]]] = {}
         """Each token with the time of its request, by pod uid, then audience and lifetime."""
         self._services = services
+        self._has_listed_services = False
 
     async def get_config_map(
         self, namespace: str, reference: ConfigMapOrSecretReference
@@ -228,6 +231,16 @@ class PodReferencedObjectReader:
             return await self._api.get(VOLUME_ATTACHMENTS, "", name)
         except NotFound:
             return {"metadata": {}}
+
+    async def wait_until_services_are_listed(self) -> None:
+        """Wait for the informer's first list, like `serviceHasSynced`. Raises `Unavailable`."""
+        if not self._has_listed_services:
+            try:
+                async with asyncio.timeout(_SERVICES_WAIT_S_MAX):
+                    await anext(self._services.changes())
+            except TimeoutError:
+                raise Unavailable("the Services have not been listed yet") from None
+            self._has_listed_services = True
 
     def list_services(self, namespace: str) -> Iterator[Service]:
         """Yield the Services of a namespace."""

@@ -325,6 +325,8 @@ class PodSyncer:
     async def _resolve_environment(self, pod: Pod, container: Container) -> dict[str, str]:
         """Resolve a container's environment, or return the last one if the API server is down."""
         node, name = self._node, container["name"]
+        if pod["spec"].get("enableServiceLinks", True) and uid_of(pod) not in node.static_pods.pods:
+            await node.references.wait_until_services_are_listed()
         service_links = service_env_vars(pod, node.references, node.config.networks.api_address)
         try:
             async with asyncio.timeout(CACHE_REFRESH_S_MAX if name in self._variables else None):

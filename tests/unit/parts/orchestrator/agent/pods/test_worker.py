@@ -11,12 +11,14 @@ from unittest.mock import AsyncMock, MagicMock
 import pytest
 from tests.unit.parts.orchestrator.agent.runtime.test_plan import HEALTHY, NOW_NS, instance, sandbox
 
+from decube.client.kubernetes.informer import SharedInformer
 from decube.kit.clock import ManualClock, SystemClock
 from decube.kit.errors import Internal, Unavailable
 from decube.kit.tasks import cancel_and_wait
 from decube.parts.orchestrator.agent.pods.context import PodWorkerDependencies
 from decube.parts.orchestrator.agent.pods.termination import PodKillRequest
 from decube.parts.orchestrator.agent.pods.worker import PodWorker
+from decube.parts.orchestrator.agent.references import PodReferencedObjectReader
 from decube.parts.orchestrator.agent.runtime.cri_config import NodeConfig
 from decube.parts.orchestrator.agent.runtime.state import PodRuntimeState
 
@@ -24,7 +26,13 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
     from pathlib import Path
 
-    from decube.parts.orchestrator.model.api import Container, ContainerState, Pod, PodCondition
+    from decube.parts.orchestrator.model.api import (
+        Container,
+        ContainerState,
+        Pod,
+        PodCondition,
+        Service,
+    )
 
 PODS = "decube.parts.orchestrator.agent.pods"
 
@@ -376,3 +384,28 @@ async def test_readiness_is_reported_while_a_container_is_slow_to_stop(lab: Lab)
     prober.sync_probes_of_pod.return_value = (running, frozenset())
     lab.worker.wake()
     await lab.run_until(lambda: not lab.worker.pod["status"]["containerStatuses"][0]["ready"])
+
+
+@pytest.mark.parametrize("needs_links", [True, False])
+async def test_a_container_waits_for_its_service_links(lab: Lab, *, needs_links: bool) -> None:
+    """If a new agent got its pods before the Services, containers lacked their variables."""
+    service = {"metadata": {"name": "db"}, "spec": {"clusterIP": "::1", "ports": [{"port": 1}]}}
+    informer = MagicMock(objects={})
+
+    async def list_services() -> AsyncIterator[list[object]]:
+        informer.objects["default", "db"] = service
+        yield []
+
+    informer.changes = list_services
+    services: SharedInformer[Service] = SharedInformer(informer)
+    lab.node.references = PodReferencedObjectReader(AsyncMock(), services, {}, SystemClock())
+    lab.pod["spec"]["enableServiceLinks"] = needs_links
+    lab.instances.clear()
+    await lab.run_until(lambda: lab.node.images.ensure_image_exists.called)
+    for _ in range(20):
+        await asyncio.sleep(0)
+    if needs_links:
+        await services.run()
+    create = lab.node.runtime.create_container
+    await lab.run_until(lambda: create.called)
+    assert ("DB_SERVICE_HOST" in create.call_args.args[2].environment) is needs_links
