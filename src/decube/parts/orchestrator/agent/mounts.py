@@ -35,9 +35,9 @@ def mount_tmpfs(target: Path, bytes_max: int = 0, *, mode: int = 0o777) -> None:
         _call_mount_syscall(b"tmpfs", target, b"tmpfs", options=options)
 
 
-def mount_hugetlbfs(target: Path, page_bytes: int) -> None:
+def mount_hugetlbfs(target: Path, page_bytes: int, *, mode: int) -> None:
     """Mount a filesystem whose files are huge pages of one size. Raises `OSError`."""
-    options = b"mode=777,pagesize=%d" % page_bytes
+    options = b"mode=%o,pagesize=%d" % (mode, page_bytes)
     _call_mount_syscall(b"nodev", target, b"hugetlbfs", options=options)
 
 

@@ -165,12 +165,15 @@ def ensure_empty_dir(pod: Pod, volume: Volume, path: Path) -> None:
     medium, group = source.get("medium", ""), pod_fs_group(pod)
     if medium.partition("-")[0] not in ("", "Memory", "HugePages"):
         raise PodConfigError(f"volume {volume['name']}: this node does not support {medium}")
-    path.mkdir(parents=True, exist_ok=True)
+    # The mode is 0 until the set-up is complete. From then on, it is the pod's to change.
+    path.mkdir(mode=0, parents=True, exist_ok=True)
     if medium and not path.is_mount():
         if medium == "Memory":
-            mount_tmpfs(path, parse_quantity(str(source.get("sizeLimit", "0"))).value)
+            mount_tmpfs(path, parse_quantity(str(source.get("sizeLimit", "0"))).value, mode=0)
         else:
-            mount_hugetlbfs(path, huge_page_size_of_medium(pod, medium))
+            mount_hugetlbfs(path, huge_page_size_of_medium(pod, medium), mode=0)
+    if path.stat().st_mode & 0o777:
+        return
     if group >= 0:
         os.chown(path, -1, group)
     # A tmpfs is sticky, as the kernel mounts it by default.

@@ -18,6 +18,7 @@ from decube.parts.orchestrator.agent.volumes.projected import (
 )
 from decube.parts.orchestrator.agent.volumes.sources import (
     allows_selinux_relabel,
+    ensure_empty_dir,
     huge_page_size_of_medium,
     is_recursive_read_only,
     verify_node_affinity,
@@ -149,3 +150,15 @@ def test_an_interrupted_write_is_completed(tmp_path: Path) -> None:
     (tmp_path / "..2025").mkdir()
     write_volume_files_atomically(tmp_path, files, now, -1)
     assert set(tmp_path.iterdir()) == complete
+
+
+@pytest.mark.parametrize(("before", "after"), [(None, 0o777), (0, 0o777), (0o700, 0o700)])
+def test_an_empty_dir_keeps_the_mode_that_its_pod_gave_it(
+    tmp_path: Path, before: int | None, after: int
+) -> None:
+    """A new agent or sandbox reset it. A set-up that was interrupted leaves the mode 0."""
+    path = tmp_path / "data"
+    if before is not None:
+        path.mkdir(mode=before)
+    ensure_empty_dir({"spec": {}}, {"name": "data", "emptyDir": {}}, path)
+    assert path.stat().st_mode & 0o7777 == after
