@@ -44,22 +44,25 @@ _LONE_SURROGATE: Final = re.compile(
 )
 _REPLACEMENT: Final = "\ufffd".encode()
 _SLICE_BYTES: Final = 1 << 18
+_DECODER: Final = msgspec.json.Decoder()
 
 
-def decode_json(content: bytes) -> tuple[Any, list[str]]:
+def decode_json(
+    content: bytes, decoder: msgspec.json.Decoder[Any] = _DECODER
+) -> tuple[Any, list[str]]:
     """Decode JSON, and also return the paths of duplicate keys (the last value wins).
 
     Raises `ValueError`, which is `TooDeep` or `TooLarge` for a document beyond the limits.
     """
     check_limits(content)
     try:
-        value = msgspec.json.decode(content)
+        value = decoder.decode(content)
     except msgspec.DecodeError as error:
         if (repaired := _replace_invalid_utf8(content)) == content:
             raise ValueError(str(error)) from error
         content = repaired
         check_limits(content)
-        value = msgspec.json.decode(content)
+        value = decoder.decode(content)
     # Most clients send what the encoder would write. Otherwise, each key has one colon.
     encoded = msgspec.json.encode(value)
     if encoded == content.strip() or _count_keys(encoded) == _count_keys(content):

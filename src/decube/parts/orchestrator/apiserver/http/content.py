@@ -25,8 +25,9 @@ _JSON: Final = ("application/json", "", "*/*")
 _YAML: Final = "application/yaml"
 APPLY_PATCH: Final = "application/apply-patch+yaml"
 STRATEGIC_PATCH: Final = "application/strategic-merge-patch+json"
+# Unlike `float`, the decoder rejects a number that is out of range.
 _WHOLE_FLOATS_AS_INTS: Final = msgspec.json.Decoder(
-    float_hook=lambda text: whole_float_as_int(float(text))
+    float_hook=lambda text: whole_float_as_int(msgspec.json.decode(text))
 )
 # How many bytes cost as much to decode as one JSON value, the unit of `kit.offload`.
 _PROTOBUF_BYTES: Final = 8
@@ -133,15 +134,14 @@ def _decode_yaml(content: bytes) -> DecodedRequestBody:
 
 async def _decode_json_body(content: bytes, *, is_untyped: bool) -> DecodedRequestBody:
     weight = estimate_json_cost(content)
-    value, duplicates = await offload(weight, decode_json, content)
-    if is_untyped:
-        value = await offload(weight, _with_whole_floats_as_ints, value)
+    decode_text = _decode_untyped_json if is_untyped else decode_json
+    value, duplicates = await offload(weight, decode_text, content)
     return DecodedRequestBody(value, [f'duplicate field "{path}"' for path in duplicates], weight)
 
 
-def _with_whole_floats_as_ints(value: object) -> object:
+def _decode_untyped_json(content: bytes) -> tuple[Any, list[str]]:
     """Turn 80.0 into 80, as happens to a body that Kubernetes reads into untyped maps."""
-    return _WHOLE_FLOATS_AS_INTS.decode(msgspec.json.encode(value))
+    return decode_json(content, _WHOLE_FLOATS_AS_INTS)
 
 
 def prefers_protobuf(accept: str) -> bool:
