@@ -138,6 +138,10 @@ impl<'py> Walk<'py> {
             {
                 return diff.add_child(step, self.diff_lists(&old, &new, schema)?);
             }
+            // A map that another type replaces loses its fields, and the reverse.
+            let [old, new] =
+                [old, new].map(|value| as_map(value).unwrap_or_else(|| PyDict::new(self.py)));
+            diff.add_child(step, self.diff_maps(&old, &new, schema)?)?;
         }
         diff.modified.set_item(step, &self.member)
     }

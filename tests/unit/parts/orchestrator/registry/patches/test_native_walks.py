@@ -65,6 +65,16 @@ def test_a_diff_names_list_items_as_an_apply_does(keys: dict[str, Any]) -> None:
         assert added["f:list"].keys() == {".", items.path_element_of_item(item)}
 
 
+@pytest.mark.parametrize("other", [1, [1]])
+def test_a_map_that_changes_its_type_loses_its_fields(other: object) -> None:
+    """Their managers kept them."""
+    one, another, schema = {"a": {"b": 1}}, {"a": other}, MergeSchema()
+    below, itself = {"f:a": {"f:b": {}}}, {"f:a": {}}
+    forth, back = diff_fields(one, another, schema), diff_fields(another, one, schema)
+    assert (forth.removed, forth.modified, forth.added) == (below, itself, {})
+    assert (back.removed, back.modified, back.added) == ({}, itself, below)
+
+
 @pytest.mark.parametrize("equal_to_one", [True, 1.0])
 def test_a_cached_integer_does_not_admit_other_types(equal_to_one: object) -> None:
     def normalize(port: object) -> object:
