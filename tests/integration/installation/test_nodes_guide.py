@@ -141,7 +141,7 @@ def add_and_remove_a_node(guide: Guide, server: RootShell, worker: RootShell) ->
     guide.run("kubectl taint", server)
     worker.run(f"{reset} --yes")
     server.run(delete)
-    assert worker.machine.name not in server.run("kubectl get nodes")
+    assert worker.machine.name not in server.run("kubectl get nodes").split()
 
 
 def use_the_simulated_runtime(guide: Guide, shell: RootShell) -> None:
