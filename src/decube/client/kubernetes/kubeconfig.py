@@ -13,6 +13,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from urllib.parse import urlsplit
 
+import msgspec
+
 from decube.client.destination import Destination, FailoverList, ServerAddress
 from decube.client.kubernetes.failover import find_relay_config
 from decube.kit.crypto.trust import client_context
@@ -86,10 +88,8 @@ def has_ca(file: Path, ca: str) -> bool:
 
 
 def _read_kubeconfig(file: Path) -> Mapping[str, Any]:
-    from decube.kit.documents.yaml_reader import parse_document  # noqa: PLC0415 - only for files
-
     try:
-        document = parse_document(read_text(file), repeated=[])
+        document = _parse_json_or_yaml(read_text(file))
     except OSError as error:
         raise Invalid(f"cannot read {file}: {system_reason(error)}", field="kubeconfig") from error
     except ValueError as error:
@@ -97,6 +97,16 @@ def _read_kubeconfig(file: Path) -> Mapping[str, Any]:
     if document is not None and not isinstance(document, dict):
         raise Invalid(f"{file} is not a kubeconfig", field="kubeconfig")
     return document or {}
+
+
+def _parse_json_or_yaml(text: str) -> object:
+    """DeCube's own files are JSON, which saves a command the import of the YAML parser."""
+    try:
+        return msgspec.json.decode(text)
+    except (msgspec.DecodeError, RecursionError):
+        from decube.kit.documents.yaml_reader import parse_document  # noqa: PLC0415
+
+        return parse_document(text, repeated=[])
 
 
 class _Entry(NamedTuple):
