@@ -56,7 +56,7 @@ class CurrentLimits:
 
     def held_by(self, run: Entry[RunSummary]) -> list[str]:
         """Return the limits in which a run takes room."""
-        held = [slot.rpartition("/")[0] for slot in run.view.status.slots]
+        held = [limit_of_slot(slot) for slot in run.view.status.slots]
         if self.max_running(limit := job_limit_without_slot(run.view)):
             held.append(limit)
         return held
@@ -74,6 +74,11 @@ class CurrentLimits:
         while parent := self._runs.get(f"{RUNS.root}{run.view.spec.parent}".encode()):
             run = parent
         return run
+
+
+def limit_of_slot(slot: str) -> str:
+    """Return the name of the concurrency limit to which a slot belongs."""
+    return slot.rpartition("/")[0]
 
 
 def job_limit_without_slot(run: RunSummary) -> str:

@@ -18,7 +18,11 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from decube.kit.errors import Compacted
 from decube.kit.tasks import wait_at_most
 from decube.model.timestamps import rfc3339_micro
-from decube.parts.jobs.runs.dispatch.limits import job_limit_without_slot, job_name_of
+from decube.parts.jobs.runs.dispatch.limits import (
+    job_limit_without_slot,
+    job_name_of,
+    limit_of_slot,
+)
 from decube.parts.jobs.runs.dispatch.long_poll import LongPoll, LongPolls
 from decube.parts.jobs.runs.dispatch.matching import required_labels
 from decube.parts.jobs.runs.storage import RUNS
@@ -88,7 +92,7 @@ class RunQueue:
         """Reserve room under a run's concurrency limits, bypassing the queue, until `release`."""
         slots = tuple(filter(None, (self._find_free_slot(*limit) for limit in limits.items())))
         self._reserved.update(dict.fromkeys(slots, run_id))
-        self._reserved_counts.update(map(_concurrency_limit_of_slot, slots))
+        self._reserved_counts.update(map(limit_of_slot, slots))
         return slots
 
     def release(self, claim: RunClaim, *, is_blocked: bool = False) -> None:
@@ -197,7 +201,7 @@ class RunQueue:
         for slot in old.view.status.slots if old is not None else ():
             self._slots.discard(slot)
             self._stop_skipping(slot)
-            self._taken[_concurrency_limit_of_slot(slot)] -= 1
+            self._taken[limit_of_slot(slot)] -= 1
         for entry, delta in ((old, -1), (new, 1)):
             if entry is not None and entry.view.status.state in ("ASSIGNED", "RUNNING"):
                 self._sessions[entry.view.status.session] += delta
@@ -212,7 +216,7 @@ class RunQueue:
                     finished.set()
         else:
             for slot in new.view.status.slots:
-                self._taken[_concurrency_limit_of_slot(slot)] += 1
+                self._taken[limit_of_slot(slot)] += 1
                 self._slots.add(slot)
                 self._end_reservation(slot)
             self._enqueue_if_pending(new)
@@ -266,7 +270,7 @@ class RunQueue:
 
     def _end_reservation(self, slot: str) -> None:
         if self._reserved.pop(slot, None):
-            limit = _concurrency_limit_of_slot(slot)
+            limit = limit_of_slot(slot)
             self._reserved_counts[limit] -= 1
             if not self._reserved_counts[limit]:
                 del self._reserved_counts[limit]
@@ -292,10 +296,6 @@ class RunQueue:
             if self._delayed:
                 pause_s = (datetime.fromisoformat(self._delayed[0][0]) - now).total_seconds()
             await wait_at_most(self._delay_changed.wait(), pause_s)
-
-
-def _concurrency_limit_of_slot(slot: str) -> str:
-    return slot.rpartition("/")[0]
 
 
 def run_key(run_id: str) -> bytes:
