@@ -358,8 +358,8 @@ class RestClient:
     ) -> None:
         """Send a request; `body` is a JSON value, None for no body, or an `Upload`."""
         headers = {"Authorization": f"Bearer {self.token}"} if self.token else {}
-        is_private = self._context or self._socket or Address(connection.host, 0).is_loopback
-        if self.token and self.on_unencrypted_token and not is_private:
+        may_warn = self.token and not (self._context or self._socket)
+        if may_warn and self.on_unencrypted_token and not Address(connection.host, 0).is_loopback:
             self.on_unencrypted_token()
         if self.accept:
             headers["Accept"] = self.accept
