@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from typing import TYPE_CHECKING
+from urllib.parse import parse_qsl, urlsplit
 
 import pytest
 from tests.support.orchestrator.api_servers import ADMIN_TOKEN, Request
@@ -160,7 +161,8 @@ async def test_autoscalers_follow_custom_and_external_metrics(tmp_path: Path) ->
             register(plane, server, "metrics.k8s.io", "v1beta1"),
         )
         await run_pod(plane, "p", {"app": "web"})
-        load, average = {"metric": {"name": "load"}}, {"type": "AverageValue", "averageValue": "10"}
+        load = {"metric": {"name": "load", "selector": {"matchLabels": {"queue": "a"}}}}
+        average = {"type": "AverageValue", "averageValue": "10"}
         service = {"apiVersion": "v1", "kind": "Service", "name": "api"}
         value = {"type": "Value", "value": "10"}
         both, per_pod = {**value, "averageValue": "5"}, {"type": "AverageValue"}
@@ -175,6 +177,14 @@ async def test_autoscalers_follow_custom_and_external_metrics(tmp_path: Path) ->
         ):
             metric = {"type": metric_type, metric_type.lower(): source}
             assert await autoscaled_size(plane, metric) == size
+        # These were sent as `queue in (a)`, which KEDA rejects.
+        targets = (urlsplit(request.target) for request in server.received)
+        queries = (parse_qsl(target.query) for target in targets if "metrics" in target.path)
+        assert {parameter for query in queries for parameter in query} == {
+            ("labelSelector", "app=web"),
+            ("labelSelector", "queue=a"),
+            ("metricLabelSelector", "queue=a"),
+        }
 
 
 async def autoscaled_size(plane: ControlPlane, metric: Object) -> int:

@@ -134,11 +134,12 @@ class HorizontalPodAutoscalerController(ObjectController[HorizontalPodAutoscaler
         replicas = scale["spec"]["replicas"]
         if history.has_no_recommendations:
             history.add_recommendation(decision.now_s, replicas)
-        selector = parse_selector(scale["status"].get("selector", ""), "selector")
+        selector_text = scale["status"].get("selector", "")
+        selector = parse_selector(selector_text, "selector")
         selected = snapshot.list_by_selector(PODS, namespace_of(autoscaler), selector)
         pods = [pod for pod in selected if not has_no_containers(pod)]
         selector_error = self._record_and_validate_pod_selector(key, selector, pods)
-        scope = MetricQueryScope(namespace_of(autoscaler), str(selector), pods)
+        scope = MetricQueryScope(namespace_of(autoscaler), selector_text, pods)
         metrics = (
             autoscaler["spec"].get("metrics", ())
             if decision.should_scale_by_metrics(replicas)

@@ -20,6 +20,7 @@ from decube.parts.orchestrator.controllers.autoscaler.replica_calculator import 
     PodMetric,
 )
 from decube.parts.orchestrator.model.errors import StatusError
+from decube.parts.orchestrator.model.label_selectors import format_label_selector
 from decube.parts.orchestrator.model.metadata import key_of, name_of
 from decube.parts.orchestrator.model.quantities import parse_quantity
 from decube.parts.orchestrator.model.resource_lists import CPU, MEMORY
@@ -250,7 +251,10 @@ async def _fetch_metric_values(server: ExtensionServer, path: str, api: str) -> 
 
 
 def _metric_label_selector(metric: MetricIdentifier) -> str:
-    return str(read_selector(metric["selector"], "selector")) if metric.get("selector") else ""
+    """Validate and format a metric's selector. KEDA accepts `a=b`, but not the equal `a in (b)`."""
+    selector = metric.get("selector", {})
+    read_selector(selector, "selector")
+    return format_label_selector(selector)
 
 
 def _metric_milli_value(item: _MetricValue) -> int:
