@@ -18,9 +18,9 @@ from urllib.parse import unquote, urlsplit
 from decube.kit.http.messages import (
     HEAD_BYTES_MAX,
     Headers,
-    MalformedMessage,
     body_length,
     encode_request_head,
+    has_response_body,
     is_success,
     read_final_response_head,
     read_response_body,
@@ -34,11 +34,9 @@ if TYPE_CHECKING:
     from decube.client.destination import Destination
     from decube.kit.clock import Clock
 
-CONNECTION_ERRORS: Final = (OSError, EOFError, MalformedMessage)
 Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 _HTTP_PORT, _HTTPS_PORT = 80, 443
 _DEAD_PEER_TIMEOUT_S: Final = 20
-_WITHOUT_BODY: Final = (HTTPStatus.NO_CONTENT, HTTPStatus.NOT_MODIFIED)
 
 
 class _Reader(asyncio.StreamReader):
@@ -102,7 +100,7 @@ class Connection(asyncio.StreamReaderProtocol):
         self._keeps_alive = False
         await self.write(message)
         self.status, self.headers, self._keeps_alive = await read_final_response_head(self._reader)
-        self._has_unread_body = not (self.status in _WITHOUT_BODY or message.startswith(b"HEAD "))
+        self._has_unread_body = has_response_body(self.status) and not message.startswith(b"HEAD ")
         if self.status == HTTPStatus.SWITCHING_PROTOCOLS:
             loop, reader, self._keeps_alive = asyncio.get_running_loop(), self._reader, False
             self.streams = reader, asyncio.StreamWriter(self.transport, self, reader, loop)

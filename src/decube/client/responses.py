@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-import http.client
 import json
+from contextlib import suppress
+from http import HTTPStatus
 from typing import TYPE_CHECKING, Any, Final
 
 from decube.client.hints import HINTS_BY_REASON
@@ -40,7 +41,14 @@ def error_from_response(status: int, body: bytes) -> DecubeError:
     try:
         return _error_from_fields(json.loads(body)["error"], status)
     except (ValueError, KeyError, TypeError):
-        return unexpected_response(f"{status} {http.client.responses.get(status, '')}".rstrip())
+        return unexpected_status(status)
+
+
+def unexpected_status(status: int) -> Unavailable:
+    """Return the error for an error response without a body from a DeCube server."""
+    with suppress(ValueError):
+        return unexpected_response(f"{status} {HTTPStatus(status).phrase}")
+    return unexpected_response(str(status))
 
 
 def unexpected_response(description: str) -> Unavailable:
@@ -53,7 +61,7 @@ def unexpected_response(description: str) -> Unavailable:
 
 def error_from_code(code: str, message: str) -> DecubeError:
     """Return the error for a code and message embedded in a successful response."""
-    return _error_from_fields({"code": code, "message": message}, http.HTTPStatus.OK)
+    return _error_from_fields({"code": code, "message": message}, HTTPStatus.OK)
 
 
 def _error_from_fields(fields: Mapping[str, Any], status: int) -> DecubeError:
@@ -87,7 +95,5 @@ def failure_reason(error: Exception) -> str:
     """Describe a connection error in lower case, for the end of a message."""
     if isinstance(error, TimeoutError):
         return "no response in time"
-    if isinstance(error, http.client.IncompleteRead):
-        return "the connection was closed"
     reason = error.strerror if isinstance(error, OSError) else None
     return (reason or str(error) or type(error).__name__).lower()

@@ -8,9 +8,9 @@ first one that accepts the connection.
 from __future__ import annotations
 
 import contextlib
-import http.client
 import json
 import ssl
+from http import HTTPStatus
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from urllib.parse import SplitResult, urlencode, urlsplit
@@ -24,7 +24,8 @@ from decube.client.responses import (
 )
 from decube.client.tls import ClientTls, handshake_error
 from decube.kit.errors import DecubeError, Invalid, Unavailable
-from decube.kit.http.connections import new_connection
+from decube.kit.http.connections import BlockingConnection, BlockingResponse
+from decube.kit.http.messages import CONNECTION_ERRORS, MalformedMessage, is_chunked
 from decube.kit.net.addresses import Address
 from decube.kit.text import expand_home
 
@@ -35,12 +36,10 @@ if TYPE_CHECKING:
 
 DEFAULT_ADDRESS: Final = "127.0.0.1:8080"
 _UNIX: Final = "unix:"
-_ERROR_STATUS_MIN: Final = 300
 _HEALTH_STATUSES: Final = (200, 503)
 _DEFAULT_PORTS: Final = {"http": 80, "https": 443}
 _FAILOVER_S: Final = 3.0
 """The time that a server has to accept a connection, if another one can be tried."""
-_CHUNK_BYTES: Final = 1 << 20
 _WAIT_LONGER: Final = "--timeout waits longer for a response"
 
 
@@ -180,66 +179,43 @@ class RestClient:
         Raises `Unavailable` if bytes are missing.
         """
         with self._open_response("GET", path, None, None, self.timeout_s) as response:
-            length = response.headers.get("Content-Length")
-            if length is None and not response.chunked:
+            if response.body_length is None and not is_chunked(response.headers):
                 raise Unavailable(
                     f"{self.address} sends the file without a length: its end cannot be checked",
                     hint="a proxy in between removes the length: ask the server directly",
                 )
-            size = None if length is None else int(length)
-            yield size, self._download_chunks(response, size)
+            yield response.body_length, self._read_chunks(response)
 
     @contextlib.contextmanager
     def read(
         self, path: str, query: Mapping[str, str], *, idle_timeout_s: float
-    ) -> Iterator[tuple[http.client.HTTPMessage, Iterator[bytes]]]:
-        """Open a streaming response, and yield its headers and its chunks.
+    ) -> Iterator[tuple[Mapping[str, str], Iterator[bytes]]]:
+        """Open a streaming response, and yield its headers, named in lower case, and its chunks.
 
         The chunks also end after the idle timeout. Raises `Unavailable` if the connection breaks.
         """
         with self._open_response("GET", path, query, None, idle_timeout_s) as response:
-            yield response.headers, self._stream_chunks(response)
+            yield response.headers, self._read_chunks(response, ends_when_idle=True)
 
-    def _stream_chunks(self, response: http.client.HTTPResponse) -> Iterator[bytes]:
-        try:
-            while chunk := response.read1(_CHUNK_BYTES):
-                yield chunk
-        except TimeoutError:
-            return
-        except (OSError, http.client.HTTPException) as error:
-            raise self._truncated_error(failure_reason(error)) from error
-
-    def _download_chunks(
-        self, response: http.client.HTTPResponse, size: int | None
+    def _read_chunks(
+        self, response: BlockingResponse, *, ends_when_idle: bool = False
     ) -> Iterator[bytes]:
-        """Yield a body of `size` bytes. For a chunked body, `http.client` detects truncation."""
-        remaining = size
-        while remaining != 0:
-            bytes_max = _CHUNK_BYTES if remaining is None else min(remaining, _CHUNK_BYTES)
-            chunk = self._read_body(response, bytes_max)
-            if not chunk:
-                break
-            remaining = None if remaining is None else remaining - len(chunk)
-            yield chunk
-        if remaining:
-            raise self._truncated_error(f"{remaining} bytes are missing")
-
-    def _read_body(self, response: http.client.HTTPResponse, bytes_max: int | None = None) -> bytes:
-        """Read the body of a response, or its next bytes. Raises `Unavailable`."""
         try:
-            return response.read(bytes_max)
-        except (OSError, http.client.HTTPException) as error:
-            raise self._truncated_error(failure_reason(error)) from error
+            yield from response.chunks()
+        except CONNECTION_ERRORS as error:
+            if not (ends_when_idle and isinstance(error, TimeoutError)):
+                raise Unavailable(
+                    f"the response of {self.address} ended early: {failure_reason(error)}"
+                ) from error
 
-    def _truncated_error(self, reason: str) -> Unavailable:
-        return Unavailable(f"the response of {self.address} ended early: {reason}")
+    def _read_body(self, response: BlockingResponse) -> bytes:
+        return b"".join(self._read_chunks(response))
 
-    def _decode_json_lines(self, response: http.client.HTTPResponse) -> Iterator[Any]:
+    def _decode_json_lines(self, response: BlockingResponse) -> Iterator[Any]:
         try:
-            for line in response:
-                if line.strip():
-                    yield decode_response(line, response.status)
-        except (OSError, http.client.HTTPException) as error:
+            for line in response.lines():
+                yield decode_response(line, response.status)
+        except CONNECTION_ERRORS as error:
             raise Unavailable(
                 f"the stream of {self.address} ended: {failure_reason(error)}"
             ) from error
@@ -252,10 +228,10 @@ class RestClient:
         query: Mapping[str, str] | None,
         body: object,
         read_timeout_s: float,
-    ) -> Iterator[http.client.HTTPResponse]:
+    ) -> Iterator[BlockingResponse]:
         """Send a request, and yield a successful response. Raises the error in any other."""
         with self._send_and_receive(method, path, query, body) as (response, sock):
-            if response.status < _ERROR_STATUS_MIN:
+            if response.is_success:
                 sock.settimeout(read_timeout_s)
                 yield response
                 return
@@ -270,37 +246,29 @@ class RestClient:
     @contextlib.contextmanager
     def _send_and_receive(
         self, method: str, path: str, query: Mapping[str, str] | None, body: object
-    ) -> Iterator[tuple[http.client.HTTPResponse, socket.socket]]:
+    ) -> Iterator[tuple[BlockingResponse, socket.socket]]:
         """Send a request, and yield the response, whatever its status, and its socket."""
         prepare, self.prepare = self.prepare, None
         if prepare is not None:
             prepare(self)
-        connection = self._connect_to_any_server()
-        # `http.client` drops this reference after a `Connection: close`.
-        sock = connection.sock
         target = self._base + path + ("?" + urlencode(query) if query else "")
-        try:
+        with contextlib.closing(self._connect_to_any_server()) as connection:
             try:
-                self._send_request(connection, method, target, body)
-                response = connection.getresponse()
+                response = self._send_request(connection, method, target, body)
             except ssl.SSLError as error:
                 # In TLS 1.3 a server rejects a client certificate after the handshake.
                 raise handshake_error(self.address, error) from error
-            except OSError as error:
+            except (OSError, EOFError) as error:
                 unavailable = self._no_response_error(method, error)
                 self.skip_current_server()
                 raise unavailable from error
-            except http.client.HTTPException as error:
+            except MalformedMessage as error:
                 raise unexpected_response("something that is not HTTP") from error
-            if response.status == http.HTTPStatus.SERVICE_UNAVAILABLE:
+            if response.status == HTTPStatus.SERVICE_UNAVAILABLE:
                 self.skip_current_server()
-            # Otherwise its finalizer closes it, and Python discards a Ctrl-C that arrives there.
-            with response:
-                yield response, sock
-        finally:
-            connection.close()
+            yield response, connection.connect()
 
-    def _connect_to_any_server(self) -> http.client.HTTPConnection:
+    def _connect_to_any_server(self) -> BlockingConnection:
         """Connect to the first server that accepts, and prefer it. Raises `Unavailable`."""
         if self.failover is None:
             return self._connect(self._socket or self._host, self._port, self.timeout_s)
@@ -313,17 +281,13 @@ class RestClient:
             self.failover.put_last(server)
         return self._connect(*last, self.timeout_s)
 
-    def _connect(
-        self, host: str | Path, port: int | None, timeout_s: float
-    ) -> http.client.HTTPConnection:
-        # Without a port, `http.client` would take it from the end of an IPv6 address.
-        port = port or _DEFAULT_PORTS["http" if self._context is None else "https"]
-        connection = new_connection(host, port, timeout_s=timeout_s, tls=self._context)
+    def _connect(self, host: str | Path, port: int | None, timeout_s: float) -> BlockingConnection:
+        connection = BlockingConnection(host, port, timeout_s=timeout_s, tls=self._context)
         try:
-            connection.connect()
-            connection.sock.settimeout(self.timeout_s)
+            sock = connection.connect()
+            sock.settimeout(self.timeout_s)
             if self._socket is None:
-                self.peer = connection.sock.getpeername()[:2]
+                self.peer = sock.getpeername()[:2]
         except OSError as error:
             connection.close()
             if isinstance(error, ssl.SSLError):
@@ -343,7 +307,7 @@ class RestClient:
             unreachable.details = {"hint": hint}
         return unreachable
 
-    def _no_response_error(self, method: str, error: OSError) -> Unavailable:
+    def _no_response_error(self, method: str, error: Exception) -> Unavailable:
         """Return the error for a request that was sent but got no response."""
         reason = "in time" if isinstance(error, TimeoutError) else f"({failure_reason(error)})"
         if method == "GET":
@@ -354,8 +318,8 @@ class RestClient:
         )
 
     def _send_request(
-        self, connection: http.client.HTTPConnection, method: str, target: str, body: object
-    ) -> None:
+        self, connection: BlockingConnection, method: str, target: str, body: object
+    ) -> BlockingResponse:
         """Send a request; `body` is a JSON value, None for no body, or an `Upload`."""
         headers = {"Authorization": f"Bearer {self.token}"} if self.token else {}
         may_warn = self.token and not (self._context or self._socket)
@@ -363,15 +327,13 @@ class RestClient:
             self.on_unencrypted_token()
         if self.accept:
             headers["Accept"] = self.accept
-        if not isinstance(body, Upload):
-            content = None if body is None else json.dumps(body).encode()
-            headers |= {} if body is None else {"Content-Type": "application/json"}
-            connection.request(method, target, body=content, headers=headers)
-            return
-        headers |= {"Content-Type": body.media_type, "Content-Length": str(body.size)}
-        # A server that rejects the upload can close it early; its response has the reason.
-        with contextlib.suppress(BrokenPipeError, ConnectionResetError):
-            connection.request(method, target, body=body.content, headers=headers)
+        if isinstance(body, Upload):
+            headers |= {"Content-Type": body.media_type, "Content-Length": str(body.size)}
+            return connection.request(method, target, body.content, headers)
+        if body is None:
+            return connection.request(method, target, headers=headers)
+        headers["Content-Type"] = "application/json"
+        return connection.request(method, target, json.dumps(body).encode(), headers)
 
 
 def _parse_url(address: str, requires_tls: bool) -> SplitResult:  # noqa: FBT001

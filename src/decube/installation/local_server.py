@@ -5,7 +5,6 @@ All methods block for at most the timeout of each request, and raise `DecubeErro
 
 from __future__ import annotations
 
-import http.client
 import json
 from email.utils import parsedate_to_datetime
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
@@ -19,7 +18,7 @@ from decube.client.routes import EXECUTORS
 from decube.client.tls import insecure_tls_context
 from decube.installation.server_list import read_server_state
 from decube.kit.errors import Unavailable, Unimplemented
-from decube.kit.http.connections import new_connection
+from decube.kit.http.connections import BlockingConnection
 from decube.kit.net.addresses import Address
 from decube.kit.net.unix_sockets import OWNER_SOCKET
 from decube.model.replication import NOT_REPLICATED, ReplicationState
@@ -121,14 +120,13 @@ def fetch_public(url: str, timeout_s: float = TIMEOUT_S) -> PublicResponse:
     """
     parts = urlsplit(url)
     tls = insecure_tls_context() if parts.scheme == "https" else None
-    connection = new_connection(parts.hostname or "", parts.port, timeout_s=timeout_s, tls=tls)
+    connection = BlockingConnection(parts.hostname or "", parts.port, timeout_s=timeout_s, tls=tls)
     try:
-        connection.request("GET", parts.path or "/")
-        with connection.getresponse() as response:
-            date, body = response.headers.get("Date"), response.read(_BODY_BYTES_MAX)
+        response = connection.request("GET", parts.path or "/")
+        date, body = response.headers.get("date"), response.read(_BODY_BYTES_MAX)
         time = parsedate_to_datetime(date) if date else None
         fields = json.loads(body) if body.startswith(b"{") else {}
-    except (OSError, ValueError, http.client.HTTPException) as error:
+    except (OSError, EOFError, ValueError) as error:
         raise Unavailable(f"cannot reach {parts.netloc}: {failure_reason(error)}") from error
     finally:
         connection.close()

@@ -24,7 +24,7 @@ from decube.client.rest import RestClient
 from decube.client.servers import read_connection_details
 from decube.client.tls import ClientTls
 from decube.daemon.peer_files.protocol import PATH
-from decube.kit.http.connections import new_connection
+from decube.kit.http.connections import BlockingConnection
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -82,9 +82,8 @@ def ask_for_files(server: ClusteredServer, identity: str, **body: str) -> int:
     cert, key = (files / f"{identity}.{end}" if identity else None for end in ("crt", "key"))
     context = ClientTls(cacert=files / "ca.crt", cert=cert, key_file=key).context()
     port = server.ports["kubernetes"]
-    with closing(new_connection("127.0.0.1", port, timeout_s=30, tls=context)) as connection:
-        connection.request("POST", PATH, json.dumps(body))
-        return connection.getresponse().status
+    with closing(BlockingConnection("127.0.0.1", port, timeout_s=30, tls=context)) as connection:
+        return connection.request("POST", PATH, json.dumps(body).encode()).status
 
 
 @contextmanager

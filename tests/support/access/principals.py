@@ -14,11 +14,12 @@ from google.protobuf.message_factory import GetMessageClass
 from decube.client.local_token import FILE_NAME, read_token
 from decube.client.rest import RestClient
 from decube.client.routes import ACCESS, TOKENS
-from decube.kit.http.connections import UnixConnection
+from decube.kit.http.connections import BlockingConnection
 from decube.kit.net.unix_sockets import OWNER_SOCKET
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
+    from pathlib import Path
 
     from tests.support.node import NodeProcess
 
@@ -101,11 +102,20 @@ class Http:
         return json.load(self._connection.getresponse())
 
 
+class _UnixConnection(http.client.HTTPConnection):
+    def __init__(self, path: Path) -> None:
+        super().__init__("localhost")
+        self._path = path
+
+    def connect(self) -> None:
+        self.sock = BlockingConnection(self._path, timeout_s=_TIMEOUT_S).connect()
+
+
 @contextmanager
 def rest_of(server: NodeProcess, principal: Principal) -> Iterator[Http]:
     """Connect to the REST port."""
     connection = (
-        UnixConnection(server.directory / "data" / OWNER_SOCKET, _TIMEOUT_S)
+        _UnixConnection(server.directory / "data" / OWNER_SOCKET)
         if principal is SOCKET
         else http.client.HTTPConnection(server.rest_address, timeout=_TIMEOUT_S)
     )

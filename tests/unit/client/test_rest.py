@@ -16,8 +16,9 @@ from decube.kit.errors import Unavailable
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
-    from http.client import HTTPConnection
     from http.server import BaseHTTPRequestHandler
+
+    from decube.kit.http.connections import BlockingConnection, BlockingResponse
 
 HEAD = b"HTTP/1.1 200 OK\r\n"
 
@@ -92,16 +93,17 @@ def test_a_download_whose_end_cannot_be_seen_is_rejected() -> None:
 
 
 class PatientClient(RestClient):
-    """A client whose timeout begins with the first byte of the response."""
+    """A client whose timeout begins after the head of the response."""
 
     def _send_request(
-        self, connection: HTTPConnection, method: str, target: str, body: object
-    ) -> None:
-        timeout_s = connection.sock.gettimeout()
-        connection.sock.settimeout(WAIT_S_MAX)
-        super()._send_request(connection, method, target, body)
-        connection.sock.recv(1, socket.MSG_PEEK)
-        connection.sock.settimeout(timeout_s)
+        self, connection: BlockingConnection, method: str, target: str, body: object
+    ) -> BlockingResponse:
+        sock = connection.connect()
+        timeout_s = sock.gettimeout()
+        sock.settimeout(WAIT_S_MAX)
+        response = super()._send_request(connection, method, target, body)
+        sock.settimeout(timeout_s)
+        return response
 
 
 def test_a_stream_may_be_idle_for_longer_than_a_request() -> None:

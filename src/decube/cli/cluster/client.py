@@ -1,7 +1,7 @@
 """Locates this machine's manager, and calls its API over the Unix socket in its directory."""
 
 import contextlib
-import http.client
+import json
 import os
 from collections.abc import Iterator
 from pathlib import Path
@@ -10,7 +10,8 @@ from typing import Any, Final
 from decube.cli.cluster.file import FILE_DEFAULT, read_config_file
 from decube.client.responses import decode_response, error_from_response
 from decube.kit.errors import DecubeError, Denied, Invalid, Unavailable, system_reason
-from decube.kit.http.connections import new_connection
+from decube.kit.http.connections import BlockingConnection, BlockingResponse
+from decube.kit.http.messages import MalformedMessage
 from decube.kit.text import expand_home
 
 _READ_S_MAX: Final = 60.0
@@ -19,7 +20,6 @@ CHANGE_S_MAX: Final = 3600.0
 # In the data directory of `decube cluster run`, and of `decube up` with the backend `cluster`.
 _SOCKETS: Final = ("manager/manager.sock", "cluster/manager/manager.sock")
 _SYSTEM_FILE: Final = Path("/etc/decube/cluster.yaml")
-_OK_BELOW: Final = 300
 
 
 def find_manager(config: str, data_dir: Path | None) -> "ManagerClient":
@@ -111,30 +111,25 @@ class ManagerClient:
     def lines(self, path: str, body: object) -> Iterator[Any]:
         """POST a request, and yield the JSON lines that it streams back. Raises `DecubeError`."""
         with self._send_request("POST", path, body) as response:
-            for line in response:
+            for line in response.lines():
                 yield decode_response(line, response.status)
 
     @contextlib.contextmanager
-    def _send_request(
-        self, method: str, path: str, body: object
-    ) -> Iterator[http.client.HTTPResponse]:
-        import json
-
+    def _send_request(self, method: str, path: str, body: object) -> Iterator[BlockingResponse]:
         directory = self._path.parent.parent
         default_s = _READ_S_MAX if method == "GET" else CHANGE_S_MAX
-        connection = new_connection(self._path, timeout_s=self._timeout_s or default_s)
+        connection = BlockingConnection(self._path, timeout_s=self._timeout_s or default_s)
         try:
-            content = None if body is None else json.dumps(body)
-            connection.request(method, path, body=content)
-            response = connection.getresponse()
-            if response.status >= _OK_BELOW:
+            content = b"" if body is None else json.dumps(body).encode()
+            response = connection.request(method, path, content)
+            if not response.is_success:
                 raise error_from_response(response.status, response.read())
             yield response
         except TimeoutError as error:
             raise Unavailable(f"the manager on {directory} does not respond") from error
         except PermissionError as error:
             raise _permission_denied_error(directory) from error
-        except http.client.HTTPException as error:
+        except (EOFError, MalformedMessage) as error:
             raise Unavailable(f"the manager on {directory} stopped during the call") from error
         except OSError as error:
             raise _manager_not_running_error(f"{directory} ({system_reason(error)})") from error

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import http.client
+from http import HTTPStatus
 from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
-from decube.client.responses import unexpected_response
+from decube.client.responses import unexpected_status
 from decube.kit.errors import (
     AlreadyExists,
     Compacted,
@@ -59,9 +59,9 @@ def error_from_response(status: int, body: bytes) -> DecubeError:
     except msgspec.DecodeError:
         decoded = None
     if not isinstance(decoded, dict) or decoded.get("kind") != "Status":
-        if status == http.HTTPStatus.NOT_FOUND:
+        if status == HTTPStatus.NOT_FOUND:
             return NotFound("the server has no such resource")
-        return unexpected_response(f"{status} {http.client.responses.get(status, '')}".rstrip())
+        return unexpected_status(status)
     return error_from_status(decoded)
 
 

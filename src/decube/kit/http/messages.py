@@ -1,4 +1,4 @@
-"""Writes and reads HTTP/1.1 messages. All asyncio code parses responses with this module.
+"""Writes and reads HTTP/1.1 messages. All clients parse responses with this module.
 
 The readers of heads stop at their end, so the stream can carry a body or an upgraded protocol.
 All raise `EOFError` if the stream ends early, and `MalformedMessage` for anything but HTTP.
@@ -9,10 +9,9 @@ from __future__ import annotations
 import re
 from http import HTTPStatus
 from io import BytesIO
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import TYPE_CHECKING, Final, Protocol, TypeAlias
 
 if TYPE_CHECKING:
-    import asyncio
     from collections.abc import AsyncIterator, Iterable, Mapping
 
 Headers: TypeAlias = list[tuple[str, str]]
@@ -22,10 +21,26 @@ _CHUNK_SIZE: Final = re.compile(rb"[0-9A-Fa-f]{1,15}\b")
 _LENGTH: Final = re.compile(r"[0-9]{1,18}")
 _STATUS_LINE: Final = re.compile(rb"HTTP/(\d\.\d) +(\d{3})\s")
 _REQUEST_LINE: Final = re.compile(rb"\S+ (\S+) HTTP/\d\.\d\s")
+_WITHOUT_BODY: Final = (HTTPStatus.NO_CONTENT, HTTPStatus.NOT_MODIFIED)
 
 
 class MalformedMessage(ValueError):
     """The peer sent something that is not HTTP, or a head that is too long."""
+
+
+CONNECTION_ERRORS: Final = (OSError, EOFError, MalformedMessage)
+
+
+class Reader(Protocol):
+    """The methods of `asyncio.StreamReader` that the parser uses."""
+
+    async def read(self, size_max: int, /) -> bytes:
+        """Return the next bytes, or none at the end of the stream."""
+        ...
+
+    async def readline(self) -> bytes:
+        """Return the next line. Raises `ValueError` if it is too long."""
+        ...
 
 
 def encode_request_head(method: str, target: str, headers: Iterable[tuple[str, str]]) -> bytes:
@@ -38,19 +53,19 @@ def encode_response_head(status: int, headers: Iterable[tuple[str, str]]) -> byt
     return _encode_head(f"HTTP/1.1 {status} {HTTPStatus(status).phrase}", headers)
 
 
-async def read_request_head(reader: asyncio.StreamReader) -> tuple[str, Headers]:
+async def read_request_head(reader: Reader) -> tuple[str, Headers]:
     """Read the target and headers of a request."""
     if (match := _REQUEST_LINE.match(await _read_line(reader))) is None:
         raise MalformedMessage("the request is not HTTP")
     return match[1].decode("latin-1"), await _read_headers(reader)
 
 
-async def read_response_head(reader: asyncio.StreamReader) -> tuple[int, Headers]:
+async def read_response_head(reader: Reader) -> tuple[int, Headers]:
     """Read the status code and headers of a response."""
     return await read_status(reader), await _read_headers(reader)
 
 
-async def read_final_response_head(reader: asyncio.StreamReader) -> tuple[int, Headers, bool]:
+async def read_final_response_head(reader: Reader) -> tuple[int, Headers, bool]:
     """Skip interim responses like 103; return status, headers, and whether keep-alive applies.
 
     The names of the headers are in lower case.
@@ -67,21 +82,31 @@ async def read_final_response_head(reader: asyncio.StreamReader) -> tuple[int, H
             return status, headers, keeps_alive
 
 
-async def read_status(reader: asyncio.StreamReader) -> int:
+async def read_status(reader: Reader) -> int:
     """Read only the status line of a response, and return its code."""
     return (await _read_status_line(reader))[1]
 
 
-def read_response_body(reader: asyncio.StreamReader, headers: Headers) -> AsyncIterator[bytes]:
+def read_response_body(reader: Reader, headers: Headers) -> AsyncIterator[bytes]:
     """Yield the body of a response as it arrives, without the framing of chunks."""
     fields = {name.lower(): value for name, value in headers}
-    return _read_chunks(reader) if _is_chunked(fields) else _read_bytes(reader, body_length(fields))
+    return _read_chunks(reader) if is_chunked(fields) else _read_bytes(reader, body_length(fields))
 
 
 def body_length(fields: Mapping[str, str]) -> int | None:
     """Return the length that headers with lower-case names announce, if any."""
     length = fields.get("content-length", "")
-    return int(length) if _LENGTH.fullmatch(length) and not _is_chunked(fields) else None
+    return int(length) if _LENGTH.fullmatch(length) and not is_chunked(fields) else None
+
+
+def is_chunked(fields: Mapping[str, str]) -> bool:
+    """Return whether headers with lower-case names announce a body in chunks."""
+    return "chunked" in fields.get("transfer-encoding", "").lower()
+
+
+def has_response_body(status: int) -> bool:
+    """Return whether a response with this status code has a body, unless it is for `HEAD`."""
+    return status not in _WITHOUT_BODY
 
 
 def is_success(status: int) -> bool:
@@ -94,13 +119,13 @@ def _encode_head(start_line: str, headers: Iterable[tuple[str, str]]) -> bytes:
     return f"{start_line}\r\n{fields}\r\n".encode("latin-1", "replace")
 
 
-async def _read_status_line(reader: asyncio.StreamReader) -> tuple[bytes, int]:
+async def _read_status_line(reader: Reader) -> tuple[bytes, int]:
     if (match := _STATUS_LINE.match(await _read_line(reader) + b"\n")) is None:
         raise MalformedMessage("the response is not HTTP")
     return match[1], int(match[2])
 
 
-async def _read_headers(reader: asyncio.StreamReader) -> Headers:
+async def _read_headers(reader: Reader) -> Headers:
     headers, size = [], 0
     while (line := await _read_line(reader)) not in (b"\r\n", b"\n"):
         size += len(line)
@@ -111,11 +136,7 @@ async def _read_headers(reader: asyncio.StreamReader) -> Headers:
     return headers
 
 
-def _is_chunked(fields: Mapping[str, str]) -> bool:
-    return "chunked" in fields.get("transfer-encoding", "").lower()
-
-
-async def _read_chunks(reader: asyncio.StreamReader) -> AsyncIterator[bytes]:
+async def _read_chunks(reader: Reader) -> AsyncIterator[bytes]:
     """Yield the chunks that have arrived as one piece, so that watches get events in batches."""
     line, unread_bytes, expected = b"", 0, "size"
     while expected:
@@ -147,7 +168,7 @@ def _parse_chunk_size(line: bytes) -> int:
     return int(match[0], 16)
 
 
-async def _read_bytes(reader: asyncio.StreamReader, size: int | None) -> AsyncIterator[bytes]:
+async def _read_bytes(reader: Reader, size: int | None) -> AsyncIterator[bytes]:
     """Yield `size` bytes, or with None the rest of the stream."""
     if size is None:
         while data := await reader.read(_READ_BYTES):
@@ -159,7 +180,7 @@ async def _read_bytes(reader: asyncio.StreamReader, size: int | None) -> AsyncIt
         yield data
 
 
-async def _read_line(reader: asyncio.StreamReader) -> bytes:
+async def _read_line(reader: Reader) -> bytes:
     try:
         line = await reader.readline()
     except ValueError as error:  # the line exceeds the limit of the reader

@@ -1,16 +1,13 @@
 """The transport to etcd's JSON gateway: single calls, snapshot streams, and client TLS.
 
 All versions from 3.4 to 3.7 serve the gateway on their client port. The manager uses it instead of
-gRPC, whose library alone exceeds the manager's memory budget. `http.client` blocks, so each call
+gRPC, whose library alone exceeds the manager's memory budget. The connection blocks, so each call
 runs in a thread and has a timeout.
 """
 
 from __future__ import annotations
 
 import asyncio
-import contextlib
-import http.client
-import socket
 import ssl
 import threading
 from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
@@ -30,7 +27,8 @@ from decube.kit.errors import (
     system_reason,
 )
 from decube.kit.files import FileSignature, file_signature
-from decube.kit.http.connections import new_connection
+from decube.kit.http.connections import BlockingConnection, BlockingResponse
+from decube.kit.http.messages import CONNECTION_ERRORS
 from decube.parts.etcd_clusters.etcd_api.messages import GatewayError, SnapshotLine
 
 if TYPE_CHECKING:
@@ -100,12 +98,12 @@ class Gateway:
         try:
             response = send(connection, target, body)
             return response.status, response.read()
-        except (OSError, http.client.HTTPException) as error:
+        except CONNECTION_ERRORS as error:
             raise unreachable(target.url, error) from error
         finally:
             connection.close()
 
-    def connect(self, target: GatewayTarget) -> http.client.HTTPConnection:
+    def connect(self, target: GatewayTarget) -> BlockingConnection:
         """Return a connection that opens with its first request."""
         parts = urlsplit(target.url)
         if parts.hostname is None:
@@ -113,19 +111,18 @@ class Gateway:
         tls = None
         if parts.scheme == "https":
             tls = self._tls.context() if self._tls else client_context()
-        return new_connection(parts.hostname, parts.port, timeout_s=target.timeout_s, tls=tls)
+        return BlockingConnection(parts.hostname, parts.port, timeout_s=target.timeout_s, tls=tls)
 
 
 def send(
-    connection: http.client.HTTPConnection, target: GatewayTarget, body: bytes | None
-) -> http.client.HTTPResponse:
+    connection: BlockingConnection, target: GatewayTarget, body: bytes | None
+) -> BlockingResponse:
     """Send a request, and return the response with its body unread."""
     headers = {"Content-Type": "application/json"}
     if target.token:
         headers["Authorization"] = target.token
     method = "GET" if body is None else "POST"
-    connection.request(method, target.path, body=body, headers=headers)
-    return connection.getresponse()
+    return connection.request(method, target.path, body or b"", headers)
 
 
 def decode(url: str, content: bytes, response_type: type[Result]) -> Result:
@@ -196,26 +193,21 @@ async def stream_database(gateway: Gateway, target: GatewayTarget) -> AsyncItera
     finally:
         abandoned.set()
         capacity.release()
-        if (channel := connection.sock) is not None:
-            with contextlib.suppress(OSError):
-                channel.shutdown(socket.SHUT_RDWR)
+        connection.abort()
         await asyncio.shield(receiving)
 
 
-def _read_snapshot_chunks(
-    connection: http.client.HTTPConnection, target: GatewayTarget
-) -> Iterator[bytes]:
+def _read_snapshot_chunks(connection: BlockingConnection, target: GatewayTarget) -> Iterator[bytes]:
     try:
         response = send(connection, target, b"{}")
         if response.status != OK:
             raise error_from_http(target.url, response.status, response.read())
-        for line in response:
-            if line.strip():
-                piece = decode(target.url, line, SnapshotLine)
-                if piece.error is not None:
-                    raise error_from_status(target.url, piece.error)
-                yield piece.result.blob
-    except (OSError, http.client.HTTPException) as error:
+        for line in response.lines():
+            piece = decode(target.url, line, SnapshotLine)
+            if piece.error is not None:
+                raise error_from_status(target.url, piece.error)
+            yield piece.result.blob
+    except CONNECTION_ERRORS as error:
         raise unreachable(target.url, error) from error
     finally:
         connection.close()

@@ -17,12 +17,12 @@ from typing import TYPE_CHECKING, Final, NamedTuple, Self
 from urllib.parse import quote
 
 from decube.client.destination import Destination
-from decube.client.http_connection import CONNECTION_ERRORS, Connection, ConnectionPool
+from decube.client.http_connection import Connection, ConnectionPool
 from decube.client.responses import failure_reason
 from decube.client.tls import insecure_tls_context
 from decube.kit.crypto.trust import client_context
 from decube.kit.errors import Unavailable
-from decube.kit.http.messages import Headers, encode_request_head
+from decube.kit.http.messages import CONNECTION_ERRORS, Headers, encode_request_head
 from decube.parts.orchestrator.identity.front_proxy import (
     EXTRA_HEADER_PREFIX,
     GROUP_HEADER,

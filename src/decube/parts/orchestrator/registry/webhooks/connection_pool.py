@@ -12,7 +12,8 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Final, NoReturn
 
 from decube.client.http_client import Response, encode_request, translate_errors
-from decube.client.http_connection import CONNECTION_ERRORS, Connection, ConnectionPool
+from decube.client.http_connection import Connection, ConnectionPool
+from decube.kit.http.messages import CONNECTION_ERRORS
 from decube.parts.orchestrator.model.metadata import uid_of
 from decube.parts.orchestrator.registry.webhooks.service_resolver import EndpointDialer
 
