@@ -38,6 +38,7 @@ from decube.parts.orchestrator.controllers.volumes.references import (
     CLAIMS_BY_VOLUME_NAME,
     VOLUMES_BY_CLAIM,
     claim_ref_namespace_and_name,
+    map_to_unbound_claims,
 )
 from decube.parts.orchestrator.model.api import (
     ObjectReference,
@@ -91,17 +92,13 @@ _PROVISIONER_ANNOTATIONS: Final = (
 )
 
 
-def _map_to_unbound_claims(_: CachedObject, snapshot: CacheSnapshot) -> list[ObjectKey]:
-    return CLAIMS_BY_VOLUME_NAME.find_keys(snapshot, "")
-
-
 def _map_volume_to_claims(
     volume: CachedObject[PersistentVolume], snapshot: CacheSnapshot
 ) -> Iterable[ObjectKey]:
     """Map a PV to the PVCs that name it, and to its `claimRef` or else all unbound PVCs."""
     yield from CLAIMS_BY_VOLUME_NAME.find_keys(snapshot, volume.name)
     claim_key = claim_ref_namespace_and_name(volume)
-    yield from [claim_key] if any(claim_key) else _map_to_unbound_claims(volume, snapshot)
+    yield from [claim_key] if any(claim_key) else map_to_unbound_claims(volume, snapshot)
 
 
 class ClaimBindingController(Controller[PersistentVolumeClaim]):
@@ -112,7 +109,7 @@ class ClaimBindingController(Controller[PersistentVolumeClaim]):
     kind = PERSISTENT_VOLUME_CLAIMS
     watches = (
         Watch(PERSISTENT_VOLUMES, _map_volume_to_claims),
-        Watch(STORAGE_CLASSES, _map_to_unbound_claims),
+        Watch(STORAGE_CLASSES, map_to_unbound_claims),
     )
 
     def __init__(self) -> None:

@@ -24,6 +24,7 @@ from decube.parts.orchestrator.controllers.runtime.watches import (
     map_object_to_own_key,
     spec_labels_or_owners_changed,
 )
+from decube.parts.orchestrator.controllers.volumes.references import map_to_unbound_claims
 from decube.parts.orchestrator.model.api import (
     Node,
     PersistentVolume,
@@ -64,6 +65,7 @@ from decube.parts.orchestrator.model.volumes import (
     new_provisioned_volume,
     provisioned_volume_name,
     should_provisioner_delete_pv,
+    storage_class_of,
 )
 
 if TYPE_CHECKING:
@@ -107,11 +109,16 @@ class LocalProvisionerController(Controller[PersistentVolumeClaim]):
 
     name = "local-provisioner-controller"
     kind = PERSISTENT_VOLUME_CLAIMS
+    watches = (Watch(STORAGE_CLASSES, map_to_unbound_claims),)
 
     @override
     def plan(self, claim: PersistentVolumeClaim, snapshot: CacheSnapshot) -> ReconcilePlan:
-        node_name = annotations_of(claim).get(SELECTED_NODE)
-        if not node_name or not claim_awaits_provisioner(claim, LOCAL_PROVISIONER):
+        storage_class = snapshot.get(STORAGE_CLASSES, "", storage_class_of(claim))
+        if storage_class is None or not claim_awaits_provisioner(claim, LOCAL_PROVISIONER):
+            return ReconcilePlan()
+        if reason := _unsupported_claim_reason(claim, storage_class):
+            return ReconcilePlan(events=[warning_event("ProvisioningFailed", reason)])
+        if not (node_name := annotations_of(claim).get(SELECTED_NODE)):
             return ReconcilePlan()
         name = provisioned_volume_name(claim)
         volume = new_provisioned_volume(
@@ -120,7 +127,28 @@ class LocalProvisionerController(Controller[PersistentVolumeClaim]):
         volume["metadata"] = new_local_volume_metadata(
             node_name, name, VolumeDirectoryState.PENDING
         )
+        if policy := storage_class.get("reclaimPolicy"):
+            volume["spec"]["persistentVolumeReclaimPolicy"] = policy
         return ReconcilePlan([CreateStep(PERSISTENT_VOLUMES, volume)])
+
+
+def _unsupported_claim_reason(claim: PersistentVolumeClaim, storage_class: StorageClass) -> str:
+    """Return why an empty directory on the selected node cannot satisfy a claim, or ""."""
+    spec, is_immediate = (
+        claim["spec"],
+        storage_class.get("volumeBindingMode") != "WaitForFirstConsumer",
+    )
+    if is_immediate and SELECTED_NODE not in annotations_of(claim):
+        return f"{LOCAL_PROVISIONER} needs a class with volumeBindingMode: WaitForFirstConsumer"
+    unsupported = {
+        "dataSource": spec.get("dataSource"),
+        "dataSourceRef": spec.get("dataSourceRef"),
+        "selector": any(spec.get("selector", {}).values()),
+        "volumeAttributesClassName": spec.get("volumeAttributesClassName"),
+        "volumeMode: Block": spec["volumeMode"] == "Block",
+    }
+    field = next((field for field, is_set in unsupported.items() if is_set), "")
+    return field and f"{LOCAL_PROVISIONER} creates empty directories, and does not support {field}"
 
 
 class LocalVolumeCleanupController(Controller[PersistentVolume]):

@@ -133,6 +133,11 @@ def pv_name_of_attachment(attachment: CachedObject[VolumeAttachment]) -> str:
     return attachment.decode_selected_fields(_STORAGE_OBJECT).spec.source.persistent_volume_name
 
 
+def map_to_unbound_claims(_: CachedObject, snapshot: CacheSnapshot) -> list[ObjectKey]:
+    """Map any object to all claims without a `volumeName`."""
+    return CLAIMS_BY_VOLUME_NAME.find_keys(snapshot, "")
+
+
 _PODS_BY_CLAIM: Final = ObjectIndex(PODS, claim_names_of_pod)
 CLAIMS_BY_VOLUME_NAME: Final = ObjectIndex(
     PERSISTENT_VOLUME_CLAIMS,
