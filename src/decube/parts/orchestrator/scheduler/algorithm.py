@@ -99,46 +99,43 @@ class SchedulingAlgorithm:
             cache.remove_pod(pod.key)
         label = Selector.equal_to({GROUP_LABEL: info.pod_group_name})
         assigned = cache.pod_counts.matching_pods_per_node(
-            PodSelector(label, frozenset((info.namespace,)))
+            PodSelector(label, frozenset((info.namespace,)), includes_terminating=False)
         ).sum()
         missing = info.pod_group_min_size - int(assigned)
         if len(pods) < missing:
             return all_pods_unschedulable_plan(pods, _GROUP_INCOMPLETE)
-        plan = SchedulingPlan()
+        placed: list[PodAwaitingVolumeBinding] = []
+        failures: list[SchedulingFailure] = []
         for pod in pods:
             node, diagnosis = self._framework.find_best_node(pod.info)
             if node:
-                self._assume_pod_on_node(pod, node)
-                plan.bindings.append(PodBinding(pod, node))
+                placed.append(PodAwaitingVolumeBinding(pod, node, self._assume_pod(pod, node)))
             else:
-                plan.failures.append(
-                    SchedulingFailure(
-                        pod, diagnosis.failed_scheduling_message(cache.nodes.node_count)
-                    )
-                )
-        if len(plan.bindings) < missing:
+                message = diagnosis.failed_scheduling_message(cache.nodes.node_count)
+                failures.append(SchedulingFailure(pod, message))
+        if len(placed) < missing:
             removals = cache.removals
-            for pod, _ in plan.bindings:
-                cache.remove_pod(pod.key)
+            for binding in placed:
+                cache.remove_pod(binding.pod.key)
+                self.forget_volumes(binding)
             cache.removals = removals  # Nothing was freed.
-            return all_pods_unschedulable_plan(pods, plan.failures[0].message)
-        choose_claim_bindings = self._framework.volume_binding.choose_claim_bindings
-        delayed = [
-            PodAwaitingVolumeBinding(pod, node, choose_claim_bindings(pod.info, node))
-            for pod, node in plan.bindings
-        ]
-        if any(binding.claims for binding in delayed):
-            return SchedulingPlan(delayed=delayed, failures=plan.failures)
-        return plan
+            return all_pods_unschedulable_plan(pods, failures[0].message)
+        if not any(binding.claims for binding in placed):
+            return SchedulingPlan([PodBinding(pod, node) for pod, node, _ in placed], [], failures)
+        for pod, node, _ in placed:
+            cache.add_pod(pod.key, AssignedPod(pod.info, node, pod.uid, awaits_volumes=True))
+        return SchedulingPlan(delayed=placed, failures=failures)
+
+    def forget_volumes(self, binding: PodAwaitingVolumeBinding) -> None:
+        """Withdraw what was chosen for a pod's claims, but not written."""
+        self._framework.volume_binding.forget_bindings(binding.pod.info, binding.claims)
 
     def _run_scheduling_cycle(
         self, pod: QueuedPod, reservation: AssignedPod | None
     ) -> SchedulingPlan:
         node, diagnosis = self._framework.find_best_node(pod.info)
         if node:
-            self._assume_pod_on_node(pod, node)
-            if claims := self._framework.volume_binding.choose_claim_bindings(pod.info, node):
-                self._framework.volume_binding.assume_bindings(pod.info, claims)
+            if claims := self._assume_pod(pod, node):
                 return SchedulingPlan(delayed=[PodAwaitingVolumeBinding(pod, node, claims)])
             return SchedulingPlan(bindings=[PodBinding(pod, node)])
         if not self._cache.nodes.node_count:
@@ -170,8 +167,8 @@ class SchedulingAlgorithm:
         cache.add_pod(pod.key, AssignedPod(pod.info, preemption.node, pod.uid, is_nominated=True))
         victims = []
         for key, victim in preemption.victims:
-            if victim.is_nominated:
-                cache.remove_pod(key)  # It is still pending, and loses only its nomination.
+            if victim.is_pending:
+                cache.remove_pod(key)  # It loses only its room on the node.
             else:
                 victims.append((key, victim))
         return SchedulingFailure(pod, message, preemption.node, victims)
@@ -186,8 +183,15 @@ class SchedulingAlgorithm:
         row = self._cache.nodes.get_or_add_node_index(nominated.node)
         return bool(diagnosis.nodes_where_preemption_might_help()[row])
 
-    def _assume_pod_on_node(self, pod: QueuedPod, node: str) -> None:
-        self._cache.add_pod(pod.key, AssignedPod(pod.info, node, pod.uid))
+    def _assume_pod(self, pod: QueuedPod, node: str) -> list[ClaimBinding]:
+        """Count a pod on a node, and return the claims that have to be bound first."""
+        assumed, claims = AssignedPod(pod.info, node, pod.uid), []
+        if pod.info.claims:
+            claims = self._framework.volume_binding.choose_claim_bindings(pod.info, node)
+            self._framework.volume_binding.assume_bindings(pod.info, node, claims)
+            assumed = assumed._replace(awaits_volumes=bool(claims))
+        self._cache.add_pod(pod.key, assumed)
+        return claims
 
 
 def all_pods_unschedulable_plan(pods: list[QueuedPod], message: str) -> SchedulingPlan:

@@ -47,6 +47,7 @@ WATCHED_KINDS: Final[tuple[ResourceKind, ...]] = (
 )
 _POD_DECODER: Final = msgspec.json.Decoder(structs.Pod)
 _NODE_DECODER: Final = msgspec.json.Decoder(structs.Node)
+_CLAIM_DECODER: Final = msgspec.json.Decoder(structs.PersistentVolumeClaim)
 _VOLUME_DECODER: Final = msgspec.json.Decoder(structs.PersistentVolume)
 _BINDING_IN_FLIGHT: Final = 0
 KeyT = TypeVar("KeyT")
@@ -195,7 +196,7 @@ class SchedulerEventHandler:
         storage, name = self._cache.storage, key[1]
         storage.version += 1
         if kind is PERSISTENT_VOLUME_CLAIMS:
-            _update_cached_object(storage.claims, key, row, structs.PersistentVolumeClaim)
+            storage.set_claim(key, _CLAIM_DECODER.decode(row.value) if row and row.value else None)
         elif kind is PERSISTENT_VOLUMES:
             volume = _VOLUME_DECODER.decode(row.value) if row and row.value else None
             storage.set_volume(name, volume)

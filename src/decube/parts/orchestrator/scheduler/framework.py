@@ -75,6 +75,15 @@ class FilterDiagnosis(NamedTuple):
                 return reasons
         return []
 
+    def unresolvable_reasons_for_node(self, row: int) -> list[str]:
+        """Return a node's rejections that no preemption resolves, also those of later filters."""
+        return [
+            rejection.reason
+            for rejections in self.rejections
+            for rejection in rejections
+            if rejection.unresolvable is not None and rejection.unresolvable[row]
+        ]
+
     def nodes_where_preemption_might_help(self) -> NodeMask:
         """Return the rejected nodes on which preemption might help."""
         remaining, resolvable = self.exists.copy(), np.zeros_like(self.exists)

@@ -28,6 +28,8 @@ _DRY_RUNS_MAX: Final = 20
 """The nodes to try in one attempt if all filters have to run again for each potential victim."""
 _NOT_HELPFUL: Final = "Preemption is not helpful for scheduling"
 _NO_VICTIMS: Final = "No preemption victims found for incoming pod"
+_NOT_STARTED: Final = "~"
+"""Sorts after all timestamps."""
 Victims = list[tuple[ObjectKey, AssignedPod]]
 
 
@@ -88,9 +90,8 @@ def find_best_preemption_candidate(
     can_respect_budgets = False
     untried = len(resolvable)
     for row in resolvable[resolvable >= start_row]:
-        if dry_runs >= _DRY_RUNS_MAX or (
-            can_respect_budgets and len(candidates) >= _CANDIDATES_MAX
-        ):
+        dry_runs_max = _DRY_RUNS_MAX * (2 if candidates and not can_respect_budgets else 1)
+        if dry_runs >= dry_runs_max or (can_respect_budgets and len(candidates) >= _CANDIDATES_MAX):
             next_row = int(row)
             break
         untried -= 1
@@ -99,7 +100,11 @@ def find_best_preemption_candidate(
         if not potential:
             reasons[_NO_VICTIMS] += 1
             continue
+        if protected and dry_runs >= _DRY_RUNS_MAX:
+            continue  # The additional dry runs are for nodes that violate no budget.
         victims, node_reasons = _select_victims_by_resource_requests(framework, pod, row, potential)
+        if needs_dry_run and not node_reasons:
+            victims, node_reasons = [], diagnosis.unresolvable_reasons_for_node(row)[:1]
         if needs_dry_run and not node_reasons:
             dry_runs += 1
             victims, node_reasons = _select_victims_by_dry_run(framework, pod, row, potential)
@@ -150,14 +155,14 @@ def _potential_preemption_victims(
     lower = [key for key, pod in pods.items() if pod.priority < preemptor.priority]
     if preemptor.spec.preemption_policy == "Never":  # It still goes ahead of pending pods.
         lower = [key for key in lower if pods[key].is_nominated]
-    lower.sort(key=lambda key: (-pods[key].priority, pods[key].start_time))
+    lower.sort(key=lambda key: (-pods[key].priority, pods[key].start_time or _NOT_STARTED))
     protected: set[ObjectKey] = set()
     disruptions: Counter[ObjectKey] = Counter()
     for key in lower:
         info = pods[key].info
         for label_keys, by_values in budgets.get(info.namespace, {}).items():
             for budget in by_values.get(tuple(map(info.labels.get, label_keys)), ()):
-                if not pods[key].is_nominated and budget.selector.matches(info.labels):
+                if not pods[key].is_pending and budget.selector.matches(info.labels):
                     disruptions[info.namespace, budget.name] += 1
                     if disruptions[info.namespace, budget.name] > budget.disruptions_allowed:
                         protected.add(key)
@@ -207,6 +212,8 @@ def _select_victims_by_resource_requests(
     nodes = framework.cache.nodes
     spare = {}
     for name, request in pod.requests.items():
+        if not request:
+            continue
         column = nodes.get_or_add_resource_column(name)
         free = int(nodes.allocatable[row, column] - nodes.requested[row, column])
         releasable = sum(victim.info.requests.get(name, 0) for _, victim in potential)

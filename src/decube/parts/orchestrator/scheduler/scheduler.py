@@ -180,6 +180,8 @@ class Scheduler:
         to_retry = await self._binder.bind_pod_volumes(plan.delayed)
         for binding in plan.delayed:
             if binding.pod in to_retry:
+                self._algorithm.forget_volumes(binding)
+                self._cache.removals += 1  # Another pod may need these volumes.
                 self._queue.requeue_with_backoff(binding.pod)
             else:
                 self._queue.add_unschedulable(binding.pod)

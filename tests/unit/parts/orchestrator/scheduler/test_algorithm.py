@@ -6,6 +6,7 @@ from typing import Any
 
 import msgspec
 import pytest
+from tests.support.orchestrator.slow_scheduler import REQUIRED
 
 from decube.parts.orchestrator.scheduler.algorithm import SchedulingAlgorithm
 from decube.parts.orchestrator.scheduler.cache.cache import AssignedPod, SchedulerCache
@@ -27,7 +28,8 @@ class Cluster:
         self.algorithm = SchedulingAlgorithm(self.cache)
         for number in range(nodes):
             allocatable = {"cpu": "2", "memory": "4Gi", "pods": "10"}
-            node = {"metadata": {"name": f"node-{number}"}, "status": {"allocatable": allocatable}}
+            metadata = {"name": f"node-{number}", "labels": {"host": str(number)}}
+            node = {"metadata": metadata, "status": {"allocatable": allocatable}}
             self.cache.nodes.add_or_update_node(msgspec.convert(node, Node))
 
     def pod(  # noqa: PLR0913 - optional fields
@@ -39,6 +41,7 @@ class Cluster:
         deleted: str = "",
         port: int = 0,
         policy: str = "PreemptLowerPriority",
+        near: str = "",
         **labels: str,
     ) -> QueuedPod:
         ports = [{"hostPort": port}] if port else []
@@ -48,6 +51,9 @@ class Cluster:
             "metadata": metadata,
             "spec": {"containers": [container], "priority": priority, "preemptionPolicy": policy},
         }
+        if near:
+            term = {"topologyKey": "host", "labelSelector": {"matchLabels": {"app": near}}}
+            pod["spec"]["affinity"] = {"podAffinity": {REQUIRED: [term]}}
         return QueuedPod(
             ("", name), name, self._pod_infos.get_or_create(msgspec.convert(pod, Pod)), ROW
         )
@@ -250,3 +256,59 @@ def test_a_pod_that_never_preempts_searches_only_nodes_with_nominated_pods(
     framework, info = Framework(cluster.cache), cluster.pod("a", priority=2, policy="Never").info
     result = find_best_preemption_candidate(framework, info, framework.run_filters(info))
     assert result.reasons["Preemption is not helpful for scheduling"] == 3 - nominated_count
+
+
+@pytest.mark.parametrize("app", ["web", "db"])
+def test_a_nominated_pod_satisfies_no_affinity(app: str) -> None:
+    """A pod was bound next to one that could still get another node, or none."""
+    cluster = Cluster(2)
+    cluster.run("node-0", cluster.pod("low", cpu="2"))
+    cluster.run("node-1", cluster.pod("high", cpu="2", priority=9))
+    database = cluster.pod("db", priority=1, app="db")
+    assert cluster.algorithm.schedule_one(database).failures[0].nominated_node == "node-0"
+    cluster.cache.remove_pod(("", "low"))
+    follower = cluster.pod("follower", cpu="0", near="db", app=app)
+    assert not cluster.algorithm.schedule_one(follower).bindings
+    cluster.run("node-0", database)
+    assert cluster.algorithm.schedule_one(follower).bindings == [(follower, "node-0")]
+
+
+def test_terminating_pods_do_not_complete_a_group() -> None:
+    """The first pod of a recreated Job started alone."""
+    cluster = Cluster(1)
+    labels = {GROUP_LABEL: "mpi", GROUP_SIZE_LABEL: "2"}
+    cluster.run("node-0", cluster.pod("old", deleted="2026-01-01T00:00:00Z", **labels))
+    pods = [cluster.pod(name, **labels) for name in "ab"]
+    assert not cluster.algorithm.gang_schedule_pod_group(pods).bindings
+
+
+def test_a_request_of_zero_needs_no_victims() -> None:
+    """On a node that was short of that resource, it cost more pods or prevented the preemption."""
+    cluster = Cluster(1)
+    cluster.run("node-0", cluster.pod("large", cpu="3"))
+    cluster.run("node-0", cluster.pod("critical", cpu="3", priority=9))
+    cluster.run("node-0", cluster.pod("web", cpu="0", port=80))
+    pod = cluster.pod("new", priority=7, cpu="0", port=80)
+    (failure,) = cluster.algorithm.schedule_one(pod).failures
+    assert [key for key, _ in failure.victims] == [("", "web")]
+
+
+def test_a_budget_is_respected_beyond_the_first_nodes() -> None:
+    """A pod with a host port, a claim or affinity violated it if the first 20 nodes required so."""
+    cluster = Cluster(60)
+    for number, app in enumerate([*["db"] * 59, "batch"]):
+        cluster.run(f"node-{number}", cluster.pod(f"pod-{number}", port=80, app=app))
+    budget = {"spec": {"selector": {"matchLabels": {"app": "db"}}}}
+    cluster.cache.disruption_budgets["", "db"] = msgspec.convert(budget, PodDisruptionBudget)
+    (failure,) = cluster.algorithm.schedule_one(cluster.pod("new", priority=7, port=80)).failures
+    assert failure.nominated_node == "node-59"
+
+
+def test_a_pending_pod_gives_way_before_a_running_one() -> None:
+    cluster = Cluster(1)
+    running, pending = cluster.pod("running"), cluster.pod("pending")
+    started = AssignedPod(running.info, "node-0", start_time="2026-01-01T00:00:00Z")
+    cluster.cache.add_pod(running.key, started)
+    cluster.cache.add_pod(pending.key, AssignedPod(pending.info, "node-0", is_nominated=True))
+    (failure,) = cluster.algorithm.schedule_one(cluster.pod("new", priority=7)).failures
+    assert (failure.nominated_node, failure.victims) == ("node-0", [])

@@ -27,7 +27,7 @@ from decube.parts.orchestrator.model.volumes import SELECTED_NODE
 from decube.parts.orchestrator.registry.batches import BatchUpdateItem
 from decube.parts.orchestrator.registry.cache.listers import ObjectLister
 from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
-from decube.parts.orchestrator.registry.options import WriteOptions
+from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
 from decube.parts.orchestrator.registry.service import Registry
 from decube.parts.orchestrator.registry.storage.rows import (
     decode_stored_object,
@@ -70,6 +70,23 @@ class Cluster:
         metadata = {"name": name, "namespace": "default", "labels": labels or {}}
         pod = {"metadata": metadata, "spec": {"containers": [container], **spec}}
         await self.registry.create(PODS, pod, WriteOptions())
+
+    async def claim(self, provisioner: str) -> Object:
+        """Create a claim that waits for its first consumer, and return a pod's volume with it."""
+        kind = {
+            "metadata": {"name": "disks"},
+            "provisioner": provisioner,
+            "volumeBindingMode": "WaitForFirstConsumer",
+        }
+        await self.registry.create(STORAGE_CLASSES, kind, WriteOptions())
+        spec = {
+            "storageClassName": "disks",
+            "accessModes": ["ReadWriteOnce"],
+            "resources": {"requests": {"storage": "1Gi"}},
+        }
+        claim = {"metadata": {"name": "data", "namespace": "default"}, "spec": spec}
+        await self.registry.create(PERSISTENT_VOLUME_CLAIMS, claim, WriteOptions())
+        return {"name": "data", "persistentVolumeClaim": {"claimName": "data"}}
 
     def fail_once(self, method: str, error: Exception) -> None:
         async def fail(*_: object) -> None:
@@ -245,20 +262,7 @@ async def test_a_pod_follows_the_labels_of_namespaces(cluster: Cluster) -> None:
 async def test_a_pod_waits_for_the_volume_of_its_node(cluster: Cluster) -> None:
     """After a failed write to its claim, it waited five minutes."""
     await cluster.node("node-1")
-    kind = {
-        "metadata": {"name": "disks"},
-        "provisioner": "example.com/disks",
-        "volumeBindingMode": "WaitForFirstConsumer",
-    }
-    await cluster.registry.create(STORAGE_CLASSES, kind, WriteOptions())
-    spec = {
-        "storageClassName": "disks",
-        "accessModes": ["ReadWriteOnce"],
-        "resources": {"requests": {"storage": "1Gi"}},
-    }
-    claim = {"metadata": {"name": "data", "namespace": "default"}, "spec": spec}
-    await cluster.registry.create(PERSISTENT_VOLUME_CLAIMS, claim, WriteOptions())
-    volume = {"name": "data", "persistentVolumeClaim": {"claimName": "data"}}
+    volume = await cluster.claim("example.com/disks")
     cluster.fail_once("update", Unavailable("no leader"))
     await cluster.pod("a", volumes=[volume])
     claim = await cluster.when(
@@ -290,6 +294,24 @@ async def test_a_pod_waits_for_the_volume_of_its_node(cluster: Cluster) -> None:
         WriteOptions(subresource="status"),
     )
     assert await cluster.node_of("a") == "node-1"
+
+
+async def test_a_pod_gives_up_a_node_that_was_never_written_to_its_claim(cluster: Cluster) -> None:
+    await cluster.node("node-1")
+    volume = await cluster.claim("example.com/disks")
+
+    async def fail(*_: object) -> None:
+        del cluster.registry.update
+        await cluster.registry.delete(NODES, "", "node-1", DeleteOptions())
+        await cluster.node("node-2")
+        raise Unavailable("no leader")
+
+    setattr(cluster.registry, "update", fail)  # noqa: B010 - mypy rejects an assignment
+    await cluster.pod("a", volumes=[volume])
+    claim = await cluster.when(
+        PERSISTENT_VOLUME_CLAIMS, lambda claim: claim["metadata"].get("annotations")
+    )
+    assert claim["metadata"]["annotations"] == {SELECTED_NODE: "node-2"}
 
 
 async def test_a_pod_that_cannot_be_read_delays_no_other(cluster: Cluster) -> None:

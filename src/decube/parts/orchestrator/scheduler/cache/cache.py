@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
 import msgspec
 from msgspec.structs import replace
 
+from decube.parts.orchestrator.model.volumes import SELECTED_NODE
 from decube.parts.orchestrator.scheduler.cache.node_table import NodeTable
 from decube.parts.orchestrator.scheduler.cache.pod_counts import MatchingPodCounter
 from decube.parts.orchestrator.scheduler.structs import storage_class_of
@@ -37,6 +38,12 @@ class AssignedPod(NamedTuple):
     uid: str = ""
     start_time: str = ""
     is_nominated: bool = False
+    awaits_volumes: bool = False
+
+    @property
+    def is_pending(self) -> bool:
+        """Whether the pod is still in the queue, so that preemption need not delete it."""
+        return self.is_nominated or self.awaits_volumes
 
     @property
     def priority(self) -> int:
@@ -56,11 +63,24 @@ class VolumeBindingCache:
     capacities: dict[ObjectKey, structs.CSIStorageCapacity] = field(default_factory=dict)
     assumed_claims: dict[str, ObjectKey] = field(default_factory=dict)
     """By volume: the claim that the scheduler has chosen it for, until its `claimRef` says so."""
+    assumed_nodes: dict[ObjectKey, str] = field(default_factory=dict)
+    """By claim: the node that the scheduler has selected for it, until its annotation says so."""
+    assumptions_version: int = 0
+    """Rises when the scheduler adds or withdraws an assumption."""
     reserved_volumes: _VolumeGroups = field(default_factory=dict)
     """By the key of the claim in their `claimRef`."""
     free_volumes: _VolumeGroups = field(default_factory=dict)
     """Those without a `claimRef`, in groups of interchangeable ones such as the disks of a node."""
     version: int = 0
+
+    def set_claim(self, key: ObjectKey, claim: structs.PersistentVolumeClaim | None) -> None:
+        """Add or replace a claim, or remove it for None."""
+        if claim is None:
+            self.claims.pop(key, None)
+        else:
+            self.claims[key] = claim
+        if claim is None or claim.spec.volume_name or SELECTED_NODE in claim.metadata.annotations:
+            self.assumed_nodes.pop(key, None)
 
     def set_volume(self, name: str, volume: structs.PersistentVolume | None) -> None:
         """Add or replace a volume, or remove it for None."""
@@ -112,18 +132,19 @@ class SchedulerCache:
     @property
     def node_and_storage_generation(self) -> int:
         """A counter that rises with every change of a node or a storage object."""
-        return self.nodes.version + self.storage.version
+        return self.nodes.version + self.storage.version + self.storage.assumptions_version
 
     @property
     def free_capacity_generation(self) -> int:
         """A counter that rises with every change that can make room for a pod."""
-        return self.removals + self.node_and_storage_generation
+        return self.removals + self.nodes.version + self.storage.version
 
     def add_pod(self, key: ObjectKey, pod: AssignedPod) -> None:
         """Add a pod to its node in the scheduler's cache, replacing its previous version."""
         old = self.pods.get(key)
         if old is not None and (old.info, old.node, old.uid) == (pod.info, pod.node, pod.uid):
-            self.nominated_pods.pop(key, None)
+            if self.nominated_pods.pop(key, None) is not None:
+                self.pods_version += 1  # It may satisfy the affinity of other pods now.
         else:
             if old is not None:
                 self.remove_pod(key)

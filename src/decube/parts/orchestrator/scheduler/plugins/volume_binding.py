@@ -70,6 +70,9 @@ class VolumeBindingPlugin:
             claim = self._storage.claims.get((pod.namespace, name))
             if claim is None:
                 return f'persistentvolumeclaim "{name}" not found'
+            if claim.status.phase == "Lost":
+                volume = f'persistentvolume "{claim.spec.volume_name}"'
+                return f'persistentvolumeclaim "{name}" bound to non-existent {volume}'
             if claim.metadata.deletion_timestamp:
                 return f'persistentvolumeclaim "{name}" is being deleted'
             owners = [owner.uid for owner in claim.metadata.owner_references]
@@ -85,21 +88,35 @@ class VolumeBindingPlugin:
 
     def choose_claim_bindings(self, pod: PodInfo, node: str) -> list[ClaimBinding]:
         """Return the pod's unbound claims, each with the smallest suitable volume on a node."""
-        if not pod.claims:
-            return []
         row = self._nodes.rows[node]
         return [
             ClaimBinding(claim, next((name for name in volumes if volumes[name][row]), ""))
             for claim, volumes in self._find_matching_volumes_per_node(pod).items()
         ]
 
-    def assume_bindings(self, pod: PodInfo, bindings: Iterable[ClaimBinding]) -> None:
-        """Keep other pods from choosing the same volumes, like `AssumePodVolumes`."""
+    def assume_bindings(self, pod: PodInfo, node: str, bindings: Iterable[ClaimBinding]) -> None:
+        """Let other pods see the chosen volumes and node at once, like `AssumePodVolumes`."""
         storage = self._storage
         for claim, name in bindings:
+            key = pod.namespace, claim
             if name and self._claim_reserving_volume(storage.volumes[name]) is None:
-                storage.assumed_claims[name] = pod.namespace, claim
-                storage.version += 1
+                storage.assumed_claims[name] = key
+            elif not name and not self._selected_node(key):
+                storage.assumed_nodes[key] = node
+            storage.assumptions_version += 1
+
+    def forget_bindings(self, pod: PodInfo, bindings: Iterable[ClaimBinding]) -> None:
+        """Withdraw assumptions that were not written, like `RevertAssumedPodVolumes`."""
+        storage = self._storage
+        for claim, name in bindings:
+            storage.assumed_claims.pop(name, None)
+            storage.assumed_nodes.pop((pod.namespace, claim), None)
+            storage.assumptions_version += 1
+
+    def _selected_node(self, key: ObjectKey) -> str:
+        """Return the node for which a claim's volume is being provisioned, or ""."""
+        annotations = self._storage.claims[key].metadata.annotations
+        return annotations.get(SELECTED_NODE) or self._storage.assumed_nodes.get(key, "")
 
     def _find_matching_volumes_per_node(self, pod: PodInfo) -> dict[str, dict[str, NodeMask]]:
         """Choose a PV for each unbound PVC on each node, as `{PVC: {PV: nodes that use it}}`.
@@ -145,7 +162,9 @@ class VolumeBindingPlugin:
                 conflict |= ~self._nodes_matching_volume_affinity(volume)
                 other_zone |= ~self._nodes_in_volume_zone(volume)
             else:
-                bindable, has_capacity = self._nodes_where_claim_can_bind(claim, chosen[name])
+                bindable, has_capacity = self._nodes_where_claim_can_bind(
+                    (pod.namespace, name), chosen[name]
+                )
                 no_volume |= ~bindable
                 no_capacity |= bindable & ~has_capacity
         return (
@@ -195,13 +214,18 @@ class VolumeBindingPlugin:
         )
 
     def _nodes_where_claim_can_bind(
-        self, claim: PersistentVolumeClaim, nodes_by_volume: Mapping[str, NodeMask]
+        self, key: ObjectKey, nodes_by_volume: Mapping[str, NodeMask]
     ) -> tuple[NodeMask, NodeMask]:
         """Return the nodes on which a claim can be bound, and the subset with enough storage."""
-        if selected_name := claim.metadata.annotations.get(SELECTED_NODE):
+        if selected_name := self._selected_node(key):
             selected = self._nodes.mask_of_matching_nodes(lambda _: True, [selected_name])
             return selected, selected
-        bindable, has_capacity = self._nodes_that_can_provision_volume(claim)
+        storage = self._storage
+        if any(self._claim_reserving_volume(storage.volumes[name]) for name in nodes_by_volume):
+            # The volume controller binds the reserved volume, whatever node the pod gets.
+            bindable = has_capacity = self._nodes.new_node_mask(value=False)
+        else:
+            bindable, has_capacity = self._nodes_that_can_provision_volume(storage.claims[key])
         for accessible in nodes_by_volume.values():
             bindable, has_capacity = bindable | accessible, has_capacity | accessible
         return bindable, has_capacity

@@ -8,11 +8,22 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from decube.parts.orchestrator.model.volumes import BETA_STORAGE_CLASS, SELECTED_NODE
-from decube.parts.orchestrator.scheduler.cache.cache import SchedulerCache
+from decube.parts.orchestrator.model.volumes import (
+    BETA_STORAGE_CLASS,
+    BIND_COMPLETED,
+    SELECTED_NODE,
+)
+from decube.parts.orchestrator.scheduler.algorithm import SchedulingAlgorithm
+from decube.parts.orchestrator.scheduler.cache.cache import AssignedPod, SchedulerCache
 from decube.parts.orchestrator.scheduler.framework import Framework
 from decube.parts.orchestrator.scheduler.plugins.volume_binding import ClaimBinding
-from decube.parts.orchestrator.scheduler.pod_info import PodInfo, PodInfoCache
+from decube.parts.orchestrator.scheduler.pod_info import (
+    GROUP_LABEL,
+    GROUP_SIZE_LABEL,
+    PodInfo,
+    PodInfoCache,
+)
+from decube.parts.orchestrator.scheduler.queue import QueuedPod
 from decube.parts.orchestrator.scheduler.structs import (
     Node,
     PersistentVolume,
@@ -20,6 +31,7 @@ from decube.parts.orchestrator.scheduler.structs import (
     Pod,
     StorageClass,
 )
+from decube.store.types import KeyValue, Revision
 
 
 @pytest.fixture
@@ -64,11 +76,15 @@ def add_volume(cache: SchedulerCache, name: str, node: str, size: str = "1Gi") -
     cache.storage.version += 1
 
 
-def pod_info(*claims: str) -> PodInfo:
+def pod_info(*claims: str, labels: dict[str, str] | None = None, priority: int = 0) -> PodInfo:
     volumes = [{"persistentVolumeClaim": {"claimName": name}} for name in claims or ["data"]]
-    spec: dict[str, Any] = {"containers": [{}], "volumes": volumes}
-    pod = {"metadata": {"name": "a", "namespace": "default"}, "spec": spec}
+    spec: dict[str, Any] = {"containers": [{}], "volumes": volumes, "priority": priority}
+    pod = {"metadata": {"name": "a", "namespace": "default", "labels": labels or {}}, "spec": spec}
     return PodInfoCache().get_or_create(msgspec.convert(pod, Pod))
+
+
+def queued(name: str, info: PodInfo) -> QueuedPod:
+    return QueuedPod(("default", name), name, info, KeyValue(b"", b"", Revision(1), Revision(1), 1))
 
 
 def test_a_bound_volume_decides_the_node(cache: SchedulerCache) -> None:
@@ -149,7 +165,7 @@ def test_a_chosen_volume_is_not_chosen_again_before_it_is_written(cache: Schedul
     copy_claim(cache, "logs")
     framework, other = Framework(cache), pod_info("logs")
     assert framework.find_best_node(other).node == "node-1"
-    framework.volume_binding.assume_bindings(pod_info(), [ClaimBinding("data", "disk")])
+    framework.volume_binding.assume_bindings(pod_info(), "node-1", [ClaimBinding("data", "disk")])
     assert framework.find_best_node(pod_info()).node == "node-1"
     assert not framework.find_best_node(other).node
     del cache.storage.claims["default", "data"]
@@ -206,3 +222,70 @@ def test_a_volume_is_bound_before_its_claim(cache: SchedulerCache, phase: str, n
     volume["spec"]["claimRef"] = {"namespace": "default", "name": "data"}
     cache.storage.set_volume("disk", msgspec.convert(volume, PersistentVolume))
     assert Framework(cache).find_best_node(pod_info()).node == node
+
+
+def test_a_lost_claim_gets_no_pod(cache: SchedulerCache) -> None:
+    """Its pod was scheduled to the node of a volume that belongs to another claim."""
+    add_volume(cache, "disk", "node-1")
+    add_claim(cache, "local", volume="disk", **{BIND_COMPLETED: "yes"})
+    claim = cache.storage.claims["default", "data"]
+    cache.storage.claims["default", "data"] = replace(
+        claim, status=replace(claim.status, phase="Lost")
+    )
+    message = Framework(cache).run_filters(pod_info()).pre_filter_message
+    assert message == 'persistentvolumeclaim "data" bound to non-existent persistentvolume "disk"'
+
+
+@pytest.mark.parametrize("is_gang", [False, True])
+@pytest.mark.parametrize("has_volume", [False, True])
+def test_pods_that_share_a_new_claim_get_one_node(
+    cache: SchedulerCache, *, is_gang: bool, has_volume: bool
+) -> None:
+    """Each got another node. With a second claim there, a pod then fitted on no node."""
+    cache.storage.classes["local"] = cache.storage.classes["disks"]
+    add_claim(cache, "local")
+    if has_volume:
+        add_volume(cache, "disk", "node-1")
+    algorithm = SchedulingAlgorithm(cache)
+    pods = [queued(name, pod_info(labels={GROUP_LABEL: "mpi"})) for name in "abc"]
+    if is_gang:
+        delayed = algorithm.gang_schedule_pod_group(pods).delayed
+    else:
+        delayed = [algorithm.schedule_one(pod).delayed[0] for pod in pods]
+    assert [binding.node for binding in delayed] == [delayed[0].node] * 3
+
+
+def test_a_gang_needs_a_volume_for_each_pod(cache: SchedulerCache) -> None:
+    """All its pods counted on the same volume, which one of them then kept from other claims."""
+    add_volume(cache, "disk", "node-1")
+    add_claim(cache, "local")
+    copy_claim(cache, "logs")
+    labels = {GROUP_LABEL: "mpi", GROUP_SIZE_LABEL: "2"}
+    pods = [queued(name, pod_info(name, labels=labels)) for name in ("data", "logs")]
+    algorithm, generation = SchedulingAlgorithm(cache), cache.free_capacity_generation
+    assert len(algorithm.gang_schedule_pod_group(pods).failures) == 2
+    assert cache.free_capacity_generation == generation
+    assert algorithm.schedule_one(queued("other", pod_info("logs"))).delayed
+
+
+def test_preemption_does_not_delete_a_pod_that_waits_for_its_volume(cache: SchedulerCache) -> None:
+    node = {"metadata": {"name": "node-1"}, "status": {"allocatable": {"pods": "1"}}}
+    cache.nodes.add_or_update_node(msgspec.convert(node, Node))
+    add_claim(cache, "disks", **{SELECTED_NODE: "node-1"})
+    algorithm = SchedulingAlgorithm(cache)
+    assert algorithm.schedule_one(queued("low", pod_info())).delayed
+    (failure,) = algorithm.schedule_one(queued("high", pod_info(priority=1))).failures
+    assert (failure.nominated_node, failure.victims) == ("node-1", [])
+    assert ("default", "low") not in cache.pods
+
+
+def test_preemption_tries_only_the_nodes_of_a_volume(cache: SchedulerCache) -> None:
+    """It tried 20 other nodes per attempt, which took minutes in a large cluster."""
+    add_volume(cache, "disk", "node-29")
+    add_claim(cache, "local", volume="disk")
+    for name in (f"node-{number}" for number in range(30)):
+        node = {"metadata": {"name": name}, "status": {"allocatable": {"pods": "1"}}}
+        cache.nodes.add_or_update_node(msgspec.convert(node, Node))
+        cache.add_pod(("default", name), AssignedPod(pod_info("other"), name))
+    (failure,) = SchedulingAlgorithm(cache).schedule_one(queued("a", pod_info(priority=1))).failures
+    assert failure.nominated_node == "node-29"
