@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 
 from typing_extensions import override
 
+from decube.kit.errors import Invalid
 from decube.model.selector import parse_selector
 from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.controllers.autoscaler.behavior import (
@@ -123,19 +124,19 @@ class HorizontalPodAutoscalerController(ObjectController[HorizontalPodAutoscaler
         try:
             kind = _scale_target_kind_or_raise(reference, context.caches.catalogue)
             target = await context.registry.get(kind, namespace_of(autoscaler), reference["name"])
-        except StatusError as error:
+            scale = to_scale_subresource(target, kind.custom)
+            selector_text = scale["status"].get("selector", "")
+            selector = parse_selector(selector_text, "selector")
+        except (StatusError, Invalid) as error:
             message = (
                 f"the HPA controller was unable to get the target's current scale: {error.message}"
             )
             decision.set_condition("AbleToScale", "False", "FailedGetScale", message)
             decision.events.append(warning_event("FailedGetScale", error.message))
             return
-        scale = to_scale_subresource(target, kind.custom)
         replicas = scale["spec"]["replicas"]
         if history.has_no_recommendations:
             history.add_recommendation(decision.now_s, replicas)
-        selector_text = scale["status"].get("selector", "")
-        selector = parse_selector(selector_text, "selector")
         selected = snapshot.list_by_selector(PODS, namespace_of(autoscaler), selector)
         pods = [pod for pod in selected if not has_no_containers(pod)]
         selector_error = self._record_and_validate_pod_selector(key, selector, pods)
@@ -182,13 +183,13 @@ class HorizontalPodAutoscalerController(ObjectController[HorizontalPodAutoscaler
 def _scale_target_kind_or_raise(
     reference: CrossVersionObjectReference, catalogue: KindCatalogue
 ) -> ResourceKind:
-    """Resolve `scaleTargetRef` to a kind with a `scale` subresource. Raises `StatusError`."""
+    """Resolve `scaleTargetRef` to a namespaced kind with a `scale`. Raises `StatusError`."""
     group = reference.get("apiVersion", "").rpartition("/")[0]
     kind = catalogue.resolve_group_kind(group, reference["kind"])
     if kind is None:
         message = f'no matches for kind "{reference["kind"]}" in group "{group}"'
         raise StatusError("NotFound", message)
-    if "scale" not in kind.subresources:
+    if "scale" not in kind.subresources or not kind.is_namespaced:
         raise StatusError("NotFound", "the server could not find the requested resource")
     return kind
 

@@ -61,7 +61,8 @@ class Scene:
         self.context = ControllerContext(registry, caches, clock, "horizontal-pod-autoscaler")
 
     async def create(self, kind: ResourceKind, name: str, **fields: object) -> None:
-        metadata = {"name": name, "namespace": "default", "labels": LABELS}
+        namespace = "default" if kind.is_namespaced else ""
+        metadata = {"name": name, "namespace": namespace, "labels": LABELS}
         await self.registry.create(kind, {"metadata": metadata, **fields}, WriteOptions())
 
     async def add_pod(self, name: str) -> None:
@@ -79,13 +80,46 @@ class Scene:
         node = {**used, "name": "one", "windowSeconds": 1, "pods": pods}
         self.usage.store_reports(parse_usage_reports({"nodes": [node]}))
 
-    async def reconcile(self) -> Object:
-        """Reconcile the autoscaler once, and return it."""
+    async def reconcile(self, key: tuple[str, str] = KEY) -> Object:
+        """Reconcile an autoscaler once, and return it."""
         newest = Revision(await self.registry.current_store_revision())
         for kind in (PODS, HORIZONTAL_POD_AUTOSCALERS):
             await self.caches.for_kind(kind).cache.wait_until(newest)
-        assert await self.reconciler.reconcile(KEY, self.context) == 15
-        return await self.registry.get(HORIZONTAL_POD_AUTOSCALERS, *KEY)
+        assert await self.reconciler.reconcile(key, self.context) == 15
+        return await self.registry.get(HORIZONTAL_POD_AUTOSCALERS, *key)
+
+    async def autoscale(self, api_version: str, kind: str, name: str) -> Object:
+        """Create another autoscaler, reconcile it once, and return it."""
+        target = {"apiVersion": api_version, "kind": kind, "name": name}
+        spec = {"scaleTargetRef": target, "maxReplicas": 5}
+        await self.create(HORIZONTAL_POD_AUTOSCALERS, name, spec=spec)
+        return await self.reconcile(("default", name))
+
+    async def autoscale_pool(self, scope: str, selector: str) -> Object:
+        """Create a custom resource with a `scale`, and return its reconciled autoscaler."""
+        scale = {
+            "specReplicasPath": ".spec.replicas",
+            "statusReplicasPath": ".status.replicas",
+            "labelSelectorPath": ".status.selector",
+        }
+        schema = {
+            "openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}
+        }
+        version = {"name": "v1", "served": True, "storage": True, "schema": schema}
+        spec = {
+            "group": "example.com",
+            "scope": scope,
+            "names": {"plural": "pools", "kind": "Pool"},
+            "versions": [{**version, "subresources": {"scale": scale}}],
+        }
+        definition = {"metadata": {"name": "pools.example.com"}, "spec": spec}
+        await self.registry.create(CUSTOM_RESOURCE_DEFINITIONS, definition, WriteOptions())
+        establisher = ControllerRunner(CustomResourceDefinitionController(self.caches.owner_graph))
+        for _ in range(2):  # The second pass waits until the cache has the first one's write.
+            await establisher.reconcile(("", "pools.example.com"), self.context)
+        (kind,) = self.caches.catalogue.custom_kinds()
+        await self.create(kind, "pool", spec={"replicas": 1}, status={"selector": selector})
+        return await self.autoscale("example.com/v1", "Pool", "pool")
 
     async def size(self) -> int:
         found: int = (await self.registry.get(DEPLOYMENTS, *KEY))["spec"]["replicas"]
@@ -171,31 +205,21 @@ async def test_an_autoscaler_without_a_workload_says_so() -> None:
 
 async def test_a_target_without_a_selector_does_not_stop_other_autoscalers() -> None:
     """All autoscalers of its namespace reported `AmbiguousSelector`."""
-    scale = {"specReplicasPath": ".spec.replicas", "statusReplicasPath": ".status.replicas"}
-    schema = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
-    version = {"name": "v1", "served": True, "storage": True, "schema": schema}
-    spec = {
-        "group": "example.com",
-        "scope": "Namespaced",
-        "names": {"plural": "pools", "kind": "Pool"},
-        "versions": [{**version, "subresources": {"scale": scale}}],
-    }
     async with scene() as it:
-        definition = {"metadata": {"name": "pools.example.com"}, "spec": spec}
-        await it.registry.create(CUSTOM_RESOURCE_DEFINITIONS, definition, WriteOptions())
-        establisher = ControllerRunner(CustomResourceDefinitionController(it.caches.owner_graph))
-        for _ in range(2):  # The second pass waits until the cache has the first one's write.
-            await establisher.reconcile(("", "pools.example.com"), it.context)
-        await it.create(it.caches.catalogue.custom_kinds()[0], "pool", spec={"replicas": 1})
-        target = {"apiVersion": "example.com/v1", "kind": "Pool", "name": "pool"}
-        await it.create(
-            HORIZONTAL_POD_AUTOSCALERS, "pool", spec={"scaleTargetRef": target, "maxReplicas": 5}
-        )
-        await it.reconciler.reconcile(("default", "pool"), it.context)
+        pool = await it.autoscale_pool("Namespaced", selector="")
+        assert conditions(pool)["ScalingActive"] == ("False", "InvalidSelector")
         await it.add_pod("a")
         await it.clock.advance(10)
         it.report("a", 2400)
         assert conditions(await it.reconcile())["ScalingActive"] == ("True", "ValidMetricFound")
+
+
+@pytest.mark.parametrize(("scope", "selector"), [("Cluster", "a=b"), ("Namespaced", "map[a:b]")])
+async def test_a_target_without_a_valid_scale_is_not_scaled(scope: str, selector: str) -> None:
+    """Any namespace could scale a cluster-scoped object. A bad selector left the status empty."""
+    async with scene() as it:
+        found = await it.autoscale_pool(scope, selector)
+    assert conditions(found) == {"AbleToScale": ("False", "FailedGetScale")}
 
 
 async def test_a_resource_without_measurements_does_not_scale() -> None:
