@@ -139,16 +139,14 @@ class HorizontalPodAutoscalerController(ObjectController[HorizontalPodAutoscaler
             history.add_recommendation(decision.now_s, replicas)
         selected = snapshot.list_by_selector(PODS, namespace_of(autoscaler), selector)
         pods = [pod for pod in selected if not has_no_containers(pod)]
-        selector_error = self._record_and_validate_pod_selector(key, selector, pods)
-        scope = MetricQueryScope(namespace_of(autoscaler), selector_text, pods)
-        metrics = (
-            autoscaler["spec"].get("metrics", ())
-            if decision.should_scale_by_metrics(replicas)
-            else ()
-        )
-        readings = await asyncio.gather(
-            *(self._metrics.read_metric(metric, scope, snapshot.now) for metric in metrics)
-        )
+        readings, selector_error = [], None
+        if decision.should_scale_by_metrics(replicas):
+            selector_error = self._record_and_validate_pod_selector(key, selector, pods)
+            scope = MetricQueryScope(namespace_of(autoscaler), selector_text, pods)
+            metrics = autoscaler["spec"].get("metrics", ())
+            readings = await asyncio.gather(
+                *(self._metrics.read_metric(metric, scope, snapshot.now) for metric in metrics)
+            )
         running = scale["status"].get("replicas", 0)
         decision.decide_desired_replicas(
             ScaleTargetWithMetrics(replicas, running, pods, readings, selector_error), history

@@ -222,6 +222,21 @@ async def test_a_target_without_a_valid_scale_is_not_scaled(scope: str, selector
     assert conditions(found) == {"AbleToScale": ("False", "FailedGetScale")}
 
 
+@pytest.mark.parametrize(
+    ("replicas", "reason"), [(0, "ValidMetricFound"), (1, "AmbiguousSelector")]
+)
+async def test_only_active_autoscalers_compete_for_pods(replicas: int, reason: str) -> None:
+    """The autoscaler of a Deployment without replicas stopped the other one."""
+    async with scene() as it:
+        spec = (await it.registry.get(DEPLOYMENTS, *KEY))["spec"]
+        await it.create(DEPLOYMENTS, "canary", spec={**spec, "replicas": replicas})
+        await it.autoscale("apps/v1", "Deployment", "canary")
+        await it.add_pod("a")
+        await it.clock.advance(10)
+        it.report("a", 2400)
+        assert conditions(await it.reconcile())["ScalingActive"][1] == reason
+
+
 async def test_a_resource_without_measurements_does_not_scale() -> None:
     """Bytes of memory counted as GPUs, which scaled the workload to its maximum."""
     gpus = {"name": "nvidia.com/gpu", "target": {"type": "AverageValue", "averageValue": "1"}}
