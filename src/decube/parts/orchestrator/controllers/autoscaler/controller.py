@@ -1,4 +1,4 @@
-"""The HPA controller: evaluates each HorizontalPodAutoscaler every 15 seconds.
+"""The HPA controller: evaluates each HorizontalPodAutoscaler every 15 s, and when it changes.
 
 Earlier recommendations are kept only in memory. A new leader starts with the current replica count
 as its first recommendation, so it does not scale down within the first stabilization window.
@@ -40,8 +40,8 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
 )
 from decube.parts.orchestrator.controllers.runtime.watches import (
     Watch,
-    is_create_or_delete_event,
     map_object_to_own_key,
+    spec_labels_or_owners_changed,
 )
 from decube.parts.orchestrator.model.api import (
     CrossVersionObjectReference,
@@ -73,7 +73,9 @@ class HorizontalPodAutoscalerController(ObjectController[HorizontalPodAutoscaler
     name = "horizontal-pod-autoscaler-controller"
     event_source = "horizontal-pod-autoscaler"
     kind = HORIZONTAL_POD_AUTOSCALERS
-    watches = (Watch(HORIZONTAL_POD_AUTOSCALERS, map_object_to_own_key, is_create_or_delete_event),)
+    watches = (
+        Watch(HORIZONTAL_POD_AUTOSCALERS, map_object_to_own_key, spec_labels_or_owners_changed),
+    )
     reads = (PODS,)
     resync_period_s = 15.0
     workers = 5

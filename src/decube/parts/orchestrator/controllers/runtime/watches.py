@@ -92,8 +92,3 @@ def spec_labels_or_owners_changed(old: CachedObject | None, new: CachedObject | 
     return bytes(old.decode_selected_fields(_RAW_SPEC).spec) != bytes(
         new.decode_selected_fields(_RAW_SPEC).spec
     )
-
-
-def is_create_or_delete_event(old: CachedObject | None, new: CachedObject | None) -> bool:
-    """Filter watch events: pass the creation and deletion of an object, but no updates."""
-    return old is None or new is None

@@ -7,7 +7,7 @@ from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from tests.support.orchestrator.controllers import new_aggregator
+from tests.support.orchestrator.controllers import cluster, new_aggregator
 from tests.support.orchestrator.sample_objects import kind_named, sample
 from tests.support.store.backends import embedded
 
@@ -263,3 +263,22 @@ async def test_admission_sees_the_scale_subresource(denied: str, size: int) -> N
             await it.registry.create(kind_named(obj["kind"]), obj, WriteOptions())
         await it.reconcile()
         assert await it.size() == size
+
+
+async def test_a_changed_spec_is_evaluated_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A new `minReplicas` took up to 15 seconds to apply."""
+    monkeypatch.setattr(HorizontalPodAutoscalerController, "resync_period_s", None)
+    async with cluster() as running:
+        target = {"apiVersion": "apps/v1", "kind": "Deployment", "name": "gone"}
+        spec = {"scaleTargetRef": target, "maxReplicas": 5}
+        await running.create(HORIZONTAL_POD_AUTOSCALERS, {"metadata": {"name": "a"}, "spec": spec})
+
+        def observed() -> object:
+            (found,) = running.all(HORIZONTAL_POD_AUTOSCALERS)
+            return found.get("status", {}).get("observedGeneration")
+
+        await running.until(lambda: observed() == 1, "the first evaluation")
+        await running.change(
+            HORIZONTAL_POD_AUTOSCALERS, "a", lambda item: item["spec"].update(minReplicas=2)
+        )
+        await running.until(lambda: observed() == 2, "the second evaluation")
