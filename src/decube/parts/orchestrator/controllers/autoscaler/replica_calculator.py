@@ -148,7 +148,7 @@ def _may_cpu_sample_include_startup(pod: Pod, metric: PodMetric, now: datetime) 
     if not ready or not start_time:
         return True
     started = datetime.fromisoformat(start_time)
-    transitioned = datetime.fromisoformat(ready["lastTransitionTime"])
+    transitioned = datetime.fromisoformat(ready.get("lastTransitionTime") or start_time)
     is_unready = ready["status"] == "False"
     if started + _CPU_INITIALIZATION_PERIOD > now:
         return is_unready or metric.timestamp < transitioned + timedelta(seconds=metric.window_s)

@@ -87,3 +87,10 @@ def test_pod_level_requests_count_with_the_overhead() -> None:
     item["spec"] |= {"resources": {"requests": {"cpu": "1"}}, "overhead": {"cpu": "1"}}
     metrics = {"a": PodMetric(1000, NOW, 10)}
     assert calculate_replica_proposal([item], metrics, HALF, 1, NOW).utilization == 50
+
+
+def test_a_ready_condition_needs_no_transition_time() -> None:
+    """A pod whose status was written without it made every evaluation fail."""
+    timeless = pod("timeless")
+    del timeless["status"]["conditions"][0]["lastTransitionTime"]
+    assert needed(HALF, others=(timeless,)) == 4
