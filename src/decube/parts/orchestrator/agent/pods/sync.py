@@ -84,6 +84,8 @@ class PodSyncer:
     ) -> None:
         self.unhealthy_ids: dict[str, str] = {}
         """The last instance of each container that was stopped for a failed probe."""
+        self.replaced_ids: dict[str, str] = {}
+        """The last instance of each container that was stopped for a change of its spec."""
         self._require_released_claims = require_released_claims
         self._resizer = resizer
         self._node = node
@@ -111,6 +113,8 @@ class PodSyncer:
         elif isinstance(action, StopContainerAction):
             name = action.instance.name
             message = f"Stopping container {name}: it {action.reason}"
+            if action.is_replaced:
+                self.replaced_ids[name] = action.instance.id
             if failure := node.prober.startup_and_liveness_result(action.instance.id).failure:
                 self.unhealthy_ids[name] = action.instance.id
                 message = _failed_probe_message(pod, name, failure)

@@ -250,7 +250,10 @@ class PodWorker:
         """
         state = await self._node.read_pod_runtime_state(uid_of(self.pod))
         state = self._resizer.mark_containers_to_restart(state)
-        state = state._replace(unhealthy_ids=frozenset(self._syncer.unhealthy_ids.values()))
+        state = state._replace(
+            unhealthy_ids=frozenset(self._syncer.unhealthy_ids.values()),
+            replaced_ids=frozenset(self._syncer.replaced_ids.values()),
+        )
         await self._sync_host_ports(state)
         if self.is_static:
             return state

@@ -50,6 +50,8 @@ class StopContainerAction(NamedTuple):
     instance: ContainerInstance
     reason: str
     grace_s: float | None = None
+    is_replaced: bool = False
+    """Whether the container starts again regardless of its restart policy."""
 
 
 class StopSandboxAction(NamedTuple):
@@ -182,8 +184,14 @@ class _ContainerActionPlanner:
             instance = self._latest_container_in_sandbox(container)
             if is_done or (instance and instance.state == "exited" and not instance.exit_code):
                 continue
-            # If it had failed and could not restart, the pod would be finished already.
-            self._plan_container_action(container, "OnFailure")
+            # A new image does not interrupt it.
+            if (
+                not instance
+                or instance.state != "running"
+                or instance.id in self._state.resized_ids
+            ):
+                # If it had failed and could not restart, the pod would be finished already.
+                self._plan_container_action(container, "OnFailure")
             return False
         return True
 
@@ -197,12 +205,12 @@ class _ContainerActionPlanner:
     def _plan_container_action(self, container: Container, policy: str) -> bool:
         """Plan to start, restart or stop a container. Return whether it is `started`."""
         instance = self._latest_container_in_sandbox(container)
+        change = self._state.restart_reason_for_spec_change(container, instance) if instance else ""
         if instance is not None and instance.state == "running":
             result = self._probe_result(instance.id)
-            if result.failure:
-                self.actions.append(StopContainerAction(instance, result.failure, result.grace_s))
-            elif reason := self._state.restart_reason_for_spec_change(container, instance):
-                self.actions.append(StopContainerAction(instance, reason))
+            if reason := result.failure or change:
+                grace_s = result.grace_s if result.failure else None
+                self.actions.append(StopContainerAction(instance, reason, grace_s, bool(change)))
             return result.has_started
         if instance is not None and instance.state == "unknown":
             # It may still run. Once it is stopped, the runtime reports an exit.
@@ -210,10 +218,9 @@ class _ContainerActionPlanner:
         elif (
             instance is None
             or instance.state == "created"
-            or self._state.restart_reason_for_spec_change(container, instance)
             or (
                 _should_restart_exited_container(container, policy, instance, self._state)
-                and not self._check_crash_backoff_and_requeue(instance)
+                and (change or not self._check_crash_backoff_and_requeue(instance))
             )
         ):
             previous = self._state.latest_container_instance(container["name"])
@@ -242,6 +249,8 @@ def _should_restart_exited_container(
     container: Container, policy: str, exited: ContainerInstance, state: PodRuntimeState
 ) -> bool:
     """Apply the restart policy. A failed probe is a failure even if SIGTERM led to exit code 0."""
+    if exited.id in state.resized_ids or exited.id in state.replaced_ids:
+        return True
     if exited.id in state.unhealthy_ids and container.get("restartPolicy", policy) != "Never":
         return True
     return should_restart_container(container, policy, exited.exit_code)
@@ -252,10 +261,7 @@ def _has_exited_permanently(container: Container, policy: str, state: PodRuntime
     instance = state.latest_container_instance(container["name"])
     if instance is None or instance.state != "exited":
         return False
-    return not (
-        _should_restart_exited_container(container, policy, instance, state)
-        or state.restart_reason_for_spec_change(container, instance)
-    )
+    return not _should_restart_exited_container(container, policy, instance, state)
 
 
 def is_pod_finished(pod: Pod, state: PodRuntimeState) -> bool:

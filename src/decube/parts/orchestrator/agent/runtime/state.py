@@ -33,6 +33,8 @@ class PodRuntimeState(NamedTuple):
     """The instances that have to restart for a resize. Only the agent knows that."""
     unhealthy_ids: frozenset[str] = frozenset()
     """The instances that this agent has stopped for a failed liveness or startup probe."""
+    replaced_ids: frozenset[str] = frozenset()
+    """The instances that this agent has stopped for a change of their spec."""
 
     @property
     def ready_sandbox(self) -> Sandbox | None:

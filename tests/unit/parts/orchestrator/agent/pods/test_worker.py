@@ -20,7 +20,7 @@ from decube.parts.orchestrator.agent.pods.termination import PodKillRequest
 from decube.parts.orchestrator.agent.pods.worker import PodWorker
 from decube.parts.orchestrator.agent.references import PodReferencedObjectReader
 from decube.parts.orchestrator.agent.runtime.cri_config import NodeConfig
-from decube.parts.orchestrator.agent.runtime.state import PodRuntimeState
+from decube.parts.orchestrator.agent.runtime.state import IMAGE_ANNOTATION, PodRuntimeState
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
@@ -409,3 +409,9 @@ async def test_a_container_waits_for_its_service_links(lab: Lab, *, needs_links:
     create = lab.node.runtime.create_container
     await lab.run_until(lambda: create.called)
     assert ("DB_SERVICE_HOST" in create.call_args.args[2].environment) is needs_links
+
+
+async def test_a_container_stopped_for_a_new_image_starts_again_under_any_policy(lab: Lab) -> None:
+    lab.pod["spec"]["restartPolicy"] = "Never"
+    lab.instances[0] = instance("a", annotations={IMAGE_ANNOTATION: "old"})
+    await lab.run_until(lambda: lab.node.runtime.create_container.called)

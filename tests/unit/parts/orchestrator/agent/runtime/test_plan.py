@@ -201,7 +201,24 @@ def test_a_container_with_another_image_starts_again() -> None:
     assert actions(target, instance("a", annotations=old)) == []
     target["spec"]["containers"][0]["image"] = "web:2"
     assert actions(target, instance("a", annotations=old)) == ["stop a"]
-    assert actions(target, instance("a", "exited", 137, annotations=old)) == ["start a"]
+
+
+def test_another_image_does_not_overrule_the_restart_policy() -> None:
+    """A container that had completed ran again."""
+    target, old = pod("a", "b", policy="OnFailure"), {IMAGE_ANNOTATION: "web:1"}
+    target["spec"]["containers"][0]["image"] = "web:2"
+    assert actions(target, instance("a", "exited", annotations=old), instance("b")) == []
+    backing_off = instance("a", "exited", 1, annotations=old | {FAILURES_ANNOTATION: "5"})
+    assert actions(target, backing_off, instance("b")) == ["start a"]
+    target["spec"]["restartPolicy"] = "Never"
+    assert actions(target, backing_off, instance("b")) == []
+
+
+def test_another_image_restarts_a_sidecar_but_no_running_init_container() -> None:
+    """It interrupted the init container, such as a migration."""
+    inits: tuple[Container, ...] = (SIDECAR | {"image": "2"}, {"name": "init", "image": "2"})
+    running = [instance(name, annotations={IMAGE_ANNOTATION: "1"}) for name in ("side", "init")]
+    assert actions(pod("a", inits=inits), *running) == ["stop side"]
 
 
 def test_a_container_can_have_its_own_rules_for_restarts() -> None:
