@@ -333,7 +333,7 @@ class VolumeManager:
         spec, name = container["volumeMounts"][index], volume["name"]
         sub_path = volume_mount_sub_path(spec, context.environment)
         mount = Mount(
-            path=spec["mountPath"],
+            path="/" + spec["mountPath"].removeprefix("/"),
             source="",
             is_read_only=bool(spec.get("readOnly")) or is_volume_read_only(volume),
             is_recursive_read_only=is_recursive_read_only(spec, context.features),

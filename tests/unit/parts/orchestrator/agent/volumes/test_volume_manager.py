@@ -403,3 +403,14 @@ async def test_a_host_file_may_precede_the_volume_that_creates_its_directory(
     pod: Any = {"metadata": metadata, "spec": {"containers": [], "volumes": volumes}}
     await node.volumes.set_up(pod)
     assert file.is_file()
+
+
+async def test_a_relative_mount_path_starts_at_the_root(node: Node, tmp_path: Path) -> None:
+    """The runtime orders mounts by their slashes, so `/data` hid a volume at `data/sub`."""
+    volume = {"name": "a", "hostPath": {"path": str(tmp_path)}}
+    metadata = {"namespace": "default", "name": "a", "uid": "a"}
+    container: Any = {"name": "a", "volumeMounts": [{"name": "a", "mountPath": "data/sub"}]}
+    pod: Any = {"metadata": metadata, "spec": {"containers": [container], "volumes": [volume]}}
+    context = ContainerMountContext({}, RuntimeFeatures(), (), 0)
+    mounts = await node.volumes.prepare_container_mounts(pod, container, context)
+    assert mounts[0].path == "/data/sub"
