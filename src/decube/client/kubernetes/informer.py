@@ -121,7 +121,7 @@ class SharedInformer(Generic[ObjectT]):
     def __init__(self, informer: Informer[ObjectT]) -> None:
         self._informer = informer
         self._listeners: list[_InformerListener[ObjectT]] = []
-        self._has_synced = False
+        self._has_synced = asyncio.Event()
 
     @property
     def objects(self) -> Mapping[ObjectKey, ObjectT]:
@@ -131,14 +131,18 @@ class SharedInformer(Generic[ObjectT]):
     async def run(self) -> None:
         """Watch and notify the listeners until cancelled. Raises `Unauthenticated`."""
         async for changes in self._informer.changes():
-            self._has_synced = True
+            self._has_synced.set()
             for listener in self._listeners:
                 listener.add(changes)
+
+    async def wait_until_synced(self) -> None:
+        """Wait until the cache has the initial list, like client-go's `WaitForCacheSync`."""
+        await self._has_synced.wait()
 
     async def changes(self) -> AsyncIterator[list[Change[ObjectT]]]:
         """Yield all cached objects once the cache has synced, then each batch of changes."""
         listener: _InformerListener[ObjectT] = _InformerListener()
-        if self._has_synced:
+        if self._has_synced.is_set():
             listener.add(self.objects.items())
         self._listeners.append(listener)
         try:

@@ -101,7 +101,6 @@ class PodReferencedObjectReader:
         self._tokens: dict[str, dict[tuple[str, int], tuple[ServiceAccountToken, datetime]]] = {}
         """Each token with the time of its request, by pod uid, then audience and lifetime."""
         self._services = services
-        self._has_listed_services = False
 
     async def get_config_map(
         self, namespace: str, reference: ConfigMapOrSecretReference
@@ -234,13 +233,11 @@ class PodReferencedObjectReader:
 
     async def wait_until_services_are_listed(self) -> None:
         """Wait for the informer's first list, like `serviceHasSynced`. Raises `Unavailable`."""
-        if not self._has_listed_services:
-            try:
-                async with asyncio.timeout(_SERVICES_WAIT_S_MAX):
-                    await anext(self._services.changes())
-            except TimeoutError:
-                raise Unavailable("the Services have not been listed yet") from None
-            self._has_listed_services = True
+        try:
+            async with asyncio.timeout(_SERVICES_WAIT_S_MAX):
+                await self._services.wait_until_synced()
+        except TimeoutError:
+            raise Unavailable("the Services have not been listed yet") from None
 
     def list_services(self, namespace: str) -> Iterator[Service]:
         """Yield the Services of a namespace."""
