@@ -148,4 +148,5 @@ def check_access(options: ExecutorOptions) -> None:
         finally:
             http.close()
 
+    logging.configure(level="warning", form="console", output="stderr")
     asyncio.run(probe())

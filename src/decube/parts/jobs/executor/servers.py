@@ -52,6 +52,7 @@ class ServerTracker:
         self._file = None if directory is None else directory / _FILE
         self._saved = self._read_saved_servers()
         self._ca_pem = self._find_pinned_ca()
+        self._has_warned = False
         self._client = self._new_client()
         if self._client.destination.socket is None:
             # The last working server comes first: kept jobs have no time to wait for a dead one.
@@ -63,6 +64,7 @@ class ServerTracker:
         """Return a client with the long-lived credential, read anew. Raises `Invalid`."""
         client, options = self._new_client(), self._options
         client.failover = self._client.failover
+        client.on_unencrypted_token = self._warn_about_unencrypted_token
         if options.token:
             client.token = validate_token(options.token, "--token")
             return client
@@ -89,6 +91,14 @@ class ServerTracker:
                 servers.add_listed_servers(self._client, details)
                 await self._save_servers()
             await clock.sleep(_REFRESH_S)
+
+    def _warn_about_unencrypted_token(self) -> None:
+        if not self._has_warned:
+            self._has_warned = True
+            _log.warning(
+                "the token travels without encryption: others on the network can read it",
+                hint="docs/howto/tls.md describes TLS",
+            )
 
     def _new_client(self) -> RestClient:
         options = self._options
