@@ -101,7 +101,7 @@ def apply_report(run: Run, report: Report, session: str, now: datetime, server: 
         status = run.status
     started_at = _clamp_timestamp(report.started_at, now) or status.started_at
     if report.state == "RUNNING":
-        return _with_status(run, replace(status, state="RUNNING", started_at=started_at))
+        return _with_status(run, replace(status, state="RUNNING", started_at=started_at, reason=""))
     if report.state == "PENDING":
         return _requeue_run(run, _close_attempt(run, "LOST", now, reason="it was handed back"), now)
     if report.state == "LOST":
@@ -135,6 +135,14 @@ def unblock(run: Run) -> Run:
     if status.state != "PENDING" or not status.is_blocked:
         return run
     return _with_status(run, replace(status, reason="", not_before="", is_blocked=False))
+
+
+def explain_assignment(run: Run, attempt: int, reason: str) -> Run:
+    """Record why an unconfirmed assignment cannot be resent; "" once it can."""
+    status = run.status
+    if status.state != "ASSIGNED" or status.attempt != attempt or status.reason == reason:
+        return run
+    return _with_status(run, replace(status, reason=reason))
 
 
 def fail_pending(run: Run, reason: str, now: datetime) -> Run:

@@ -92,10 +92,11 @@ async def test_a_run_waits_for_the_value_of_a_secret(server: Server) -> None:
         assert assignment.environment["KEY"] == "battery"
 
 
+@pytest.mark.parametrize("has_arrived", [False, True])
 async def test_an_assignment_is_not_resent_without_its_secret(
-    server: Server, monkeypatch: pytest.MonkeyPatch
+    server: Server, monkeypatch: pytest.MonkeyPatch, *, has_arrived: bool
 ) -> None:
-    """If the first one was lost, the job started without the variable."""
+    """If the first one was lost, the job started without the variable, or waited unexplained."""
     monkeypatch.setattr("decube.parts.jobs.runs.dispatch.assigner._RESEND_INTERVAL_S", 0)
     variables = EnvVars((SecretName("KEY"),))
     job = await server.jobs.create("a", JobSpec(command=("true",), env_vars=variables), {})
@@ -103,13 +104,21 @@ async def test_an_assignment_is_not_resent_without_its_secret(
     await server.runs.queue(OWNER, RunRequest(job="a"))
     async with dispatching(server.store, server.environments.build) as dispatcher:
         executor = await FakeExecutor.connect(dispatcher)
-        await executor.work(wait_s=20)
+        (first,) = (await executor.work(wait_s=20)).assignments
         await server.secrets.remove("a", "KEY")
         await catch_up(server.store, dispatcher)
         assert (await executor.work()).assignments == ()
-        await server.secrets.set(job, "KEY", "battery")
-        (resent,) = (await executor.work()).assignments
-        assert (resent.attempt, resent.environment["KEY"]) == (1, "battery")
+        waiting = await server.runs.get(first.run)
+        assert "decube jobs secrets set a KEY" in waiting.status.reason
+        await executor.work()
+        assert await server.runs.get(first.run) == waiting
+        if has_arrived:
+            assert await executor.report(first, "RUNNING") == "accepted"
+        else:
+            await server.secrets.set(job, "KEY", "battery")
+            (resent,) = (await executor.work()).assignments
+            assert (resent.attempt, resent.environment["KEY"]) == (1, "battery")
+        assert not (await server.runs.get(first.run)).status.reason
 
 
 @pytest.mark.parametrize("is_deleted", [True, False])

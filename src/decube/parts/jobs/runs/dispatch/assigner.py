@@ -6,13 +6,11 @@ from datetime import timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-import structlog
-
 from decube.kit.errors import DecubeError, NotFound
 from decube.parts.jobs.protocol import Assignment, Stop
 from decube.parts.jobs.runs.dispatch.queue import cached_row, run_id_of, run_key
 from decube.parts.jobs.runs.dispatch.sessions import Executor, ExecutorSessions, session_over
-from decube.parts.jobs.runs.states import assign, block, fail_pending
+from decube.parts.jobs.runs.states import assign, block, explain_assignment, fail_pending
 from decube.parts.jobs.runs.storage import ConditionFailed, RunStorage, RunUpdate, SlotTaken
 from decube.parts.jobs.runs.types import Run
 
@@ -32,7 +30,6 @@ _RESEND_INTERVAL_S: Final = 5.0
 """An assignment or stop that the executor has not acknowledged is resent after this time."""
 _BLOCKED_RETRY_DELAY: Final = timedelta(seconds=30)
 """The delay before retrying a run that lacks a prerequisite, such as an encryption key."""
-_log = structlog.get_logger("decube.jobs")
 
 
 class RunAssigner:
@@ -135,25 +132,31 @@ class RunAssigner:
             if entry.view.status.state == "ASSIGNED" and self._is_resend_due(entry)
         ]
         # The cache may be stale: the executor may have reported to another server.
-        assignments = []
+        assignments, updates = [], []
         for run in await self._storage.get_all(due) if due else ():
-            if isinstance(run, Run) and _is_assigned(run) and run.status.session == session:
-                try:
-                    assignments.append(await self._rebuild_assignment(run))
-                except DecubeError as error:
-                    # It may have started after all, so it can neither be requeued nor fail.
-                    name = run.metadata.name
-                    self._sent_at[name] = self._clock.monotonic_s()
-                    _log.warning("an assignment cannot be resent", run=name, error=error.message)
+            if not (isinstance(run, Run) and _is_assigned(run) and run.status.session == session):
+                continue
+            name, reason = run.metadata.name, ""
+            try:
+                assignments.append(await self._rebuild_assignment(run))
+            except DecubeError as error:
+                # It may have started after all, so it can neither be requeued nor fail.
+                self._sent_at[name], reason = self._clock.monotonic_s(), error.message
+            if reason != run.status.reason:
+                explain = partial(explain_assignment, attempt=run.status.attempt, reason=reason)
+                updates.append((RunUpdate(name, explain), None))
+        if updates:
+            await self._storage.update_all(updates)
         return assignments
 
     async def _rebuild_assignment(self, run: Run) -> Assignment:
         """Build an assignment again. Raises `DecubeError` if a secret is unreadable or removed."""
-        environment = await self._environment(run)
+        environment, job = await self._environment(run), run.spec.job
         for name in run.spec.secret_names:
             if name not in environment:
                 raise NotFound(
-                    f"secret {name} of job {run.spec.job} was removed: set it, or cancel the run"
+                    f"secret {name} of job {job} was removed: set it with "
+                    f"`decube jobs secrets set {job} {name}`, or cancel the run"
                 )
         return self._build_assignment(run, environment)
 
