@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from functools import partial
 from itertools import chain
 from typing import TYPE_CHECKING, NamedTuple
@@ -205,3 +206,26 @@ async def test_an_idempotency_key_belongs_to_the_secret_arguments_too(server: Se
     assert (await queue("one")).metadata.name == (await queue("one")).metadata.name
     with pytest.raises(Conflict, match="other arguments"):
         await queue("two")
+
+
+async def test_a_new_max_running_requeues_runs_in_batches(
+    server: Server, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """With 100,000 waiting runs, the server responded to nobody for a second."""
+    monkeypatch.setattr("decube.parts.jobs.runs.dispatch.queue._REQUEUE_BATCH_SIZE", 1)
+    await server.jobs.create("a", JobSpec(command=("true",)), {})
+    queued = await server.runs.queue_all(OWNER, [RunRequest(job="a")] * 200)
+    async with dispatching(server.store) as dispatcher:
+        executor = await FakeExecutor.connect(dispatcher)
+        await catch_up(server.store, dispatcher)
+
+        async def poll_while_requeueing() -> list[str]:
+            lanes = dispatcher.queue._pending.constraints
+            while len(found := lanes()) == 1:
+                assert not found[0].limits, "no other task ran meanwhile"
+                await asyncio.sleep(0)
+            return [assignment.run for assignment in (await executor.work()).assignments]
+
+        polling = asyncio.create_task(poll_while_requeueing())
+        await server.jobs.update("a", JobSpec(command=("true",), max_running=2), {})
+        assert await polling == [run.metadata.name for run in queued[:2]]

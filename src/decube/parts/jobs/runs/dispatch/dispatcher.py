@@ -247,7 +247,8 @@ class Dispatcher:
                 while not poll.is_ended:
                     self.queue.mark_idle(poll)
                     assignments = [*await self.assigner.unacknowledged(request.session)]
-                    if free > len(assignments):
+                    await self.queue.wait_until_requeued()
+                    if free > len(assignments) and not poll.is_ended:
                         claims = self.queue.take(poll, free - len(assignments))
                         assignments += await self.assigner.assign(executor, claims)
                     stops = tuple(self.assigner.stops(request.session))

@@ -16,7 +16,7 @@ from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.kit.errors import Compacted
-from decube.kit.tasks import wait_at_most
+from decube.kit.tasks import cooperative_batches, wait_at_most
 from decube.model.timestamps import rfc3339_micro
 from decube.parts.jobs.runs.dispatch.limits import (
     job_limit_without_slot,
@@ -43,6 +43,7 @@ _SLOT_CONFLICT_DELAY: Final = timedelta(seconds=0.1)
 _SHORT_RUN: Final = timedelta(seconds=1)
 """Runs that finish within this time of their assignment are batched onto one executor."""
 _USERS_KEPT_MAX: Final = 10_000
+_REQUEUE_BATCH_SIZE: Final = 500
 
 
 class RunClaim(NamedTuple):
@@ -75,9 +76,18 @@ class RunQueue:
         self._short_since = ""
         self._polls = LongPolls()
         self._delay_changed = asyncio.Event()
+        # Jobs with runs that are queued under an outdated `max_running`.
+        self._changed_jobs: set[str] = set()
+        self._job_changed = asyncio.Event()
+        self._is_requeued = asyncio.Event()
 
     def __len__(self) -> int:
         return len(self._pending)
+
+    async def wait_until_requeued(self) -> None:
+        """Wait until all runs are queued under their current limits. Call it just before `take`."""
+        while self._changed_jobs:
+            await self._is_requeued.wait()
 
     def take(self, poll: LongPoll, count: int) -> list[RunClaim]:
         """Dequeue up to `count` runs for an executor. `release` those that are not assigned."""
@@ -151,6 +161,7 @@ class RunQueue:
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._watch_runs())
             tasks.create_task(list_and_watch(self.limits.jobs, self._apply_job_changes))
+            tasks.create_task(self._requeue_runs_of_changed_jobs())
             tasks.create_task(self._requeue_delayed_runs())
 
     async def _watch_runs(self) -> None:
@@ -160,6 +171,7 @@ class RunQueue:
             self._rebuild_queue()
             try:
                 async for changes in self.runs.watch(self.runs.revision):
+                    await self.wait_until_requeued()  # New runs would overtake older ones.
                     self._short_since = rfc3339_micro(self._clock.now() - _SHORT_RUN)
                     for change in changes:
                         self._apply_change(change.before, change.after)
@@ -172,16 +184,31 @@ class RunQueue:
                 continue
 
     def _apply_job_changes(self, changes: Iterable[EntryChange[int]]) -> None:
+        for old, new in changes if self._pending else ():
+            if (old and old.view) != (new and new.view) and (job := old or new):
+                self._changed_jobs.add(job_name_of(job))
+                self._is_requeued.clear()
+                self._job_changed.set()
+
+    async def _requeue_runs_of_changed_jobs(self) -> None:
         """Requeue the runs of jobs whose `max_running` has changed, keeping their order."""
-        jobs = {
-            job_name_of(job)
-            for old, new in changes
-            if (old and old.view) != (new and new.view) and (job := old or new)
-        }
-        for name in sorted(jobs) if self._pending else ():
-            for entry in sorted(self.runs.select("job", name), key=lambda entry: entry.row.key):
-                if self._pending.remove(run_id_of(entry)):
-                    self._enqueue_if_pending(entry)
+        try:
+            while await self._job_changed.wait():
+                self._job_changed.clear()
+                for name in sorted(self._changed_jobs):
+                    entries = sorted(self.runs.select("job", name), key=lambda entry: entry.row.key)
+                    async for batch in cooperative_batches(entries, _REQUEUE_BATCH_SIZE):
+                        for entry in batch:
+                            if self._pending.remove(run_id_of(entry)):
+                                self._enqueue_if_pending(entry)
+                if not self._job_changed.is_set():
+                    self._end_requeueing()
+        finally:
+            self._end_requeueing()
+
+    def _end_requeueing(self) -> None:
+        self._changed_jobs.clear()
+        self._is_requeued.set()
 
     def _rebuild_queue(self) -> None:
         self._pending, self._delayed, self._slots = FairQueue(), [], set()
