@@ -6,6 +6,7 @@ import asyncio
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, Any
 
+import pytest
 from tests.support.cost import calls_on_loop
 from tests.support.orchestrator.controllers import NAMESPACES, cluster, new_aggregator
 from tests.support.store.backends import embedded
@@ -173,6 +174,28 @@ async def test_an_owner_in_another_namespace_is_reported() -> None:
             "a": f'{prefix}default, name: b, uid: {uid}] does not exist in namespace "default"',
             "c": f'{prefix}, name: b, uid: {uid}] does not exist in namespace ""',
         }
+
+
+@pytest.mark.parametrize("policy", ["Orphan", "Foreground"])
+async def test_an_invalid_reference_does_not_keep_its_owner_forever(policy: str) -> None:
+    """The owner still had its finalizer after the reference or the dependent was gone."""
+    async with cluster() as running:
+        owner = await running.create(MAPS, {"metadata": {"name": "owner"}})
+        (reference,) = item("a", "owner")["metadata"]["ownerReferences"]
+        owners = [reference | {"uid": owner["metadata"]["uid"]}]
+        metadata = {"name": "a", "namespace": "", "ownerReferences": owners}
+        await running.create(CLUSTER_ROLES, {"metadata": metadata})
+        await running.delete(MAPS, "owner", policy)
+        # The queue is in order, so the owner has had its turn when this one is gone.
+        await running.create(MAPS, item("later", "gone"))
+
+        def names() -> set[str]:
+            return {found["metadata"]["name"] for found in running.all(MAPS)}
+
+        await running.until(lambda: "later" not in names(), "the later object is gone")
+        if policy == "Foreground":
+            await running.delete(CLUSTER_ROLES, "a")
+        await running.until(lambda: "owner" not in names(), "the owner is gone")
 
 
 async def test_missing_owners_share_one_search() -> None:

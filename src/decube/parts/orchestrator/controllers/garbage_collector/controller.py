@@ -60,6 +60,8 @@ class GarbageCollectorController(CustomQueueController[bytes]):
         self._written_revisions: dict[bytes, int] = {}
         self._unverified: dict[bytes, Entry[GraphNode]] = {}
         """The objects whose own change, not the deletion of an owner, has enqueued them."""
+        self._terminating_owners: dict[str, bytes] = {}
+        """The keys of owners that wait for dependents, by uid: an invalid reference has no key."""
 
     @override
     async def feed_work_queue(self, context: ControllerContext, queue: WorkQueue[bytes]) -> None:
@@ -67,7 +69,7 @@ class GarbageCollectorController(CustomQueueController[bytes]):
             for old, new in changes:
                 if old is not None and new is None and any(self._graph.dependents(old.view.uid)):
                     self._graph.record_owner_deletion(old)
-                for key in _keys_to_reconcile_after_change(old, new, self._graph):
+                for key in self._keys_to_reconcile_after_change(old, new):
                     queue.add(key)
                     if new is not None and key == new.row.key and not new.view.is_terminating:
                         self._unverified[key] = new
@@ -126,6 +128,28 @@ class GarbageCollectorController(CustomQueueController[bytes]):
         retry_s = _CONFLICT_RETRY_S if self._aggregated is None else _AGGREGATED_RETRY_S
         return retry_s if len(result.succeeded) < len(steps) else None
 
+    def _keys_to_reconcile_after_change(
+        self, old: Entry[GraphNode] | None, new: Entry[GraphNode] | None
+    ) -> Iterator[bytes]:
+        """Yield the owners and dependents that a change affects, like `processGraphChanges`."""
+        if old is not None and new is not None and old.view == new.view:
+            return
+        graph, waiting = self._graph, self._terminating_owners
+        if old is not None:
+            waiting.pop(old.view.uid, None)
+            yield from (waiting[owner.uid] for owner in old.view.owners if owner.uid in waiting)
+            if old.view.is_unreadable:
+                for dependent in graph.dependents_by_owner_storage_key(old.row.key):
+                    yield dependent.row.key
+        if new is not None and _needs_garbage_collection(new.view, graph):
+            if new.view.is_terminating:
+                waiting[new.view.uid] = new.row.key
+            yield new.row.key
+        changed = old or new
+        if changed is not None and (new is None or new.view.is_terminating):
+            for dependent in graph.dependents(changed.view.uid):
+                yield dependent.row.key
+
     def _report_owners_in_other_namespaces(self, context: ControllerContext) -> None:
         """Record Events for cross-namespace owners, like `reportInvalidNamespaceOwnerRef`."""
         entries, self._unverified = self._unverified.values(), {}
@@ -182,28 +206,6 @@ async def _send_garbage_collection_writes(
     return result
 
 
-def _keys_to_reconcile_after_change(
-    old: Entry[GraphNode] | None, new: Entry[GraphNode] | None, graph: OwnerGraph
-) -> Iterator[bytes]:
-    """Return the owners and dependents that a watch event affects, like `processGraphChanges`."""
-    if old is not None and new is not None and old.view == new.view:
-        return
-    if new is not None and _needs_garbage_collection(new.view, graph):
-        yield new.row.key
-    if old is not None:
-        if old.view.owners:
-            yield from _terminating_owner_keys(old.view, graph)
-        if old.view.is_unreadable:
-            yield from (
-                dependent.row.key
-                for dependent in graph.dependents_by_owner_storage_key(old.row.key)
-            )
-    changed = old or new
-    if changed is not None and (new is None or new.view.is_terminating):
-        for dependent in graph.dependents(changed.view.uid):
-            yield dependent.row.key
-
-
 def _needs_garbage_collection(node: GraphNode, graph: OwnerGraph) -> bool:
     """Return whether the garbage collector must process an object.
 
@@ -217,11 +219,3 @@ def _needs_garbage_collection(node: GraphNode, graph: OwnerGraph) -> bool:
         return False
     owners = classify_owners(node, graph)
     return bool(owners.waiting or owners.dangling or not node.namespace)
-
-
-def _terminating_owner_keys(dependent: GraphNode, graph: OwnerGraph) -> Iterator[bytes]:
-    """Return the keys of the owners whose finalizers may be waiting for this dependent."""
-    for reference in dependent.owners:
-        key = graph.storage_key_of_owner(reference, dependent.namespace)
-        if key is not None and (owner := graph.get(key)) is not None and owner.view.is_terminating:
-            yield key
