@@ -7,6 +7,7 @@ schedule are not missed, but only the controller that saw the change knows it.
 
 from __future__ import annotations
 
+from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Final, NamedTuple
 from zoneinfo import ZoneInfo
@@ -140,18 +141,29 @@ class CronJobController(Controller[CronJob]):
         return self._schedules[key]
 
 
-def _jobs_created_by_schedule(jobs: list[Job]) -> list[Job]:
-    """Return a CronJob's scheduled Jobs, omitting manual ones from `kubectl create job --from`."""
-    return [job for job in jobs if SCHEDULED_TIMESTAMP in annotations_of(job)]
+def _scheduled_time_of(job: Job) -> str:
+    """Return the UTC time for which a CronJob created a Job, or "" if a user created it.
+
+    The name must match the annotation, which a manual Job can have copied from a scheduled one.
+    """
+    with suppress(ValueError):
+        time = datetime.fromisoformat(annotations_of(job).get(SCHEDULED_TIMESTAMP, ""))
+        if name_of(job).endswith(_job_name_suffix(time)):
+            return rfc3339(time.astimezone(UTC))
+    return ""
+
+
+def _job_name_suffix(scheduled_time: datetime) -> str:
+    return f"-{int(scheduled_time.timestamp()) // 60}"
 
 
 def _active_scheduled_jobs(jobs: list[Job]) -> list[Job]:
-    return [job for job in _jobs_created_by_schedule(jobs) if not job_finished_condition(job)]
+    return [job for job in jobs if not job_finished_condition(job) and _scheduled_time_of(job)]
 
 
 def _unexpected_job_events(jobs: list[Job]) -> Iterator[EventToRecord]:
     for job in jobs:
-        if SCHEDULED_TIMESTAMP not in annotations_of(job) and not job_finished_condition(job):
+        if not job_finished_condition(job) and not _scheduled_time_of(job):
             message = f"Saw a job that the controller did not create or forgot: {name_of(job)}"
             yield warning_event("UnexpectedJob", message)
 
@@ -167,10 +179,6 @@ def _has_too_many_missed_schedules(
 
 def _new_cron_job_status(cron_job: CronJob, jobs: list[Job]) -> CronJobStatus:
     old = cron_job.get("status", {})
-    schedule_times = [
-        rfc3339(datetime.fromisoformat(annotations_of(job)[SCHEDULED_TIMESTAMP]).astimezone(UTC))
-        for job in _jobs_created_by_schedule(jobs)
-    ]
     success_times = [
         job["status"].get("completionTime", "")
         for job in jobs
@@ -181,7 +189,7 @@ def _new_cron_job_status(cron_job: CronJob, jobs: list[Job]) -> CronJobStatus:
             {**object_reference(job), "apiVersion": job["apiVersion"]}
             for job in _active_scheduled_jobs(jobs)
         ],
-        "lastScheduleTime": max([*schedule_times, old.get("lastScheduleTime", "")]),
+        "lastScheduleTime": max([*map(_scheduled_time_of, jobs), old.get("lastScheduleTime", "")]),
         "lastSuccessfulTime": max([*success_times, old.get("lastSuccessfulTime", "")]),
     }
     return omit_empty_fields(status)
@@ -242,7 +250,7 @@ def _job_from_template(cron_job: CronJob, scheduled_time: datetime) -> Job:
     timestamp = local_time.isoformat(timespec="seconds").replace("+00:00", "Z")
     return {
         "metadata": {
-            "name": f"{name_of(cron_job)}-{int(scheduled_time.timestamp()) // 60}",
+            "name": name_of(cron_job) + _job_name_suffix(scheduled_time),
             "namespace": namespace_of(cron_job),
             "labels": metadata.get("labels", {}),
             "annotations": {**metadata.get("annotations", {}), SCHEDULED_TIMESTAMP: timestamp},

@@ -158,3 +158,13 @@ def test_events_explain_jobs_that_are_skipped_late_or_manual() -> None:
     manual = job(item, 5)
     manual["metadata"]["annotations"] = {}
     assert reasons(cron_job(suspend=True), manual) == ["UnexpectedJob"]
+
+
+@pytest.mark.parametrize("annotation", ["manual", "2030-01-01T00:00:00Z"])
+def test_a_job_with_a_copied_annotation_is_manual(annotation: str) -> None:
+    """`Replace` deleted it, and a bad or future time in it stopped the CronJob."""
+    item = cron_job(concurrencyPolicy="Replace")
+    manual = job(item, -1)
+    manual["metadata"] |= {"name": "rerun", "annotations": {SCHEDULED_TIMESTAMP: annotation}}
+    found = plan(item, manual)
+    assert (names(found, CreateStep), names(found, DeleteStep)) == ([f"c-{MINUTE}"], [])
