@@ -116,7 +116,8 @@ class CronJobController(Controller[CronJob]):
         deadline_s = spec.get("startingDeadlineSeconds")
         if deadline_s is not None and deadline_s < (now - window_start).total_seconds():
             window_start = now - timedelta(seconds=deadline_s)
-        if (scheduled_time := schedule.most_recent_schedule_time(window_start, now)) is not None:
+        scheduled_time = schedule.most_recent_schedule_time(last_time, now)
+        if scheduled_time is not None and scheduled_time > window_start:
             if _has_too_many_missed_schedules(schedule, window_start, now):
                 events.append(_TOO_MANY_MISSED)
             if spec.get("concurrencyPolicy") == "Forbid" and status.get("active"):

@@ -168,3 +168,15 @@ def test_a_job_with_a_copied_annotation_is_manual(annotation: str) -> None:
     manual["metadata"] |= {"name": "rerun", "annotations": {SCHEDULED_TIMESTAMP: annotation}}
     found = plan(item, manual)
     assert (names(found, CreateStep), names(found, DeleteStep)) == ([f"c-{MINUTE}"], [])
+
+
+def test_an_interval_counts_from_the_last_run() -> None:
+    """It counted from a change of the schedule or from the deadline, so runs were late or lost."""
+    due = datetime(2026, 1, 1, 11, 0, 1, tzinfo=UTC)
+    for spec in ({}, {"startingDeadlineSeconds": 60}):
+        controller, item = CronJobController(), cron_job(schedule="@every 9h", **spec)
+        controller.plan(item, snapshot_of(NOW, item))
+        item["spec"]["schedule"] = "@every 1h"
+        assert not controller.plan(item, snapshot_of(NOW, item)).steps
+        found = controller.plan(item, snapshot_of(due, item))
+        assert names(found, CreateStep) == [f"c-{int(due.timestamp()) // 60}"]
