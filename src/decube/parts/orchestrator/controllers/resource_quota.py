@@ -124,7 +124,7 @@ class ResourceQuotaController(Controller[ResourceQuota]):
         if status != quota.get("status"):
             return ReconcilePlan([plan_status_update_unless_stale(quota, status)])
         watched_counts = {name for kind in EVALUATED_KINDS for name in object_count_usage(kind)}
-        needs_polling = not status["hard"].keys() <= watched_counts
+        needs_polling = not status.get("hard", {}).keys() <= watched_counts
         return ReconcilePlan(requeue_after_s=_RECOUNT_S if needs_polling else None)
 
     @override
@@ -194,7 +194,8 @@ class ResourceQuotaController(Controller[ResourceQuota]):
                 used = add_resources(used, total)
         if not spec.get("scopes") and not spec.get("scopeSelector"):
             used = add_resources(used, self._object_count_usage_in_namespace(namespace))
-        return {"hard": hard, "used": format_resources({name: used[name] for name in hard})}
+        limited = format_resources({name: used[name] for name in hard})
+        return {"hard": hard, "used": limited} if hard else {}
 
     def _object_count_usage_in_namespace(self, namespace: str) -> ResourceList:
         """Return a namespace's usage of object count quotas, such as `count/secrets`."""

@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
-from tests.support.orchestrator.controllers import Cluster, Json, cluster
+from datetime import UTC, datetime
 
+from tests.support.orchestrator.controllers import Cluster, Json, cluster, snapshot_of
+
+from decube.parts.orchestrator.controllers.resource_quota import ResourceQuotaController
+from decube.parts.orchestrator.controllers.runtime.plan import ReconcilePlan
 from decube.parts.orchestrator.model.kinds import PODS, RESOURCE_QUOTAS, SECRETS
 
 
@@ -39,3 +43,11 @@ async def test_equal_and_different_objects_are_added_up_by_scope() -> None:
         for kind, name in ((SECRETS, "a"), (PODS, "a"), (PODS, "c")):
             await running.delete(kind, name)
         await until_used(running, total={"memory": "5Gi", "secrets": "0"}, batch={"pods": "0"})
+
+
+async def test_a_quota_without_limits_settles() -> None:
+    """Its status was recounted every five seconds, with a pause of its namespace's writes."""
+    async with cluster() as running:
+        quota: Json = await running.create(RESOURCE_QUOTAS, {"metadata": {"name": "a"}})
+        snapshot = snapshot_of(datetime(2026, 1, 1, tzinfo=UTC))
+        assert ResourceQuotaController(running.caches).plan(quota, snapshot) == ReconcilePlan()
