@@ -32,6 +32,8 @@ class UpstreamDns(asyncio.DatagramProtocol):
         self.negative_ttl_s = 60
         self.soa_ttl_s = 3600
         self.is_silent = False
+        self.lost_count = 0
+        """How many of the first questions get no response."""
         self.unanswered = ""
         """A name that this server searches for without end."""
         self.knows_edns = True
@@ -46,7 +48,7 @@ class UpstreamDns(asyncio.DatagramProtocol):
         self.questions.append(question.question[0].to_text())
         assert self._transport is not None
         name = question.question[0].name.to_text(omit_final_dot=True)
-        if not self.is_silent and name != self.unanswered:
+        if not self.is_silent and name != self.unanswered and len(self.questions) > self.lost_count:
             answer = self._answer(question).to_wire(max_size=65535)
             if len(answer) > _UDP_SIZE:
                 cut = dns.message.make_response(question)

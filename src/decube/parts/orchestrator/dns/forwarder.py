@@ -1,8 +1,9 @@
 """Forwards queries to upstream name servers and caches the responses, like CoreDNS's `forward`.
 
 Identical concurrent queries share one upstream query. If a server does not respond within a second,
-the next one is queried too, and the first response wins. An unresponsive server is tried last for
-10 seconds. If all are unresponsive, as on an offline host, queries time out sooner for 10 seconds.
+the next one is queried too, and the first response wins. The last one is queried once more, because
+a datagram may be lost. An unresponsive server is tried last for 10 seconds. If all are
+unresponsive, as on an offline host, queries time out sooner for 10 seconds.
 """
 
 from __future__ import annotations
@@ -38,6 +39,7 @@ if TYPE_CHECKING:
 
 _CacheKey: TypeAlias = tuple[bytes, int, bool, bool]
 _HEDGE_DELAY_S: Final = 1.0
+_RESEND_DELAY_S: Final = 2.0
 _TIMEOUT_S: Final = 4.5
 """Stub resolvers retry after 5 seconds."""
 _OFFLINE_TIMEOUT_FACTOR: Final = 0.2
@@ -116,17 +118,22 @@ class Forwarder:
         }
         servers.sort(key=self._unhealthy_until_s.__contains__)
         pending: set[asyncio.Task[DnsResponse | None]] = set()
+        can_resend = True
         try:
             while servers or pending:
                 server = servers.pop(0) if servers else None
                 if server is not None:
                     exchange = _query_upstream(server, query)
                     pending.add(asyncio.create_task(exchange, name="dns-upstream"))
+                resend_after_s = _RESEND_DELAY_S if can_resend and server is not None else None
                 done, pending = await asyncio.wait(
                     pending,
-                    timeout=_HEDGE_DELAY_S if servers else None,
+                    timeout=_HEDGE_DELAY_S if servers else resend_after_s,
                     return_when=asyncio.FIRST_COMPLETED,
                 )
+                if server is not None and not (done or servers):
+                    servers, can_resend = [server], False
+                    continue
                 responses = [response for task in done if (response := task.result())]
                 for response in responses:
                     if response is not SERVFAIL_RESPONSE:

@@ -94,6 +94,13 @@ async def test_the_next_server_is_queried_if_one_is_unresponsive(two: Two) -> No
     assert two.first.questions == ["www.test. IN A"]
 
 
+async def test_a_lost_query_is_sent_again(two: Two, monkeypatch: pytest.MonkeyPatch) -> None:
+    """With one name server, a single lost datagram meant SERVFAIL after 4.5 seconds."""
+    monkeypatch.setattr("decube.parts.orchestrator.dns.forwarder._RESEND_DELAY_S", 0.01)
+    two.servers, two.first.lost_count = [two.first.address], 1
+    assert (await two.ask("www.test")).rcode == NOERROR
+
+
 async def test_queries_time_out_sooner_while_all_servers_are_unresponsive(
     two: Two, monkeypatch: pytest.MonkeyPatch
 ) -> None:
