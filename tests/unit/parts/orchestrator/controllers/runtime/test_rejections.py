@@ -164,7 +164,7 @@ async def test_a_job_is_replaced_only_after_its_deletion() -> None:
     """With `concurrencyPolicy: Replace`, both Jobs ran if the deletion was rejected."""
     async with new_control_plane() as plane:
         await deny(plane, "DELETE", "jobs")
-        cron_job, job = sample("CronJob", "web"), sample("Job", "old")
+        cron_job, job = sample("CronJob", "web"), sample("Job", "web-26297280")
         cron_job["spec"] |= {"concurrencyPolicy": "Replace", "schedule": "@yearly"}
         job["metadata"] |= {
             "annotations": {SCHEDULED_TIMESTAMP: "2020-01-01T00:00:00Z"},
@@ -172,7 +172,7 @@ async def test_a_job_is_replaced_only_after_its_deletion() -> None:
         }
         await plane.create(job)
         await until_event(plane, "CronJob", "FailedDelete", "not-here")
-        assert [*map(name_of, plane.all("Job"))] == ["old"]
+        assert [*map(name_of, plane.all("Job"))] == ["web-26297280"]
         await plane.delete("ValidatingAdmissionPolicyBinding", "deny")
         await until_event(plane, "CronJob", "SuccessfulCreate")
 
