@@ -103,7 +103,8 @@ def find_best_preemption_candidate(
         if protected and dry_runs >= _DRY_RUNS_MAX:
             continue  # The additional dry runs are for nodes that violate no budget.
         victims, node_reasons = _select_victims_by_resource_requests(framework, pod, row, potential)
-        if needs_dry_run and not node_reasons:
+        if needs_dry_run and not node_reasons and len(resolvable) > _DRY_RUNS_MAX:
+            # Saves a dry run, whose reason could be that of an earlier filter.
             victims, node_reasons = [], diagnosis.unresolvable_reasons_for_node(row)[:1]
         if needs_dry_run and not node_reasons:
             dry_runs += 1

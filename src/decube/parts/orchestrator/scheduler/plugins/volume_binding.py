@@ -167,6 +167,7 @@ class VolumeBindingPlugin:
                 )
                 no_volume |= ~bindable
                 no_capacity |= bindable & ~has_capacity
+        other_zone &= ~(conflict | no_volume | no_capacity)  # `VolumeZone` is a later filter.
         return (
             new_unresolvable_rejection(
                 "node(s) didn't match PersistentVolume's node affinity", conflict

@@ -16,7 +16,8 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.scheduler.pod_info import PodInfo
 
 _READ_WRITE_ONCE_POD_CONFLICT: Final = (
-    "node has pod using PersistentVolumeClaim with the same name and ReadWriteOncePod access mode"
+    "node(s) unavailable due to PersistentVolumeClaim with ReadWriteOncePod access mode "
+    "already in-use by another pod"
 )
 
 

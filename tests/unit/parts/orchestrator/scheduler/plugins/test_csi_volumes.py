@@ -110,8 +110,8 @@ def test_a_volume_for_one_pod_is_not_shared(cache: SchedulerCache) -> None:
     add_claim(cache, "own", mode="ReadWriteOncePod", bound=True)
     assert len(feasible(cache, "own")) == 3
     assign(cache, "node-1", "own")
-    text = "3 node has pod using PersistentVolumeClaim with the same name and ReadWriteOncePod"
-    assert why(cache, "own") == f"0/3 nodes are available: {text} access mode."
+    text = "3 node(s) unavailable due to PersistentVolumeClaim with ReadWriteOncePod access mode"
+    assert why(cache, "own") == f"0/3 nodes are available: {text} already in-use by another pod."
     important, framework = pod_info("own", priority=5), Framework(cache)
     result = find_best_preemption_candidate(framework, important, framework.run_filters(important))
     assert (result.node, len(result.victims)) == ("node-1", 1)

@@ -289,3 +289,18 @@ def test_preemption_tries_only_the_nodes_of_a_volume(cache: SchedulerCache) -> N
         cache.add_pod(("default", name), AssignedPod(pod_info("other"), name))
     (failure,) = SchedulingAlgorithm(cache).schedule_one(queued("a", pod_info(priority=1))).failures
     assert failure.nominated_node == "node-29"
+
+
+def test_a_node_outside_the_affinity_and_the_zone_of_a_volume_counts_once(
+    cache: SchedulerCache,
+) -> None:
+    zone = "topology.kubernetes.io/zone"
+    node = {
+        "metadata": {"name": "node-0", "labels": {zone: "a"}},
+        "status": {"allocatable": {"pods": "1"}},
+    }
+    cache.nodes.add_or_update_node(msgspec.convert(node, Node))
+    add_volume(cache, "disk", "gone")
+    cache.storage.volumes["disk"].metadata.labels[zone] = "b"
+    add_claim(cache, "local", volume="disk")
+    assert Framework(cache).run_filters(pod_info()).node_counts_by_rejection_reason().total() == 3
