@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import os
 import ssl
-from contextlib import ExitStack, contextmanager
+from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from urllib.parse import urlsplit
@@ -16,7 +16,7 @@ from urllib.parse import urlsplit
 import msgspec
 
 from decube.client.destination import Destination, FailoverList, ServerAddress
-from decube.client.kubernetes.failover import find_relay_config
+from decube.kit.crypto.pem import load_pem_pair
 from decube.kit.crypto.trust import client_context
 from decube.kit.documents.go_base64 import decode_base64
 from decube.kit.errors import Invalid, system_reason
@@ -25,6 +25,8 @@ from decube.kit.text import expand_home, read_text
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+
+    from decube.client.kubernetes.failover import RelayConfig
 
 _CREDENTIAL_PLUGINS: Final = ("exec", "auth-provider")
 
@@ -156,7 +158,7 @@ class _MergedKubeconfig:
         if user.fields.get("as"):  # Ignoring it would act with more permissions than intended.
             raise self._invalid("its user impersonates another one with `as`: use kubectl")
         failover = None
-        if user.fields.get("exec") and (relay := find_relay_config(user.fields)):
+        if relay := _relay_of(user):
             servers = map(parse_address, relay.servers)
             failover = FailoverList(ServerAddress(server.host, server.port) for server in servers)
             cluster = cluster._replace(
@@ -203,6 +205,14 @@ class _MergedKubeconfig:
         return Invalid(f"{self._title} cannot be used: {reason}", field="kubeconfig")
 
 
+def _relay_of(user: _Entry) -> RelayConfig | None:
+    if not user.fields.get("exec"):
+        return None
+    from decube.client.kubernetes.failover import find_relay_config  # noqa: PLC0415 - slow
+
+    return find_relay_config(user.fields)
+
+
 def _create_tls_context(cluster: _Entry, user: _Entry) -> ssl.SSLContext:
     ca = _pem(cluster, "certificate-authority")
     context = client_context(ca.decode() if ca else None)
@@ -210,7 +220,7 @@ def _create_tls_context(cluster: _Entry, user: _Entry) -> ssl.SSLContext:
         context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     certificate, key = _client_certificate(user)
     if certificate and key:
-        load_client_certificate(context, certificate, key)
+        load_pem_pair(context, certificate, key)
     return context
 
 
@@ -222,18 +232,3 @@ def _pem(entry: _Entry, field: str) -> bytes:
     if data := entry.fields.get(f"{field}-data"):
         return decode_base64(data)
     return read_text(entry.file(field)).encode() if entry.fields.get(field) else b""
-
-
-def load_client_certificate(context: ssl.SSLContext, certificate: bytes, key: bytes) -> None:
-    """Load a client certificate and key from PEM into a TLS context."""
-    from tempfile import NamedTemporaryFile  # noqa: PLC0415 - only for client certificates
-
-    # Python's `ssl` reads them only from files.
-    with ExitStack() as files:
-        names = []
-        for content in (certificate, key):
-            file = files.enter_context(NamedTemporaryFile())
-            file.write(content)
-            file.flush()
-            names.append(file.name)
-        context.load_cert_chain(*names)

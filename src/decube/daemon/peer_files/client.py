@@ -11,9 +11,9 @@ import structlog
 from decube.archives.location.protocol import StoredObject
 from decube.client.destination import Destination
 from decube.client.http_client import HttpClient, Request
-from decube.client.kubernetes.kubeconfig import load_client_certificate
 from decube.daemon.peer_files import protocol
 from decube.kit.clock import SystemClock
+from decube.kit.crypto.pem import load_pem_pair
 from decube.kit.crypto.trust import client_context
 from decube.kit.errors import NotFound, Unavailable
 from decube.kit.net.addresses import parse_address
@@ -63,7 +63,7 @@ class PeerFileClients:
 
 def _client_context(material: LoadedCertificate) -> ssl.SSLContext:
     context = client_context((material.ca_pem or b"").decode())
-    load_client_certificate(context, material.certificate_pem, material.private_key_pem)
+    load_pem_pair(context, material.certificate_pem, material.private_key_pem)
     return context
 
 

@@ -38,15 +38,28 @@ def load_key_pair(context: ssl.SSLContext, cert_file: Path, key_file: Path | Non
         context.load_cert_chain(certificate or cert_file, key, password="")
 
 
+def load_pem_pair(context: ssl.SSLContext, certificate: bytes, key: bytes) -> None:
+    """Load a certificate and key in PEM format into a context. Raises `OSError`."""
+    with _as_file(certificate) as cert_file, _as_file(key) as key_file:
+        context.load_cert_chain(cert_file, key_file, password="")
+
+
 @contextmanager
 def _normalized_pem_path(path: Path | None) -> Iterator[Path | None]:
-    """Yield the path, or a normalized temporary copy: Python's `ssl` reads only files."""
+    """Yield the path, or that of a normalized copy."""
     if path is None or (content := read_pem(path)).strip() == path.read_bytes().strip():
         yield path
         return
-    from tempfile import NamedTemporaryFile  # noqa: PLC0415 - rarely needed
+    with _as_file(content) as copy:
+        yield copy
 
-    with NamedTemporaryFile() as copy:
-        copy.write(content)
-        copy.flush()
-        yield Path(copy.name)
+
+@contextmanager
+def _as_file(content: bytes) -> Iterator[Path]:
+    """Yield a path with this content, because Python's `ssl` reads keys only from files."""
+    from tempfile import NamedTemporaryFile  # noqa: PLC0415 - slow, and often not needed
+
+    with NamedTemporaryFile() as temporary:
+        temporary.write(content)
+        temporary.flush()
+        yield Path(temporary.name)

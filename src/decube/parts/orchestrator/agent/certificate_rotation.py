@@ -10,7 +10,8 @@ from typing import TYPE_CHECKING, Final
 
 import structlog
 
-from decube.client.kubernetes.kubeconfig import load_client_certificate, read_client_certificate
+from decube.client.kubernetes.kubeconfig import read_client_certificate
+from decube.kit.crypto.pem import load_pem_pair
 from decube.kit.crypto.summary import summarize_certificate
 from decube.kit.errors import DecubeError, Unauthenticated
 from decube.kit.files import file_signature
@@ -143,5 +144,5 @@ class ClientCertificateManager:
         context = self._config.destination.context
         if context is None or not (certificate and key):
             return None
-        load_client_certificate(context, certificate, key)
+        load_pem_pair(context, certificate, key)
         return summarize_certificate(certificate).validity

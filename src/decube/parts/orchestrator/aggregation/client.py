@@ -12,7 +12,6 @@ import base64
 import ssl
 from contextlib import contextmanager
 from datetime import datetime, timedelta
-from tempfile import NamedTemporaryFile
 from typing import TYPE_CHECKING, Final, NamedTuple, Self
 from urllib.parse import quote
 
@@ -20,6 +19,7 @@ from decube.client.destination import Destination
 from decube.client.http_connection import Connection, ConnectionPool
 from decube.client.responses import failure_reason
 from decube.client.tls import insecure_tls_context
+from decube.kit.crypto.pem import load_pem_pair
 from decube.kit.crypto.trust import client_context
 from decube.kit.errors import Unavailable
 from decube.kit.http.messages import CONNECTION_ERRORS, Headers, encode_request_head
@@ -200,10 +200,7 @@ class ExtensionServerClient:
         now = self._clock.now()
         if self._tls is None or abs(now - self._tls[1]) > _CERTIFICATE_AGE_MAX:
             context = _tls_context_for_api_service(self.target)
-            with NamedTemporaryFile() as file:  # Python's `ssl` reads keys only from files.
-                file.write(b"".join(issue_front_proxy_certificate(self._secret, now)))
-                file.flush()
-                context.load_cert_chain(file.name)
+            load_pem_pair(context, *issue_front_proxy_certificate(self._secret, now))
             self._tls = context, now
         return self._tls[0]
 

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import structlog
 
-from decube.client.kubernetes.kubeconfig import load_client_certificate
+from decube.kit.crypto.pem import load_pem_pair
 from decube.kit.crypto.signing_request import create_signing_request
 from decube.kit.crypto.summary import summarize_certificate
 from decube.kit.errors import DecubeError, Unavailable
@@ -75,7 +75,7 @@ class ServingCertificateManager:
         issued = await self._api.call("POST", _PATH, body)
         certificate = issued["certificate"].encode()
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        load_client_certificate(context, certificate, key.private_key.encode())
+        load_pem_pair(context, certificate, key.private_key.encode())
         context.load_verify_locations(cadata=issued["ca"])
         context.verify_mode = ssl.CERT_OPTIONAL
         return _ServingCertificate(context, summarize_certificate(certificate).validity, addresses)
