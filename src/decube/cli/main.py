@@ -15,8 +15,8 @@ from decube.kit.imports import block_import
 from decube.kit.text import escape_unencodable_output
 
 _OUTPUT_FULL: Final = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EIO)
-_GC_THRESHOLD: Final = 20_000
-"""Allocations between collections: imports make many objects, and little garbage."""
+_GC_THRESHOLD: Final = 50_000
+"""Allocations between collections: a command's imports make up to 40,000, and little garbage."""
 
 
 def main(arguments: Sequence[str] | None = None) -> None:

@@ -73,6 +73,8 @@ class RestClient:
         """Runs before a request takes the token to another machine without TLS."""
         self.accept = ""
         """The `Accept` header, if not empty."""
+        self.decode_error: Callable[[int, bytes], DecubeError] = error_from_response
+        """Converts the status and body of an error response."""
         self.peer: tuple[str, int] | None = None
         """The IP address and port that the last request reached; None for a Unix socket."""
         self.timeout_s = timeout_s
@@ -235,7 +237,7 @@ class RestClient:
                 sock.settimeout(read_timeout_s)
                 yield response
                 return
-            error = error_from_response(response.status, self._read_body(response))
+            error = self.decode_error(response.status, self._read_body(response))
         if isinstance(body, Upload) or not (
             _requires_local_token(error) and self.use_local_token()
         ):

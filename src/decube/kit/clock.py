@@ -2,19 +2,22 @@
 
 Code that waits, measures or writes timestamps takes a `Clock`. Durations and deadlines use
 `monotonic_s`. `now` and `unix_s` are for times that people and other machines read, and can jump.
+Only the coroutines import asyncio, which would delay commands that just read the time.
 """
 
 from __future__ import annotations
 
-import asyncio
 import heapq
 import itertools
 import time
 from datetime import UTC, datetime, timedelta
 from functools import partial
-from typing import Protocol
+from typing import TYPE_CHECKING, Protocol
 
 from decube.kit.errors import require
+
+if TYPE_CHECKING:
+    import asyncio
 
 
 class Clock(Protocol):
@@ -46,6 +49,8 @@ class SystemClock:
 
     async def sleep(self, duration_s: float) -> None:
         """Wait; zero or less only lets other tasks run."""
+        import asyncio  # noqa: PLC0415
+
         await asyncio.sleep(max(0.0, duration_s))
 
 
@@ -81,6 +86,8 @@ class ManualClock:
 
     async def sleep(self, duration_s: float) -> None:
         """Wait until the clock has advanced by `duration_s`."""
+        import asyncio  # noqa: PLC0415
+
         if duration_s <= 0:
             await asyncio.sleep(0)
             return
@@ -91,6 +98,8 @@ class ManualClock:
 
     async def advance(self, duration_s: float) -> None:
         """Advance the time; wake each task at its deadline and let it run."""
+        import asyncio  # noqa: PLC0415
+
         require(duration_s >= 0, "time cannot go back")
         target_s = self._elapsed_s + duration_s
         while self._sleepers and self._sleepers[0][0] <= target_s:

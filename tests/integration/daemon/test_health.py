@@ -82,3 +82,13 @@ def test_the_alarm_nospace_makes_a_server_unhealthy_unless_excluded(node: NodePr
     set_alarm(node, rpc_pb2.AlarmRequest.DEACTIVATE)
     assert health(node).status_code == 200
     assert cli("status").returncode == 0
+
+
+def test_a_probe_of_a_named_data_directory_needs_no_settings(node: NodeProcess) -> None:
+    node.ensure_started()
+    misspelled = {"DECUBE_NO_SUCH_SETTING": "1"}
+    running = Cli({"DECUBE_NODE_DATA_DIR": str(node.directory / "data"), **misspelled})
+    assert running("health").stdout == "healthy\n"
+    # Without a server there, the settings may be the reason.
+    missing = Cli({"DECUBE_NODE_DATA_DIR": str(node.directory / "other"), **misspelled})
+    assert "DECUBE_NO_SUCH_SETTING: no such setting" in missing("health").stderr

@@ -15,7 +15,8 @@ if TYPE_CHECKING:
 
 SERVER = ("decube.daemon", "decube.serving", "decube.parts", "decube.objects", "decube._native")
 NEVER = (*SERVER, "cyclopts", "rich", "litestar", "uvloop", "structlog", "httpx2")
-NOT_FOR_HTTP = (*NEVER, "grpc", "google.protobuf", "cryptography", "decube.config", "yaml")
+LARGE = ("grpc", "google.protobuf", "cryptography", "yaml", "http.client")
+NOT_FOR_HTTP = (*NEVER, *LARGE, "decube.config")
 NOT_FOR_REST = (*NOT_FOR_HTTP, "asyncio", "msgspec")
 NOWHERE = "--address 127.0.0.1:1"
 STAGES = [
@@ -24,6 +25,7 @@ STAGES = [
         NOT_FOR_REST,
         [
             *("version", "up --help", "jobs --help", "access --help", f"health {NOWHERE}"),
+            *(f"status {NOWHERE}", "get --help"),
             *(f"pods get a {NOWHERE}", f"jobs list {NOWHERE}"),
             *(f"jobs run a {NOWHERE}", f"leases list {NOWHERE}"),
             f"__complete words {NOWHERE} jobs describe a",
@@ -32,7 +34,6 @@ STAGES = [
     (
         NOT_FOR_HTTP,
         [
-            f"status {NOWHERE}",
             f"get pods {NOWHERE}",
             f"logs a {NOWHERE}",
             "kv get --help",

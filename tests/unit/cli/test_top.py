@@ -28,6 +28,7 @@ RESPONSES: dict[str, Any] = {
         "state": {"node": NODE, "store": {}, "problem": "", "alarm": ""},
     },
     "/kubernetes/api/v1/pods": {
+        "metadata": {},
         "columnDefinitions": [{"name": name} for name in ("Name", "Ready", "Status")],
         "rows": [
             {"object": {"metadata": {}}, "cells": cells}

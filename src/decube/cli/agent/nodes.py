@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING, Annotated, Any
 from decube.cli.arguments import parse_ttl_seconds
 from decube.cli.options import Output, Server
 from decube.cli.orchestrator.connection import (
-    MOUNT,
     connect,
     find_client_config,
     kubeconfigs_from_environment,
@@ -17,6 +16,7 @@ from decube.cli.orchestrator.connection import (
 from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import print_line, print_object
+from decube.client.routes import KUBERNETES_MOUNT
 from decube.kit.errors import DecubeError
 from decube.kit.net.addresses import Address, parse_address
 from decube.model.joining import Role
@@ -72,7 +72,7 @@ def create(
     has_kubeconfig = kubeconfig is not None or kubeconfigs_from_environment(connection)
     # Agents can use neither the REST port nor the loopback address of the owner's kubeconfig.
     if not server and (
-        destination.base.endswith(MOUNT) or (used.is_loopback and not has_kubeconfig)
+        destination.base.endswith(KUBERNETES_MOUNT) or (used.is_loopback and not has_kubeconfig)
     ):
         used = parse_address(connect(connection).address)
 

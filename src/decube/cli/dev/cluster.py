@@ -18,9 +18,9 @@ from decube.cli.dev.options import DevOptions
 from decube.cli.dev.processes import Child, Signals
 from decube.cli.dev.real_node import NODE_NAME, Obstacle, find_obstacle
 from decube.cli.dev.server import ServerPlan
-from decube.cli.orchestrator.connection import MOUNT, find_kubeconfig_in_data_dir
+from decube.cli.orchestrator.connection import find_kubeconfig_in_data_dir
 from decube.client.rest import RestClient
-from decube.client.routes import EXECUTORS
+from decube.client.routes import EXECUTORS, KUBERNETES_MOUNT
 from decube.daemon.data_directory import NODE_FILE
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Unavailable
@@ -30,7 +30,7 @@ from decube.kit.net.unix_sockets import OWNER_SOCKET
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import Node
 
-_NODES: Final = f"{MOUNT}/api/v1/nodes"
+_NODES: Final = f"{KUBERNETES_MOUNT}/api/v1/nodes"
 _REAL_NODE: Final = "decube.cli.dev.isolated_node"
 _SIMULATED_NODES: Final = "decube.parts.orchestrator.simulation.cluster"
 _START_S_MAX: Final = 120.0

@@ -6,8 +6,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from decube.cli.dev.cluster import DevCluster
 from decube.cli.dev.real_node import NODE_SOCKET
-from decube.cli.orchestrator.connection import MOUNT
-from decube.client.routes import JOBS
+from decube.client.routes import JOBS, KUBERNETES_MOUNT
 from decube.kit.errors import AlreadyExists
 
 if TYPE_CHECKING:
@@ -16,8 +15,8 @@ if TYPE_CHECKING:
 IMAGE: Final = "localhost/hello:1"
 _NAME: Final = "hello"
 _LABELS: Final = {"app": _NAME}
-_DEPLOYMENTS: Final = f"{MOUNT}/apis/apps/v1/namespaces/default/deployments"
-_SERVICES: Final = f"{MOUNT}/api/v1/namespaces/default/services"
+_DEPLOYMENTS: Final = f"{KUBERNETES_MOUNT}/apis/apps/v1/namespaces/default/deployments"
+_SERVICES: Final = f"{KUBERNETES_MOUNT}/api/v1/namespaces/default/services"
 _CONTAINER: "Final[Container]" = {
     "name": _NAME,
     "image": IMAGE,

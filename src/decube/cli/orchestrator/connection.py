@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol
 
 from decube.cli.terminal.errors import NO_SERVER_HINT
 from decube.client.rest import DEFAULT_ADDRESS
-from decube.client.routes import USER
+from decube.client.routes import KUBERNETES_MOUNT, USER
 from decube.kit.errors import (
     Denied,
     NotFound,
@@ -30,8 +30,6 @@ if TYPE_CHECKING:
     from decube.client.kubernetes.kubeconfig import ClientConfig
     from decube.client.rest import RestClient
 
-MOUNT: Final = "/kubernetes"
-"""The path prefix of the Kubernetes API on the REST port."""
 ADMINISTRATOR: Final = "decube-admin"
 """The user of the owner's kubeconfig."""
 NO_ORCHESTRATOR_HINT: Final = NO_SERVER_HINT.format("decube up --orchestrator")
@@ -91,7 +89,9 @@ def config_through_rest_port(client: "RestClient") -> "ClientConfig":
     from decube.client.kubernetes.kubeconfig import ClientConfig
 
     rest = client.destination
-    mounted = rest._replace(address=rest.address + MOUNT, base=rest.base + MOUNT)
+    mounted = rest._replace(
+        address=rest.address + KUBERNETES_MOUNT, base=rest.base + KUBERNETES_MOUNT
+    )
     return ClientConfig(mounted, client.token, "default")
 
 

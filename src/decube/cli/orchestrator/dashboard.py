@@ -12,6 +12,7 @@ import msgspec
 from decube.cli.options import Server
 from decube.cli.terminal.output import format_size, print_line
 from decube.cli.terminal.table import escape_controls
+from decube.client.kubernetes.tables import read_mounted_table
 from decube.client.local_token import as_owner
 from decube.client.rest import RestClient
 from decube.client.routes import PROBLEMS
@@ -23,7 +24,6 @@ from decube.model.run_states import FAILED_RUN_STATES
 if TYPE_CHECKING:
     from rich.console import RenderableType
 
-_TABLE: Final = "application/json;as=Table;v=v1;g=meta.k8s.io"
 _IDLE_TIMEOUT_S: Final = 30.0
 _REFRESH_S: Final = 2.0
 _SHOWN_MAX: Final = 10
@@ -122,18 +122,13 @@ def _is_recent(run: dict[str, Any]) -> bool:
 
 def _read_table(client: RestClient, resource: str) -> list[dict[str, str]]:
     """Return the rows of a server-side `Table`, keyed by column name."""
-    client.accept = _TABLE
-    try:
-        table = client.call("GET", f"/kubernetes/api/v1/{resource}")
-    finally:
-        client.accept = ""
-    names = [column["name"] for column in table["columnDefinitions"]]
+    table = read_mounted_table(client, f"/api/v1/{resource}", {})
     return [
         {
-            "Namespace": row["object"]["metadata"].get("namespace", ""),
-            **dict(zip(names, row["cells"], strict=True)),
+            "Namespace": row.item["metadata"].get("namespace", ""),
+            **dict(zip(table.columns, row.cells, strict=True)),
         }
-        for row in table["rows"]
+        for row in table.rows
     ]
 
 

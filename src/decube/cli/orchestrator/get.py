@@ -95,10 +95,11 @@ def list_nodes(
         return get("nodes", selector=selector, cluster=cluster, output=output)
 
     async def work(session: Session) -> int:
-        from decube.client.kubernetes.tables import read_node_table
+        from decube.client.kubernetes import tables
 
         query = {"labelSelector": selector} if selector else {}
-        table = await read_node_table(session.api, query)
+        table = await tables.read_table(session.api, tables.NODES, query | tables.WHOLE_OBJECTS)
+        tables.add_degraded_conditions(table)
         if table.rows:
             print_objects(table, TableLayout(is_wide=output == "wide"))
         else:

@@ -9,7 +9,6 @@ from typing import Annotated
 from decube.cli.options import Output, Server
 from decube.cli.orchestrator.connection import (
     ADMINISTRATOR,
-    MOUNT,
     Connection,
     connect,
     find_kubeconfig_in_data_dir,
@@ -17,6 +16,7 @@ from decube.cli.orchestrator.connection import (
 from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.output import print_line, print_object
 from decube.client.kubernetes.kubeconfig_file import encode_pem_data, kubeconfig_of
+from decube.client.routes import KUBERNETES_MOUNT
 from decube.client.servers import is_loopback_url
 from decube.client.tokens import user_kubeconfig_file
 from decube.kit.errors import AlreadyExists, Invalid
@@ -151,7 +151,7 @@ def _user_kubeconfig(connection: Connection, options: Server, server: str) -> by
             "kubectl sends no token to a REST port without TLS",
             hint="an administrator sets orchestrator.address; for a tunnel, use --server HOST:PORT",
         )
-    cluster = {"server": rest.address + rest.base + MOUNT}
+    cluster = {"server": rest.address + rest.base + KUBERNETES_MOUNT}
     if options.cacert is not None:
         cluster["certificate-authority"] = str(options.cacert.absolute())
     credentials = {"token": client.token} if client.token else {}

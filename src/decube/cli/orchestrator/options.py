@@ -3,7 +3,6 @@
 Targets are written as in kubectl: `pods`, `pods web db`, `deploy/web svc/web`, `deploy,svc`, `all`.
 """
 
-import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, fields
 from pathlib import Path
@@ -103,6 +102,8 @@ class _ClusterOptions(Credentials):
 
     def call(self, work: Callable[[Session], Awaitable[T]], request_timeout_s: float) -> T:
         """Run a coroutine with a session, and return its result."""
+        import asyncio
+
         from decube.client.kubernetes.client import KubernetesClient
 
         config = find_client_config(self.server(), self.kubeconfig)

@@ -64,9 +64,14 @@ def _check_local_health(
     data_dir: Path | None, config: Path | None, credentials: Credentials, excluded: str
 ) -> str:
     """Return the problem of the first local server that exists, or "". Raises `Unavailable`."""
+    from decube.daemon.health.client import NoServer, query_health
+
+    if (named := data_dir or os.environ.get("DECUBE_NODE_DATA_DIR")) and config is None:
+        with suppress(NoServer):  # Loading the settings would take half of a probe's time.
+            return query_health(Path(named).absolute(), excluded)
+
     from decube.cli.server.start import load_settings
     from decube.daemon import data_directory
-    from decube.daemon.health.client import NoServer, query_health
 
     configured = load_settings(config, data_dir).node.data_dir
     is_selected = bool(configured or config or installed_settings())

@@ -4,16 +4,15 @@ To add a line, write a function and list it in `_PARTS`. It returns None if the 
 An error makes only its own line "unknown", since a user may lack the permission for one part.
 """
 
-import asyncio
 import copy
 from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing, suppress
+from contextlib import suppress
 from datetime import datetime
 from typing import Any, Final, NamedTuple
 
-from decube.cli.orchestrator.connection import config_through_rest_port
 from decube.cli.terminal.output import format_size
+from decube.client.kubernetes import tables
 from decube.client.local_token import as_owner
 from decube.client.rest import RestClient
 from decube.client.routes import ACCESS, EXECUTORS, SNAPSHOTS
@@ -77,7 +76,7 @@ def _read_unreplicated_writes(client: RestClient, node: NodeInfo) -> PartState |
 def _read_nodes(client: RestClient, node: NodeInfo) -> PartState | None:
     if "kubernetes" not in node.get("apis", ()):
         return None
-    nodes = asyncio.run(_read_node_states(client))
+    nodes = _read_node_states(client)
     not_ready = [name for name, state in nodes.items() if not state.startswith("Ready")]
     ready = len(nodes) - len(not_ready)
     summary = f"{ready} of {len(nodes)} ready" if nodes else "none"
@@ -94,14 +93,10 @@ def _read_nodes(client: RestClient, node: NodeInfo) -> PartState | None:
     return PartState(summary, fields)
 
 
-async def _read_node_states(client: RestClient) -> dict[str, str]:
+def _read_node_states(client: RestClient) -> dict[str, str]:
     """Return the column `Status` of `decube nodes list` by node."""
-    from decube.client.kubernetes.client import KubernetesClient
-    from decube.client.kubernetes.tables import read_node_table
-
-    api = KubernetesClient(config_through_rest_port(client), timeout_s=client.timeout_s)
-    with closing(api):
-        table = await read_node_table(api, {})
+    table = tables.read_mounted_table(client, tables.NODES, tables.WHOLE_OBJECTS)
+    tables.add_degraded_conditions(table)
     return {str(row.cells[0]): str(row.cells[table.columns.index("Status")]) for row in table.rows}
 
 

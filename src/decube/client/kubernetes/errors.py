@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
+import json
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Any, Final
-
-import msgspec
 
 from decube.client.responses import unexpected_status
 from decube.kit.errors import (
@@ -55,8 +54,8 @@ _HINTS_BY_CAUSE: Final = {
 def error_from_response(status: int, body: bytes) -> DecubeError:
     """Return the error for an HTTP error response, whose body should be a `Status`."""
     try:
-        decoded = msgspec.json.decode(body)
-    except msgspec.DecodeError:
+        decoded = json.loads(body)
+    except (ValueError, RecursionError):
         decoded = None
     if not isinstance(decoded, dict) or decoded.get("kind") != "Status":
         if status == HTTPStatus.NOT_FOUND:

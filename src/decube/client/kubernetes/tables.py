@@ -2,15 +2,23 @@
 
 from __future__ import annotations
 
+import copy
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from decube.client.kubernetes.errors import error_from_response
+from decube.client.routes import KUBERNETES_MOUNT
+
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Mapping, Sequence
 
     from decube.client.kubernetes.client import KubernetesClient
     from decube.client.kubernetes.resource import Object
+    from decube.client.rest import RestClient
 
 TABLE: Final = "application/json;as=Table;v=v1;g=meta.k8s.io,application/json"
+NODES: Final = "/api/v1/nodes"
+WHOLE_OBJECTS: Final = {"includeObject": "Object"}
+_PAGE_SIZE: Final = 500
 
 
 class Row(NamedTuple):
@@ -31,23 +39,37 @@ class ObjectTable(NamedTuple):
 
 async def read_table(api: KubernetesClient, path: str, query: Mapping[str, str]) -> ObjectTable:
     """Return all pages of a list, or one object, as a table."""
-    table = ObjectTable([], [], [])
-    async for page in api.pages(path, query, TABLE):
-        if not table.columns:
-            definitions = page["columnDefinitions"]
-            table.columns.extend(column["name"] for column in definitions)
-            table.priorities.extend(column.get("priority", 0) for column in definitions)
-        table.rows.extend(rows_of(page))
-    return table._replace(version=page["metadata"].get("resourceVersion", ""))
+    return _join_pages([page async for page in api.pages(path, query, TABLE)])
 
 
-async def read_node_table(api: KubernetesClient, query: Mapping[str, str]) -> ObjectTable:
-    """Return the table of Nodes, whose column `Status` also names their degraded conditions."""
-    table = await read_table(api, "/api/v1/nodes", {**query, "includeObject": "Object"})
+def read_mounted_table(client: RestClient, path: str, query: Mapping[str, str]) -> ObjectTable:
+    """Like `read_table`, but through the REST port, which needs no event loop."""
+    client = copy.copy(client)
+    client.accept, client.decode_error = TABLE, error_from_response
+    pages: list[Object] = []
+    parameters = {**query, "limit": str(_PAGE_SIZE)}
+    while True:
+        pages.append(client.call("GET", KUBERNETES_MOUNT + path, query=parameters))
+        if not (token := pages[-1]["metadata"].get("continue")):
+            return _join_pages(pages)
+        parameters["continue"] = token
+
+
+def _join_pages(pages: Sequence[Object]) -> ObjectTable:
+    definitions = pages[0]["columnDefinitions"]
+    return ObjectTable(
+        [column["name"] for column in definitions],
+        [column.get("priority", 0) for column in definitions],
+        [row for page in pages for row in rows_of(page)],
+        pages[-1]["metadata"].get("resourceVersion", ""),
+    )
+
+
+def add_degraded_conditions(table: ObjectTable) -> None:
+    """Name the degraded conditions in the column `Status` of a table of whole Nodes."""
     for row in table.rows:
         column = table.columns.index("Status")
         row.cells[column] = ",".join([row.cells[column], *_degraded_conditions_of(row.item)])
-    return table
 
 
 def _degraded_conditions_of(node: Object) -> list[str]:
