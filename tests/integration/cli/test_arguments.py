@@ -121,3 +121,9 @@ def test_a_flag_with_a_value_says_what_to_type(cli: Cli, value: str) -> None:
         2,
         f'decube: --dry-run needs no value: write --dry-run without "={value}"',
     )
+
+
+@pytest.mark.parametrize("command", [("pods", "delete"), ("delete", "pods")], ids=" ".join)
+def test_a_blank_selector_deletes_nothing(cli: Cli, command: tuple[str, str]) -> None:
+    done = cli(*command, "-l", " ", "--yes")
+    assert (done.returncode, "name at least one" in done.stderr) == (2, True), done.stderr

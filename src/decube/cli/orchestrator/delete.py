@@ -70,6 +70,7 @@ def delete(
         decube delete -f manifests/
         decube delete pods -l app=web --yes
     """
+    selector = selector.strip()  # a blank one, as from "$A $B", would select everything
     _validate_arguments(resources, is_many=bool(selector) or every, has_files=bool(file))
     definitions = read_definitions(file, recursive=recursive) if file else Definitions([], [])
     objects, jobs = definitions.objects, bind_jobs(definitions, cluster)

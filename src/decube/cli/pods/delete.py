@@ -40,7 +40,7 @@ def delete(
         decube pods delete -l app=web -A --yes
     """
     client = server.client()
-    if selection.selector:
+    if selection.selector.strip():  # a blank one, as from "$A $B", would select everything
         if names:
             raise Invalid("give either names or --selector", field="selector")
         _delete_pods_by_selector(client, selection, output, yes=yes)
