@@ -13,6 +13,7 @@ from tests.support.store.backends import embedded
 from decube.parts.orchestrator.controllers.custom_resource_definition import (
     CustomResourceDefinitionController,
 )
+from decube.parts.orchestrator.controllers.garbage_collector import controller as garbage_collector
 from decube.parts.orchestrator.model.conditions import find_condition
 from decube.parts.orchestrator.model.kinds import CONFIG_MAPS, CUSTOM_RESOURCE_DEFINITIONS
 from decube.parts.orchestrator.model.metadata import new_controller_reference
@@ -234,6 +235,34 @@ async def test_dependents_are_collected_after_their_owners_definition_is_gone() 
             CUSTOM_RESOURCE_DEFINITIONS, "", "routes.example.com", DeleteOptions()
         )
         await it.until(lambda: "owned-" not in str(it.all(CONFIG_MAPS)), "all are collected")
+
+
+async def test_dependents_are_collected_once_their_owners_version_is_served(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """Those that were older than the CRD stayed, and a deleted owner took those of any version."""
+    monkeypatch.setattr(garbage_collector, "_NEW_KINDS_POLL_S", 0.01)
+    async with cluster() as it:
+
+        async def create_dependent(name: str, owner: Json) -> None:
+            await it.create(CONFIG_MAPS, {"metadata": {"name": name, "ownerReferences": [owner]}})
+
+        def names() -> set[str]:
+            return {found["metadata"]["name"] for found in it.all(CONFIG_MAPS)}
+
+        missing = {"apiVersion": "example.com/v1", "kind": "Routes", "name": "a", "uid": "gone"}
+        await create_dependent("early", missing)
+        await it.create(CUSTOM_RESOURCE_DEFINITIONS, sibling("routes", "r"))
+        await it.until(it.caches.catalogue.custom_kinds, "established")
+        await it.until(lambda: "early" not in names(), "the early dependent is collected")
+        (kind,) = it.caches.catalogue.custom_kinds()
+        route = {"apiVersion": kind.api_version, "kind": kind.kind, "metadata": {"name": "a"}}
+        owner = new_controller_reference(await it.registry.create(kind, route, WriteOptions()))
+        await create_dependent("not-served", {**owner, "apiVersion": "example.com/v2"})
+        await create_dependent("served", owner)
+        await it.registry.delete(kind, "", "a", DeleteOptions())
+        await it.until(lambda: "served" not in names(), "the valid reference is followed")
+        assert "not-served" in names()
 
 
 async def test_a_definition_finds_its_objects_without_a_scan(

@@ -96,6 +96,24 @@ async def test_an_owner_of_an_unknown_kind_keeps_its_objects() -> None:
     assert not await planned("a", dependent)
 
 
+@pytest.mark.parametrize(
+    ("api_version", "kind", "is_deleted"),
+    [
+        ("apps/v1", "deployment", True),
+        ("apps/v1", "DEPLOYMENT", False),
+        ("apps/v1beta1", "Deployment", False),
+        ("autoscaling/v1", "HorizontalPodAutoscaler", True),
+    ],
+)
+async def test_an_owner_is_missing_only_if_its_kind_and_version_are_served(
+    api_version: str, kind: str, *, is_deleted: bool
+) -> None:
+    """A kind in lower case was unknown, and the version was ignored."""
+    dependent = item("a", "gone")
+    dependent["metadata"]["ownerReferences"][0] |= {"apiVersion": api_version, "kind": kind}
+    assert bool(await planned("a", dependent)) is is_deleted
+
+
 async def test_only_the_references_to_owners_that_are_gone_are_removed() -> None:
     dependent = item("a", "b", "gone")
     (step,) = await planned("a", dependent, item("b"))

@@ -299,7 +299,7 @@ class AggregatedObjectMonitor:
         changes = [self._add_or_update_graph_node(kind, metadata) for metadata in listed]
         changes += [(objects.remove(key), None) for key in gone]
         if is_first_list:  # Until now, all owners of this kind counted as existing.
-            changes += [(None, entry) for entry in self._graph.dependents_owned_by_kind(kind.kind)]
+            changes += [(None, entry) for entry in self._graph.dependents_owned_by_kinds(kind.kind)]
         self._handle(changes)
 
     def _add_or_update_graph_node(

@@ -43,6 +43,7 @@ if TYPE_CHECKING:
 
 _CONFLICT_RETRY_S: Final = 0.1
 _AGGREGATED_RETRY_S: Final = 1.0
+_NEW_KINDS_POLL_S: Final = 10.0
 _VERIFY_OWNERS_KEY: Final = b"owners"
 _VERIFY_OWNERS_S: Final = 0.25
 
@@ -82,8 +83,25 @@ class GarbageCollectorController(CustomQueueController[bytes]):
         async with asyncio.TaskGroup() as tasks:
             for cache in self._graph.caches:
                 tasks.create_task(list_and_watch(cache, enqueue), name=f"{self.name}-graph")
+            tasks.create_task(self._monitor_new_kinds(enqueue, context), name=f"{self.name}-kinds")
             await self._aggregator.wait_for_first_extension_server()
             await self._monitor_aggregated_objects(enqueue, context)
+
+    async def _monitor_new_kinds(
+        self,
+        enqueue: Callable[[Iterable[EntryChange[GraphNode]]], None],
+        context: ControllerContext,
+    ) -> None:
+        """Enqueue the dependents whose owners counted as existing until their CRD was served."""
+        known: set[tuple[str, str]] = set()
+        while True:
+            kinds = context.caches.catalogue.custom_kinds()
+            served = {(kind.api_version, kind.kind) for kind in kinds}
+            # A restore writes a CRD before its objects, so the scan comes one period later.
+            await context.clock.sleep(_NEW_KINDS_POLL_S)
+            if new := [kind for _, kind in served - known]:
+                enqueue((None, entry) for entry in self._graph.dependents_owned_by_kinds(*new))
+            known = served
 
     async def _monitor_aggregated_objects(
         self,

@@ -41,6 +41,8 @@ class AggregatedApiObjectCache(Entries[V], Generic[V]):
     def resolve_group_kind(self, group: str, kind: str) -> ResourceKind | None:
         """Return the aggregated API kind for a `GroupKind`, or None if it was never listed."""
         matches = (
-            served for served in self.kinds.values() if (served.group, served.kind) == (group, kind)
+            served
+            for served in self.kinds.values()
+            if served.group == group and kind in (served.kind, served.kind.lower())
         )
         return next(matches, None)

@@ -21,7 +21,9 @@ class ApiGroupKindIndex:
         kinds = (*built_in, *custom)
         self.custom_kinds = custom
         self.by_resource = {(kind.version, kind.resource): kind for kind in kinds}
-        self.by_kind = {kind.kind: kind for kind in reversed(kinds)}
+        # Like client-go's RESTMapper, it also accepts a kind in lower case.
+        self.by_kind = {kind.kind.lower(): kind for kind in reversed(kinds)}
+        self.by_kind |= {kind.kind: kind for kind in reversed(kinds)}
         self.by_version: dict[str, list[ResourceKind]] = {}
         """The kinds of each version, the preferred version first."""
         for kind in self.by_resource.values():

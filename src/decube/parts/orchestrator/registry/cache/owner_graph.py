@@ -205,10 +205,11 @@ class OwnerGraph:
                     yield entry
         yield from self.aggregated.select("owner", uid)
 
-    def dependents_owned_by_kind(self, kind: str) -> Iterator[Entry[GraphNode]]:
-        """Yield the objects with an `ownerReference` of this `kind`, in any group. A full scan."""
+    def dependents_owned_by_kinds(self, *kinds: str) -> Iterator[Entry[GraphNode]]:
+        """Yield the objects with an owner of one of these kinds, in any group. A full scan."""
+        names = {*kinds, *map(str.lower, kinds)}
         for entry in chain(*(cache.entries() for cache in self.caches), self.aggregated):
-            if any(owner.kind == kind for owner in entry.view.owners):
+            if any(owner.kind in names for owner in entry.view.owners):
                 yield entry
 
     def dependents_by_owner_storage_key(self, key: bytes) -> Iterator[Entry[GraphNode]]:
@@ -271,21 +272,24 @@ class OwnerGraph:
             self._deleted_owners.popitem(last=False)
 
     def was_owner_deleted(self, owner: OwnerEdge, namespace: str) -> bool:
-        """Return whether an owner was recorded as deleted, and has not been recreated since."""
+        """Return whether an owner was recorded as deleted, and neither it nor its CRD is back."""
         deleted = self._deleted_owners.get(owner.uid)
         if deleted is None or deleted.view.namespace not in ("", namespace):
             return False
-        return self.get(deleted.row.key) is None
+        return self.get(deleted.row.key) is None and not self.is_key_of_served_kind(deleted.row.key)
 
     def storage_key_of_owner(self, owner: OwnerEdge, namespace: str) -> bytes | None:
         """Return the storage key of the object that an owner reference points to.
 
-        Returns None if its kind is unknown, or if a cluster-scoped object names a namespaced owner.
+        Returns None if its kind is not served in that version, or if a cluster-scoped object names
+        a namespaced owner.
         """
-        group = owner.api_version.rpartition("/")[0]
+        group, _, version = owner.api_version.rpartition("/")
         is_aggregated = owner.api_version in self.aggregated.api_versions
         kinds = self.aggregated if is_aggregated else self._catalogue
         kind = kinds.resolve_group_kind(group, owner.kind)
+        if kind is not None and not is_aggregated and kind.version != version:
+            kind = self._catalogue.resolve_group_version_resource(group, version, kind.resource)
         if kind is None or (kind.is_namespaced and not namespace):
             return None
         return kind.key(namespace, owner.name)

@@ -196,6 +196,14 @@ async def test_a_workload_has_at_least_its_minimum() -> None:
         assert await it.size() == 3
 
 
+async def test_the_kind_of_a_target_can_be_in_lower_case() -> None:
+    """Kubernetes accepts it, but the autoscaler never scaled."""
+    target = {"apiVersion": "apps/v1", "kind": "deployment", "name": "web"}
+    async with scene(scaleTargetRef=target, minReplicas=3) as it:
+        await it.reconcile()
+        assert await it.size() == 3
+
+
 async def test_an_autoscaler_without_a_workload_says_so() -> None:
     target = {"apiVersion": "apps/v1", "kind": "Deployment", "name": "gone"}
     async with scene(scaleTargetRef=target) as it:
