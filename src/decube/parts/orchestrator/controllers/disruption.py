@@ -35,17 +35,17 @@ from decube.parts.orchestrator.controllers.workloads.pod_summaries import (
 )
 from decube.parts.orchestrator.model.api import (
     Condition,
-    Deployment,
     OwnerReference,
     Pod,
     PodDisruptionBudget,
     PodDisruptionBudgetSpec,
     PodDisruptionBudgetStatus,
-    ReplicaSet,
-    ReplicationController,
-    StatefulSet,
 )
-from decube.parts.orchestrator.model.conditions import find_condition
+from decube.parts.orchestrator.model.conditions import (
+    find_condition,
+    pod_condition_with_timestamps,
+    with_condition,
+)
 from decube.parts.orchestrator.model.kinds import (
     DEPLOYMENTS,
     POD_DISRUPTION_BUDGETS,
@@ -53,35 +53,28 @@ from decube.parts.orchestrator.model.kinds import (
     REPLICA_SETS,
     REPLICATION_CONTROLLERS,
     STATEFUL_SETS,
-    ResourceKind,
 )
 from decube.parts.orchestrator.model.metadata import (
     ObjectKey,
     controller_of,
+    is_terminating,
     name_of,
     namespace_of,
     uid_of,
 )
-from decube.parts.orchestrator.model.pods import has_no_containers
+from decube.parts.orchestrator.model.pods import has_no_containers, is_terminal
+from decube.parts.orchestrator.registry.cache.catalogue import KindCatalogue
 from decube.parts.orchestrator.registry.scale import to_scale_subresource
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, CacheSnapshot
-    from decube.parts.orchestrator.registry.cache.catalogue import KindCatalogue
 
-_SCALABLE_KINDS: Final[
-    dict[str, ResourceKind[ReplicaSet | StatefulSet | ReplicationController]]
-] = {
-    "ReplicaSet": REPLICA_SETS,
-    "StatefulSet": STATEFUL_SETS,
-    "ReplicationController": REPLICATION_CONTROLLERS,
-}
 _CUSTOM_SCALE_POLL_S: Final = 5.0
 """Custom resources that own pods are not watched."""
 _DELETION_TIMEOUT: Final = timedelta(minutes=2)
-"""An entry of `disruptedPods` expires after this time if its pod is still not terminating."""
+"""After this time, a pod that is still not terminating no longer counts as disrupted."""
 _BUDGETS: Final = ReverseLabelSelectorIndex(POD_DISRUPTION_BUDGETS, label_selector_of)
 
 
@@ -106,14 +99,14 @@ class DisruptionController(Controller[PodDisruptionBudget]):
         Watch(PODS, _BUDGETS.find_keys_by_matching_selector),
         *(
             Watch(workload, _map_workload_to_pdbs, spec_labels_or_owners_changed)
-            for workload in (DEPLOYMENTS, *_SCALABLE_KINDS.values())
+            for workload in (DEPLOYMENTS, REPLICA_SETS, STATEFUL_SETS, REPLICATION_CONTROLLERS)
         ),
     )
     pause_s_per_summary = 0.00005  # no rollout waits for a budget
 
     def __init__(self, catalogue: KindCatalogue | None = None) -> None:
         """With a `catalogue`, custom resources with a `scale` subresource count as pod owners."""
-        self._catalogue = catalogue
+        self._catalogue = catalogue or KindCatalogue()
 
     @override
     def plan(self, budget: PodDisruptionBudget, snapshot: CacheSnapshot) -> ReconcilePlan:
@@ -144,7 +137,7 @@ class DisruptionController(Controller[PodDisruptionBudget]):
             "currentHealthy": healthy,
             "desiredHealthy": desired_healthy,
             "expectedPods": expected,
-            "conditions": [_disruption_allowed_condition(budget, allowed, error, snapshot)],
+            "conditions": _pdb_conditions(budget, allowed, error, snapshot),
         }
         if disrupted:
             status["disruptedPods"] = disrupted
@@ -183,22 +176,48 @@ class DisruptionController(Controller[PodDisruptionBudget]):
     ) -> tuple[str, int] | None:
         """Return the uid and the desired replicas of a pod's owner, or of its Deployment."""
         group = owner["apiVersion"].rpartition("/")[0]
-        kind = self._catalogue and self._catalogue.resolve_group_kind(group, owner["kind"])
-        if kind and kind.custom is not None:
-            obj = snapshot.get(kind, namespace, owner["name"]) if kind.custom.scale else None
-            if obj is None:
-                return None
-            return uid_of(obj), to_scale_subresource(obj, kind.custom)["spec"]["replicas"]
-        if owner["kind"] not in _SCALABLE_KINDS:
+        kind = self._catalogue.resolve_group_kind(group, owner["kind"])
+        if kind is None or "scale" not in kind.subresources:
             return None
-        workload: Deployment | ReplicaSet | StatefulSet | ReplicationController | None
-        workload = snapshot.get(_SCALABLE_KINDS[owner["kind"]], namespace, owner["name"])
-        if workload is None:
+        if (workload := snapshot.get(kind, namespace, owner["name"])) is None:
             return None
-        for parent in workload["metadata"].get("ownerReferences", ()):
-            if parent["kind"] == "Deployment":
-                workload = snapshot.get(DEPLOYMENTS, namespace, parent["name"]) or workload
-        return uid_of(workload), workload["spec"].get("replicas", 1)
+        parent = controller_of(workload)
+        if kind is REPLICA_SETS and parent is not None and parent["kind"] == DEPLOYMENTS.kind:
+            deployment = snapshot.get(DEPLOYMENTS, namespace, parent["name"])
+            if deployment is not None:
+                return uid_of(deployment), deployment["spec"].get("replicas", 1)
+        return uid_of(workload), to_scale_subresource(workload, kind.custom)["spec"]["replicas"]
+
+
+class StalePodDisruptionController(Controller[Pod]):
+    """Resets `DisruptionTarget` of a pod whose deletion failed, like `syncStalePodDisruption`."""
+
+    name = "stale-pod-disruption-controller"
+    kind = PODS
+    watches = (
+        Watch(PODS, lambda pod, _: [pod.key] if pod.raw_json_contains(b"DisruptionTarget") else []),
+    )
+
+    @override
+    def plan(self, pod: Pod, snapshot: CacheSnapshot) -> ReconcilePlan:
+        status = pod.get("status", {})
+        condition = find_condition(status.get("conditions"), "DisruptionTarget")
+        is_ending = (
+            is_terminating(pod)
+            or is_terminal(pod)
+            or condition.get("reason") == "TerminationByKubelet"
+        )
+        if is_ending or condition.get("status") != "True":
+            return ReconcilePlan()
+        since = condition.get("lastTransitionTime") or pod["metadata"]["creationTimestamp"]
+        remaining = datetime.fromisoformat(since) + _DELETION_TIMEOUT - snapshot.now
+        if remaining > timedelta(0):
+            return ReconcilePlan(requeue_after_s=remaining.total_seconds())
+        reset = pod_condition_with_timestamps(
+            {"type": "DisruptionTarget", "status": "False"}, snapshot.timestamp
+        )
+        status = {**status, "conditions": with_condition(status["conditions"], reset)}
+        return ReconcilePlan([plan_status_update_unless_stale(pod, status)])
 
 
 def _pdb_needs_workload_replica_count(spec: PodDisruptionBudgetSpec) -> bool:
@@ -256,17 +275,16 @@ def _prune_expired_disrupted_pods(
     return kept, shortest_requeue_delay_s(expiries_s)
 
 
-def _disruption_allowed_condition(
+def _pdb_conditions(
     budget: PodDisruptionBudget, allowed: int, error: str, snapshot: CacheSnapshot
-) -> Condition:
+) -> list[Condition]:
     status, reason = ("True", "SufficientPods") if allowed else ("False", "InsufficientPods")
-    old = find_condition(budget.get("status", {}).get("conditions"), "DisruptionAllowed")
-    is_unchanged = old.get("status") == status
-    return {
+    condition: Condition = {
         "type": "DisruptionAllowed",
         "status": status,
         "observedGeneration": budget["metadata"]["generation"],
-        "lastTransitionTime": old["lastTransitionTime"] if is_unchanged else snapshot.timestamp,
+        "lastTransitionTime": snapshot.timestamp,
         "reason": "SyncFailed" if error else reason,
         "message": error,
     }
+    return with_condition(budget.get("status", {}).get("conditions"), condition)

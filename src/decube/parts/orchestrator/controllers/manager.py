@@ -19,7 +19,10 @@ from decube.parts.orchestrator.controllers.cluster_role_aggregation import (
 from decube.parts.orchestrator.controllers.cron_job import CronJobController
 from decube.parts.orchestrator.controllers.daemon_set.controller import DaemonSetController
 from decube.parts.orchestrator.controllers.deployment.controller import DeploymentController
-from decube.parts.orchestrator.controllers.disruption import DisruptionController
+from decube.parts.orchestrator.controllers.disruption import (
+    DisruptionController,
+    StalePodDisruptionController,
+)
 from decube.parts.orchestrator.controllers.endpoints.controller import EndpointSliceController
 from decube.parts.orchestrator.controllers.endpoints.mirroring import (
     EndpointSliceMirroringController,
@@ -119,6 +122,7 @@ def new_controllers(caches: WatchCacheManager, config: ControllerConfig) -> list
         ServiceAccountTokenController(config.token_key, config.ca_certificate),
         TokenSecretReferenceCleanupController(),
         ServiceCIDRController(),
+        StalePodDisruptionController(),
         StatefulSetController(),
         VolumeProtectionController(),
         VolumeStatusController(),

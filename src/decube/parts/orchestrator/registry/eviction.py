@@ -140,16 +140,19 @@ def _decrement_disruptions_allowed(
 ) -> PodDisruptionBudget:
     """Return a PodDisruptionBudget with one allowed disruption used up. Raises `StatusError`."""
     status = budget.get("status") or {}
-    name = name_of(budget)
     is_observed = status.get("observedGeneration", 0) >= budget["metadata"].get("generation", 0)
     allowed = status.get("disruptionsAllowed", 0)
     if not is_observed or allowed < 1:
         healthy, desired = status.get("currentHealthy", 0), status.get("desiredHealthy", 0)
-        message = (
-            f"The disruption budget {name} needs {desired} healthy pods and has {healthy} currently"
-            if is_observed
-            else f"The disruption budget {name} is still being processed by the server."
-        )
+        condition = conditions.find_condition(status.get("conditions"), "DisruptionAllowed")
+        if not is_observed:
+            cause = "is still being processed by the server."
+        elif condition.get("reason") == "SyncFailed":
+            error = condition.get("message", "")
+            cause = f"does not allow evicting pods currently because it failed sync: {error}"
+        else:
+            cause = f"needs {desired} healthy pods and has {healthy} currently"
+        message = f"The disruption budget {name_of(budget)} {cause}"
         raise StatusError(
             "TooManyRequests",
             "Cannot evict pod as it would violate the pod's disruption budget.",
