@@ -99,9 +99,10 @@ class NamespaceController(ObjectController[Namespace]):
         deleted = datetime.fromisoformat(namespace["metadata"]["deletionTimestamp"])
         if aggregated is not None and abs(snapshot.now - deleted) < _AGGREGATED_GRACE:
             return ReconcilePlan(requeue_after_s=poll_s)
-        return ReconcilePlan(
-            [plan_update(namespace, _without_namespace_finalizer, "finalize")], poll_s
-        )
+        if len(finalizers) > 1 or namespace["metadata"].get("finalizers"):  # it stays
+            steps += _plan_conditions_update(namespace, remaining, snapshot)
+        steps.append(plan_update(namespace, _without_namespace_finalizer, "finalize"))
+        return ReconcilePlan(steps, poll_s)
 
     async def _delete_aggregated_api_objects(
         self, namespace: str
