@@ -185,3 +185,22 @@ async def test_a_renamed_item_follows_the_items_of_other_clients(comparison: Api
     request = Request("PATCH", f"{DEPLOYMENTS}/renamed-item", patch, STRATEGIC)
     assert (await comparison.compare("patch", request)).status == 200
     assert not comparison.differences
+
+
+async def test_writes_respond_with_a_table_if_asked(comparison: ApiComparison) -> None:
+    """They ignored `Accept`, and responded with the object."""
+    accept = "application/json;as=Table;g=meta.k8s.io;v=v1,application/json"
+    path, body = f"{DEPLOYMENTS}/as-table", deployment("as-table")
+    comparison.mask = lambda table: [
+        table["kind"],
+        *(row["cells"][:3] for row in table.get("rows", ())),
+    ]
+    for label, request in {
+        "create": Request("POST", DEPLOYMENTS, body),
+        "update": Request("PUT", path, body),
+        "scale": Request("PATCH", f"{path}/scale", {"spec": {"replicas": 2}}, MERGE),
+        "dry run": Request("PATCH", f"{path}?dryRun=All", {"spec": {"replicas": 3}}, MERGE),
+        "delete": Request("DELETE", path),
+    }.items():
+        await comparison.compare(label, request._replace(accept=accept))
+    assert not comparison.differences

@@ -7,6 +7,8 @@ from contextlib import suppress
 from functools import cached_property, partial
 from typing import TYPE_CHECKING, Final
 
+import msgspec
+
 from decube.access.authorization.types import GROUP as RBAC_GROUP
 from decube.access.users import ADMINISTRATORS, ANONYMOUS, User
 from decube.kit.cohorts import next_stage
@@ -43,6 +45,7 @@ from decube.parts.orchestrator.apiserver.handlers.writes import WriteHandler
 from decube.parts.orchestrator.apiserver.http.content import (
     decode_body,
     negotiate_object_table_or_metadata,
+    prefers_partial_object_metadata,
 )
 from decube.parts.orchestrator.apiserver.http.limits import DEFAULT_LIMITS, InFlightLimits
 from decube.parts.orchestrator.apiserver.http.options import parse_write_options
@@ -55,7 +58,6 @@ from decube.parts.orchestrator.apiserver.http.responses import (
     ChunkedResponse,
     HijackedResponse,
     Response,
-    in_accepted_representation,
     json_response,
     path_not_found_error,
 )
@@ -66,6 +68,7 @@ from decube.parts.orchestrator.apiserver.streaming.handler import (
     STREAMING_SUBRESOURCES,
     PodStreamHandler,
 )
+from decube.parts.orchestrator.apiserver.tables.convertor import partial_object_metadata
 from decube.parts.orchestrator.identity.account_tokens import ServiceAccountAuthenticator
 from decube.parts.orchestrator.identity.revocations import TokenRevocationCache
 from decube.parts.orchestrator.identity.token_key import KEYS_PATH, TokenSigningKey
@@ -242,7 +245,26 @@ class Router:
                 response = await self._route_write_request(target, request, user)
         if target.verb == "deletecollection" or not isinstance(response, Response):
             return response  # A list has the accepted representation already.
-        return in_accepted_representation(response, request.header(b"accept"))
+        return self._in_accepted_representation(response, target, request)
+
+    def _in_accepted_representation(
+        self, response: Response, target: ResourceRequest, request: ApiRequest
+    ) -> Response:
+        """Convert the result of a write to its metadata or a `Table`, if `Accept` prefers that."""
+        accept = request.header(b"accept")
+        is_metadata = prefers_partial_object_metadata(accept)
+        if not is_metadata and ";as=Table" not in accept.partition(",")[0]:
+            return response
+        fields = msgspec.json.decode(response.body, type=dict[str, msgspec.Raw])
+        if bytes(fields["kind"]) == b'"Status"':
+            return response
+        if is_metadata:
+            return json_response(partial_object_metadata(fields), response.status)
+        obj = msgspec.json.decode(response.body)
+        if target.subresource == "scale":
+            return json_response(self._scale.scale_to_table(obj), response.status)
+        table = self._reads.written_object_to_table(target, request.query, obj)
+        return json_response(table, response.status)
 
     async def _resolve_path_with_latest_crds(self, request: ApiRequest) -> ResourceRequest | None:
         """Wait for the CRD cache to catch up, then resolve the URL path to a resource again."""

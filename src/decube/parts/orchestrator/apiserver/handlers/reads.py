@@ -32,6 +32,7 @@ from decube.parts.orchestrator.registry.storage.list_items import encode_metadat
 from decube.parts.orchestrator.registry.storage.listing import ListIterator, ListParameters
 from decube.parts.orchestrator.registry.storage.rows import (
     decode_stored_object,
+    encode_for_storage,
     stored_object_to_response_json,
 )
 from decube.parts.orchestrator.registry.storage.selection import (
@@ -41,7 +42,7 @@ from decube.parts.orchestrator.registry.storage.selection import (
 )
 from decube.parts.orchestrator.registry.storage.versioned_store import convert_to_request_version
 from decube.store.revisions import read_current_revision
-from decube.store.types import LATEST, KeyValue
+from decube.store.types import LATEST, KeyValue, Revision
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Callable
@@ -53,6 +54,7 @@ if TYPE_CHECKING:
         ResourceRequest,
     )
     from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.cache.listers import ObjectLister
     from decube.parts.orchestrator.registry.cache.watch_cache import WatchCache, WatchEvent
     from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
@@ -106,6 +108,15 @@ class ReadHandler:
             return json_response(partial_object_metadata(obj))
         version = {"resourceVersion": obj["metadata"]["resourceVersion"]}
         return json_response(self.convert_to_table(target, query, [row], version))
+
+    def written_object_to_table(
+        self, target: ResourceRequest, query: QueryParameters, obj: Object
+    ) -> Object:
+        """Return the result of a write as a `Table`. After a dry run, it may have no version."""
+        version = obj["metadata"].get("resourceVersion", "")
+        revision, value = Revision(int(version or 0)), encode_for_storage(target.kind, obj)
+        row = KeyValue(target.kind.key(*target.key), value, revision, revision, 1)
+        return self.convert_to_table(target, query, [row], {"resourceVersion": version})
 
     def convert_to_table(
         self,

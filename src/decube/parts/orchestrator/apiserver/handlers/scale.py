@@ -61,10 +61,14 @@ class ScaleHandler:
         scale = to_scale_subresource(obj, target.kind.custom)
         if negotiate_object_table_or_metadata(accept) != "Table":
             return _scale_response(scale)
+        return json_response(self.scale_to_table(scale))
+
+    def scale_to_table(self, scale: Object) -> Object:
+        """Return a `Scale` as a `Table`."""
         cells = [column.cell(scale, self._clock.now()) for column in _COLUMNS]
         rows = [{"cells": cells, "object": partial_object_metadata(scale)}]
-        metadata = {"resourceVersion": obj["metadata"]["resourceVersion"]}
-        return json_response({**build_table_object(_COLUMNS, rows), "metadata": metadata})
+        metadata = {"resourceVersion": scale["metadata"]["resourceVersion"]}
+        return {**build_table_object(_COLUMNS, rows), "metadata": metadata}
 
     async def update(
         self, target: ResourceRequest, content: bytes, content_type: str, options: WriteOptions

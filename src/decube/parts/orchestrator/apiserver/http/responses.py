@@ -7,8 +7,6 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import msgspec
 
-from decube.parts.orchestrator.apiserver.http.content import prefers_partial_object_metadata
-from decube.parts.orchestrator.apiserver.tables.convertor import partial_object_metadata
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.schema import protobuf
 from decube.parts.orchestrator.registry.cache.watch_cache import encode_watch_frame
@@ -107,16 +105,6 @@ def written_object_response(
         return json_response(obj, status)
     revision = int(obj["metadata"]["resourceVersion"])
     return Response(status, stored_object_to_response_json(kind, stored_json, revision))
-
-
-def in_accepted_representation(response: Response, accept: str) -> Response:
-    """Reduce the object in the response to a write to its metadata, if `Accept` asks for that."""
-    if not prefers_partial_object_metadata(accept):
-        return response
-    fields = msgspec.json.decode(response.body, type=dict[str, msgspec.Raw])
-    if bytes(fields["kind"]) == b'"Status"':
-        return response
-    return json_response(partial_object_metadata(fields), response.status)
 
 
 def error_response(error: StatusError) -> Response:
