@@ -237,10 +237,11 @@ async def test_dependents_are_collected_after_their_owners_definition_is_gone() 
         await it.until(lambda: "owned-" not in str(it.all(CONFIG_MAPS)), "all are collected")
 
 
-async def test_dependents_are_collected_once_their_owners_version_is_served(
-    monkeypatch: pytest.MonkeyPatch,
+@pytest.mark.parametrize("policy", ["Background", "Foreground"])
+async def test_dependents_are_collected_if_their_owner_is_known_to_be_gone(
+    monkeypatch: pytest.MonkeyPatch, policy: str
 ) -> None:
-    """Those that were older than the CRD stayed, and a deleted owner took those of any version."""
+    """Those that were older than the CRD stayed, and a version that is not served was ignored."""
     monkeypatch.setattr(garbage_collector, "_NEW_KINDS_POLL_S", 0.01)
     async with cluster() as it:
 
@@ -251,6 +252,7 @@ async def test_dependents_are_collected_once_their_owners_version_is_served(
             return {found["metadata"]["name"] for found in it.all(CONFIG_MAPS)}
 
         missing = {"apiVersion": "example.com/v1", "kind": "Routes", "name": "a", "uid": "gone"}
+        await create_dependent("unknown", {**missing, "apiVersion": "example.com/v2"})
         await create_dependent("early", missing)
         await it.create(CUSTOM_RESOURCE_DEFINITIONS, sibling("routes", "r"))
         await it.until(it.caches.catalogue.custom_kinds, "established")
@@ -258,11 +260,11 @@ async def test_dependents_are_collected_once_their_owners_version_is_served(
         (kind,) = it.caches.catalogue.custom_kinds()
         route = {"apiVersion": kind.api_version, "kind": kind.kind, "metadata": {"name": "a"}}
         owner = new_controller_reference(await it.registry.create(kind, route, WriteOptions()))
-        await create_dependent("not-served", {**owner, "apiVersion": "example.com/v2"})
-        await create_dependent("served", owner)
-        await it.registry.delete(kind, "", "a", DeleteOptions())
-        await it.until(lambda: "served" not in names(), "the valid reference is followed")
-        assert "not-served" in names()
+        await create_dependent("retired", {**owner, "apiVersion": "example.com/v1beta1"})
+        await it.until(lambda: "retired" in names(), "the dependent is cached")
+        await it.registry.delete(kind, "", "a", DeleteOptions(propagation_policy=policy))
+        await it.until(lambda: "retired" not in names() and not it.all(kind), "both are deleted")
+        assert "unknown" in names()
 
 
 async def test_a_definition_finds_its_objects_without_a_scan(

@@ -260,7 +260,7 @@ class OwnerGraph:
         return filter(None, cache.get_each(keys[start:end]))
 
     def record_owner_deletion(self, owner: Entry[GraphNode]) -> None:
-        """Remember a deleted custom resource, in case its CRD is gone before its dependents are.
+        """Remember a deleted custom resource, whose CRD or version may no longer be served.
 
         Like the garbage collector's `absentOwnerCache`.
         """
@@ -272,27 +272,30 @@ class OwnerGraph:
             self._deleted_owners.popitem(last=False)
 
     def was_owner_deleted(self, owner: OwnerEdge, namespace: str) -> bool:
-        """Return whether an owner was recorded as deleted, and neither it nor its CRD is back."""
+        """Return whether an owner was recorded as deleted, and has not been recreated since."""
         deleted = self._deleted_owners.get(owner.uid)
         if deleted is None or deleted.view.namespace not in ("", namespace):
             return False
-        return self.get(deleted.row.key) is None and not self.is_key_of_served_kind(deleted.row.key)
+        return self.get(deleted.row.key) is None
 
     def storage_key_of_owner(self, owner: OwnerEdge, namespace: str) -> bytes | None:
         """Return the storage key of the object that an owner reference points to.
 
-        Returns None if its kind is not served in that version, or if a cluster-scoped object names
-        a namespaced owner.
+        Returns None if its kind is unknown, or if a cluster-scoped object names a namespaced owner.
+        A version that is not served can lead to an owner, but does not prove that it is missing.
         """
         group, _, version = owner.api_version.rpartition("/")
         is_aggregated = owner.api_version in self.aggregated.api_versions
         kinds = self.aggregated if is_aggregated else self._catalogue
         kind = kinds.resolve_group_kind(group, owner.kind)
-        if kind is not None and not is_aggregated and kind.version != version:
-            kind = self._catalogue.resolve_group_version_resource(group, version, kind.resource)
         if kind is None or (kind.is_namespaced and not namespace):
             return None
-        return kind.key(namespace, owner.name)
+        key = kind.key(namespace, owner.name)
+        if is_aggregated or kind.version == version:
+            return key
+        if self._catalogue.resolve_group_version_resource(group, version, kind.resource):
+            return key
+        return key if (found := self.get(key)) and found.view.uid == owner.uid else None
 
 
 def _index_by_resource_key_prefix(entry: Entry[GraphNode]) -> tuple[str]:
