@@ -21,6 +21,7 @@ from decube.parts.orchestrator.controllers.runtime.controller import Controller
 from decube.parts.orchestrator.controllers.runtime.plan import (
     EventToRecord,
     ReconcilePlan,
+    Step,
     is_object_deleted_in_storage,
     plan_status_update,
     plan_status_update_unless_stale,
@@ -71,6 +72,7 @@ from decube.parts.orchestrator.model.volumes import (
     PROVISIONED_BY,
     SELECTED_NODE,
     STORAGE_PROVISIONER,
+    is_volume_bound_to_claim,
     needs_default_storage_class,
     newest_default_class_name,
     storage_class_of,
@@ -90,6 +92,7 @@ _PROVISIONER_ANNOTATIONS: Final = (
     "volume.beta.kubernetes.io/storage-provisioner",
     STORAGE_PROVISIONER,
 )
+_VOLUME_FIELDS: Final = ("accessModes", "capacity", "currentVolumeAttributesClassName")
 
 
 def _map_volume_to_claims(
@@ -127,17 +130,11 @@ class ClaimBindingController(Controller[PersistentVolumeClaim]):
         volume = snapshot.get(PERSISTENT_VOLUMES, "", volume_name) if volume_name else None
         if BIND_COMPLETED in annotations_of(claim):
             return _plan_bound_claim_sync(claim, volume)
+        if claim["status"]["phase"] == "Lost":  # A user removed the annotation, to bind it anew.
+            return ReconcilePlan([_plan_unbound_claim_status(claim, "Pending")])
         if not volume_name:
             return self._plan_unbound_claim_sync(claim, snapshot, last_try)
-        if volume is None:
-            return ReconcilePlan()
-        if "claimRef" in volume["spec"] and not is_volume_prebound_to_claim(volume, claim):
-            message = f'volume "{volume_name}" already bound to a different claim.'
-            return ReconcilePlan(events=[warning_event("FailedBinding", message)])
-        if "claimRef" not in volume["spec"] and (mismatch := volume_mismatch_reason(volume, claim)):
-            message = f'Cannot bind to requested volume "{volume_name}": {mismatch}'
-            return ReconcilePlan(events=[warning_event("VolumeMismatch", message)])
-        return _plan_next_pv_pvc_binding_step(claim, volume)
+        return ReconcilePlan() if volume is None else _plan_prebound_claim_sync(claim, volume)
 
     def _plan_unbound_claim_sync(
         self,
@@ -164,6 +161,19 @@ class ClaimBindingController(Controller[PersistentVolumeClaim]):
         return ReconcilePlan(
             _plan_next_pv_pvc_binding_step(claim, volume).steps, requeue_after_s=delay_s
         )
+
+
+def _plan_prebound_claim_sync(
+    claim: PersistentVolumeClaim, volume: PersistentVolume
+) -> ReconcilePlan:
+    """Plan binding a PVC to the PV in its `volumeName`, or report why that is not possible."""
+    if "claimRef" in volume["spec"] and not is_volume_prebound_to_claim(volume, claim):
+        message = f'volume "{name_of(volume)}" already bound to a different claim.'
+        return ReconcilePlan(events=[warning_event("FailedBinding", message)])
+    if "claimRef" not in volume["spec"] and (mismatch := volume_mismatch_reason(volume, claim)):
+        message = f'Cannot bind to requested volume "{name_of(volume)}": {mismatch}'
+        return ReconcilePlan(events=[warning_event("VolumeMismatch", message)])
+    return _plan_next_pv_pvc_binding_step(claim, volume)
 
 
 def _is_wait_for_first_consumer(storage_class: StorageClass | None) -> bool:
@@ -233,10 +243,13 @@ def _plan_bound_claim_sync(
         event = warning_event("ClaimMisbound", message)
     if claim["status"]["phase"] == "Lost":
         return ReconcilePlan()
-    status: PersistentVolumeClaimStatus = {"phase": "Lost"}
-    if "conditions" in claim["status"]:
-        status["conditions"] = claim["status"]["conditions"]
-    return ReconcilePlan([plan_status_update(claim, status)], events=[event])
+    return ReconcilePlan([_plan_unbound_claim_status(claim, "Lost")], events=[event])
+
+
+def _plan_unbound_claim_status(claim: PersistentVolumeClaim, phase: str) -> Step:
+    """Plan setting a PVC's phase, and clearing the fields that describe its volume."""
+    status = {key: value for key, value in claim["status"].items() if key not in _VOLUME_FIELDS}
+    return plan_status_update(claim, {**status, "phase": phase})
 
 
 def _plan_next_pv_pvc_binding_step(
@@ -305,6 +318,7 @@ class VolumeStatusController(Controller[PersistentVolume]):
         reference = volume["spec"].get("claimRef", {})
         if not reference.get("uid"):
             return _plan_volume_phase_update(volume, "Available", snapshot)
+        reference = {"namespace": "", "name": "", **reference}
         claim = snapshot.get(PERSISTENT_VOLUME_CLAIMS, reference["namespace"], reference["name"])
         if claim is None or uid_of(claim) != reference["uid"]:
             return _plan_volume_release(volume, reference, snapshot)
@@ -317,7 +331,7 @@ class VolumeStatusController(Controller[PersistentVolume]):
         is_provisioned = PROVISIONED_BY in annotations_of(volume)
         if is_provisioned and volume["spec"]["persistentVolumeReclaimPolicy"] == "Delete":
             return _plan_volume_phase_update(volume, "Released", snapshot)
-        return ReconcilePlan([plan_update(volume, _without_claim_binding)])
+        return ReconcilePlan([plan_update(volume, partial(_without_claim_binding, claim=claim))])
 
 
 def _plan_volume_phase_update(
@@ -333,8 +347,6 @@ def _plan_volume_release(
     volume: PersistentVolume, claim_ref: ObjectReference, snapshot: CacheSnapshot
 ) -> ReconcilePlan:
     """Plan setting a PV's phase to Released, or Failed if its reclaim policy is unsupported."""
-    if volume["status"].get("phase") in ("Released", "Failed"):
-        return ReconcilePlan()
     events = []
     status: PersistentVolumeStatus = {
         "phase": "Released",
@@ -347,6 +359,9 @@ def _plan_volume_release(
         message = f'no {capability} volume plugin matched for volume "{name_of(volume)}"'
         status |= {"phase": "Failed", "message": message}
         events.append(warning_event(f"VolumeFailed{policy}", message))
+    # Without a name, the claim cannot be shown to be gone.
+    if volume["status"].get("phase") in (status["phase"], "Failed") or not claim_ref["name"]:
+        return ReconcilePlan()
 
     async def is_claim_deleted(registry: Registry) -> bool:
         key = (claim_ref["namespace"], claim_ref["name"])
@@ -359,8 +374,12 @@ def _plan_volume_release(
     return ReconcilePlan([release], events=events)
 
 
-def _without_claim_binding(volume: PersistentVolume) -> PersistentVolume:
+def _without_claim_binding(
+    volume: PersistentVolume, claim: PersistentVolumeClaim
+) -> PersistentVolume:
     """Clear `claimRef`, or only its uid if a user pre-bound the volume. Like `unbindVolume`."""
+    if not is_volume_bound_to_claim(volume, claim):
+        return volume
     volume = deep_copy(volume)
     if annotations_of(volume).pop(BOUND_BY_CONTROLLER, None) is None:
         volume["spec"]["claimRef"].pop("uid", None)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from datetime import UTC, datetime
 from typing import Any
 
+import pytest
 from tests.support.orchestrator.controllers import Json, snapshot_of
 
 from decube.parts.orchestrator.controllers.runtime.plan import ReconcilePlan, UpdateStep
@@ -136,6 +137,20 @@ def test_a_claim_without_its_volume_is_lost() -> None:
     assert settle(bound)["data"]["status"] == {"phase": "Lost"}
 
 
+def test_a_lost_claim_keeps_the_status_of_its_expansion() -> None:
+    bound = settle(claim(), volume("a"))["data"]
+    expansion = {"allocatedResourceStatuses": {"storage": "NodeResizePending"}}
+    bound["status"] |= expansion
+    assert settle(bound)["data"]["status"] == {"phase": "Lost", **expansion}
+
+
+def test_a_lost_claim_is_pending_again_without_the_annotation_of_its_binding() -> None:
+    """A repaired copy of a bound claim stayed Lost, so that its pod was never scheduled."""
+    repaired = claim(storageClassName="fast") | {"status": {"phase": "Lost"}}
+    found = settle(repaired, storage_class(volumeBindingMode="WaitForFirstConsumer"))
+    assert found["data"]["status"] == {"phase": "Pending"}
+
+
 def test_a_requested_volume_must_suit() -> None:
     found = plan(claim(volumeName="a"), volume("a", "1Mi"))
     assert [event.message for event in found.events] == [
@@ -196,3 +211,26 @@ def test_a_claim_backs_off_while_its_volume_stays_free() -> None:
     delays_s = [requeue_after_s(volume("a")) for _ in range(12)]
     assert (delays_s[:3], delays_s[-1]) == ([0.05, 0.1, 0.2], 15)
     assert requeue_after_s(volume("b")) == 0.05  # Another claim has taken the first volume.
+
+
+@pytest.mark.parametrize(
+    ("reference", "phase"), [({"name": "data"}, "Released"), ({"namespace": "a"}, "Available")]
+)
+def test_a_claim_reference_can_be_incomplete(reference: Json, phase: str) -> None:
+    """The controller failed with a `KeyError` again and again."""
+    assert settle(volume("a", claimRef={"uid": "x", **reference}))["a"]["status"]["phase"] == phase
+
+
+def test_a_released_volume_fails_if_nothing_can_apply_its_new_reclaim_policy() -> None:
+    released = settle(volume("a", claimRef={"namespace": "default", "name": "x", "uid": "x"}))["a"]
+    released["spec"]["persistentVolumeReclaimPolicy"] = "Delete"
+    assert settle(released)["a"]["status"]["phase"] == "Failed"
+
+
+def test_a_volume_that_got_another_claim_meanwhile_is_not_unbound() -> None:
+    cached = volume("a", claimRef={"namespace": "default", "name": "data", "uid": "c"})
+    stored = volume("a", claimRef={"namespace": "default", "name": "new", "uid": "new"})
+    (step,) = VolumeStatusController().plan(cached, snapshot_of(NOW, claim(volumeName="b"))).steps
+    assert isinstance(step, UpdateStep)
+    assert step.mutate(stored) == stored
+    assert "uid" not in step.mutate(cached)["spec"]["claimRef"]
