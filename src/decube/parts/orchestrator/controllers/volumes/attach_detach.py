@@ -2,12 +2,14 @@
 
 The driver's external attacher does the actual work. A volume stays attached while its node lists it
 in `status.volumesInUse`. It is force-detached when the node has not been ready for six minutes, or
-has the `out-of-service` taint.
+has the `out-of-service` taint. PersistentVolumes with the same driver and handle are aliases of one
+disk, so the plan of each covers them all.
 """
 
 from __future__ import annotations
 
 from datetime import datetime
+from itertools import filterfalse
 from typing import TYPE_CHECKING, Final
 
 from typing_extensions import override
@@ -15,6 +17,7 @@ from typing_extensions import override
 from decube.parts.orchestrator.controllers.runtime.controller import Controller
 from decube.parts.orchestrator.controllers.runtime.plan import (
     CreateStep,
+    EventToRecord,
     ReconcilePlan,
     Step,
     plan_delete,
@@ -23,6 +26,7 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
 from decube.parts.orchestrator.controllers.runtime.watches import Watch
 from decube.parts.orchestrator.controllers.volumes.references import (
     ATTACHMENTS_BY_VOLUME,
+    VOLUMES_BY_CSI_HANDLE,
     claim_names_of_pod,
     csi_driver_of_volume,
     pv_name_of_attachment,
@@ -125,13 +129,23 @@ class AttachDetachController(Controller[PersistentVolume]):
         source = volume["spec"].get("csi")
         if source is None:
             return ReconcilePlan()
-        desired_nodes: set[str] = set()
-        if csi_driver_requires_attach(snapshot.get(CSI_DRIVERS, "", source["driver"])):
-            desired_nodes = _node_names_using_volume(volume, snapshot)
-        plan, name = ReconcilePlan(), name_of(volume)
-        attachments = list(
-            map(snapshot.decode_full_object, ATTACHMENTS_BY_VOLUME.find(snapshot, name))
-        )
+        plan, aliases = ReconcilePlan(), {name_of(volume): volume}
+        driver, handle = source["driver"], source["volumeHandle"]
+        if needs_attach := csi_driver_requires_attach(snapshot.get(CSI_DRIVERS, "", driver)):
+            for cached in VOLUMES_BY_CSI_HANDLE.find(snapshot, (driver, handle)):
+                aliases.setdefault(cached.name, snapshot.decode_full_object(cached))
+        attachments = [
+            snapshot.decode_full_object(attachment)
+            for name in aliases
+            for attachment in ATTACHMENTS_BY_VOLUME.find(snapshot, name)
+        ]
+        attached_nodes = {attachment["spec"]["nodeName"] for attachment in attachments}
+        users = [
+            (pod, alias)
+            for alias in (aliases.values() if needs_attach else ())
+            for pod in _pods_using_volume(alias, attached_nodes, snapshot)
+        ]
+        desired_nodes = {pod["spec"]["nodeName"]: alias for pod, alias in users}
         for attachment in attachments:
             node_name = attachment["spec"]["nodeName"]
             if node_name in desired_nodes or is_terminating(attachment):
@@ -142,13 +156,26 @@ class AttachDetachController(Controller[PersistentVolume]):
                 plan.requeue_after_s = shortest_requeue_delay_s([plan.requeue_after_s, delay_s])
             else:
                 plan.steps.append(plan_delete(attachment))
-        attached_nodes = {attachment["spec"]["nodeName"] for attachment in attachments}
-        missing = sorted(desired_nodes - attached_nodes)
-        if _MULTI_NODE_ACCESS_MODES.isdisjoint(volume["spec"].get("accessModes", ())):
-            # Two nodes would corrupt the file system.
-            missing = [] if attachments else missing[:1]
-        plan.steps += [_plan_attachment_create(volume, node_name) for node_name in missing]
+        for node_name in sorted(desired_nodes.keys() - attached_nodes):
+            alias = desired_nodes[node_name]
+            if attached_nodes and _MULTI_NODE_ACCESS_MODES.isdisjoint(alias["spec"]["accessModes"]):
+                continue  # Two nodes would corrupt the file system.
+            plan.steps.append(_plan_attachment_create(alias, node_name))
+            attached_nodes.add(node_name)
+        plan.events = [
+            _multi_attach_event(pod, alias, min(attached_nodes))
+            for pod, alias in users
+            if pod["spec"]["nodeName"] not in attached_nodes
+        ]
         return plan
+
+
+def _multi_attach_event(pod: Pod, volume: PersistentVolume, holder: str) -> EventToRecord:
+    message = (
+        f'Multi-Attach error for volume "{name_of(volume)}": its access modes allow one node, '
+        f"and it is still attached to {holder}"
+    )
+    return EventToRecord("FailedAttachVolume", message, is_warning=True, involved_object=pod)
 
 
 def _plan_attachment_create(volume: PersistentVolume, node_name: str) -> Step:
@@ -164,20 +191,35 @@ def _plan_attachment_create(volume: PersistentVolume, node_name: str) -> Step:
     return CreateStep(VOLUME_ATTACHMENTS, attachment)
 
 
-def _node_names_using_volume(volume: PersistentVolume, snapshot: CacheSnapshot) -> set[str]:
-    """Return the nodes of the non-terminal pods that mount a volume's claim."""
+def _pods_using_volume(
+    volume: PersistentVolume, attached_nodes: set[str], snapshot: CacheSnapshot
+) -> Iterable[Pod]:
+    """Return the scheduled pods that mount a volume's claim, and have not stopped."""
     reference = volume["spec"].get("claimRef", {})
     claim_key = (reference.get("namespace", ""), reference.get("name", ""))
     claim = snapshot.get(PERSISTENT_VOLUME_CLAIMS, *claim_key) if all(claim_key) else None
-    # The `claimRef` of a released volume can have the name of a newer claim. Without any claim, as
-    # after a forced deletion, running pods keep their volume.
-    if claim is not None and not (
-        is_volume_bound_to_claim(volume, claim)
-        and claim["spec"].get("volumeName") == name_of(volume)
-    ):
-        return set()
-    pods = scheduled_pods_using_claim(claim_key, snapshot)
-    return {pod.node_name for pod in pods if not is_terminal(snapshot.decode_full_object(pod))}
+    pods = filterfalse(_has_pod_stopped, scheduled_pods_using_claim(claim_key, snapshot))
+    if claim is None:  # After a forced deletion, pods keep the volume, but no other node gets it.
+        return (pod for pod in pods if pod["spec"]["nodeName"] in attached_nodes)
+    # The `claimRef` of a released volume can have the name of a newer claim.
+    is_named = claim["spec"].get("volumeName") == name_of(volume)
+    return pods if is_named and is_volume_bound_to_claim(volume, claim) else ()
+
+
+def _has_pod_stopped(pod: Pod) -> bool:
+    """Return whether a pod is terminal, or terminating with no container running.
+
+    Like `IsPodTerminated`. A failed node never reports the end of a pod that it had not started.
+    """
+    status = pod.get("status", {})
+    lists = (
+        status.get("initContainerStatuses"),
+        status.get("containerStatuses"),
+        status.get("ephemeralContainerStatuses"),
+    )
+    states = (container.get("state", {}) for containers in lists for container in containers or ())
+    is_running = any("waiting" not in state and "terminated" not in state for state in states)
+    return is_terminal(pod) or (is_terminating(pod) and not is_running)
 
 
 def _seconds_until_detach_allowed(

@@ -14,7 +14,10 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
     warning_event,
 )
 from decube.parts.orchestrator.controllers.runtime.watches import Watch
-from decube.parts.orchestrator.controllers.volumes.references import has_ephemeral_volume
+from decube.parts.orchestrator.controllers.volumes.references import (
+    has_ephemeral_volume,
+    is_claim_owned_by_pod,
+)
 from decube.parts.orchestrator.controllers.workloads.counts import omit_empty_fields
 from decube.parts.orchestrator.model.api import ObjectMeta, PersistentVolumeClaim, Pod, Volume
 from decube.parts.orchestrator.model.kinds import PERSISTENT_VOLUME_CLAIMS, PODS
@@ -23,7 +26,6 @@ from decube.parts.orchestrator.model.metadata import (
     name_of,
     namespace_of,
     new_controller_reference,
-    uid_of,
 )
 from decube.parts.orchestrator.model.pods import is_active
 from decube.parts.orchestrator.model.volumes import ephemeral_claim_name
@@ -63,9 +65,9 @@ class EphemeralVolumeController(Controller[Pod]):
             claim = snapshot.get(PERSISTENT_VOLUME_CLAIMS, namespace_of(pod), name)
             if claim is None:
                 plan.steps.append(_plan_ephemeral_claim_create(pod, volume, name))
-                continue
-            owners = claim["metadata"].get("ownerReferences", ())
-            if all(owner["uid"] != uid_of(pod) for owner in owners):
+            elif not is_claim_owned_by_pod(claim, pod):
+                message = f"ephemeral volume {volume['name']}: the pod does not own the PVC {name}"
+                plan.events.append(warning_event("FailedBinding", message))
                 plan.requeue_after_s = _NAME_CONFLICT_RETRY_S
         return plan
 

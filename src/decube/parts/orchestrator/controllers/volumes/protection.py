@@ -26,6 +26,7 @@ from decube.parts.orchestrator.controllers.runtime.watches import (
 )
 from decube.parts.orchestrator.controllers.volumes.references import (
     claim_names_of_pod,
+    does_pod_name_claim,
     has_ephemeral_volume,
     scheduled_pods_using_claim,
 )
@@ -122,11 +123,9 @@ def _is_claim_in_use(claim: PersistentVolumeClaim, snapshot: CacheSnapshot) -> b
     A terminating pod that has stopped no longer uses its ephemeral PVCs. Otherwise, its foreground
     deletion would deadlock: the pod waits for these PVCs to be deleted.
     """
-    for cached in scheduled_pods_using_claim(key_of(claim), snapshot):
-        pod = snapshot.decode_full_object(cached)
+    for pod in scheduled_pods_using_claim(key_of(claim), snapshot):
         has_stopped = is_terminating(pod) and pod["metadata"].get("deletionGracePeriodSeconds") == 0
-        sources = (volume.get("persistentVolumeClaim", {}) for volume in pod["spec"]["volumes"])
-        if not has_stopped or any(source.get("claimName") == name_of(claim) for source in sources):
+        if not has_stopped or does_pod_name_claim(pod, name_of(claim)):
             return True
     return False
 

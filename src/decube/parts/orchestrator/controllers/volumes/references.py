@@ -17,6 +17,7 @@ from decube.parts.orchestrator.model.kinds import (
     PODS,
     VOLUME_ATTACHMENTS,
 )
+from decube.parts.orchestrator.model.metadata import ObjectKey, uid_of
 from decube.parts.orchestrator.model.volumes import ephemeral_claim_name
 
 if TYPE_CHECKING:
@@ -25,10 +26,10 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, CacheSnapshot
     from decube.parts.orchestrator.model.api import (
         PersistentVolume,
+        PersistentVolumeClaim,
         Pod,
         VolumeAttachment,
     )
-    from decube.parts.orchestrator.model.metadata import ObjectKey
 
 
 class _PartialObjectBase(msgspec.Struct, frozen=True, rename="camel"):
@@ -58,8 +59,9 @@ class _ClaimRef(_PartialObjectBase, frozen=True):
     name: str = ""
 
 
-class _PartialCsiVolumeSource(_PartialObjectBase, frozen=True):
+class _PartialCsiPersistentVolumeSource(_PartialObjectBase, frozen=True):
     driver: str = ""
+    volume_handle: str = ""
 
 
 class _VolumeAttachmentSource(_PartialObjectBase, frozen=True):
@@ -69,7 +71,7 @@ class _VolumeAttachmentSource(_PartialObjectBase, frozen=True):
 class _PartialPvPvcOrAttachmentSpec(_PartialObjectBase, frozen=True):
     volume_name: str = ""
     claim_ref: _ClaimRef = _ClaimRef()
-    csi: _PartialCsiVolumeSource = _PartialCsiVolumeSource()
+    csi: _PartialCsiPersistentVolumeSource = _PartialCsiPersistentVolumeSource()
     source: _VolumeAttachmentSource = _VolumeAttachmentSource()
 
 
@@ -108,13 +110,29 @@ def has_ephemeral_volume(pod: CachedObject[Pod]) -> bool:
     )
 
 
-def scheduled_pods_using_claim(
-    claim_key: ObjectKey, snapshot: CacheSnapshot
-) -> Iterator[CachedObject[Pod]]:
-    """Return the pods that have a node and mount a claim."""
+def scheduled_pods_using_claim(claim_key: ObjectKey, snapshot: CacheSnapshot) -> Iterator[Pod]:
+    """Yield the pods that have a node and mount a claim. An ephemeral one must be their own."""
     namespace, name = claim_key
-    pods = _PODS_BY_CLAIM.find(snapshot, name, namespace) if namespace else ()
-    return (pod for pod in pods if pod.node_name)
+    if not namespace:
+        return
+    claim = snapshot.get(PERSISTENT_VOLUME_CLAIMS, namespace, name)
+    for cached in _PODS_BY_CLAIM.find(snapshot, name, namespace):
+        if cached.node_name:
+            pod = snapshot.decode_full_object(cached)
+            if claim is None or does_pod_name_claim(pod, name) or is_claim_owned_by_pod(claim, pod):
+                yield pod
+
+
+def does_pod_name_claim(pod: Pod, name: str) -> bool:
+    """Return whether a pod has a claim in a `claimName`, not only as an ephemeral volume."""
+    sources = (volume.get("persistentVolumeClaim", {}) for volume in pod["spec"]["volumes"])
+    return any(source.get("claimName") == name for source in sources)
+
+
+def is_claim_owned_by_pod(claim: PersistentVolumeClaim, pod: Pod) -> bool:
+    """Return whether a claim was created for a pod, like `ephemeral.VolumeIsForPod`."""
+    owners = claim["metadata"].get("ownerReferences", ())
+    return any(owner["uid"] == uid_of(pod) for owner in owners)
 
 
 def claim_ref_namespace_and_name(volume: CachedObject[PersistentVolume]) -> ObjectKey:
@@ -138,6 +156,11 @@ def map_to_unbound_claims(_: CachedObject, snapshot: CacheSnapshot) -> list[Obje
     return CLAIMS_BY_VOLUME_NAME.find_keys(snapshot, "")
 
 
+def _index_volume_by_csi_handle(volume: CachedObject[PersistentVolume]) -> list[tuple[str, str]]:
+    source = volume.decode_selected_fields(_STORAGE_OBJECT).spec.csi
+    return [(source.driver, source.volume_handle)]
+
+
 _PODS_BY_CLAIM: Final = ObjectIndex(PODS, claim_names_of_pod)
 CLAIMS_BY_VOLUME_NAME: Final = ObjectIndex(
     PERSISTENT_VOLUME_CLAIMS,
@@ -146,6 +169,7 @@ CLAIMS_BY_VOLUME_NAME: Final = ObjectIndex(
 VOLUMES_BY_CLAIM: Final = ObjectIndex(
     PERSISTENT_VOLUMES, lambda volume: [claim_ref_namespace_and_name(volume)]
 )
+VOLUMES_BY_CSI_HANDLE: Final = ObjectIndex(PERSISTENT_VOLUMES, _index_volume_by_csi_handle)
 ATTACHMENTS_BY_VOLUME: Final = ObjectIndex(
     VOLUME_ATTACHMENTS, lambda attachment: [pv_name_of_attachment(attachment)]
 )

@@ -10,6 +10,7 @@ from tests.support.orchestrator.controllers import Json, snapshot_of
 from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.controllers.runtime.plan import CreateStep, DeleteStep
 from decube.parts.orchestrator.controllers.volumes.attach_detach import AttachDetachController
+from decube.parts.orchestrator.model.metadata import name_of
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 IN_USE = "kubernetes.io/csi/disks.example.com^disk-1"
@@ -32,8 +33,8 @@ def volume(*modes: str) -> Json:
     return found
 
 
-def pod(name: str, node: str, phase: str = "Running") -> Json:
-    volumes = [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]
+def pod(name: str, node: str, phase: str = "Running", claim: str = "data") -> Json:
+    volumes = [{"name": "data", "persistentVolumeClaim": {"claimName": claim}}]
     spec = {"nodeName": node, "volumes": volumes}
     return item("v1", "Pod", name, spec, status={"phase": phase})
 
@@ -115,3 +116,41 @@ def test_only_the_volume_that_is_bound_to_a_claim_is_attached() -> None:
 def test_a_running_pod_keeps_its_volume_without_the_claim() -> None:
     snapshot = snapshot_of(NOW, pod("web", "a"), attachment("a"))
     assert not AttachDetachController().plan(volume(), snapshot).steps
+
+
+def test_a_volume_without_its_claim_is_not_attached() -> None:
+    """A released or reserved volume was attached for a pod that named the missing claim."""
+    assert not AttachDetachController().plan(volume(), snapshot_of(NOW, pod("web", "a"))).steps
+
+
+@pytest.mark.parametrize(("state", "expected"), [("waiting", ["-to-a"]), ("running", [])])
+def test_a_terminating_pod_needs_its_volume_only_while_it_runs(
+    state: str, expected: list[str]
+) -> None:
+    """A pod that had not started when its node failed kept the volume from its replacement."""
+    old = pod("old", "a")
+    old["metadata"]["deletionTimestamp"] = rfc3339(NOW)
+    old["status"]["containerStatuses"] = [{"state": {state: {}}}]
+    assert steps(volume(), old, pod("new", "b"), attachment("a")) == expected
+
+
+def test_a_pod_learns_that_another_node_has_its_volume() -> None:
+    claim = item("v1", "PersistentVolumeClaim", "data", {"volumeName": "pv"})
+    snapshot = snapshot_of(NOW, claim, pod("old", "a"), pod("new", "b"), attachment("a"))
+    (event,) = AttachDetachController().plan(volume(), snapshot).events
+    assert event.involved_object is not None
+    assert (event.reason, name_of(event.involved_object)) == ("FailedAttachVolume", "new")
+    assert not AttachDetachController().plan(volume("ReadWriteMany"), snapshot).events
+
+
+def test_volumes_with_the_same_handle_are_one_disk() -> None:
+    """It was attached to two nodes, or detached from a node on which a pod needed it."""
+    second = volume()
+    second["metadata"]["name"] = "second"
+    second["spec"]["claimRef"] = {"namespace": "default", "name": "other", "uid": "other"}
+    first, other = volume(), item("v1", "PersistentVolumeClaim", "other", {"volumeName": "second"})
+    assert (
+        steps(second, first, other, pod("web", "a"), attachment("a"), pod("db", "b", claim="other"))
+        == []
+    )
+    assert steps(first, second, other, attachment("a"), pod("db", "a", claim="other")) == []

@@ -9,6 +9,7 @@ from tests.support.orchestrator.controllers import Json, cluster, snapshot_of
 from tests.support.store.backends import embedded
 
 from decube.parts.orchestrator.controllers.runtime.plan import UpdateStep
+from decube.parts.orchestrator.controllers.volumes.ephemeral import EphemeralVolumeController
 from decube.parts.orchestrator.controllers.volumes.protection import (
     ClaimProtectionController,
     VolumeProtectionController,
@@ -102,3 +103,24 @@ async def test_a_lost_finalizer_comes_back(kind: str, finalizer: str) -> None:
         assert step.mutate(terminating) == terminating
         for settled in (protected, terminating):
             assert not controller.plan(settled, snapshot_of(NOW, settled)).steps
+
+
+@pytest.mark.parametrize(("owner", "is_foreign"), [("this", False), ("earlier", True)])
+async def test_a_pod_keeps_only_its_own_ephemeral_claim(owner: str, *, is_foreign: bool) -> None:
+    """A recreated pod with a `nodeName` and the claim of the old pod waited for each other."""
+    claim = deleted("PersistentVolumeClaim", "pvc-protection")
+    reference = {"apiVersion": "v1", "kind": "Pod", "name": "a", "uid": owner, "controller": True}
+    claim["metadata"] |= {"name": "a-x", "ownerReferences": [reference]}
+    volume = {"name": "x", "ephemeral": {"volumeClaimTemplate": {"spec": {}}}}
+    pod: Json = {
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": {"name": "a", "namespace": "default", "uid": "this"},
+        "spec": {"nodeName": "node-1", "volumes": [volume]},
+    }
+    snapshot = snapshot_of(NOW, claim, pod)
+    async with embedded() as store:
+        found = ClaimProtectionController(WatchCacheManager(store)).plan(claim, snapshot)
+    assert bool(found.steps) is is_foreign
+    events = EphemeralVolumeController().plan(pod, snapshot).events
+    assert [event.reason for event in events] == ["FailedBinding"] * is_foreign
