@@ -169,14 +169,14 @@ class SchedulingAlgorithm:
         for key, victim in preemption.victims:
             if victim.is_pending:
                 cache.remove_pod(key)  # It loses only its room on the node.
-            else:
+            elif not victim.info.is_terminating:
                 victims.append((key, victim))
         return SchedulingFailure(pod, message, preemption.node, victims)
 
     def _should_wait_for_victims(self, nominated: AssignedPod, diagnosis: FilterDiagnosis) -> bool:
         """Return whether a pod's nominated node is still viable and has terminating victims."""
         if not any(
-            neighbor.info.is_terminating and neighbor.priority < nominated.priority
+            neighbor.is_preempted and neighbor.priority < nominated.priority
             for neighbor in self._cache.pods_by_node.get(nominated.node, {}).values()
         ):
             return False

@@ -25,6 +25,7 @@ from decube.parts.orchestrator.registry.binding import (
     with_node_assigned,
 )
 from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
+from decube.parts.orchestrator.scheduler.preemption import PREEMPTION_REASON
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -116,8 +117,6 @@ class Binder:
             for failure in failures:
                 failure.pod.message = failure.message
                 for key, victim in failure.victims:
-                    if victim.info.is_terminating:
-                        continue
                     if not await self._delete_preemption_victim(failure, key, victim.uid):
                         to_retry.add(failure.pod)
         except (StatusError, DecubeError) as error:
@@ -153,7 +152,7 @@ class Binder:
         condition: PodCondition = {
             "type": "DisruptionTarget",
             "status": "True",
-            "reason": "PreemptionByScheduler",
+            "reason": PREEMPTION_REASON,
             "message": f"{DEFAULT_SCHEDULER}: preempting to accommodate a higher priority pod",
         }
 

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final, TypeVar
 import msgspec
 import structlog
 
+from decube.parts.orchestrator.model.conditions import find_condition
 from decube.parts.orchestrator.model.kinds import (
     CSI_DRIVERS,
     CSI_NODES,
@@ -24,6 +25,7 @@ from decube.parts.orchestrator.model.pods import DEFAULT_SCHEDULER, TERMINAL_PHA
 from decube.parts.orchestrator.scheduler import structs
 from decube.parts.orchestrator.scheduler.cache.cache import AssignedPod, SchedulerCache
 from decube.parts.orchestrator.scheduler.pod_info import PodInfoCache
+from decube.parts.orchestrator.scheduler.preemption import PREEMPTION_REASON
 from decube.parts.orchestrator.scheduler.queue import QueuedPod, SchedulingQueue
 
 if TYPE_CHECKING:
@@ -154,7 +156,10 @@ class SchedulerEventHandler:
         if node := pod.spec.node_name:
             self._assumed.pop(key, None)
             self._queue.remove(key)
-            self._cache.add_pod(key, AssignedPod(info, node, metadata.uid, start_time))
+            is_preempted = info.is_terminating and _has_preemption_condition(row)
+            self._cache.add_pod(
+                key, AssignedPod(info, node, metadata.uid, start_time, is_preempted=is_preempted)
+            )
             return
         if key in self._assumed:
             if not row.mod_revision > self._assumed[key].revision > _BINDING_IN_FLIGHT:
@@ -218,6 +223,14 @@ def _update_cached_object(
         objects.pop(key, None)
     else:
         objects[key] = msgspec.json.decode(row.value, type=struct)
+
+
+def _has_preemption_condition(row: KeyValue) -> bool:
+    """Return whether a scheduler has preempted a pod. Few pods are worth decoding in full."""
+    if PREEMPTION_REASON.encode() not in row.value:
+        return False
+    conditions = msgspec.json.decode(row.value).get("status", {}).get("conditions")
+    return (find_condition(conditions, "DisruptionTarget") or {}).get("reason") == PREEMPTION_REASON
 
 
 def _should_schedule_pod(pod: structs.Pod) -> bool:

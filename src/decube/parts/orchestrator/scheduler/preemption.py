@@ -22,6 +22,8 @@ if TYPE_CHECKING:
     from decube.model.selector import Selector
     from decube.parts.orchestrator.scheduler.pod_info import PodInfo
 
+PREEMPTION_REASON: Final = "PreemptionByScheduler"
+"""The reason of a victim's `DisruptionTarget` condition."""
 _CANDIDATES_MAX: Final = 100
 """Enough candidate nodes for a good choice, and few enough for clusters of thousands."""
 _DRY_RUNS_MAX: Final = 20

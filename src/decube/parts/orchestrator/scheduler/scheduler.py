@@ -184,7 +184,7 @@ class Scheduler:
                 self._cache.removals += 1  # Another pod may need these volumes.
                 self._queue.requeue_with_backoff(binding.pod)
             else:
-                self._queue.add_unschedulable(binding.pod)
+                self._queue.add_unschedulable(binding.pod, may_retry_early=True)
         # Early retries would flood a pod with Events.
         reported = [
             failure

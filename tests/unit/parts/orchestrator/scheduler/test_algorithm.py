@@ -42,6 +42,7 @@ class Cluster:
         port: int = 0,
         policy: str = "PreemptLowerPriority",
         near: str = "",
+        spread: str = "",
         **labels: str,
     ) -> QueuedPod:
         ports = [{"hostPort": port}] if port else []
@@ -54,6 +55,10 @@ class Cluster:
         if near:
             term = {"topologyKey": "host", "labelSelector": {"matchLabels": {"app": near}}}
             pod["spec"]["affinity"] = {"podAffinity": {REQUIRED: [term]}}
+        if spread:
+            constraint = {"maxSkew": 1, "topologyKey": "host", "whenUnsatisfiable": "DoNotSchedule"}
+            selector = {"labelSelector": {"matchLabels": {"app": spread}}}
+            pod["spec"]["topologySpreadConstraints"] = [constraint | selector]
         return QueuedPod(
             ("", name), name, self._pod_infos.get_or_create(msgspec.convert(pod, Pod)), ROW
         )
@@ -101,7 +106,8 @@ def test_the_lowest_priority_pods_are_preempted() -> None:
         "for pod on node node-1, preempting 1 victims"
     )
     # While the victim stops, nobody else has to leave. Then the pod gets the room.
-    cluster.run("node-1", cluster.pod("pod-1-0", priority=1, deleted="2026-01-01T00:00:00Z"))
+    victim = cluster.pod("pod-1-0", priority=1, deleted="2026-01-01T00:00:00Z")
+    cluster.cache.add_pod(victim.key, AssignedPod(victim.info, "node-1", is_preempted=True))
     (failure,) = cluster.algorithm.schedule_one(pod).failures
     assert (failure.nominated_node, failure.victims) == ("node-1", ())
     cluster.cache.remove_pod(("", "pod-1-0"))
@@ -187,7 +193,8 @@ def test_a_nominated_pod_loses_only_its_nomination() -> None:
 def test_a_preemptor_gives_up_a_cordoned_node() -> None:
     """It waited for its victims there, which never end if the node is unreachable."""
     cluster = Cluster(2)
-    cluster.run("node-0", cluster.pod("a", cpu="2", deleted="2026-01-01T00:00:00Z"))
+    victim = cluster.pod("a", cpu="2", deleted="2026-01-01T00:00:00Z")
+    cluster.cache.add_pod(victim.key, AssignedPod(victim.info, "node-0", is_preempted=True))
     cluster.run("node-1", cluster.pod("b", cpu="2", priority=1))
     pod = cluster.pod("new", priority=7)
     assert cluster.algorithm.schedule_one(pod).failures[0].nominated_node == "node-0"
@@ -312,3 +319,28 @@ def test_a_pending_pod_gives_way_before_a_running_one() -> None:
     cluster.cache.add_pod(pending.key, AssignedPod(pending.info, "node-0", is_nominated=True))
     (failure,) = cluster.algorithm.schedule_one(cluster.pod("new", priority=7)).failures
     assert (failure.nominated_node, failure.victims) == ("node-0", [])
+
+
+def test_a_preemptor_waits_only_for_preempted_pods() -> None:
+    """Any pod that was stuck in its termination kept it from preempting again."""
+    cluster = Cluster(1)
+    cluster.run("node-0", cluster.pod("stuck", cpu="0", deleted="2026-01-01T00:00:00Z"))
+    pod = cluster.pod("new", priority=7)
+    for name in ("first", "second"):
+        cluster.run("node-0", cluster.pod(name, cpu="2"))
+        (failure,) = cluster.algorithm.schedule_one(pod).failures
+        assert [key for key, _ in failure.victims] == [("", name)]
+        cluster.cache.remove_pod(("", name))
+
+
+def test_a_nominated_pod_does_not_raise_the_minimum_of_a_spread() -> None:
+    """A pod exceeded `maxSkew`, relying on one that could still get another node, or none."""
+    cluster = Cluster(2)
+    cluster.run("node-0", cluster.pod("first", priority=9, app="web"))
+    cluster.run("node-1", cluster.pod("low", cpu="2"))
+    second = cluster.pod("second", priority=1, cpu="2", app="web")
+    assert cluster.algorithm.schedule_one(second).failures[0].nominated_node == "node-1"
+    third = cluster.pod("third", spread="web", app="web")
+    assert not cluster.algorithm.schedule_one(third).bindings
+    cluster.run("node-1", second)
+    assert cluster.algorithm.schedule_one(third).bindings == [(third, "node-0")]

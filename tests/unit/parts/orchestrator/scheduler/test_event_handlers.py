@@ -52,3 +52,16 @@ def test_a_bound_pod_is_cached_as_it_is_stored(writes: list[KeyValue], app: str)
         assert not queue
     bound = cache.pods[KEY]
     assert (bound.node, bound.start_time, bound.info.labels) == ("node", CREATED, {"app": app})
+
+
+@pytest.mark.parametrize("reason", ["PreemptionByScheduler", "EvictionByEvictionAPI"])
+def test_a_terminating_pod_is_preempted_if_its_condition_says_so(reason: str) -> None:
+    cache, row = SchedulerCache(), stored_pod(1, "web", "node")
+    pod = msgspec.json.decode(row.value)
+    pod["metadata"]["deletionTimestamp"] = CREATED
+    pod["status"] = {"conditions": [{"type": "DisruptionTarget", "reason": reason}]}
+    handler = SchedulerEventHandler(cache, SchedulingQueue(ManualClock()), ControllerStatus())
+    handler.handle_watch_event(
+        PODS, row.key, msgspec.structs.replace(row, value=msgspec.json.encode(pod))
+    )
+    assert cache.pods[KEY].is_preempted is (reason == "PreemptionByScheduler")

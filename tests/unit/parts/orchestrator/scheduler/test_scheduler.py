@@ -259,11 +259,18 @@ async def test_a_pod_follows_the_labels_of_namespaces(cluster: Cluster) -> None:
     assert await cluster.node_of("b") == "node-1"
 
 
-async def test_a_pod_waits_for_the_volume_of_its_node(cluster: Cluster) -> None:
-    """After a failed write to its claim, it waited five minutes."""
+@pytest.mark.parametrize("does_write_fail", [True, False])
+async def test_a_pod_waits_for_the_volume_of_its_node(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch, *, does_write_fail: bool
+) -> None:
+    """After a failed write to its claim it waited five minutes, and otherwise for its backoff."""
     await cluster.node("node-1")
     volume = await cluster.claim("example.com/disks")
-    cluster.fail_once("update", Unavailable("no leader"))
+    if does_write_fail:
+        cluster.fail_once("update", Unavailable("no leader"))
+    else:
+        for limit in ("_INITIAL_BACKOFF_S", "_BACKOFF_S_MAX"):
+            monkeypatch.setattr(f"decube.parts.orchestrator.scheduler.queue.{limit}", 3600)
     await cluster.pod("a", volumes=[volume])
     claim = await cluster.when(
         PERSISTENT_VOLUME_CLAIMS, lambda claim: claim["metadata"].get("annotations")

@@ -15,7 +15,7 @@ import msgspec
 from msgspec.structs import replace
 
 from decube.parts.orchestrator.model.volumes import SELECTED_NODE
-from decube.parts.orchestrator.scheduler.cache.node_table import NodeTable
+from decube.parts.orchestrator.scheduler.cache.node_table import NodeTable, NodeValues
 from decube.parts.orchestrator.scheduler.cache.pod_counts import MatchingPodCounter
 from decube.parts.orchestrator.scheduler.structs import storage_class_of
 
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
     from decube.parts.orchestrator.model.metadata import ObjectKey
     from decube.parts.orchestrator.scheduler import structs
-    from decube.parts.orchestrator.scheduler.pod_info import PodInfo
+    from decube.parts.orchestrator.scheduler.pod_info import PodInfo, PodSelector
 
 _DIRTY_ROWS_MAX: Final = 1000
 _VolumeGroups: TypeAlias = "dict[Hashable, dict[str, structs.PersistentVolume]]"
@@ -39,6 +39,7 @@ class AssignedPod(NamedTuple):
     start_time: str = ""
     is_nominated: bool = False
     awaits_volumes: bool = False
+    is_preempted: bool = False
 
     @property
     def is_pending(self) -> bool:
@@ -172,6 +173,15 @@ class SchedulerCache:
             self.pod_counts.set_namespace_labels(name, labels)
             self.pods_version += 1
             self.removals += 1
+
+    def matching_pods_without_nominated(self, *selectors: PodSelector) -> NodeValues:
+        """Count each node's matching pods, except nominated ones, which may get another node."""
+        counts = self.pod_counts.matching_pods_per_node(*selectors)
+        for pod in self.nominated_pods.values():
+            if self.pod_counts.pod_matches_selectors(pod.info, *selectors):
+                counts = counts.copy()
+                counts[self.nodes.rows[pod.node]] -= 1
+        return counts
 
     def has_lower_priority_pod(self, priority: int) -> bool:
         """Return whether any pod on a node has a lower priority than the given one."""

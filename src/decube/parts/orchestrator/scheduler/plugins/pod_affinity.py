@@ -28,7 +28,7 @@ class InterPodAffinityPlugin:
     def __init__(self, cache: SchedulerCache) -> None:
         self._nodes = cache.nodes
         self._pod_counts = cache.pod_counts
-        self._nominated_pods = cache.nominated_pods
+        self._cache = cache
 
     def filter_affinity(self, pod: PodInfo) -> Rejections:
         """Reject the nodes that violate the pod's required affinity, like `satisfyPodAffinity`.
@@ -42,10 +42,7 @@ class InterPodAffinityPlugin:
         matching = self._pod_counts.matching_pods_per_node(*selectors)
         has_match = any(nodes.topology_domain_ids(key)[matching > 0].any() for key in keys)
         is_first = not has_match and self._pod_counts.pod_matches_selectors(pod, *selectors)
-        for nominated in self._nominated_pods.values():
-            if self._pod_counts.pod_matches_selectors(nominated.info, *selectors):
-                matching = matching.copy()
-                matching[nodes.rows[nominated.node]] -= 1
+        matching = self._cache.matching_pods_without_nominated(*selectors)
         rejected = nodes.new_node_mask(value=False)
         for key in keys:
             rejected |= (

@@ -32,6 +32,7 @@ class PodTopologySpreadPlugin:
     def __init__(
         self, cache: SchedulerCache, affinity: NodeAffinityPlugin, taints: TaintTolerationPlugin
     ) -> None:
+        self._cache = cache
         self._nodes = cache.nodes
         self._pod_counts = cache.pod_counts
         self._affinity = affinity
@@ -53,16 +54,15 @@ class PodTopologySpreadPlugin:
             )
             domains = nodes.topology_domain_ids(spec.topology_key)
             missing_label |= (domains == 0) & ~skewed
-            matching = np.where(
-                eligible, self._pod_counts.matching_pods_per_node(constraint.selector), 0
-            )
-            in_domain = nodes.sum_by_topology_domain(spec.topology_key, matching)
-            domain_count = len(np.unique(domains[eligible]))
-            global_minimum = 0
-            if domain_count and domain_count >= spec.min_domains:
-                global_minimum = int(in_domain[eligible].min())
+            has_enough_domains = len(np.unique(domains[eligible])) >= max(spec.min_domains, 1)
             self_match = self._pod_counts.pod_matches_selectors(pod, constraint.selector)
-            skewed |= (in_domain + self_match - global_minimum > spec.max_skew) & ~missing_label
+            counts = [self._pod_counts.matching_pods_per_node(constraint.selector)]
+            if self._cache.nominated_pods:  # The limit must hold whether or not they arrive.
+                counts.append(self._cache.matching_pods_without_nominated(constraint.selector))
+            for matching in counts:
+                in_domain = nodes.sum_by_topology_domain(spec.topology_key, matching * eligible)
+                global_minimum = int(in_domain[eligible].min()) if has_enough_domains else 0
+                skewed |= (in_domain + self_match - global_minimum > spec.max_skew) & ~missing_label
         return (
             new_unresolvable_rejection(f"{_REASON} (missing required label)", missing_label),
             FilterRejection(_REASON, skewed),
