@@ -100,3 +100,19 @@ def test_an_ephemeral_volume_has_a_claim_of_its_own(server: Orchestrator) -> Non
     server.kubectl("wait", "--for=condition=Ready", "pod/builder")
     server.kubectl("delete", "pod", "builder")
     server.kubectl("wait", "--for=delete", "pvc/builder-scratch")
+
+
+def test_a_simulated_volume_has_the_reclaim_policy_of_its_class(server: Orchestrator) -> None:
+    """It was always deleted with its claim."""
+    retained = """
+apiVersion: storage.k8s.io/v1
+kind: StorageClass
+metadata: {name: retained}
+provisioner: simulation.decube.io/volumes
+reclaimPolicy: Retain
+"""
+    server.kubectl("apply", "-f-", given=retained + CLAIM.format(name="kept", kind="retained"))
+    wait_for(server, "Bound", "pvc/kept")
+    name = server.kubectl("get", "pvc/kept", "-ojsonpath={.spec.volumeName}")
+    policy = server.kubectl("get", "pv", name, "-ojsonpath={.spec.persistentVolumeReclaimPolicy}")
+    assert policy == "Retain"

@@ -1,7 +1,7 @@
 """A dynamic volume provisioner for simulated clusters.
 
 A cluster without any StorageClass gets a default one. Its volumes have no content, are accessible
-from all nodes, and are deleted with their claims.
+from all nodes, and have the reclaim policy of their class.
 """
 
 from __future__ import annotations
@@ -33,6 +33,7 @@ from decube.parts.orchestrator.model.volumes import (
     new_provisioned_volume,
     provisioned_volume_name,
     should_provisioner_delete_pv,
+    storage_class_of,
 )
 
 if TYPE_CHECKING:
@@ -40,7 +41,6 @@ if TYPE_CHECKING:
 
     from decube.client.kubernetes.client import KubernetesClient
     from decube.parts.orchestrator.model.api import (
-        PersistentVolume,
         PersistentVolumeClaim,
         PersistentVolumeSpec,
         StorageClass,
@@ -79,8 +79,7 @@ async def _provision_volumes(api: KubernetesClient) -> None:
     async for changes in Informer(api, PERSISTENT_VOLUME_CLAIMS).changes():
         for _, claim in changes:
             if claim and claim_awaits_provisioner(claim, _PROVISIONER):
-                volume = _new_volume_for_claim(claim)
-                await _retry(partial(api.create, PERSISTENT_VOLUMES, "", volume))
+                await _retry(partial(_create_volume, api, claim))
 
 
 async def _delete_released_volumes(api: KubernetesClient) -> None:
@@ -90,13 +89,18 @@ async def _delete_released_volumes(api: KubernetesClient) -> None:
                 await _retry(partial(api.delete, PERSISTENT_VOLUMES, *key))
 
 
-def _new_volume_for_claim(claim: PersistentVolumeClaim) -> PersistentVolume:
+async def _create_volume(api: KubernetesClient, claim: PersistentVolumeClaim) -> None:
     source: PersistentVolumeSpec = {
         "volumeMode": claim["spec"].get("volumeMode", "Filesystem"),
         "hostPath": {"path": f"/simulated/{provisioned_volume_name(claim)}"},
     }
+    with suppress(NotFound):
+        storage_class = await api.get(STORAGE_CLASSES, "", storage_class_of(claim))
+        source["persistentVolumeReclaimPolicy"] = storage_class["reclaimPolicy"]
     volume = new_provisioned_volume(claim, _PROVISIONER, source)
-    return {"apiVersion": "v1", "kind": "PersistentVolume", **volume}
+    await api.create(
+        PERSISTENT_VOLUMES, "", {"apiVersion": "v1", "kind": "PersistentVolume", **volume}
+    )
 
 
 async def _retry(write: Callable[[], Awaitable[object]]) -> None:
