@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import socket
 import subprocess
 import tarfile
 from contextlib import closing
@@ -17,6 +18,7 @@ from tests.support.waiting import wait_until
 
 from decube.cli.doctor.discovery import NODE_FILE, _startup_of_server
 from decube.client.kubernetes.kubeconfig import read_client_certificate
+from decube.client.logins import Login, save_login
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -97,6 +99,20 @@ def test_closed_ports_of_a_server_are_found_with_their_remedy(tmp_path: Path) ->
         assert finding["message"].endswith("closes 7443/tcp (Kubernetes API)")
         shell(finding["remedy"].split("`")[1])
         assert check()["severity"] == "ok"
+
+
+def test_the_servers_of_a_login_are_checked(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """It found no problems while every other command failed."""
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        port = closed.getsockname()[1]
+        save_login(Login(url := f"https://127.0.0.1:{port}", (url,)), "")
+        cli = Cli({"XDG_CONFIG_HOME": str(tmp_path), "DECUBE_NODE_DATA_DIR": str(tmp_path)})
+        done = cli("doctor", "network/servers")
+    assert (done.returncode, f"on {port} (REST API)" in done.stdout) == (7, True), done.stdout
 
 
 def test_the_bundle_has_no_secrets(server: NodeProcess, tmp_path: Path) -> None:

@@ -5,6 +5,7 @@ import socket
 import sys
 from collections import Counter
 from collections.abc import Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Final
 
@@ -70,6 +71,7 @@ def doctor(
     import msgspec
 
     from decube.cli.doctor.discovery import find_target
+    from decube.client.logins import find_login
     from decube.doctor.bundle import redactor_for, write_bundle
     from decube.doctor.catalogue import select_checks
     from decube.doctor.findings import Finding, run_checks
@@ -83,6 +85,9 @@ def doctor(
         raise AlreadyExists(f"{file} exists", hint="--file names another")
     urls = (RestClient(address, timeout.seconds).address,) if address else ()
     target = find_target(Layout(), config, data_dir, urls)
+    has_cluster = target.is_selected or target.installation or target.api or target.agent_data
+    if not (urls or has_cluster) and (login := find_login(None)) is not None:
+        target = replace(target, server_urls=login.servers)
     redact = redactor_for(target).redact
     findings = [
         Finding(found.check, found.severity, redact(found.message), found.remedy)
