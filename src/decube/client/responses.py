@@ -44,8 +44,12 @@ def error_from_response(status: int, body: bytes) -> DecubeError:
         return unexpected_status(status)
 
 
-def unexpected_status(status: int) -> Unavailable:
+def unexpected_status(status: int) -> DecubeError:
     """Return the error for an error response without a body from a DeCube server."""
+    if status == HTTPStatus.REQUEST_ENTITY_TOO_LARGE:
+        error = TooLarge("the request is too large for a proxy before the server", limit_bytes=0)
+        error.details = {"hint": "raise its limit, which is `client_max_body_size` in nginx"}
+        return error
     with suppress(ValueError):
         return unexpected_response(f"{status} {HTTPStatus(status).phrase}")
     return unexpected_response(str(status))
@@ -74,6 +78,8 @@ def _error_from_fields(fields: Mapping[str, Any], status: int) -> DecubeError:
             field="address",
             hint="give its CA with --cacert or DECUBE_CACERT, and write https:// in --address",
         )
+    if fields.get("code") == "wrong_host":
+        return Invalid(message, field="address")
     if fields.get("code") == "unknown_route":
         return Unimplemented(
             "the server has no such route",

@@ -8,6 +8,7 @@ first one that accepts the connection.
 from __future__ import annotations
 
 import contextlib
+import copy
 import json
 import ssl
 from http import HTTPStatus
@@ -71,8 +72,7 @@ class RestClient:
         """Looks up the owner's local token when a route requires it."""
         self.on_unencrypted_token: Callable[[], None] | None = None
         """Runs before a request takes the token to another machine without TLS."""
-        self.accept = ""
-        """The `Accept` header, if not empty."""
+        self._headers: Mapping[str, str] = {}
         self.decode_error: Callable[[int, bytes], DecubeError] = error_from_response
         """Converts the status and body of an error response."""
         self.peer: tuple[str, int] | None = None
@@ -91,7 +91,7 @@ class RestClient:
             raise Invalid(
                 f"the addresses in {address} may differ only in host and port", field="address"
             )
-        self.address = f"{url.scheme}://{url.netloc}"
+        self.address = f"{url.scheme}://{url.netloc.rpartition('@')[2]}"  # without a password
         if url.scheme == "https":
             self._context = (
                 tls if isinstance(tls, ssl.SSLContext) else (tls or ClientTls()).context()
@@ -113,6 +113,12 @@ class RestClient:
             return (self.address,)
         scheme = "http" if self._context is None else "https"
         return tuple(f"{scheme}://{Address(*server)}" for server in self.failover.all())
+
+    def with_headers(self, headers: Mapping[str, str]) -> RestClient:
+        """Return a copy of this client that adds headers to its requests."""
+        client = copy.copy(self)
+        client._headers = headers  # noqa: SLF001 - the same class
+        return client
 
     def use_servers(self, urls: Iterable[str]) -> None:
         """Replace the servers to try, keeping the order of known ones. Raises `Invalid`."""
@@ -155,7 +161,10 @@ class RestClient:
             content = self._read_body(response)
             if response.status not in _HEALTH_STATUSES:
                 raise error_from_response(response.status, content)
-            return decode_response(content, response.status)
+            health = decode_response(content, response.status)
+            if not isinstance(health, dict) or "status" not in health:  # etcd has this route too
+                raise unexpected_response("the health of another API")
+            return health
 
     @contextlib.contextmanager
     def stream(
@@ -186,7 +195,7 @@ class RestClient:
                     f"{self.address} sends the file without a length: its end cannot be checked",
                     hint="a proxy in between removes the length: ask the server directly",
                 )
-            yield response.body_length, self._read_chunks(response)
+            yield response.body_length, self._download_chunks(path, response)
 
     @contextlib.contextmanager
     def read(
@@ -194,10 +203,34 @@ class RestClient:
     ) -> Iterator[tuple[Mapping[str, str], Iterator[bytes]]]:
         """Open a streaming response, and yield its headers, named in lower case, and its chunks.
 
-        The chunks also end after the idle timeout. Raises `Unavailable` if the connection breaks.
+        Without a length, the chunks also end after the idle timeout. Raises `Unavailable` if the
+        connection breaks.
         """
         with self._open_response("GET", path, query, None, idle_timeout_s) as response:
-            yield response.headers, self._read_chunks(response, ends_when_idle=True)
+            is_endless = response.body_length is None
+            yield response.headers, self._read_chunks(response, ends_when_idle=is_endless)
+
+    def _download_chunks(self, path: str, response: BlockingResponse) -> Iterator[bytes]:
+        """Yield a file, and resume it if it breaks off: servers drop a reader that pauses."""
+        received = 0
+        with contextlib.ExitStack() as rest:
+            while True:
+                start = received
+                try:
+                    for chunk in self._read_chunks(response):
+                        received += len(chunk)
+                        yield chunk
+                except Unavailable:
+                    if received == start or response.headers.get("accept-ranges") != "bytes":
+                        raise
+                    rest.close()
+                    client = self.with_headers({"Range": f"bytes={received}-"})
+                    opening = client._open_response("GET", path, None, None, self.timeout_s)  # noqa: SLF001
+                    response = rest.enter_context(opening)
+                    if response.status != HTTPStatus.PARTIAL_CONTENT:
+                        raise
+                else:
+                    return
 
     def _read_chunks(
         self, response: BlockingResponse, *, ends_when_idle: bool = False
@@ -324,11 +357,10 @@ class RestClient:
     ) -> BlockingResponse:
         """Send a request; `body` is a JSON value, None for no body, or an `Upload`."""
         headers = {"Authorization": f"Bearer {self.token}"} if self.token else {}
+        headers |= self._headers
         may_warn = self.token and not (self._context or self._socket)
         if may_warn and self.on_unencrypted_token and not Address(connection.host, 0).is_loopback:
             self.on_unencrypted_token()
-        if self.accept:
-            headers["Accept"] = self.accept
         if isinstance(body, Upload):
             headers |= {"Content-Type": body.media_type, "Content-Length": str(body.size)}
             return connection.request(method, target, body.content, headers)
@@ -347,7 +379,7 @@ def _parse_url(address: str, requires_tls: bool) -> SplitResult:  # noqa: FBT001
         _ = url.port, (url.hostname or "").encode("idna"), url.path.encode("ascii")
     except ValueError:
         url = urlsplit("")
-    if url.scheme not in _DEFAULT_PORTS or not url.hostname:
+    if url.scheme not in _DEFAULT_PORTS or not url.hostname or " " in url.path:
         raise Invalid(
             f'"{address}" is not an address: write it like http://{DEFAULT_ADDRESS}',
             field="address",

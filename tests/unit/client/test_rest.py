@@ -8,11 +8,11 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.network.http_server import responding
+from tests.support.network.http_server import responding, send
 from tests.support.waiting import WAIT_S_MAX
 
 from decube.client.rest import RestClient
-from decube.kit.errors import Unavailable
+from decube.kit.errors import Invalid, TooLarge, Unavailable
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -81,6 +81,50 @@ def test_a_download_without_a_length_is_complete() -> None:
         pytest.raises(Unavailable, match="ended early"),
     ):
         b"".join(pieces)
+
+
+@pytest.mark.parametrize("has_ranges", [True, False])
+def test_a_download_that_breaks_off_continues(*, has_ranges: bool) -> None:
+    """`jobs download --to - | less` failed after a pause. A whole file must not be appended."""
+    content = b"0123456789"
+
+    def respond(request: BaseHTTPRequestHandler) -> None:
+        wanted = request.headers.get("Range", "") if has_ranges else ""
+        rest = content[int(wanted.removeprefix("bytes=").removesuffix("-") or 0) :]
+        request.send_response(206 if wanted else 200)
+        request.send_header("Accept-Ranges", "bytes")
+        request.send_header("Content-Length", str(len(rest)))
+        request.end_headers()
+        request.wfile.write(rest[:4])
+
+    with responding(respond) as address, RestClient(address, WAIT_S_MAX).download("/") as download:
+        if has_ranges:
+            assert b"".join(download[1]) == content
+        else:
+            with pytest.raises(Unavailable, match="ended early"):
+                b"".join(download[1])
+
+
+def test_a_request_that_is_too_large_for_a_proxy_is_not_worth_a_retry() -> None:
+    with (
+        responding(lambda request: send(request, b"<html>", 413)) as address,
+        pytest.raises(TooLarge, match="proxy"),
+    ):
+        RestClient(address, WAIT_S_MAX).call("PUT", "/")
+
+
+def test_the_health_of_etcd_is_not_taken_for_that_of_the_server() -> None:
+    with (
+        responding(lambda request: send(request, b'{"health": "true"}')) as address,
+        pytest.raises(Unavailable, match="another API"),
+    ):
+        RestClient(address, WAIT_S_MAX).health({})
+
+
+def test_an_address_is_shown_without_its_password_and_has_no_spaces() -> None:
+    assert RestClient("http://user:secret@localhost:1", 1).address == "http://localhost:1"
+    with pytest.raises(Invalid, match="is not an address"):
+        RestClient("http://localhost:1/a b", 1)
 
 
 def test_a_download_whose_end_cannot_be_seen_is_rejected() -> None:

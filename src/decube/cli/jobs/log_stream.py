@@ -48,8 +48,21 @@ class LogStream:
         self.query = query
         self._is_one_attempt = "attempt" in query
         self._is_over = False
+        self._printed_bytes = 0
 
-    def print_response(self, extra_query: dict[str, str]) -> bool:
+    def print_stored(self) -> None:
+        """Print the log as far as it exists. Servers drop a reader that pauses, such as `less`."""
+        while True:
+            printed_bytes = self._printed_bytes
+            try:
+                self._print_response({})
+            except Unavailable:
+                if self._printed_bytes == printed_bytes:
+                    raise
+            else:
+                return
+
+    def _print_response(self, extra_query: dict[str, str]) -> bool:
         """Print the body of one response, and return whether the log is now complete."""
         query = {**self.query, **extra_query}
         with self._client.read(self._path, query, idle_timeout_s=_SILENCE_S_MAX) as (headers, body):
@@ -57,6 +70,7 @@ class LogStream:
             self.query = {"attempt": attempt, "offset": str(offset)}
             for chunk in body:
                 self.printer.write(chunk)
+                self._printed_bytes += len(chunk)
                 offset += len(chunk)
                 self.query["offset"] = str(offset)
         if headers.get("decube-log-missing") == "true":
@@ -81,7 +95,7 @@ class LogStream:
         while True:
             previous_query = dict(self.query)
             try:
-                is_complete = self.print_response({"follow": "true"})
+                is_complete = self._print_response({"follow": "true"})
                 has_begun, is_reported = True, False
                 if is_complete and self._is_one_attempt:
                     return

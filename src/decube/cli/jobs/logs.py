@@ -87,7 +87,7 @@ def print_log(client: RestClient, run: str, selection: LogSelection, *, follow: 
         if follow:
             stream.follow(is_known=False)
         else:
-            stream.print_response({})
+            stream.print_stored()
     finally:
         stream.printer.end()
     return 0

@@ -144,7 +144,7 @@ class StepLogs:
             if follow:
                 stream.follow(is_known=True)
             else:
-                stream.print_response({})
+                stream.print_stored()
         except DecubeError as error:
             # For example, only another server has this log. The others are still printed.
             notify(error.message)

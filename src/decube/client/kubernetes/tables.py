@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import copy
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from decube.client.kubernetes.errors import error_from_response
@@ -44,8 +43,8 @@ async def read_table(api: KubernetesClient, path: str, query: Mapping[str, str])
 
 def read_mounted_table(client: RestClient, path: str, query: Mapping[str, str]) -> ObjectTable:
     """Like `read_table`, but through the REST port, which needs no event loop."""
-    client = copy.copy(client)
-    client.accept, client.decode_error = TABLE, error_from_response
+    client = client.with_headers({"Accept": TABLE})
+    client.decode_error = error_from_response
     pages: list[Object] = []
     parameters = {**query, "limit": str(_PAGE_SIZE)}
     while True:
