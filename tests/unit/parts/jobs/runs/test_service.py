@@ -229,3 +229,34 @@ async def test_a_new_max_running_requeues_runs_in_batches(
         polling = asyncio.create_task(poll_while_requeueing())
         await server.jobs.update("a", JobSpec(command=("true",), max_running=2), {})
         assert await polling == [run.metadata.name for run in queued[:2]]
+
+
+async def test_other_jobs_that_change_do_not_repeat_the_requeueing(
+    server: Server, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """It began again for each new job, and no run was assigned for as long as those came."""
+    requeued: list[object] = []
+    has_begun, may_continue = asyncio.Event(), asyncio.Event()
+
+    async def paused_batches(entries: list[object], _size: int) -> AsyncIterator[list[object]]:
+        requeued.extend(entries)
+        has_begun.set()
+        await may_continue.wait()
+        yield entries
+
+    monkeypatch.setattr("decube.parts.jobs.runs.dispatch.queue.cooperative_batches", paused_batches)
+    await server.jobs.create("a", JobSpec(command=("true",)), {})
+    await server.runs.queue(OWNER, RunRequest(job="a"))
+    async with dispatching(server.store) as dispatcher:
+        executor = await FakeExecutor.connect(dispatcher)
+        may_continue.set()  # for the first list of jobs
+        await catch_up(server.store, dispatcher)
+        await dispatcher.queue.wait_until_requeued()
+        for state in (requeued, has_begun, may_continue):
+            state.clear()
+        await server.jobs.update("a", JobSpec(command=("true",), max_running=2), {})
+        await has_begun.wait()
+        await server.jobs.create("b", JobSpec(command=("true",)), {})
+        await catch_up(server.store, dispatcher)
+        may_continue.set()
+        assert len((await executor.work()).assignments) == len(requeued) == 1

@@ -80,13 +80,14 @@ class RunQueue:
         self._changed_jobs: set[str] = set()
         self._job_changed = asyncio.Event()
         self._is_requeued = asyncio.Event()
+        self._is_requeued.set()
 
     def __len__(self) -> int:
         return len(self._pending)
 
     async def wait_until_requeued(self) -> None:
         """Wait until all runs are queued under their current limits. Call it just before `take`."""
-        while self._changed_jobs:
+        while not self._is_requeued.is_set():
             await self._is_requeued.wait()
 
     def take(self, poll: LongPoll, count: int) -> list[RunClaim]:
@@ -194,21 +195,17 @@ class RunQueue:
         """Requeue the runs of jobs whose `max_running` has changed, keeping their order."""
         try:
             while await self._job_changed.wait():
-                self._job_changed.clear()
-                for name in sorted(self._changed_jobs):
-                    entries = sorted(self.runs.select("job", name), key=lambda entry: entry.row.key)
-                    async for batch in cooperative_batches(entries, _REQUEUE_BATCH_SIZE):
+                while self._changed_jobs:
+                    entries = self.runs.select("job", self._changed_jobs.pop())
+                    by_age = sorted(entries, key=lambda entry: entry.row.key)
+                    async for batch in cooperative_batches(by_age, _REQUEUE_BATCH_SIZE):
                         for entry in batch:
                             if self._pending.remove(run_id_of(entry)):
                                 self._enqueue_if_pending(entry)
-                if not self._job_changed.is_set():
-                    self._end_requeueing()
+                self._job_changed.clear()
+                self._is_requeued.set()
         finally:
-            self._end_requeueing()
-
-    def _end_requeueing(self) -> None:
-        self._changed_jobs.clear()
-        self._is_requeued.set()
+            self._is_requeued.set()
 
     def _rebuild_queue(self) -> None:
         self._pending, self._delayed, self._slots = FairQueue(), [], set()
