@@ -160,10 +160,11 @@ class LogUploader:
         began_s = seconds_since_boot()
         try:
             outcomes = await self._client.append_logs(list(appends.values()))
-        except TooLarge:
-            self._request_bytes = max(_REQUEST_BYTES_MIN, self._request_bytes // 2)
         except DecubeError as error:
-            self._back_off_uploads(error.message)
+            if isinstance(error, TooLarge) and self._request_bytes > _REQUEST_BYTES_MIN:
+                self._request_bytes //= 2
+            else:
+                self._back_off_uploads(error.message)
         else:
             self._retry_at_s = 0.0
             for (attempt, append), outcome in zip(appends.items(), outcomes, strict=True):

@@ -6,9 +6,10 @@ import asyncio
 from typing import TYPE_CHECKING
 
 import pytest
+from structlog.testing import capture_logs
 
 from decube.kit.backoff import Backoff, BackoffPolicy
-from decube.kit.errors import NotFound
+from decube.kit.errors import NotFound, TooLarge
 from decube.parts.jobs.executor.attempts import LocalAttempt
 from decube.parts.jobs.executor.uploads import LogUploader
 from decube.parts.jobs.protocol import LogOutcome
@@ -123,3 +124,24 @@ async def test_the_delay_grows_until_the_run_is_recreated(monkeypatch: pytest.Mo
     await done.get()
     running.cancel()
     assert (delays_s, backoff.failures) == ([0.001, 0.002, 0.004], 0)
+
+
+async def test_uploads_back_off_if_even_the_smallest_is_too_large() -> None:
+    """Behind a proxy with such a limit, they were repeated without a pause or a warning."""
+    outcomes: list[TooLarge | LogOutcome] = [TooLarge("for the proxy", limit_bytes=0)] * 10
+    outcomes.append(LogOutcome(0))
+
+    class Proxy:
+        async def append_logs(self, _appends: Sequence[LogAppend]) -> list[LogOutcome]:
+            if isinstance(outcome := outcomes.pop(0), TooLarge):
+                raise outcome
+            return [outcome]
+
+    done: asyncio.Queue[LocalAttempt] = asyncio.Queue()
+    uploads = LogUploader(Proxy(), lambda _: None, done.put_nowait)  # type: ignore[arg-type]
+    running = asyncio.create_task(uploads.run())
+    with capture_logs() as logs:
+        uploads.changed(ended_attempt(1))
+        await done.get()
+    running.cancel()
+    assert [entry["error"] for entry in logs] == ["for the proxy"]
