@@ -113,6 +113,15 @@ def test_a_request_that_is_too_large_for_a_proxy_is_not_worth_a_retry() -> None:
         RestClient(address, WAIT_S_MAX).call("PUT", "/")
 
 
+def test_the_error_of_another_api_is_unexpected() -> None:
+    """It caused a traceback."""
+    with (
+        responding(lambda request: send(request, b'{"error": "unauthorized"}', 401)) as address,
+        pytest.raises(Unavailable, match="401 Unauthorized"),
+    ):
+        RestClient(address, WAIT_S_MAX).call("GET", "/")
+
+
 def test_the_health_of_etcd_is_not_taken_for_that_of_the_server() -> None:
     with (
         responding(lambda request: send(request, b'{"health": "true"}')) as address,
