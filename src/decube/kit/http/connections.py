@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 import socket
+import ssl
 from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, TypeVar, cast
@@ -25,7 +26,6 @@ from decube.kit.http.messages import (
 from decube.kit.net.unix_sockets import short_socket_path
 
 if TYPE_CHECKING:
-    import ssl
     from collections.abc import Awaitable, Iterable, Iterator, Mapping
 
 Result = TypeVar("Result")
@@ -88,7 +88,7 @@ class BlockingConnection:
         sock = self.connect()
         sock.sendall(encode_request_head(method, target, fields.items()))
         # A server that rejects the body can close early; its response has the reason.
-        with suppress(BrokenPipeError, ConnectionResetError):
+        with suppress(BrokenPipeError, ConnectionResetError, ssl.SSLEOFError):
             for piece in filter(None, [body] if isinstance(body, bytes) else body):
                 sock.sendall(piece)
         self._reader = _Reader(sock)

@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 import socket
+import ssl
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
 from typing import TYPE_CHECKING
 
 import pytest
+from tests.support.access.certificates import TestCa
 from tests.support.network.http_server import responding
 from tests.support.waiting import WAIT_S_MAX
 
+from decube.client.tls import insecure_tls_context
 from decube.kit.http.connections import BlockingConnection
 from decube.kit.http.messages import HEAD_BYTES_MAX, MalformedMessage
 from decube.kit.net.addresses import parse_address
@@ -18,6 +21,7 @@ from decube.kit.net.addresses import parse_address
 if TYPE_CHECKING:
     from collections.abc import Iterator
     from http.server import BaseHTTPRequestHandler
+    from pathlib import Path
 
 CHUNKED = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n"
 
@@ -85,6 +89,26 @@ def test_the_response_to_a_body_that_the_server_did_not_read_is_returned() -> No
 
         response = connection.request("PUT", "/", pieces(), {"Content-Length": str(100 << 20)})
         assert (response.status, response.read()) == (413, b"why")
+
+
+def test_the_response_to_an_unread_body_is_returned_with_tls_too(tmp_path: Path) -> None:
+    """With Python 3.11.2 of Debian 12, the error of the write hid the response."""
+    pair, tls = TestCa(tmp_path).issue("server"), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    tls.load_cert_chain(pair.cert_file, pair.key_file)
+    with socket.create_server(("127.0.0.1", 0)) as listener, ThreadPoolExecutor(1) as pool:
+        accepted = pool.submit(lambda: tls.wrap_socket(listener.accept()[0], server_side=True))
+
+        def pieces() -> Iterator[bytes]:
+            with accepted.result() as server:
+                server.recv(HEAD_BYTES_MAX)
+                server.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+                server.sendall(b"HTTP/1.1 413 Too Large\r\n\r\n")
+            yield from [bytes(1 << 20)] * 100
+
+        host, port = listener.getsockname()
+        trust, headers = insecure_tls_context(), {"Content-Length": str(100 << 20)}
+        with closing(BlockingConnection(host, port, timeout_s=WAIT_S_MAX, tls=trust)) as connection:
+            assert connection.request("PUT", "/", pieces(), headers).status == 413
 
 
 def test_an_endless_line_is_rejected() -> None:
