@@ -3,7 +3,7 @@
 The driver's external attacher does the actual work. A volume stays attached while its node lists it
 in `status.volumesInUse`. It is force-detached when the node has not been ready for six minutes, or
 has the `out-of-service` taint. PersistentVolumes with the same driver and handle are aliases of one
-disk, so the plan of each covers them all.
+disk. The plan of the oldest covers them all, because concurrent plans could attach it twice.
 """
 
 from __future__ import annotations
@@ -23,12 +23,16 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
     plan_delete,
     shortest_requeue_delay_s,
 )
-from decube.parts.orchestrator.controllers.runtime.watches import Watch
+from decube.parts.orchestrator.controllers.runtime.watches import (
+    MapFunc,
+    Watch,
+    map_object_to_own_key,
+)
 from decube.parts.orchestrator.controllers.volumes.references import (
     ATTACHMENTS_BY_VOLUME,
     VOLUMES_BY_CSI_HANDLE,
     claim_names_of_pod,
-    csi_driver_of_volume,
+    csi_driver_and_handle,
     pv_name_of_attachment,
     scheduled_pods_using_claim,
 )
@@ -49,6 +53,7 @@ from decube.parts.orchestrator.model.kinds import (
     PERSISTENT_VOLUMES,
     PODS,
     VOLUME_ATTACHMENTS,
+    ResourceKind,
 )
 from decube.parts.orchestrator.model.metadata import ObjectKey, is_terminating, name_of
 from decube.parts.orchestrator.model.pods import is_terminal
@@ -107,7 +112,35 @@ def _map_csi_driver_to_volumes(
     driver: CachedObject[CSIDriver], snapshot: CacheSnapshot
 ) -> Iterable[ObjectKey]:
     volumes = snapshot.list_undecoded_objects(PERSISTENT_VOLUMES)
-    return (volume.key for volume in volumes if csi_driver_of_volume(volume) == driver.name)
+    return (volume.key for volume in volumes if csi_driver_and_handle(volume)[0] == driver.name)
+
+
+def _aliases_oldest_first(
+    disk: tuple[str, str], snapshot: CacheSnapshot
+) -> list[CachedObject[PersistentVolume]]:
+    """Return the PVs with a driver and handle, or none if the driver does not attach them."""
+    if not disk[0] or not csi_driver_requires_attach(snapshot.get(CSI_DRIVERS, "", disk[0])):
+        return []
+    aliases = VOLUMES_BY_CSI_HANDLE.find(snapshot, disk)
+    return sorted(aliases, key=lambda alias: (alias.entry.row.create_revision, alias.name))
+
+
+def _map_volume_to_oldest_alias(
+    volume: CachedObject[PersistentVolume], snapshot: CacheSnapshot
+) -> list[ObjectKey]:
+    aliases = _aliases_oldest_first(csi_driver_and_handle(volume), snapshot)
+    return [aliases[0].key if aliases else volume.key]
+
+
+def _watch_for_oldest_aliases(kind: ResourceKind, map_to_volumes: MapFunc) -> Watch:
+    """Return a watch that enqueues the oldest alias of each volume that a change affects."""
+
+    def keys(changed: CachedObject, snapshot: CacheSnapshot) -> Iterator[ObjectKey]:
+        for key in map_to_volumes(changed, snapshot):
+            if volume := snapshot.get_undecoded(PERSISTENT_VOLUMES, *key):
+                yield from _map_volume_to_oldest_alias(volume, snapshot)
+
+    return Watch(kind, keys)
 
 
 class AttachDetachController(Controller[PersistentVolume]):
@@ -117,10 +150,12 @@ class AttachDetachController(Controller[PersistentVolume]):
     event_source = "attachdetach-controller"
     kind = PERSISTENT_VOLUMES
     watches = (
-        Watch(VOLUME_ATTACHMENTS, _map_attachment_to_volume),
-        Watch(PERSISTENT_VOLUME_CLAIMS, _map_claim_to_volume),
-        Watch(PODS, _map_pod_to_volumes),
-        Watch(NODES, _map_node_to_attached_volumes),
+        Watch(PERSISTENT_VOLUMES, map_object_to_own_key),
+        Watch(PERSISTENT_VOLUMES, _map_volume_to_oldest_alias),
+        _watch_for_oldest_aliases(VOLUME_ATTACHMENTS, _map_attachment_to_volume),
+        _watch_for_oldest_aliases(PERSISTENT_VOLUME_CLAIMS, _map_claim_to_volume),
+        _watch_for_oldest_aliases(PODS, _map_pod_to_volumes),
+        _watch_for_oldest_aliases(NODES, _map_node_to_attached_volumes),
         Watch(CSI_DRIVERS, _map_csi_driver_to_volumes),
     )
 
@@ -129,20 +164,19 @@ class AttachDetachController(Controller[PersistentVolume]):
         source = volume["spec"].get("csi")
         if source is None:
             return ReconcilePlan()
-        plan, aliases = ReconcilePlan(), {name_of(volume): volume}
-        driver, handle = source["driver"], source["volumeHandle"]
-        if needs_attach := csi_driver_requires_attach(snapshot.get(CSI_DRIVERS, "", driver)):
-            for cached in VOLUMES_BY_CSI_HANDLE.find(snapshot, (driver, handle)):
-                aliases.setdefault(cached.name, snapshot.decode_full_object(cached))
+        aliases = _aliases_oldest_first((source["driver"], source["volumeHandle"]), snapshot)
+        if aliases and aliases[0].name != name_of(volume):
+            return ReconcilePlan()
+        plan = ReconcilePlan()
         attachments = [
             snapshot.decode_full_object(attachment)
-            for name in aliases
+            for name in [alias.name for alias in aliases] or [name_of(volume)]
             for attachment in ATTACHMENTS_BY_VOLUME.find(snapshot, name)
         ]
         attached_nodes = {attachment["spec"]["nodeName"] for attachment in attachments}
         users = [
             (pod, alias)
-            for alias in (aliases.values() if needs_attach else ())
+            for alias in map(snapshot.decode_full_object, aliases)
             for pod in _pods_using_volume(alias, attached_nodes, snapshot)
         ]
         desired_nodes = {pod["spec"]["nodeName"]: alias for pod, alias in users}

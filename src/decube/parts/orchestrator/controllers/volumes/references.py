@@ -141,9 +141,10 @@ def claim_ref_namespace_and_name(volume: CachedObject[PersistentVolume]) -> Obje
     return reference.namespace, reference.name
 
 
-def csi_driver_of_volume(volume: CachedObject[PersistentVolume]) -> str:
-    """Return `spec.csi.driver` of a volume, or ""."""
-    return volume.decode_selected_fields(_STORAGE_OBJECT).spec.csi.driver
+def csi_driver_and_handle(volume: CachedObject[PersistentVolume]) -> tuple[str, str]:
+    """Return what identifies the disk of a PersistentVolume, or empty strings if it is not CSI."""
+    source = volume.decode_selected_fields(_STORAGE_OBJECT).spec.csi
+    return source.driver, source.volume_handle
 
 
 def pv_name_of_attachment(attachment: CachedObject[VolumeAttachment]) -> str:
@@ -156,11 +157,6 @@ def map_to_unbound_claims(_: CachedObject, snapshot: CacheSnapshot) -> list[Obje
     return CLAIMS_BY_VOLUME_NAME.find_keys(snapshot, "")
 
 
-def _index_volume_by_csi_handle(volume: CachedObject[PersistentVolume]) -> list[tuple[str, str]]:
-    source = volume.decode_selected_fields(_STORAGE_OBJECT).spec.csi
-    return [(source.driver, source.volume_handle)]
-
-
 _PODS_BY_CLAIM: Final = ObjectIndex(PODS, claim_names_of_pod)
 CLAIMS_BY_VOLUME_NAME: Final = ObjectIndex(
     PERSISTENT_VOLUME_CLAIMS,
@@ -169,7 +165,9 @@ CLAIMS_BY_VOLUME_NAME: Final = ObjectIndex(
 VOLUMES_BY_CLAIM: Final = ObjectIndex(
     PERSISTENT_VOLUMES, lambda volume: [claim_ref_namespace_and_name(volume)]
 )
-VOLUMES_BY_CSI_HANDLE: Final = ObjectIndex(PERSISTENT_VOLUMES, _index_volume_by_csi_handle)
+VOLUMES_BY_CSI_HANDLE: Final = ObjectIndex(
+    PERSISTENT_VOLUMES, lambda volume: [csi_driver_and_handle(volume)]
+)
 ATTACHMENTS_BY_VOLUME: Final = ObjectIndex(
     VOLUME_ATTACHMENTS, lambda attachment: [pv_name_of_attachment(attachment)]
 )

@@ -5,11 +5,12 @@ from __future__ import annotations
 from datetime import UTC, datetime, timedelta
 
 import pytest
-from tests.support.orchestrator.controllers import Json, snapshot_of
+from tests.support.orchestrator.controllers import Json, cluster, snapshot_of
 
 from decube.model.timestamps import rfc3339
-from decube.parts.orchestrator.controllers.runtime.plan import CreateStep, DeleteStep
+from decube.parts.orchestrator.controllers.runtime.plan import CreateStep, DeleteStep, ReconcilePlan
 from decube.parts.orchestrator.controllers.volumes.attach_detach import AttachDetachController
+from decube.parts.orchestrator.model.kinds import PODS, VOLUME_ATTACHMENTS, built_in_kind
 from decube.parts.orchestrator.model.metadata import name_of
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
@@ -52,11 +53,16 @@ def node(name: str, *, ready: str = "True", since_s: int = 0, taint: str = "") -
     return item("v1", "Node", name, {"taints": [{"key": taint}] if taint else []}, status=status)
 
 
+def plan(planned: Json, *others: Json) -> ReconcilePlan:
+    """Plan a volume that is older than the other objects."""
+    return AttachDetachController().plan(planned, snapshot_of(NOW, planned, *others))
+
+
 def steps(planned: Json, *others: Json) -> list[str]:
     """Return what the plan does: `+node` for each new attachment, `-name` for each deleted one."""
     found = []
     claim = item("v1", "PersistentVolumeClaim", "data", {"volumeName": "pv"})
-    for step in AttachDetachController().plan(planned, snapshot_of(NOW, claim, *others)).steps:
+    for step in plan(planned, claim, *others).steps:
         if isinstance(step, CreateStep):
             found.append(f"+{step.obj['spec']['nodeName']}")
         else:
@@ -114,13 +120,12 @@ def test_only_the_volume_that_is_bound_to_a_claim_is_attached() -> None:
 
 
 def test_a_running_pod_keeps_its_volume_without_the_claim() -> None:
-    snapshot = snapshot_of(NOW, pod("web", "a"), attachment("a"))
-    assert not AttachDetachController().plan(volume(), snapshot).steps
+    assert not plan(volume(), pod("web", "a"), attachment("a")).steps
 
 
 def test_a_volume_without_its_claim_is_not_attached() -> None:
     """A released or reserved volume was attached for a pod that named the missing claim."""
-    assert not AttachDetachController().plan(volume(), snapshot_of(NOW, pod("web", "a"))).steps
+    assert not plan(volume(), pod("web", "a")).steps
 
 
 @pytest.mark.parametrize(("state", "expected"), [("waiting", ["-to-a"]), ("running", [])])
@@ -136,21 +141,51 @@ def test_a_terminating_pod_needs_its_volume_only_while_it_runs(
 
 def test_a_pod_learns_that_another_node_has_its_volume() -> None:
     claim = item("v1", "PersistentVolumeClaim", "data", {"volumeName": "pv"})
-    snapshot = snapshot_of(NOW, claim, pod("old", "a"), pod("new", "b"), attachment("a"))
-    (event,) = AttachDetachController().plan(volume(), snapshot).events
+    objects = claim, pod("old", "a"), pod("new", "b"), attachment("a")
+    (event,) = plan(volume(), *objects).events
     assert event.involved_object is not None
     assert (event.reason, name_of(event.involved_object)) == ("FailedAttachVolume", "new")
-    assert not AttachDetachController().plan(volume("ReadWriteMany"), snapshot).events
+    assert not plan(volume("ReadWriteMany"), *objects).events
+
+
+def alias_with_claim() -> tuple[Json, Json]:
+    alias = volume()
+    alias["metadata"]["name"] = "second"
+    alias["spec"]["claimRef"] = {"namespace": "default", "name": "other", "uid": "other"}
+    return alias, item("v1", "PersistentVolumeClaim", "other", {"volumeName": "second"})
 
 
 def test_volumes_with_the_same_handle_are_one_disk() -> None:
     """It was attached to two nodes, or detached from a node on which a pod needed it."""
-    second = volume()
-    second["metadata"]["name"] = "second"
-    second["spec"]["claimRef"] = {"namespace": "default", "name": "other", "uid": "other"}
-    first, other = volume(), item("v1", "PersistentVolumeClaim", "other", {"volumeName": "second"})
-    assert (
-        steps(second, first, other, pod("web", "a"), attachment("a"), pod("db", "b", claim="other"))
-        == []
-    )
-    assert steps(first, second, other, attachment("a"), pod("db", "a", claim="other")) == []
+    objects = *alias_with_claim(), attachment("a")
+    assert steps(volume(), *objects, pod("web", "a"), pod("db", "b", claim="other")) == []
+    assert steps(volume(), *objects, pod("db", "a", claim="other")) == []
+
+
+def test_only_the_oldest_alias_attaches_a_disk() -> None:
+    """Two aliases attached it to two nodes, before the cache had either attachment."""
+    alias, claim = alias_with_claim()
+    objects = alias, claim, pod("db", "b", claim="other")
+    assert steps(volume(), *objects) == ["+b"]
+    assert not AttachDetachController().plan(alias, snapshot_of(NOW, volume(), *objects)).steps
+
+
+async def test_a_disk_follows_the_pods_of_a_younger_alias() -> None:
+    async with cluster() as it:
+        alias, claim = alias_with_claim()
+        claim["spec"] |= {
+            "accessModes": ["ReadWriteOnce"],
+            "resources": {"requests": {"storage": "1Gi"}},
+        }
+        for obj in (volume(), alias, claim):
+            kind = built_in_kind("v1", obj["kind"])
+            obj["metadata"] = {"name": name_of(obj), "namespace": "default" * kind.is_namespaced}
+            if obj is not claim:
+                obj["spec"] |= {"capacity": {"storage": "1Gi"}, "accessModes": ["ReadWriteOnce"]}
+                del obj["spec"]["claimRef"]
+            await it.create(kind, obj)
+        spec = pod("db", "b", claim="other")["spec"] | {"containers": [{"name": "a", "image": "a"}]}
+        await it.create(PODS, {"metadata": {"name": "db"}, "spec": spec})
+        await it.until(lambda: it.all(VOLUME_ATTACHMENTS), "the disk is attached")
+        await it.delete(PODS, "db")
+        await it.until(lambda: not it.all(VOLUME_ATTACHMENTS), "the disk is detached")
