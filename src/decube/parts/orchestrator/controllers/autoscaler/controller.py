@@ -142,6 +142,7 @@ class HorizontalPodAutoscalerController(ObjectController[HorizontalPodAutoscaler
         selected = snapshot.list_by_selector(PODS, namespace_of(autoscaler), selector)
         pods = [pod for pod in selected if not has_no_containers(pod)]
         readings, selector_error = [], None
+        self._selectors.pop(key, None)  # Only an active autoscaler competes for pods.
         if decision.should_scale_by_metrics(replicas):
             selector_error = self._record_and_validate_pod_selector(key, selector, pods)
             scope = MetricQueryScope(namespace_of(autoscaler), selector_text, pods)
@@ -165,8 +166,7 @@ class HorizontalPodAutoscalerController(ObjectController[HorizontalPodAutoscaler
 
         Like `validateAndParseSelector`.
         """
-        if selector.is_everything:
-            self._selectors.pop(key, None)  # It would overlap all others.
+        if selector.is_everything:  # It would overlap all others.
             return ConditionReasonAndMessage(
                 "InvalidSelector", "the HPA target's scale is missing a selector"
             )

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import asynccontextmanager
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 import pytest
@@ -230,19 +231,20 @@ async def test_a_target_without_a_valid_scale_is_not_scaled(scope: str, selector
     assert conditions(found) == {"AbleToScale": ("False", "FailedGetScale")}
 
 
-@pytest.mark.parametrize(
-    ("replicas", "reason"), [(0, "ValidMetricFound"), (1, "AmbiguousSelector")]
-)
-async def test_only_active_autoscalers_compete_for_pods(replicas: int, reason: str) -> None:
+async def test_only_active_autoscalers_compete_for_pods() -> None:
     """The autoscaler of a Deployment without replicas stopped the other one."""
     async with scene() as it:
         spec = (await it.registry.get(DEPLOYMENTS, *KEY))["spec"]
-        await it.create(DEPLOYMENTS, "canary", spec={**spec, "replicas": replicas})
+        await it.create(DEPLOYMENTS, "canary", spec=spec)
         await it.autoscale("apps/v1", "Deployment", "canary")
         await it.add_pod("a")
         await it.clock.advance(10)
         it.report("a", 2400)
-        assert conditions(await it.reconcile())["ScalingActive"][1] == reason
+        assert conditions(await it.reconcile())["ScalingActive"][1] == "AmbiguousSelector"
+        canary, scale_to_zero = ("default", "canary"), partial(dict, spec={**spec, "replicas": 0})
+        await it.registry.update(DEPLOYMENTS, canary, scale_to_zero, WriteOptions())
+        await it.reconcile(canary)
+        assert conditions(await it.reconcile())["ScalingActive"][1] == "ValidMetricFound"
 
 
 async def test_a_resource_without_measurements_does_not_scale() -> None:
