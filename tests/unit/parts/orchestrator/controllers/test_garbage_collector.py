@@ -216,6 +216,24 @@ async def test_an_invalid_reference_does_not_keep_its_owner_forever(policy: str)
         await running.until(lambda: "owner" not in names(), "the owner is gone")
 
 
+async def test_a_dependent_can_name_a_retired_version_of_a_built_in_owner() -> None:
+    """It stayed forever after a background deletion."""
+    async with cluster() as running:
+        owner = await running.create(MAPS, {"metadata": {"name": "owner"}})
+        dependent = item("a", "owner")
+        (reference,) = dependent["metadata"]["ownerReferences"]
+        reference |= {"apiVersion": "v1beta1", "uid": owner["metadata"]["uid"]}
+        await running.create(MAPS, dependent)
+        await running.create(MAPS, item("later", "gone"))
+
+        def names() -> set[str]:
+            return {found["metadata"]["name"] for found in running.all(MAPS)}
+
+        await running.until(lambda: "later" not in names(), "the garbage collector runs")
+        await running.delete(MAPS, "owner")
+        await running.until(lambda: "a" not in names(), "the dependent is gone")
+
+
 async def test_missing_owners_share_one_search() -> None:
     """Each was looked for in every namespace."""
 

@@ -260,14 +260,17 @@ class OwnerGraph:
         return filter(None, cache.get_each(keys[start:end]))
 
     def record_owner_deletion(self, owner: Entry[GraphNode]) -> None:
-        """Remember a deleted custom resource, whose CRD or version may no longer be served.
+        """Remember a deleted owner whose CRD may go, or that a dependent names in another version.
 
         Like the garbage collector's `absentOwnerCache`.
         """
-        kind = self._find_kind_of_key(owner.row.key)
-        if is_aggregated_api_object_key(owner.row.key) or (kind and kind.custom is None):
+        uid, kind = owner.view.uid, self._find_kind_of_key(owner.row.key)
+        edges = (edge for dependent in self.dependents(uid) for edge in dependent.view.owners)
+        versions = {edge.api_version for edge in edges if edge.uid == uid}
+        is_resolvable = kind and kind.custom is None and versions == {kind.api_version}
+        if is_resolvable or is_aggregated_api_object_key(owner.row.key):
             return
-        self._deleted_owners[owner.view.uid] = owner
+        self._deleted_owners[uid] = owner
         if len(self._deleted_owners) > _DELETED_OWNERS_MAX:
             self._deleted_owners.popitem(last=False)
 
