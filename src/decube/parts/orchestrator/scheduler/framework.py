@@ -9,6 +9,7 @@ pod. It also runs the filters that read only Node objects. Replicas share it unt
 from __future__ import annotations
 
 from collections import Counter
+from itertools import chain
 from typing import TYPE_CHECKING, Final, NamedTuple
 from weakref import WeakKeyDictionary
 
@@ -75,14 +76,13 @@ class FilterDiagnosis(NamedTuple):
                 return reasons
         return []
 
-    def unresolvable_reasons_for_node(self, row: int) -> list[str]:
-        """Return a node's rejections that no preemption resolves, also those of later filters."""
-        return [
-            rejection.reason
-            for rejections in self.rejections
-            for rejection in rejections
-            if rejection.unresolvable is not None and rejection.unresolvable[row]
-        ]
+    def unresolvable_nodes(self) -> NodeMask:
+        """Return the nodes that any filter rejects for a reason that no preemption resolves."""
+        nodes = np.zeros_like(self.exists)
+        for rejection in chain.from_iterable(self.rejections):
+            if rejection.unresolvable is not None:
+                nodes |= rejection.unresolvable
+        return nodes
 
     def nodes_where_preemption_might_help(self) -> NodeMask:
         """Return the rejected nodes on which preemption might help."""

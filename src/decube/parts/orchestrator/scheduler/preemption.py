@@ -81,6 +81,8 @@ def find_best_preemption_candidate(
     """
     cache = framework.cache
     resolvable = _candidate_rows(cache, pod, diagnosis)
+    if len(resolvable) > _DRY_RUNS_MAX:  # With fewer, dry runs give kube-scheduler's reasons.
+        resolvable = resolvable[~diagnosis.unresolvable_nodes()[resolvable]]
     reasons = Counter({_NOT_HELPFUL: cache.nodes.node_count - len(resolvable)})
     if not len(resolvable) or not cache.has_lower_priority_pod(pod.priority):
         reasons[_NO_VICTIMS] = len(resolvable)
@@ -105,9 +107,6 @@ def find_best_preemption_candidate(
         if protected and dry_runs >= _DRY_RUNS_MAX:
             continue  # The additional dry runs are for nodes that violate no budget.
         victims, node_reasons = _select_victims_by_resource_requests(framework, pod, row, potential)
-        if needs_dry_run and not node_reasons and len(resolvable) > _DRY_RUNS_MAX:
-            # Saves a dry run, whose reason could be that of an earlier filter.
-            victims, node_reasons = [], diagnosis.unresolvable_reasons_for_node(row)[:1]
         if needs_dry_run and not node_reasons:
             dry_runs += 1
             victims, node_reasons = _select_victims_by_dry_run(framework, pod, row, potential)

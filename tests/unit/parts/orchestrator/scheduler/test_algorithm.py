@@ -6,6 +6,7 @@ from typing import Any
 
 import msgspec
 import pytest
+from tests.support.cost import calls_on_loop
 from tests.support.orchestrator.slow_scheduler import REQUIRED
 
 from decube.parts.orchestrator.scheduler.algorithm import SchedulingAlgorithm
@@ -344,3 +345,20 @@ def test_a_nominated_pod_does_not_raise_the_minimum_of_a_spread() -> None:
     assert not cluster.algorithm.schedule_one(third).bindings
     cluster.run("node-1", second)
     assert cluster.algorithm.schedule_one(third).bindings == [(third, "node-0")]
+
+
+async def test_a_spread_does_not_visit_each_nominated_pod() -> None:
+    """With 1,000 of them, the dry runs for one more preemptor took seconds."""
+
+    async def calls(nominated_count: int) -> int:
+        cluster = Cluster(1)
+        framework, info = Framework(cluster.cache), cluster.pod("a", spread="web", app="web").info
+        for number in range(nominated_count):
+            cluster.cache.add_pod(("", str(number)), AssignedPod(info, "node-0", is_nominated=True))
+
+        async def run_filters() -> None:
+            framework.run_filters(info)
+
+        return await calls_on_loop(run_filters)
+
+    assert await calls(200) < 2 * await calls(1)

@@ -118,6 +118,7 @@ class SchedulerCache:
         self.pods_by_node: dict[str, dict[ObjectKey, AssignedPod]] = {}
         self.nominated_pods: dict[ObjectKey, AssignedPod] = {}
         self.pod_counts = MatchingPodCounter(self.nodes)
+        self._nominated_counts = MatchingPodCounter(self.nodes)
         self.host_ports: dict[tuple[str, int], dict[int, list[str]]] = {}
         """By protocol and port number, and then by row: the host IPs on which the port is used."""
         self.claim_users: dict[ObjectKey, int] = {}
@@ -144,7 +145,8 @@ class SchedulerCache:
         """Add a pod to its node in the scheduler's cache, replacing its previous version."""
         old = self.pods.get(key)
         if old is not None and (old.info, old.node, old.uid) == (pod.info, pod.node, pod.uid):
-            if self.nominated_pods.pop(key, None) is not None:
+            if old.is_nominated:
+                self._remove_nomination(key)
                 self.pods_version += 1  # It may satisfy the affinity of other pods now.
         else:
             if old is not None:
@@ -153,12 +155,14 @@ class SchedulerCache:
         self.pods[key] = self.pods_by_node.setdefault(pod.node, {})[key] = pod
         if pod.is_nominated:
             self.nominated_pods[key] = pod
+            self._nominated_counts.update_pod_counts(pod.info, self.nodes.rows[pod.node], 1)
 
     def remove_pod(self, key: ObjectKey) -> AssignedPod | None:
         """Remove a pod from its node and return it, None if it was not on a node."""
         pod = self.pods.pop(key, None)
         if pod is not None:
-            self.nominated_pods.pop(key, None)
+            if pod.is_nominated:
+                self._remove_nomination(key)
             on_node = self.pods_by_node[pod.node]
             del on_node[key]
             if not on_node:
@@ -171,17 +175,16 @@ class SchedulerCache:
         """Set a namespace's labels (None if deleted). Counts as a pod change, for pod affinity."""
         if self.pod_counts.namespace_labels.get(name) != labels:
             self.pod_counts.set_namespace_labels(name, labels)
+            self._nominated_counts.set_namespace_labels(name, labels)
             self.pods_version += 1
             self.removals += 1
 
     def matching_pods_without_nominated(self, *selectors: PodSelector) -> NodeValues:
         """Count each node's matching pods, except nominated ones, which may get another node."""
         counts = self.pod_counts.matching_pods_per_node(*selectors)
-        for pod in self.nominated_pods.values():
-            if self.pod_counts.pod_matches_selectors(pod.info, *selectors):
-                counts = counts.copy()
-                counts[self.nodes.rows[pod.node]] -= 1
-        return counts
+        if not self.nominated_pods:
+            return counts
+        return counts - self._nominated_counts.matching_pods_per_node(*selectors)
 
     def has_lower_priority_pod(self, priority: int) -> bool:
         """Return whether any pod on a node has a lower priority than the given one."""
@@ -198,6 +201,10 @@ class SchedulerCache:
             yield
         finally:
             self.removals, self.pods_version = versions
+
+    def _remove_nomination(self, key: ObjectKey) -> None:
+        pod = self.nominated_pods.pop(key)
+        self._nominated_counts.update_pod_counts(pod.info, self.nodes.rows[pod.node], -1)
 
     def _account_for_pod_on_node(self, pod: AssignedPod, delta: int) -> None:
         info, nodes = pod.info, self.nodes

@@ -7,6 +7,7 @@ from typing import Any
 import msgspec
 import pytest
 from msgspec.structs import replace
+from tests.support.cost import calls_on_loop
 
 from decube.parts.orchestrator.model.volumes import (
     BETA_STORAGE_CLASS,
@@ -23,6 +24,7 @@ from decube.parts.orchestrator.scheduler.pod_info import (
     PodInfo,
     PodInfoCache,
 )
+from decube.parts.orchestrator.scheduler.preemption import find_best_preemption_candidate
 from decube.parts.orchestrator.scheduler.queue import QueuedPod
 from decube.parts.orchestrator.scheduler.structs import (
     Node,
@@ -279,16 +281,25 @@ def test_preemption_does_not_delete_a_pod_that_waits_for_its_volume(cache: Sched
     assert ("default", "low") not in cache.pods
 
 
-def test_preemption_tries_only_the_nodes_of_a_volume(cache: SchedulerCache) -> None:
-    """It tried 20 other nodes per attempt, which took minutes in a large cluster."""
+async def test_preemption_tries_only_the_nodes_of_a_volume(cache: SchedulerCache) -> None:
+    """It tried 20 other nodes per attempt, or visited the pods of all nodes."""
     add_volume(cache, "disk", "node-29")
     add_claim(cache, "local", volume="disk")
-    for name in (f"node-{number}" for number in range(30)):
-        node = {"metadata": {"name": name}, "status": {"allocatable": {"pods": "1"}}}
-        cache.nodes.add_or_update_node(msgspec.convert(node, Node))
-        cache.add_pod(("default", name), AssignedPod(pod_info("other"), name))
-    (failure,) = SchedulingAlgorithm(cache).schedule_one(queued("a", pod_info(priority=1))).failures
-    assert failure.nominated_node == "node-29"
+    framework, pod, other = Framework(cache), pod_info(priority=1), pod_info("other")
+
+    async def calls(node_count: int) -> int:
+        for name in (f"node-{number}" for number in range(node_count)):
+            node = {"metadata": {"name": name}, "status": {"allocatable": {"pods": "1"}}}
+            cache.nodes.add_or_update_node(msgspec.convert(node, Node))
+            cache.add_pod(("default", name), AssignedPod(other, name))
+        diagnosis = framework.run_filters(pod)
+
+        async def preempt() -> None:
+            assert find_best_preemption_candidate(framework, pod, diagnosis).node == "node-29"
+
+        return await calls_on_loop(preempt)
+
+    assert 2 * await calls(30) > await calls(300)
 
 
 def test_a_node_outside_the_affinity_and_the_zone_of_a_volume_counts_once(
