@@ -116,3 +116,12 @@ reclaimPolicy: Retain
     name = server.kubectl("get", "pvc/kept", "-ojsonpath={.spec.volumeName}")
     policy = server.kubectl("get", "pv", name, "-ojsonpath={.spec.persistentVolumeReclaimPolicy}")
     assert policy == "Retain"
+
+
+def test_a_claim_without_a_class_can_name_the_simulated_provisioner(server: Orchestrator) -> None:
+    """It ended the provisioner."""
+    annotation = "volume.kubernetes.io/storage-provisioner=simulation.decube.io/volumes"
+    server.kubectl("apply", "-f-", given=CLAIM.format(name="classless", kind=""))
+    server.kubectl("annotate", "pvc/classless", annotation)
+    uid = server.kubectl("get", "pvc/classless", "-ojsonpath={.metadata.uid}")
+    server.kubectl("wait", "--for=create", f"pv/pvc-{uid}")

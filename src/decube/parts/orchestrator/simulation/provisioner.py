@@ -94,9 +94,10 @@ async def _create_volume(api: KubernetesClient, claim: PersistentVolumeClaim) ->
         "volumeMode": claim["spec"].get("volumeMode", "Filesystem"),
         "hostPath": {"path": f"/simulated/{provisioned_volume_name(claim)}"},
     }
-    with suppress(NotFound):
-        storage_class = await api.get(STORAGE_CLASSES, "", storage_class_of(claim))
-        source["persistentVolumeReclaimPolicy"] = storage_class["reclaimPolicy"]
+    if class_name := storage_class_of(claim):
+        with suppress(NotFound):
+            storage_class = await api.get(STORAGE_CLASSES, "", class_name)
+            source["persistentVolumeReclaimPolicy"] = storage_class["reclaimPolicy"]
     volume = new_provisioned_volume(claim, _PROVISIONER, source)
     await api.create(
         PERSISTENT_VOLUMES, "", {"apiVersion": "v1", "kind": "PersistentVolume", **volume}
