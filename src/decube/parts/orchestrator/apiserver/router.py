@@ -46,6 +46,7 @@ from decube.parts.orchestrator.apiserver.http.content import (
     decode_body,
     negotiate_object_table_or_metadata,
     prefers_partial_object_metadata,
+    prefers_table,
 )
 from decube.parts.orchestrator.apiserver.http.limits import DEFAULT_LIMITS, InFlightLimits
 from decube.parts.orchestrator.apiserver.http.options import parse_write_options
@@ -253,7 +254,7 @@ class Router:
         """Convert the result of a write to its metadata or a `Table`, if `Accept` prefers that."""
         accept = request.header(b"accept")
         is_metadata = prefers_partial_object_metadata(accept)
-        if not is_metadata and ";as=Table" not in accept.partition(",")[0]:
+        if not is_metadata and not prefers_table(accept):
             return response
         fields = msgspec.json.decode(response.body, type=dict[str, msgspec.Raw])
         if bytes(fields["kind"]) == b'"Status"':

@@ -154,6 +154,14 @@ def prefers_partial_object_metadata(accept: str) -> bool:
     return ";as=PartialObjectMetadata" in accept.partition(",")[0]
 
 
+def prefers_table(accept: str) -> bool:
+    """Return whether negotiation selects a `Table`. It never raises: a write has happened."""
+    try:
+        return "as=Table" in accept and negotiate_object_table_or_metadata(accept) == "Table"
+    except StatusError:
+        return False
+
+
 def prefers_protobuf_partial_object_metadata(accept: str) -> bool:
     """Return whether `Accept` wants `PartialObjectMetadata` as protobuf, then JSON (client-go)."""
     preferred, _, fallbacks = accept.partition(",")
