@@ -246,7 +246,7 @@ def test_delete_can_ignore_an_absent_pod(cli: Cli) -> None:
 
 def test_an_address_of_another_api_is_reported(cli: Cli, running: NodeProcess) -> None:
     for other, message in (
-        (running.etcd_address, "the server responded with 404 Not Found\n"),
+        (running.etcd_address, "the server responded with the health of another API\n"),
         (running.grpc_address, "the server responded with something that is not HTTP\n"),
     ):
         done = cli("status", "--address", other)
