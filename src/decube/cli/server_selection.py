@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from decube.cli.terminal.errors import report
+from decube.client.hints import NO_TLS_HINT, NO_TLS_WARNING
 from decube.client.logins import Login, find_login, refresh_login
 from decube.client.rest import DEFAULT_ADDRESS, RestClient
 from decube.client.tls import ClientTls
@@ -66,10 +67,7 @@ def open_client(
 @cache
 def warn_about_unencrypted_token() -> None:
     """Print the warning, only once for all clients and requests of a command."""
-    report(
-        "warning: the token travels without encryption: others on the network can read it",
-        "docs/howto/tls.md describes TLS",
-    )
+    report(f"warning: {NO_TLS_WARNING}", NO_TLS_HINT)
 
 
 def _client_of_login(

@@ -1,4 +1,4 @@
-"""Hints for the user, by the `reason` in the details of an error."""
+"""Hints and warnings for the user, shared by commands and executors."""
 
 from typing import Final
 
@@ -9,4 +9,6 @@ HINTS_BY_REASON: Final = {
     "has all acknowledged writes",
     "unhealthy": "the server runs but its store takes no writes; its log has the cause; restart it",
 }
-"""They take precedence over the default hint of the error class."""
+"""By the `reason` in an error's details. They take precedence over the hint of its class."""
+NO_TLS_WARNING: Final = "the token travels without encryption: others on the network can read it"
+NO_TLS_HINT: Final = "docs/howto/tls.md describes TLS"

@@ -17,6 +17,8 @@ from urllib.parse import unquote, urlsplit
 
 from decube.kit.http.messages import (
     HEAD_BYTES_MAX,
+    HTTP_PORT,
+    HTTPS_PORT,
     Headers,
     body_length,
     encode_request_head,
@@ -35,7 +37,6 @@ if TYPE_CHECKING:
     from decube.kit.clock import Clock
 
 Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
-_HTTP_PORT, _HTTPS_PORT = 80, 443
 _DEAD_PEER_TIMEOUT_S: Final = 20
 
 
@@ -208,7 +209,7 @@ async def connect(destination: Destination, tunnel: socket.socket | None = None)
     """Connect to a server, or through `tunnel`, a connected Unix socket that leads to it."""
     loop, connection = asyncio.get_running_loop(), Connection()
     host, tls, name = destination.host, destination.context, destination.name
-    port = destination.port or (_HTTPS_PORT if tls else _HTTP_PORT)
+    port = destination.port or (HTTPS_PORT if tls else HTTP_PORT)
     async with asyncio.timeout(destination.connect_timeout_s):
         if tunnel is not None:
             # The transport closes its own copy of the socket, later.
@@ -243,7 +244,7 @@ def proxy_headers(proxy: str) -> list[tuple[str, str]]:
 async def _connect_to_proxy(proxy: str) -> Connection:
     url = urlsplit(proxy)
     is_secure = url.scheme == "https"
-    port = url.port or (_HTTPS_PORT if is_secure else _HTTP_PORT)
+    port = url.port or (HTTPS_PORT if is_secure else HTTP_PORT)
     _, connection = await asyncio.get_running_loop().create_connection(
         Connection, url.hostname or "", port, ssl=is_secure or None
     )

@@ -15,6 +15,8 @@ from typing import TYPE_CHECKING, Final, TypeVar, cast
 
 from decube.kit.http.messages import (
     HEAD_BYTES_MAX,
+    HTTP_PORT,
+    HTTPS_PORT,
     MalformedMessage,
     body_length,
     encode_request_head,
@@ -29,7 +31,6 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Iterable, Iterator, Mapping
 
 Result = TypeVar("Result")
-_HTTP_PORT, _HTTPS_PORT = 80, 443
 _TARGET: Final = re.compile(r"[!-~]+")
 
 
@@ -46,7 +47,7 @@ class BlockingConnection:
     ) -> None:
         self.host = "localhost" if isinstance(host, Path) else host
         self._path = host if isinstance(host, Path) else None
-        self._default_port = _HTTP_PORT if tls is None else _HTTPS_PORT
+        self._default_port = HTTP_PORT if tls is None else HTTPS_PORT
         self._port = port or self._default_port
         self._timeout_s = timeout_s
         self._tls = tls

@@ -1,4 +1,4 @@
-"""Writes and reads HTTP/1.1 messages. All clients parse responses with this module.
+"""Writes and reads HTTP/1.1 messages. The blocking and the asyncio client share this parser.
 
 The readers of heads stop at their end, so the stream can carry a body or an upgraded protocol.
 All raise `EOFError` if the stream ends early, and `MalformedMessage` for anything but HTTP.
@@ -15,6 +15,8 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterable, Mapping
 
 Headers: TypeAlias = list[tuple[str, str]]
+HTTP_PORT: Final = 80
+HTTPS_PORT: Final = 443
 HEAD_BYTES_MAX: Final = 64 << 10
 _READ_BYTES: Final = 64 << 10
 _CHUNK_SIZE: Final = re.compile(rb"[0-9A-Fa-f]{1,15}\b")

@@ -15,6 +15,7 @@ import msgspec
 import structlog
 
 from decube.client import servers
+from decube.client.hints import NO_TLS_HINT, NO_TLS_WARNING
 from decube.client.http_client import HttpClient, Request
 from decube.client.responses import decode_response
 from decube.client.rest import RestClient
@@ -95,10 +96,7 @@ class ServerTracker:
     def _warn_about_unencrypted_token(self) -> None:
         if not self._has_warned:
             self._has_warned = True
-            _log.warning(
-                "the token travels without encryption: others on the network can read it",
-                hint="docs/howto/tls.md describes TLS",
-            )
+            _log.warning(NO_TLS_WARNING, hint=NO_TLS_HINT)
 
     def _new_client(self) -> RestClient:
         options = self._options

@@ -24,6 +24,7 @@ if TYPE_CHECKING:
         PersistentVolume,
         PersistentVolumeClaim,
         PersistentVolumeSpec,
+        StorageClass,
     )
     from decube.parts.orchestrator.model.metadata import KubernetesObject
 
@@ -48,6 +49,11 @@ LOCAL_PROVISIONER: Final = "decube.io/local"
 """The built-in provisioner, whose volumes are directories on the disks of nodes."""
 SUPPORTS_LOCAL_VOLUMES: Final = "agent.decube.io/volumes"
 """The annotation of nodes whose agent supports the built-in provisioner."""
+
+
+def is_wait_for_first_consumer(storage_class: StorageClass | None) -> bool:
+    """Return whether the claims of a class are bound only once a pod has a node."""
+    return (storage_class or {}).get("volumeBindingMode") == "WaitForFirstConsumer"
 
 
 def storage_class_of(volume_or_claim: PersistentVolume | PersistentVolumeClaim) -> str:

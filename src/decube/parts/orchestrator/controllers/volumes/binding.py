@@ -73,6 +73,7 @@ from decube.parts.orchestrator.model.volumes import (
     SELECTED_NODE,
     STORAGE_PROVISIONER,
     is_volume_bound_to_claim,
+    is_wait_for_first_consumer,
     needs_default_storage_class,
     newest_default_class_name,
     storage_class_of,
@@ -146,7 +147,7 @@ class ClaimBindingController(Controller[PersistentVolumeClaim]):
         class_name = storage_class_of(claim)
         storage_class = snapshot.get(STORAGE_CLASSES, "", class_name) if class_name else None
         volume = find_prebound_volume(claim, snapshot)
-        if volume is None and not _is_wait_for_first_consumer(
+        if volume is None and not is_wait_for_first_consumer(
             storage_class
         ):  # otherwise the scheduler chooses
             volume = find_available_volume(claim, snapshot)
@@ -176,10 +177,6 @@ def _plan_prebound_claim_sync(
     return _plan_next_pv_pvc_binding_step(claim, volume)
 
 
-def _is_wait_for_first_consumer(storage_class: StorageClass | None) -> bool:
-    return (storage_class or {}).get("volumeBindingMode") == "WaitForFirstConsumer"
-
-
 def _plan_default_class_or_provisioning(
     claim: PersistentVolumeClaim, storage_class: StorageClass | None, snapshot: CacheSnapshot
 ) -> ReconcilePlan:
@@ -190,7 +187,7 @@ def _plan_default_class_or_provisioning(
             return ReconcilePlan(
                 [plan_update(claim, partial(_with_default_storage_class, name=default))]
             )
-    if _is_wait_for_first_consumer(storage_class) and SELECTED_NODE not in annotations_of(claim):
+    if is_wait_for_first_consumer(storage_class) and SELECTED_NODE not in annotations_of(claim):
         message = "waiting for first consumer to be created before binding"
         return ReconcilePlan(events=[EventToRecord("WaitForFirstConsumer", message)])
     if storage_class is not None:

@@ -62,6 +62,7 @@ from decube.parts.orchestrator.model.volumes import (
     SELECTED_NODE,
     SUPPORTS_LOCAL_VOLUMES,
     claim_awaits_provisioner,
+    is_wait_for_first_consumer,
     new_provisioned_volume,
     provisioned_volume_name,
     should_provisioner_delete_pv,
@@ -134,12 +135,9 @@ class LocalProvisionerController(Controller[PersistentVolumeClaim]):
 
 def _unsupported_claim_reason(claim: PersistentVolumeClaim, storage_class: StorageClass) -> str:
     """Return why an empty directory on the selected node cannot satisfy a claim, or ""."""
-    spec, is_immediate = (
-        claim["spec"],
-        storage_class.get("volumeBindingMode") != "WaitForFirstConsumer",
-    )
-    if is_immediate and SELECTED_NODE not in annotations_of(claim):
+    if not is_wait_for_first_consumer(storage_class) and SELECTED_NODE not in annotations_of(claim):
         return f"{LOCAL_PROVISIONER} needs a class with volumeBindingMode: WaitForFirstConsumer"
+    spec = claim["spec"]
     unsupported = {
         "dataSource": spec.get("dataSource"),
         "dataSourceRef": spec.get("dataSourceRef"),
