@@ -26,6 +26,7 @@ pytest_plugins = (
     "tests.support.isolation",
     "tests.support.parts",
     "tests.support.skips",
+    "tests.support.time_limit",
     "tests.support.waiting_first",
     "tests.support.warm_start",
     "tests.support.installation.release",

@@ -1,4 +1,4 @@
-"""The second attempt of an integration test finds nothing that the first one left."""
+"""The second attempt of an integration test finds nothing of the first, and has a time limit."""
 
 from __future__ import annotations
 
@@ -54,18 +54,42 @@ def test_it(phase):
         fail_once(phase)
 """
 
+HANGING_RERUN = """
+import signal
 
-def test_shared_fixtures_are_set_up_again_only_after_a_failure(tmp_path: Path) -> None:
-    """A rerun met the objects of the first attempt, or the same bad state, and failed too."""
-    (tmp_path / "test_it.py").write_text(TESTS)
-    plugins = ["-p", "rerunfailures", "-p", "tests.integration.conftest"]
-    done = subprocess.run(
-        [sys.executable, "-m", "pytest", *plugins],
-        cwd=tmp_path,
+import pytest
+
+attempts = []
+
+@pytest.mark.flaky(reruns=1)
+@pytest.mark.timeout(0.5)
+def test_it():
+    attempts.append(1)
+    assert len(attempts) > 1
+    signal.pause()
+"""
+
+
+def run_pytest(directory: Path, tests: str, *plugins: str) -> subprocess.CompletedProcess[str]:
+    (directory / "test_it.py").write_text(tests)
+    options = [word for plugin in ("rerunfailures", *plugins) for word in ("-p", plugin)]
+    return subprocess.run(
+        [sys.executable, "-m", "pytest", *options],
+        cwd=directory,
         env={**os.environ, "PYTHONPATH": str(ROOT), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"},
         capture_output=True,
         text=True,
         check=False,
     )
+
+
+def test_shared_fixtures_are_set_up_again_only_after_a_failure(tmp_path: Path) -> None:
+    """A rerun met the objects of the first attempt, or the same bad state, and failed too."""
+    done = run_pytest(tmp_path, TESTS, "tests.integration.conftest")
     assert done.returncode == 0, done.stdout
     assert (tmp_path / "log").read_text() == "<()>" * 4
+
+
+def test_a_rerun_that_hangs_reaches_the_time_limit(tmp_path: Path) -> None:
+    done = run_pytest(tmp_path, HANGING_RERUN, "timeout", "tests.support.time_limit")
+    assert "Failed: Timeout" in done.stdout
