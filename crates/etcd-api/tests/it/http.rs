@@ -141,6 +141,14 @@ async fn a_client_that_half_closes_gets_its_responses() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn its_request_may_take_many_reads() {
+    let body = format!(r#"{{"key":"YQ==","value":"{}"}}"#, "eHh4".repeat(1 << 18));
+    let served = serve();
+    let response = read_until_closed(post_and_half_close(&served, "/v3/kv/put", &body, 1));
+    assert!(response.contains("200 OK"), "{response}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn its_watch_ends_because_it_may_have_left() {
     let (served, body) = (serve(), r#"{"create_request":{"key":"YQ=="}}"#);
     let stream = post_and_half_close(&served, "/v3/watch", body, 1);
