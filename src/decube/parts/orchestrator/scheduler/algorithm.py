@@ -37,11 +37,14 @@ class PodBinding(NamedTuple):
 
 
 class PodAwaitingVolumeBinding(NamedTuple):
-    """A pod with its chosen node, and the PVCs that must be bound before the pod is."""
+    """A pod with its chosen node, to which it is bound only after its PVCs are bound."""
 
     pod: QueuedPod
     node: str
-    claims: list[ClaimBinding]
+    claims: Sequence[ClaimBinding] = ()
+    """The bindings that are not written yet."""
+    assumed: Sequence[ClaimBinding] = ()
+    """Those of them that were first assumed in this attempt."""
 
 
 class SchedulingFailure(NamedTuple):
@@ -81,12 +84,10 @@ class SchedulingAlgorithm:
 
         Unlike kube-scheduler, this does not try the pod's `nominatedNodeName` first.
         """
-        cache = self._cache
-        reservation = cache.remove_pod(pod.key)
+        reservation = self._cache.remove_pod(pod.key)
         plan = self._run_scheduling_cycle(pod, reservation)
-        assigned = cache.pods.get(pod.key)
-        if reservation is not None and assigned is not None and assigned.node == reservation.node:
-            cache.removals -= 1  # Nothing was freed.
+        if reservation is not None:
+            self._discount_return_to_same_node(pod, reservation)
         return plan
 
     def gang_schedule_pod_group(self, pods: list[QueuedPod]) -> SchedulingPlan:
@@ -94,9 +95,27 @@ class SchedulingAlgorithm:
 
         Never preempts. If any pod of the group waits for volume binding, the whole group waits.
         """
+        reservations = [self._cache.remove_pod(pod.key) for pod in pods]
+        plan = self._run_gang_scheduling_cycle(pods)
+        for pod, reservation in zip(pods, reservations, strict=True):
+            if reservation is not None:
+                self._discount_return_to_same_node(pod, reservation)
+        return plan
+
+    def forget_volumes(self, binding: PodAwaitingVolumeBinding) -> None:
+        """Withdraw what was chosen for a pod's claims, but not written."""
+        self._framework.volume_binding.forget_bindings(binding.pod.info, binding.assumed)
+
+    def _discount_return_to_same_node(self, pod: QueuedPod, reservation: AssignedPod) -> None:
+        """Keep an attempt that moved nothing from requeuing pods, including the pod itself."""
+        assigned = self._cache.pods.get(pod.key)
+        if assigned is not None and assigned.node == reservation.node:
+            self._cache.removals -= 1
+            if assigned == reservation:
+                self._cache.additions -= 1
+
+    def _run_gang_scheduling_cycle(self, pods: list[QueuedPod]) -> SchedulingPlan:
         cache, info = self._cache, pods[0].info
-        for pod in pods:
-            cache.remove_pod(pod.key)
         label = Selector.equal_to({GROUP_LABEL: info.pod_group_name})
         assigned = cache.pod_counts.matching_pods_per_node(
             PodSelector(label, frozenset((info.namespace,)), includes_terminating=False)
@@ -106,37 +125,35 @@ class SchedulingAlgorithm:
             return all_pods_unschedulable_plan(pods, _GROUP_INCOMPLETE)
         placed: list[PodAwaitingVolumeBinding] = []
         failures: list[SchedulingFailure] = []
+        counters, is_delayed = (cache.additions, cache.removals), False
         for pod in pods:
             node, diagnosis = self._framework.find_best_node(pod.info)
             if node:
-                placed.append(PodAwaitingVolumeBinding(pod, node, self._assume_pod(pod, node)))
+                delayed = self._assume_pod(pod, node)
+                placed.append(delayed or PodAwaitingVolumeBinding(pod, node))
+                is_delayed |= delayed is not None
             else:
                 message = diagnosis.failed_scheduling_message(cache.nodes.node_count)
                 failures.append(SchedulingFailure(pod, message))
         if len(placed) < missing:
-            removals = cache.removals
             for binding in placed:
                 cache.remove_pod(binding.pod.key)
                 self.forget_volumes(binding)
-            cache.removals = removals  # Nothing was freed.
+            cache.additions, cache.removals = counters  # Nothing has changed.
             return all_pods_unschedulable_plan(pods, failures[0].message)
-        if not any(binding.claims for binding in placed):
-            return SchedulingPlan([PodBinding(pod, node) for pod, node, _ in placed], [], failures)
-        for pod, node, _ in placed:
+        if not is_delayed:
+            return SchedulingPlan([PodBinding(pod, node) for pod, node, *_ in placed], [], failures)
+        for pod, node, *_ in placed:
             cache.add_pod(pod.key, AssignedPod(pod.info, node, pod.uid, awaits_volumes=True))
         return SchedulingPlan(delayed=placed, failures=failures)
-
-    def forget_volumes(self, binding: PodAwaitingVolumeBinding) -> None:
-        """Withdraw what was chosen for a pod's claims, but not written."""
-        self._framework.volume_binding.forget_bindings(binding.pod.info, binding.claims)
 
     def _run_scheduling_cycle(
         self, pod: QueuedPod, reservation: AssignedPod | None
     ) -> SchedulingPlan:
         node, diagnosis = self._framework.find_best_node(pod.info)
         if node:
-            if claims := self._assume_pod(pod, node):
-                return SchedulingPlan(delayed=[PodAwaitingVolumeBinding(pod, node, claims)])
+            if delayed := self._assume_pod(pod, node):
+                return SchedulingPlan(delayed=[delayed])
             return SchedulingPlan(bindings=[PodBinding(pod, node)])
         if not self._cache.nodes.node_count:
             return all_pods_unschedulable_plan([pod], NO_NODES)
@@ -183,15 +200,17 @@ class SchedulingAlgorithm:
         row = self._cache.nodes.get_or_add_node_index(nominated.node)
         return bool(diagnosis.nodes_where_preemption_might_help()[row])
 
-    def _assume_pod(self, pod: QueuedPod, node: str) -> list[ClaimBinding]:
-        """Count a pod on a node, and return the claims that have to be bound first."""
-        assumed, claims = AssignedPod(pod.info, node, pod.uid), []
-        if pod.info.claims:
-            claims = self._framework.volume_binding.choose_claim_bindings(pod.info, node)
-            self._framework.volume_binding.assume_bindings(pod.info, node, claims)
-            assumed = assumed._replace(awaits_volumes=bool(claims))
-        self._cache.add_pod(pod.key, assumed)
-        return claims
+    def _assume_pod(self, pod: QueuedPod, node: str) -> PodAwaitingVolumeBinding | None:
+        """Count a pod on a node. Return None if it has no claims that have to be bound first."""
+        info, volumes = pod.info, self._framework.volume_binding
+        claims = volumes.choose_claim_bindings(info, node) if info.claims else []
+        self._cache.add_pod(pod.key, AssignedPod(info, node, pod.uid, awaits_volumes=bool(claims)))
+        if not claims:
+            return None
+        claims = [claim for claim in claims if not volumes.is_binding_written(info, claim)]
+        return PodAwaitingVolumeBinding(
+            pod, node, claims, volumes.assume_bindings(info, node, claims)
+        )
 
 
 def all_pods_unschedulable_plan(pods: list[QueuedPod], message: str) -> SchedulingPlan:

@@ -84,7 +84,7 @@ class Binder:
     async def bind_pod_volumes(self, delayed: Sequence[PodAwaitingVolumeBinding]) -> set[QueuedPod]:
         """Start binding or provisioning claims, like `BindPodVolumes`. Return the pods to retry."""
         to_retry = set()
-        for pod, node, claims in delayed:
+        for pod, node, claims, _ in delayed:
             for claim, volume in claims:
                 claim_key = pod.key[0], claim
                 try:

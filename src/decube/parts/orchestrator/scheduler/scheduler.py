@@ -73,7 +73,7 @@ class Scheduler:
         self._handlers = SchedulerEventHandler(self._cache, self._queue, status)
         self._algorithm = SchedulingAlgorithm(self._cache)
         self._changed = asyncio.Event()
-        self._capacity_version = self._pods_version = 0
+        self._capacity_version = self._additions = 0
 
     async def run(self) -> None:
         """Watch and schedule pods. An expired watch raises `Compacted` in an ExceptionGroup."""
@@ -115,12 +115,9 @@ class Scheduler:
         cache = self._cache
         if cache.free_capacity_generation != self._capacity_version:
             self._queue.requeue_unschedulable()
-        elif cache.pods_version != self._pods_version:
+        elif cache.additions != self._additions:
             self._queue.requeue_unschedulable(only_pod_dependent=True)
-        self._capacity_version, self._pods_version = (
-            cache.free_capacity_generation,
-            cache.pods_version,
-        )
+        self._capacity_version, self._additions = cache.free_capacity_generation, cache.additions
 
     async def _schedule_pod_batch(self, pods: list[QueuedPod]) -> None:
         """Schedule a batch of pods and write their bindings, separately for each gang of pods."""

@@ -127,6 +127,8 @@ class SchedulerCache:
         self.dirty_rows = DirtyNodeLog()
         self.pods_version = 0
         """Rises whenever a pod is added or removed."""
+        self.additions = 0
+        """Rises whenever a node gets a pod, which may satisfy the affinity or spread of others."""
         self.removals = 0
         """Rises whenever a pod frees resources, so that an unschedulable pod may fit."""
         self._pods_by_priority: Counter[int] = Counter()
@@ -147,11 +149,13 @@ class SchedulerCache:
         if old is not None and (old.info, old.node, old.uid) == (pod.info, pod.node, pod.uid):
             if old.is_nominated:
                 self._remove_nomination(key)
-                self.pods_version += 1  # It may satisfy the affinity of other pods now.
+                self.pods_version += 1
+                self.additions += 1  # It may satisfy the affinity of other pods now.
         else:
             if old is not None:
                 self.remove_pod(key)
             self._account_for_pod_on_node(pod, 1)
+            self.additions += 1
         self.pods[key] = self.pods_by_node.setdefault(pod.node, {})[key] = pod
         if pod.is_nominated:
             self.nominated_pods[key] = pod
@@ -196,11 +200,11 @@ class SchedulerCache:
 
         Thus pods that a preemption dry run removes and adds back do not count as changes.
         """
-        versions = self.removals, self.pods_version
+        versions = self.additions, self.removals, self.pods_version
         try:
             yield
         finally:
-            self.removals, self.pods_version = versions
+            self.additions, self.removals, self.pods_version = versions
 
     def _remove_nomination(self, key: ObjectKey) -> None:
         pod = self.nominated_pods.pop(key)

@@ -94,23 +94,41 @@ class VolumeBindingPlugin:
             for claim, volumes in self._find_matching_volumes_per_node(pod).items()
         ]
 
-    def assume_bindings(self, pod: PodInfo, node: str, bindings: Iterable[ClaimBinding]) -> None:
-        """Let other pods see the chosen volumes and node at once, like `AssumePodVolumes`."""
-        storage = self._storage
+    def is_binding_written(self, pod: PodInfo, binding: ClaimBinding) -> bool:
+        """Return whether the volume has its `claimRef` already, or the claim its selected node."""
+        if binding.volume:
+            return self._storage.volumes[binding.volume].spec.claim_ref is not None
+        claim = self._storage.claims[pod.namespace, binding.claim]
+        return bool(claim.metadata.annotations.get(SELECTED_NODE))
+
+    def assume_bindings(
+        self, pod: PodInfo, node: str, bindings: Iterable[ClaimBinding]
+    ) -> list[ClaimBinding]:
+        """Let other pods see the chosen volumes and node at once, like `AssumePodVolumes`.
+
+        Returns the new assumptions. Only these may be withdrawn: pods can share a claim.
+        """
+        storage, assumed = self._storage, []
         for claim, name in bindings:
             key = pod.namespace, claim
             if name and self._claim_reserving_volume(storage.volumes[name]) is None:
                 storage.assumed_claims[name] = key
             elif not name and not self._selected_node(key):
                 storage.assumed_nodes[key] = node
+            else:
+                continue
+            assumed.append(ClaimBinding(claim, name))
             storage.assumptions_version += 1
+        return assumed
 
     def forget_bindings(self, pod: PodInfo, bindings: Iterable[ClaimBinding]) -> None:
         """Withdraw assumptions that were not written, like `RevertAssumedPodVolumes`."""
         storage = self._storage
         for claim, name in bindings:
-            storage.assumed_claims.pop(name, None)
-            storage.assumed_nodes.pop((pod.namespace, claim), None)
+            if name:
+                storage.assumed_claims.pop(name, None)
+            else:
+                storage.assumed_nodes.pop((pod.namespace, claim), None)
             storage.assumptions_version += 1
 
     def _selected_node(self, key: ObjectKey) -> str:

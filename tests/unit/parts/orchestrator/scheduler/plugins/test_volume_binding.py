@@ -315,3 +315,35 @@ def test_a_node_outside_the_affinity_and_the_zone_of_a_volume_counts_once(
     cache.storage.volumes["disk"].metadata.labels[zone] = "b"
     add_claim(cache, "local", volume="disk")
     assert Framework(cache).run_filters(pod_info()).node_counts_by_rejection_reason().total() == 3
+
+
+@pytest.mark.parametrize("is_gang", [False, True])
+def test_a_pod_that_still_waits_for_its_volume_changes_nothing(
+    cache: SchedulerCache, *, is_gang: bool
+) -> None:
+    """Each attempt counted as a change that caused the next one, and wrote the claim again."""
+    add_claim(cache, "disks", **{SELECTED_NODE: "node-1"})
+    algorithm, pod = SchedulingAlgorithm(cache), queued("a", pod_info(labels={GROUP_LABEL: "mpi"}))
+    generations = set()
+    for _ in range(2):
+        plan = algorithm.gang_schedule_pod_group([pod]) if is_gang else algorithm.schedule_one(pod)
+        assert [binding.claims for binding in plan.delayed] == [[]]
+        generations.add((cache.free_capacity_generation, cache.additions))
+    assert len(generations) == 1
+
+
+@pytest.mark.parametrize("has_volume", [False, True])
+def test_a_gang_that_fails_keeps_what_another_pod_has_assumed(
+    cache: SchedulerCache, *, has_volume: bool
+) -> None:
+    """A third pod then got the same volume, or another node for the same claim."""
+    add_volume(cache, "disk", "node-1")
+    add_claim(cache, "local" if has_volume else "disks")
+    algorithm, storage = SchedulingAlgorithm(cache), cache.storage
+    algorithm.schedule_one(queued("first", pod_info()))
+    labels = {GROUP_LABEL: "mpi", GROUP_SIZE_LABEL: "2"}
+    pods = [queued(name, pod_info(name, labels=labels)) for name in ("data", "missing")]
+    before = cache.free_capacity_generation, cache.additions
+    assert algorithm.gang_schedule_pod_group(pods).failures
+    assert storage.assumed_claims if has_volume else storage.assumed_nodes
+    assert (cache.free_capacity_generation, cache.additions) == before
