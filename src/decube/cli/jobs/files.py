@@ -14,7 +14,7 @@ from decube.cli.jobs.runs import RUN
 from decube.cli.options import Output, Server
 from decube.cli.parsing.declarations import Parameter
 from decube.cli.resources import Object
-from decube.cli.terminal.errors import report
+from decube.cli.terminal.errors import report, translate_file_error
 from decube.cli.terminal.output import format_size, print_line, print_object, write_bytes
 from decube.cli.terminal.table import print_table
 from decube.client.rest import RestClient, Upload
@@ -131,7 +131,7 @@ def _save_file(client: RestClient, run: str, file: Object, path: Path) -> None:
         finally:
             partial.unlink(missing_ok=True)
     except OSError as error:
-        raise Invalid(f"cannot write {path}: {system_reason(error)}", field="to") from error
+        raise translate_file_error("write", path, error) from error
 
 
 def _copy_file(

@@ -1,31 +1,21 @@
 """`decube snapshots download` and `upload`: snapshots as tar archives, through a server."""
 
-import errno
 import os
 import tarfile
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 from typing import Annotated, Any, BinaryIO, Final
 
-from decube.cli.options import Output, Server
+from decube.cli.options import TIMEOUT_DEFAULT, Output, Server
 from decube.cli.parsing.declarations import Parameter
 from decube.cli.snapshots.output import SNAPSHOT
+from decube.cli.terminal.errors import translate_file_error
 from decube.cli.terminal.output import OutputFormat, print_line, print_object
 from decube.cli.terminal.progress import ProgressCallback, progress_bar
 from decube.client.responses import error_from_code
 from decube.client.rest import RestClient, Upload
-from decube.kit.errors import (
-    AlreadyExists,
-    Damaged,
-    DecubeError,
-    Denied,
-    Exhausted,
-    Invalid,
-    NotFound,
-    Unavailable,
-    system_reason,
-)
+from decube.kit.errors import AlreadyExists, Damaged, DecubeError, Invalid, NotFound, Unavailable
 
 _CHUNK_BYTES: Final = 1 << 20
 _STALL_S: Final = 300.0
@@ -46,14 +36,14 @@ def download(
 
     The server checks the snapshot while it sends it: exit code 12 if it is damaged.
     The snapshot cannot be deleted during the download. The file appears when it
-    is complete.
+    is complete. Without --timeout, the archive may stall for 5 minutes.
 
     For example:
 
         decube snapshots download snap-20260131T120000000Z-1f2e3d4c backup.tar
         decube snapshots download before-upgrade
     """
-    client = _client_with_long_timeout(server)
+    client = server.client()
     snapshot_id = SNAPSHOT.find_id(client, snapshot)
     target = file or Path(f"{snapshot_id}.tar")
     exists = os.path.exists(target)  # noqa: PTH110 - never raises
@@ -63,7 +53,8 @@ def download(
         raise AlreadyExists(f"{target} exists already", hint="--force replaces it")
     partial = target.with_name(f"{target.name}.partial")
     old_status = _get_snapshot_status(client, snapshot_id)
-    with client.download(f"{SNAPSHOT.path(snapshot_id)}/archive") as (size, chunks):
+    patient = server.client(_STALL_S) if server.timeout is TIMEOUT_DEFAULT else client
+    with patient.download(f"{SNAPSHOT.path(snapshot_id)}/archive") as (size, chunks):
         try:
             with (
                 _open_private_file(partial) as file_,
@@ -75,9 +66,9 @@ def download(
                 os.fsync(file_.fileno())
             partial.replace(target)
         except Unavailable as error:
-            raise _download_error(error, server.client(), snapshot_id, old_status) from error
+            raise _download_error(error, client, snapshot_id, old_status) from error
         except OSError as error:
-            raise _translate_file_error("write", target, error) from error
+            raise translate_file_error("write", target, error) from error
         finally:
             with suppress(OSError):
                 partial.unlink()
@@ -100,9 +91,10 @@ def upload(file: Path, /, *, server: Server = Server(), output: Output = "table"
                 chunks = iter(lambda: archive.read(_CHUNK_BYTES), b"")
                 content = _iter_chunks_with_progress(chunks, size, draw)
                 path = f"{SNAPSHOT.path(snapshot_id)}/archive"
-                _client_with_long_timeout(server).upload(path, Upload(content, size, _MEDIA_TYPE))
+                patient = server.client(max(server.timeout.seconds, _STALL_S))
+                patient.upload(path, Upload(content, size, _MEDIA_TYPE))
     except OSError as error:
-        raise _translate_file_error("read", file, error) from error
+        raise translate_file_error("read", file, error) from error
     _print_result(snapshot_id, "uploaded", output, file=str(file))
 
 
@@ -176,16 +168,3 @@ def _iter_chunks_with_progress(
         yield chunk
         done += len(chunk)
         draw(done, size)
-
-
-def _client_with_long_timeout(server: Server) -> RestClient:
-    return server.client(max(server.timeout.seconds, _STALL_S))
-
-
-def _translate_file_error(action: str, file: Path, error: OSError) -> DecubeError:
-    kinds: dict[int | None, Callable[[str], DecubeError]] = {
-        errno.EACCES: Denied,
-        errno.ENOSPC: Exhausted,
-        errno.EDQUOT: Exhausted,
-    }
-    return kinds.get(error.errno, Invalid)(f"cannot {action} {file}: {system_reason(error)}")

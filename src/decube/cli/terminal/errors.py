@@ -5,12 +5,23 @@
 
 from __future__ import annotations
 
+import errno
 import re
 import sys
 from typing import Final
 
 from decube.client.hints import HINTS_BY_REASON
-from decube.kit.errors import Damaged, DecubeError, NotLeader, Unavailable, status_codes_for_error
+from decube.kit.errors import (
+    Damaged,
+    DecubeError,
+    Denied,
+    Exhausted,
+    Invalid,
+    NotLeader,
+    Unavailable,
+    status_codes_for_error,
+    system_reason,
+)
 
 BAD_USAGE: Final = 2
 LEASE_LOST: Final = 124  # as `timeout` reports a command that it stopped
@@ -44,6 +55,14 @@ def exit_code_for_error(error: DecubeError) -> int:
     """Return the exit code of an error."""
     code = getattr(error, "exit_code", None)
     return code if isinstance(code, int) else status_codes_for_error(error).exit_code
+
+
+def translate_file_error(action: str, file: object, error: OSError) -> DecubeError:
+    """Return the error for a file on this machine that a command cannot read or write."""
+    message = f"cannot {action} {file}: {system_reason(error)}"
+    if error.errno in (errno.ENOSPC, errno.EDQUOT, errno.EFBIG):
+        return Exhausted(message)
+    return Denied(message) if error.errno == errno.EACCES else Invalid(message)
 
 
 def report(message: str, hint: str | None = None) -> None:

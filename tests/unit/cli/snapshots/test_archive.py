@@ -5,29 +5,35 @@ from __future__ import annotations
 import threading
 from typing import TYPE_CHECKING
 
+import pytest
 from tests.support.network.http_server import responding, send
+from tests.support.waiting import WAIT_S_MAX
 
 from decube.cli.options import Server
 from decube.cli.snapshots.archive import download
 from decube.kit.durations import Duration
+from decube.kit.errors import Unavailable
 
 if TYPE_CHECKING:
     from http.server import BaseHTTPRequestHandler
     from pathlib import Path
 
 SNAPSHOT = "snap-20260131T120000000Z-1f2e3d4c"
-TIMEOUT_S = 0.1
 
 
-def respond_late(request: BaseHTTPRequestHandler) -> None:
-    """Respond later than the client's timeout."""
-    threading.Event().wait(3 * TIMEOUT_S)
-    send(request, b"{}" if request.path.endswith("/status") else b"an archive")
+@pytest.mark.parametrize("frozen_route", ["/status", "/archive"])
+def test_a_download_from_a_frozen_server_ends_after_the_given_timeout(
+    tmp_path: Path, frozen_route: str
+) -> None:
+    """It waited for five minutes, whatever `--timeout` said."""
+    has_ended = threading.Event()
 
+    def respond(request: BaseHTTPRequestHandler) -> None:
+        if not (request.path.endswith(frozen_route) and has_ended.wait(WAIT_S_MAX)):
+            send(request, b"{}")
 
-def test_a_download_waits_longer_than_the_timeout_of_other_requests(tmp_path: Path) -> None:
-    target = tmp_path / "archive.tar"
-    with responding(respond_late) as address:
-        node = Server(address=address, timeout=Duration.of_seconds(TIMEOUT_S))
-        download(SNAPSHOT, target, server=node)
-    assert target.read_bytes() == b"an archive"
+    with responding(respond) as address:
+        server = Server(address=address, timeout=Duration.of_seconds(0.2))
+        with pytest.raises(Unavailable, match="did not respond in time"):
+            download(SNAPSHOT, tmp_path / "archive.tar", server=server)
+        has_ended.set()
