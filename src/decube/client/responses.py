@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+import os
+import re
 from contextlib import suppress
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Any, Final
@@ -23,6 +25,23 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
 _ERRORS_BY_CODE: Final = {error_class.code: error_class for error_class in ERROR_MAPPINGS}
+_ADDRESS_HINT: Final = (
+    "is this the REST address of a DeCube server? --address or DECUBE_ADDRESS selects it"
+)
+_PROXY_HINTS: Final = {
+    **dict.fromkeys(
+        (301, 302, 303, 307, 308),
+        "commands follow no redirect: give its target, often with https://, in --address",
+    ),
+    **dict.fromkeys(
+        (401, 403, 407),
+        "a proxy or another server wants its own credentials: let it pass requests with their "
+        "Authorization header, or select the DeCube server with --address",
+    ),
+    **dict.fromkeys(
+        (502, 503, 504), "a proxy gets no response: is the server behind it running? try again"
+    ),
+}
 
 
 def decode_response(body: bytes, status: int) -> Any:  # noqa: ANN401 - decoded JSON
@@ -51,16 +70,14 @@ def unexpected_status(status: int) -> DecubeError:
         error.details = {"hint": "raise its limit, which is `client_max_body_size` in nginx"}
         return error
     with suppress(ValueError):
-        return unexpected_response(f"{status} {HTTPStatus(status).phrase}")
+        description = f"{status} {HTTPStatus(status).phrase}"
+        return unexpected_response(description, _PROXY_HINTS.get(status, _ADDRESS_HINT))
     return unexpected_response(str(status))
 
 
-def unexpected_response(description: str) -> Unavailable:
+def unexpected_response(description: str, hint: str = _ADDRESS_HINT) -> Unavailable:
     """Return the error for a response that cannot come from a DeCube server."""
-    return Unavailable(
-        f"the server responded with {description}",
-        hint="is this the REST address of a DeCube server? --address or DECUBE_ADDRESS selects it",
-    )
+    return Unavailable(f"the server responded with {description}", hint=hint)
 
 
 def error_from_code(code: str, message: str) -> DecubeError:
@@ -101,5 +118,8 @@ def failure_reason(error: Exception) -> str:
     """Describe a connection error in lower case, for the end of a message."""
     if isinstance(error, TimeoutError):
         return "no response in time"
+    # asyncio replaces the system's text. For a name with several addresses it also drops `errno`.
+    if failed := re.search(r"\[Errno (\d+)\] Connect call failed", str(error)):
+        return os.strerror(int(failed[1])).lower()
     reason = error.strerror if isinstance(error, OSError) else None
     return (reason or str(error) or type(error).__name__).lower()

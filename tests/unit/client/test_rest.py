@@ -113,6 +113,20 @@ def test_a_request_that_is_too_large_for_a_proxy_is_not_worth_a_retry() -> None:
         RestClient(address, WAIT_S_MAX).call("PUT", "/")
 
 
+@pytest.mark.parametrize(
+    ("status", "hint"),
+    [(301, "redirect"), (401, "own credentials"), (502, "behind it"), (404, "REST address")],
+)
+def test_the_hint_fits_the_response_of_a_proxy(status: int, hint: str) -> None:
+    """Each one asked whether this is the REST address."""
+    with (
+        responding(lambda request: send(request, b"<html>", status)) as address,
+        pytest.raises(Unavailable) as caught,
+    ):
+        RestClient(address, WAIT_S_MAX).call("GET", "/")
+    assert hint in str(caught.value.details["hint"])
+
+
 def test_the_error_of_another_api_is_unexpected() -> None:
     """It caused a traceback."""
     with (
