@@ -102,6 +102,7 @@ def test_the_printed_command_logs_a_colleague_in(server: NodeProcess, tmp_path: 
     assert succeed(ada, "whoami", "-o", "name") == "user/ada\n"
     assert succeed(ada, "whoami", "-o", "name", "--address", server.rest_address) == "user/ada\n"
     succeed(ada, "get", "pods")
+    assert "a login does not apply to the etcd port" in ada("kv", "get", "a").stderr
     kubeconfig = json.loads(Path(succeed(ada, "kubeconfig", "-o", "name").strip()).read_text())
     assert list(kubeconfig["users"][0]["user"]) == ["token"]
     assert "logged out" in succeed(ada, "logout")

@@ -20,6 +20,7 @@ CHANGE_S_MAX: Final = 3600.0
 # In the data directory of `decube cluster run`, and of `decube up` with the backend `cluster`.
 _SOCKETS: Final = ("manager/manager.sock", "cluster/manager/manager.sock")
 _SYSTEM_FILE: Final = Path("/etc/decube/cluster.yaml")
+_FAILED_HINT: Final = "read its log; `decube cluster status` on another machine shows the cluster"
 
 
 def find_manager(config: str, data_dir: Path | None) -> "ManagerClient":
@@ -126,11 +127,15 @@ class ManagerClient:
                 raise error_from_response(response.status, response.read())
             yield response
         except TimeoutError as error:
-            raise Unavailable(f"the manager on {directory} does not respond") from error
+            raise Unavailable(
+                f"the manager on {directory} does not respond", hint=_FAILED_HINT
+            ) from error
         except PermissionError as error:
             raise _permission_denied_error(directory) from error
         except (EOFError, MalformedMessage) as error:
-            raise Unavailable(f"the manager on {directory} stopped during the call") from error
+            raise Unavailable(
+                f"the manager on {directory} stopped during the call", hint=_FAILED_HINT
+            ) from error
         except OSError as error:
             raise _manager_not_running_error(f"{directory} ({system_reason(error)})") from error
         finally:

@@ -14,6 +14,7 @@ from decube.cli.options import TIMEOUT_DEFAULT, Address, Credentials, Timeout
 from decube.cli.parsing.declarations import Parameter
 from decube.cli.server_selection import local_data_directory, open_client, read_secured_server
 from decube.client.hints import HINTS_BY_REASON
+from decube.client.logins import find_login
 from decube.client.rest import DEFAULT_ADDRESS, RestClient
 from decube.client.tls import handshake_error
 from decube.client.tokens import is_token_given
@@ -31,6 +32,10 @@ Result = TypeVar("Result")
 _LEASE_DIGITS: Final = re.compile(r"[0-9a-fA-F]{1,16}", re.ASCII)
 _PROBE_S_MAX: Final = 2.0
 _TLS_HINT: Final = "with TLS, write https://HOST:PORT and give the CA with --cacert"
+_LOGIN_HINT: Final = (
+    "a login does not apply to the etcd port: give its certificates with --cacert, --cert and "
+    "--key, or run this as the owner on the server's machine"
+)
 
 
 @Parameter(name="*")
@@ -171,7 +176,11 @@ def _diagnose_connection(endpoint: str, target: EtcdTarget, hint: str) -> None:
                 with context.wrap_socket(plain, server_hostname=address[0]) as connection:
                     connection.recv(1)  # in TLS 1.3 the server rejects a client after the handshake
     except ssl.SSLError as error:
-        raise handshake_error(parsed.target, error) from error
+        failure = handshake_error(parsed.target, error)
+        login = find_login(None if target.address is DEFAULT_ADDRESS else target.address)
+        if login is not None and not (target.endpoints or target.is_given):
+            failure.details = {"hint": _LOGIN_HINT}
+        raise failure from error
     except TimeoutError:
         return
     except OSError as error:
