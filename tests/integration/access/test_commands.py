@@ -87,6 +87,18 @@ def test_roles_decide_what_a_user_may_do(admin: InnerCli, tmp_path: Path) -> Non
     assert bob("pods", "create", "b", "-n", "web").returncode == 11
 
 
+def test_a_role_is_not_granted_to_a_name_that_nobody_can_have(admin: InnerCli) -> None:
+    """A blank from an unset variable, or a pasted space, made a grant without an effect."""
+    for subject in (("--user", " "), ("--user", "bob "), ("--group", " ")):
+        assert admin("access", "grant", "view", *subject).returncode == 2
+        assert admin("access", "revoke", "view", *subject).returncode == 0
+
+
+def test_a_token_that_expires_after_0_is_reported_as_permanent(admin: InnerCli) -> None:
+    """Nothing said that 0 means never."""
+    assert "never expires" in admin("access", "tokens", "create", "bob", "--expires", "0").stderr
+
+
 def test_users_grant_only_what_they_have(admin: InnerCli, tmp_path: Path) -> None:
     bob = user(admin, tmp_path, "bob")
     admin("access", "grant", "admin", "--user", "bob", "-n", "web")

@@ -58,7 +58,9 @@ def create(
     ] = (),
     executor: Annotated[str, Parameter(help="Instead of a user: the name of an executor.")] = "",
     service: Annotated[str, Parameter(help="Instead of a user: the name of a service.")] = "",
-    expires: Annotated[str, Parameter(help="The time until it expires, like 90d.")] = "",
+    expires: Annotated[
+        str, Parameter(help="The time until it expires, like 90d; by default, or with 0, never.")
+    ] = "",
     note: Annotated[
         str, Parameter(help="What it is for, such as the machine.", allow_empty=True)
     ] = "",
@@ -103,6 +105,8 @@ def create(
     if audience:
         raise Invalid("only a token with --signed has an audience", field="audience")
     _create_stored_token(server, {**body, "note": note}, output)
+    if body.get("expires_in_seconds") == 0:
+        report(f"warning: with --expires {expires} the token never expires")
 
 
 def _create_stored_token(server: Server, body: dict[str, Any], output: OutputFormat) -> None:
