@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import os
 import shutil
 from dataclasses import dataclass
 from pathlib import Path
@@ -189,5 +190,5 @@ def _candidate_tool_paths(etcd: Path, name: str) -> Iterator[Path]:
         # Versions in one directory have names such as etcd-3.6 and etcdutl-3.6.
         for file in (name, program.name.replace("etcd", name, 1))
     ]
-    paths.append(Path(shutil.which(name) or ""))
+    paths += (Path(shutil.which(name, path=folder) or "") for folder in os.get_exec_path())
     yield from dict.fromkeys(path for path in paths if path.is_file())
