@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from datetime import UTC, datetime, timedelta
 
+import pytest
 from tests.support.orchestrator.controllers import Json, snapshot_of
 
 from decube.parts.orchestrator.controllers.node_lifecycle.controller import NodeLifecycleController
@@ -109,6 +110,26 @@ def test_pods_leave_after_the_time_that_they_tolerate() -> None:
 
     assert evicted(0) == ({"now"}, 30.0)
     assert evicted(30) == ({"now", "later"}, None)
+
+
+@pytest.mark.parametrize(
+    ("unreachable_s", "not_ready_s", "remaining_s"),
+    [(6000, 300, 300), (1200, 1200, 200), (1200, 6000, 200)],
+)
+def test_another_taint_is_tolerated_from_its_start_until_the_first_deadline(
+    unreachable_s: int, not_ready_s: int, remaining_s: int
+) -> None:
+    """A node that returned, and was briefly not ready, lost the pods that had waited for it."""
+    not_ready = {"key": "node.kubernetes.io/not-ready", "effect": "NoExecute"}
+    database = pod(
+        "a",
+        {**EVICTING, "tolerationSeconds": unreachable_s},
+        {**not_ready, "tolerationSeconds": not_ready_s},
+    )
+    nodes = NodeLifecycleController()
+    nodes.plan(node("n1", "Unknown", EVICTING), snapshot_of(NOW, database))
+    later = snapshot_of(NOW + timedelta(seconds=1000), database)
+    assert nodes.plan(node("n1", "False", EVICTING), later).requeue_after_s == remaining_s
 
 
 def test_pods_of_an_unreachable_node_get_no_requests() -> None:

@@ -6,7 +6,7 @@ evicted for time that passed while the server was down.
 
 from __future__ import annotations
 
-from datetime import datetime
+import math
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -51,12 +51,13 @@ if TYPE_CHECKING:
 class _NodeEvictionState(msgspec.Struct):
     """The eviction state of the pods on a node that is unreachable or tainted `NoExecute`.
 
-    `tolerating_since` is the start of each pod's `tolerationSeconds`. `marked_not_ready` has each
-    pod's `resourceVersion` when it was marked not ready. A failed write is retried only for that
-    version, so that a kubelet that still works can report the pod as ready.
+    `eviction_times_s` has the Unix time at which each pod's `tolerationSeconds` end: another taint
+    can only advance it. `marked_not_ready` has each pod's `resourceVersion` when it was marked not
+    ready. A failed write is retried only for that version, so that a kubelet that still works can
+    report the pod as ready.
     """
 
-    tolerating_since: dict[str, datetime] = msgspec.field(default_factory=dict)
+    eviction_times_s: dict[str, float] = msgspec.field(default_factory=dict)
     marked_not_ready: dict[str, str] = msgspec.field(default_factory=dict)
 
 
@@ -110,10 +111,7 @@ class NodeLifecycleController(Controller[Node]):
             plan.steps += _plan_marking_pods_not_ready(bound_pods, state, now)
         else:
             state.marked_not_ready = {}
-        if taints:
-            _plan_taint_evictions(plan, pods, taints, state, snapshot)
-        else:
-            state.tolerating_since = {}
+        _plan_taint_evictions(plan, pods, taints, state, snapshot)
         return plan
 
 
@@ -137,14 +135,14 @@ def _plan_taint_evictions(
     snapshot: CacheSnapshot,
 ) -> None:
     """Plan evicting pods whose `NoExecute` tolerations expired. Requeue at the next expiry."""
-    now, since = snapshot.now, state.tolerating_since
-    state.tolerating_since = {}
+    now_s, scheduled_s = snapshot.now.timestamp(), state.eviction_times_s
+    state.eviction_times_s = {}
     for pod in pods:
         toleration_s = _min_toleration_s(pod, taints)
         if toleration_s is None:
             continue  # Time under a taint that is tolerated forever does not count.
-        start = state.tolerating_since[uid_of(pod)] = since.get(uid_of(pod), now)
-        remaining_s = toleration_s - (now - start).total_seconds()
+        remaining_s = min(toleration_s, scheduled_s.get(uid_of(pod), math.inf) - now_s)
+        state.eviction_times_s[uid_of(pod)] = now_s + remaining_s
         if remaining_s > 0:
             plan.requeue_after_s = shortest_requeue_delay_s([plan.requeue_after_s, remaining_s])
         else:
