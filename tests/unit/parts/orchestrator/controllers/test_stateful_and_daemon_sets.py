@@ -385,3 +385,34 @@ def test_only_a_rolling_update_surges(strategy: str, created_count: int) -> None
     ending["metadata"]["deletionTimestamp"] = "2026-01-01T00:01:30Z"
     steps = DaemonSetController().plan(item, snapshot_of(NOW, item, node("a"), ending)).steps
     assert [step.kind for step in steps].count(PODS) == created_count
+
+
+def test_a_daemon_set_is_requeued_when_its_surge_pod_becomes_available() -> None:
+    """Only the oldest pod of a node set the timer, so the rollout stopped for good."""
+    strategy = {"type": "RollingUpdate", "rollingUpdate": {"maxSurge": 1, "maxUnavailable": 0}}
+    item = stateful_set(updateStrategy=strategy, minReadySeconds=30) | {"kind": "DaemonSet"}
+    latest = ControllerRevisionHistory(item, snapshot_of(NOW, item)).latest
+    mark = latest["metadata"]["labels"][REVISION_HASH_LABEL]
+    pods = [pod("a", owner=item), pod("surge", owner=item, mark=mark)]
+    for daemon, second in zip(pods, ("00", "50"), strict=True):
+        ready = {"type": "Ready", "status": "True"}
+        ready["lastTransitionTime"] = f"2026-01-01T00:00:{second}Z"
+        daemon["status"] = {"phase": "Running", "conditions": [ready]}
+        daemon["spec"]["nodeName"] = "a"
+    plan = DaemonSetController().plan(item, snapshot_of(NOW, item, node("a"), *pods))
+    assert plan.requeue_after_s == 20
+
+
+def test_the_first_pods_have_the_hash_of_a_revision_whose_name_was_taken() -> None:
+    """After `kubectl replace --force`, they were outdated from the start."""
+    deleted = stateful_set() | {"kind": "DaemonSet"}
+    left: Json = ControllerRevisionHistory(deleted, snapshot_of(NOW, deleted)).latest
+    left |= {"apiVersion": "apps/v1", "kind": "ControllerRevision"}
+    item = deleted | {"metadata": deleted["metadata"] | {"uid": "recreated"}}
+    plan = DaemonSetController().plan(item, snapshot_of(NOW, item, left, node("a")))
+    revision, daemon = (
+        step.obj["metadata"]["labels"][REVISION_HASH_LABEL]
+        for step in plan.steps
+        if isinstance(step, CreateStep)
+    )
+    assert daemon == revision != left["metadata"]["labels"][REVISION_HASH_LABEL]

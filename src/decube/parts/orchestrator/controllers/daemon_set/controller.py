@@ -105,8 +105,9 @@ class DaemonSetController(Controller[DaemonSet]):
         status = _new_daemon_set_status(daemon_set, rollout, history.collision_count)
         if status != daemon_set.get("status"):
             steps.append(plan_status_update(daemon_set, status))
-        has_unavailable_ready_pods = status["numberReady"] != status.get("numberAvailable", 0)
-        min_ready_s = spec.get("minReadySeconds") if has_unavailable_ready_pods else None
+        delays_s = [rollout.requeue_after_s]
+        if min_ready_s := spec.get("minReadySeconds"):
+            delays_s += [pod.seconds_until_available(min_ready_s, snapshot.now) for pod in pods]
         events = [
             EventToRecord(
                 f"{pod.phase}DaemonPod",
@@ -116,9 +117,7 @@ class DaemonSetController(Controller[DaemonSet]):
             for pod in rollout.pods_to_delete
             if pod.is_terminal
         ]
-        return ReconcilePlan(
-            steps, shortest_requeue_delay_s([rollout.requeue_after_s, min_ready_s or None]), events
-        )
+        return ReconcilePlan(steps, shortest_requeue_delay_s(filter(None, delays_s)), events)
 
 
 def _new_daemon_pod(daemon_set: DaemonSet, node_name: str, revision_hash: str) -> Pod:

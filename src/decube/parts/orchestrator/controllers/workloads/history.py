@@ -7,6 +7,7 @@ that is used again gets the highest revision number.
 from __future__ import annotations
 
 import hashlib
+from functools import partial
 from typing import TYPE_CHECKING, Final, cast
 
 import msgspec
@@ -73,11 +74,12 @@ class ControllerRevisionHistory:
             if _revision_number(self.latest) < highest:
                 self.steps.append(_plan_revision_number_update(self.latest, highest + 1))
         else:
-            self.latest = _new_controller_revision(owner, patch, highest + 1, self.collision_count)
-            if snapshot.get(CONTROLLER_REVISIONS, *key_of(self.latest)) is None:
-                self.steps.append(CreateStep(CONTROLLER_REVISIONS, self.latest))
-            else:
+            new_revision = partial(_new_controller_revision, owner, patch, highest + 1)
+            self.latest = new_revision(self.collision_count)
+            while snapshot.get(CONTROLLER_REVISIONS, *key_of(self.latest)) is not None:
                 self.collision_count += 1
+                self.latest = new_revision(self.collision_count)
+            self.steps.append(CreateStep(CONTROLLER_REVISIONS, self.latest))
         self._is_stateful_set = owner["kind"] == "StatefulSet"
         self.older = [revision for revision in revisions if revision is not self.latest]
 
