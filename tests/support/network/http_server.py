@@ -25,6 +25,9 @@ def responding(
         def do_DELETE(self) -> None:
             self.do_POST()
 
+        def do_PATCH(self) -> None:
+            respond(self)
+
         def do_POST(self) -> None:
             respond(self)
 

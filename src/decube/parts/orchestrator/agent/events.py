@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from decube.kit.errors import NotFound
@@ -24,51 +25,94 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import Event, Pod
 
 _WARNING_REASONS: Final = ("Failed", "BackOff")
+_SIMILAR_MAX: Final = 9
+_SIMILAR_INTERVAL_S: Final = 600.0
+_SERIES_MAX: Final = 4096
+
+
+@dataclass
+class _SimilarEvents:
+    """A series of Events with different messages, and the name of the one that combines them."""
+
+    last_s: float
+    count: int = 0
+    combined_name: str = ""
 
 
 class ApiEventSink:
-    """Creates and updates the node agent's Events through the Kubernetes API."""
+    """Creates and updates the node agent's Events through the Kubernetes API.
+
+    Like client-go's `EventAggregator`, it combines an object's Events of one reason from the tenth
+    message on, until there is none for ten minutes: a probe's output may differ each time.
+    """
 
     batch_size_max = 1
     aggregation_s = math.inf
 
-    def __init__(self, api: KubernetesClient, node: str) -> None:
+    def __init__(self, api: KubernetesClient, clock: Clock, node: str) -> None:
         self._api = api
+        self._clock = clock
         self._node = node
+        self._series: dict[tuple[str, ...], _SimilarEvents] = {}
 
     async def create(self, events: Sequence[Event]) -> list[str]:
-        """Create Events and return their generated names."""
-        return [
-            name_of(
-                await self._api.create(
-                    EVENTS, namespace_of(event), self._fill_event_defaults(event)
-                )
-            )
-            for event in events
-        ]
+        """Create Events and return their generated names, "" for those that were combined."""
+        return [await self._create_or_combine(event) for event in events]
 
     async def update_count(self, key: ObjectKey, count: int, last_timestamp: str) -> bool:
         """Set `count` and `lastTimestamp` of an Event. Return False if it no longer exists."""
+        return await self._patch(key, {"count": count, "lastTimestamp": last_timestamp})
+
+    async def _create_or_combine(self, event: Event) -> str:
+        series = self._add_to_series(event)
+        if series.count <= _SIMILAR_MAX:
+            return await self._create(event)
+        patch: Event = {
+            "message": f"{event['message'].rstrip()} (combined from similar events)",
+            "count": series.count - _SIMILAR_MAX,
+            "lastTimestamp": event["lastTimestamp"],
+        }
+        if not await self._patch((namespace_of(event), series.combined_name), patch):
+            series.combined_name = await self._create(event | patch)
+        return ""
+
+    def _add_to_series(self, event: Event) -> _SimilarEvents:
+        involved, now_s = event["involvedObject"], self._clock.monotonic_s()
+        # The first word keeps a container's liveness and readiness probes apart.
+        first_word = event["message"].partition(" ")[0]
+        key = (involved["uid"], involved.get("fieldPath", ""), event["reason"], first_word)
+        series = self._series.pop(key, None)
+        if series is None or now_s - series.last_s > _SIMILAR_INTERVAL_S:
+            series = _SimilarEvents(now_s)
+        if len(self._series) >= _SERIES_MAX:
+            del self._series[next(iter(self._series))]
+        series.count, series.last_s, self._series[key] = series.count + 1, now_s, series
+        return series
+
+    async def _patch(self, key: ObjectKey, patch: Event) -> bool:
+        if not key[1]:
+            return False
         try:
-            await self._api.patch(EVENTS, *key, {"count": count, "lastTimestamp": last_timestamp})
+            await self._api.patch(EVENTS, *key, patch)
         except NotFound:
             return False
         return True
 
-    def _fill_event_defaults(self, event: Event) -> Event:
+    async def _create(self, event: Event) -> str:
         prefix = f"{event['involvedObject']['name']}."
-        return {
+        complete: Event = {
             **event,
             "metadata": {"generateName": prefix, **event["metadata"]},
             "source": {"component": "kubelet", "host": self._node},
         }
+        return name_of(await self._api.create(EVENTS, namespace_of(event), complete))
 
 
 class NodeEventRecorder:
     """Records Events about this node, its pods and their containers."""
 
     def __init__(self, api: KubernetesClient, clock: Clock, node: str) -> None:
-        self._recorder = EventRecorder(ApiEventSink(api, node), clock)
+        self._recorder = EventRecorder(ApiEventSink(api, clock, node), clock)
         # Like the kubelet, use the name as the uid: `kubectl describe node` selects by it.
         self._node = InvolvedObject("v1", "Node", "", node, node)
 
