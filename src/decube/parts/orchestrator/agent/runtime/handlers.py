@@ -15,7 +15,7 @@ from decube.kit.http.messages import (
     Headers,
     MalformedMessage,
     encode_request_head,
-    read_response_head,
+    read_final_response_head,
 )
 from decube.kit.net.addresses import Address
 from decube.parts.orchestrator.model.version import KUBERNETES_VERSION
@@ -177,8 +177,8 @@ async def _send_http_get(
     reader, writer = await _open_tcp_connection(address, is_tls=url.scheme == "https")
     try:
         writer.write(encode_request_head("GET", quote(target, safe=_URL_CHARACTERS), headers))
-        status, response_headers = await read_response_head(reader)
-        fields = {name.lower(): value for name, value in response_headers}
+        status, response_headers, _ = await read_final_response_head(reader)
+        fields = dict(response_headers)
         length = fields.get("content-length", "")
         has_body = status in _REDIRECT_STATUSES and length.isdecimal()
         body = await reader.read(min(int(length), _OUTPUT_MAX)) if has_body else b""

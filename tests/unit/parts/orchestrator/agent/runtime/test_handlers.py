@@ -58,6 +58,19 @@ async def test_the_last_response_counts(path: str, failure: str, warning_count: 
     assert warnings == ["Probe terminated redirects, Response body: Found"] * warning_count
 
 
+async def test_a_probe_skips_interim_responses() -> None:
+    """It failed with the status 103 of a server that sends Early Hints."""
+
+    async def hint(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        writer.write(encode_response_head(103, [("Link", "</a.css>; rel=preload")]))
+        await respond(reader, writer)
+
+    target = ProbeOrHookTarget(cast("ContainerRuntime", None), "", "127.0.0.1", {})
+    async with await asyncio.start_server(hint, "127.0.0.1") as server:
+        port = server.sockets[0].getsockname()[1]
+        assert not await run_probe_or_hook({"httpGet": {"port": port, "path": "to/ok"}}, target, 30)
+
+
 @pytest.mark.parametrize("action", ["httpGet", "tcpSocket"])
 async def test_a_closed_port_is_reported_as_by_the_kubelet(action: str) -> None:
     target = ProbeOrHookTarget(cast("ContainerRuntime", None), "", "127.0.0.1", {})
