@@ -82,8 +82,8 @@ class PodSyncer:
         resizer: PodResizer,
         require_released_claims: Callable[[Pod], Awaitable[None]],
     ) -> None:
-        self.unhealthy_ids: dict[str, str] = {}
-        """The last instance of each container that was stopped for a failed probe."""
+        self.interrupted_ids: dict[str, str] = {}
+        """The last instance of each container that was stopped for a probe or a new sandbox."""
         self.replaced_ids: dict[str, str] = {}
         """The last instance of each container that was stopped for a change of its spec."""
         self._require_released_claims = require_released_claims
@@ -115,8 +115,9 @@ class PodSyncer:
             message = f"Stopping container {name}: it {action.reason}"
             if action.is_replaced:
                 self.replaced_ids[name] = action.instance.id
+            if action.is_interrupted:
+                self.interrupted_ids[name] = action.instance.id
             if failure := node.prober.startup_and_liveness_result(action.instance.id).failure:
-                self.unhealthy_ids[name] = action.instance.id
                 message = _failed_probe_message(pod, name, failure)
             node.events.record_pod_event(pod, "Killing", message, container=name)
             grace_s = termination_grace_period_s(pod) if action.grace_s is None else action.grace_s

@@ -16,13 +16,12 @@ from decube.parts.orchestrator.model.pods import (
 )
 
 if TYPE_CHECKING:
-    from decube.containers.types import ContainerInstance
     from decube.parts.orchestrator.agent.pods.context import PodWorkerDependencies
     from decube.parts.orchestrator.agent.runtime.state import PodRuntimeState
     from decube.parts.orchestrator.model.api import Pod, PodCondition, PodStatus
 
-_GRACE_AFTER_HOOK_S_MIN: Final = 2.0
-"""A container gets this long to exit even if its `preStop` hook has used up the grace period."""
+_GRACE_AFTER_WAIT_S_MIN: Final = 2.0
+"""A container gets this long to exit if its hook or earlier containers used up the grace period."""
 
 
 class PodKillRequest(NamedTuple):
@@ -67,20 +66,21 @@ async def stop_pod(
 ) -> None:
     """Stop a pod's containers, then its sidecars in reverse order, then its sandboxes.
 
+    All `preStop` hooks start at once, because that of a sidecar may drain the other containers.
     `deadline_s` is the end of the grace period on the clock of the event loop.
     """
-
-    async def record_event_and_stop_container(instance: ContainerInstance) -> None:
-        name = instance.name
-        node.events.record_pod_event(pod, "Killing", f"Stopping container {name}", container=name)
-        await stop_container(
-            node, pod, name, instance.id, deadline_s - asyncio.get_running_loop().time()
-        )
-
+    loop = asyncio.get_running_loop()
+    grace_s = deadline_s - loop.time()
     containers, sidecars = containers_in_termination_order(pod, state)
-    await asyncio.gather(*map(record_event_and_stop_container, containers))
+    for name in (instance.name for instance in (*containers, *sidecars)):
+        node.events.record_pod_event(pod, "Killing", f"Stopping container {name}", container=name)
+    await asyncio.gather(
+        *(stop_container(node, pod, item.name, item.id, grace_s) for item in containers),
+        *(_run_pre_stop_hook(node, pod, item.name, item.id, grace_s) for item in sidecars),
+    )
+    grace_s_min = _GRACE_AFTER_WAIT_S_MIN if grace_s > 0 else 0.0
     for sidecar in sidecars:
-        await record_event_and_stop_container(sidecar)
+        await node.runtime.stop_container(sidecar.id, max(grace_s_min, deadline_s - loop.time()))
     for sandbox in state.sandboxes:
         await node.runtime.stop_sandbox(sandbox.id)
     PodCgroup(uid_of(pod)).remove()
@@ -91,13 +91,22 @@ async def stop_container(
 ) -> None:
     """Run a container's `preStop` hook, and stop it within the rest of the grace period."""
     loop = asyncio.get_running_loop()
-    deadline_s, grace_s_min = loop.time() + grace_s, 0.0
+    deadline_s = loop.time() + grace_s
+    has_run = await _run_pre_stop_hook(node, pod, name, container_id, grace_s)
+    grace_s_min = _GRACE_AFTER_WAIT_S_MIN if has_run else 0.0
+    await node.runtime.stop_container(container_id, max(grace_s_min, deadline_s - loop.time()))
+
+
+async def _run_pre_stop_hook(
+    node: PodWorkerDependencies, pod: Pod, name: str, container_id: str, grace_s: float
+) -> bool:
+    """Run a container's `preStop` hook. Return False if it has none, or no time for it."""
     for container in init_and_regular_containers(pod["spec"]):
         has_hook = bool(container.get("lifecycle", {}).get("preStop"))
         if container["name"] == name and has_hook and grace_s > 0:
             await node.hooks.run_pre_stop_hook(pod, container, container_id, grace_s)
-            grace_s_min = _GRACE_AFTER_HOOK_S_MIN
-    await node.runtime.stop_container(container_id, max(grace_s_min, deadline_s - loop.time()))
+            return True
+    return False
 
 
 def pod_with_sandbox_ips_if_known(node: PodWorkerDependencies, pod: Pod, pod_ips: list[str]) -> Pod:

@@ -251,7 +251,7 @@ class PodWorker:
         state = await self._node.read_pod_runtime_state(uid_of(self.pod))
         state = self._resizer.mark_containers_to_restart(state)
         state = state._replace(
-            unhealthy_ids=frozenset(self._syncer.unhealthy_ids.values()),
+            interrupted_ids=frozenset(self._syncer.interrupted_ids.values()),
             replaced_ids=frozenset(self._syncer.replaced_ids.values()),
         )
         await self._sync_host_ports(state)

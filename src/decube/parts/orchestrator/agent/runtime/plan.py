@@ -52,6 +52,8 @@ class StopContainerAction(NamedTuple):
     grace_s: float | None = None
     is_replaced: bool = False
     """Whether the container starts again regardless of its restart policy."""
+    is_interrupted: bool = False
+    """Whether its exit counts as a failure for the restart policy, even with exit code 0."""
 
 
 class StopSandboxAction(NamedTuple):
@@ -113,7 +115,9 @@ def plan_pod_sync(
 def _plan_new_sandbox(state: PodRuntimeState, reason: str) -> PodSyncPlan:
     """Plan to stop the containers of an old sandbox or, once none runs, to create a new sandbox."""
     if running := [instance for instance in state.containers if instance.state == "running"]:
-        return PodSyncPlan([StopContainerAction(instance, reason) for instance in running])
+        return PodSyncPlan(
+            [StopContainerAction(instance, reason, is_interrupted=True) for instance in running]
+        )
     attempt = max((sandbox.attempt + 1 for sandbox in state.sandboxes), default=0)
     return PodSyncPlan([StartSandboxAction(attempt)])
 
@@ -210,7 +214,11 @@ class _ContainerActionPlanner:
             result = self._probe_result(instance.id)
             if reason := result.failure or change:
                 grace_s = result.grace_s if result.failure else None
-                self.actions.append(StopContainerAction(instance, reason, grace_s, bool(change)))
+                self.actions.append(
+                    StopContainerAction(
+                        instance, reason, grace_s, bool(change), bool(result.failure)
+                    )
+                )
             return result.has_started
         if instance is not None and instance.state == "unknown":
             # It may still run. Once it is stopped, the runtime reports an exit.
@@ -248,10 +256,10 @@ class _ContainerActionPlanner:
 def _should_restart_exited_container(
     container: Container, policy: str, exited: ContainerInstance, state: PodRuntimeState
 ) -> bool:
-    """Apply the restart policy. A failed probe is a failure even if SIGTERM led to exit code 0."""
+    """Apply the restart policy. An interruption is a failure even if it led to exit code 0."""
     if exited.id in state.resized_ids or exited.id in state.replaced_ids:
         return True
-    if exited.id in state.unhealthy_ids and container.get("restartPolicy", policy) != "Never":
+    if exited.id in state.interrupted_ids and container.get("restartPolicy", policy) != "Never":
         return True
     return should_restart_container(container, policy, exited.exit_code)
 

@@ -31,8 +31,8 @@ class PodRuntimeState(NamedTuple):
     containers: list[ContainerInstance]
     resized_ids: frozenset[str] = frozenset()
     """The instances that have to restart for a resize. Only the agent knows that."""
-    unhealthy_ids: frozenset[str] = frozenset()
-    """The instances that this agent has stopped for a failed liveness or startup probe."""
+    interrupted_ids: frozenset[str] = frozenset()
+    """The instances that this agent has stopped for a failed probe, or for a new sandbox."""
     replaced_ids: frozenset[str] = frozenset()
     """The instances that this agent has stopped for a change of their spec."""
 

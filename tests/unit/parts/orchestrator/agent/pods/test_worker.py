@@ -21,6 +21,7 @@ from decube.parts.orchestrator.agent.pods.worker import PodWorker
 from decube.parts.orchestrator.agent.references import PodReferencedObjectReader
 from decube.parts.orchestrator.agent.runtime.cri_config import NodeConfig
 from decube.parts.orchestrator.agent.runtime.state import IMAGE_ANNOTATION, PodRuntimeState
+from decube.parts.orchestrator.model.pods import is_terminal
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
@@ -415,3 +416,46 @@ async def test_a_container_stopped_for_a_new_image_starts_again_under_any_policy
     lab.pod["spec"]["restartPolicy"] = "Never"
     lab.instances[0] = instance("a", annotations={IMAGE_ANNOTATION: "old"})
     await lab.run_until(lambda: lab.node.runtime.create_container.called)
+
+
+@pytest.mark.parametrize("policy", ["OnFailure", "Never"])
+async def test_a_lost_sandbox_restarts_a_container_that_exits_with_zero(
+    lab: Lab, policy: str
+) -> None:
+    """An unfinished Job that handled SIGTERM counted as complete."""
+    lab.pod["spec"]["restartPolicy"], lab.node.runtime.run_sandbox.side_effect = policy, hang
+    lab.node.read_pod_runtime_state.side_effect = lambda _: PodRuntimeState(
+        [sandbox(is_ready=False)], [*lab.instances]
+    )
+    run_sandbox = lab.node.runtime.run_sandbox
+    await lab.run_until(lambda: run_sandbox.called or is_terminal(lab.worker.pod))
+    assert run_sandbox.called is (policy == "OnFailure")
+
+
+def add_sidecar(lab: Lab) -> Container:
+    sidecar: Container = {"name": "side", "image": "a", "restartPolicy": "Always"}
+    lab.pod["spec"]["initContainers"] = [sidecar]
+    lab.instances.append(instance("side"))
+    return sidecar
+
+
+async def test_the_pre_stop_hook_of_a_sidecar_runs_when_its_pod_begins_to_stop(lab: Lab) -> None:
+    """It waited for the container that it was to drain, and never ran if that was killed."""
+    add_sidecar(lab)["lifecycle"] = {"preStop": {"exec": {"command": ["drain"]}}}
+    stop = lab.node.runtime.stop_container
+    stop.side_effect = hang
+    lab.worker.kill(PodKillRequest("Evicted", ""))
+    await lab.run_until(lambda: stop.called and lab.node.hooks.run_pre_stop_hook.called)
+    assert [call.args[0] for call in stop.call_args_list] == ["a-0"]
+
+
+@pytest.mark.parametrize(("grace_s", "sidecar_grace_s"), [(1, 2), (0, 0)])
+async def test_a_sidecar_gets_time_to_exit_after_its_turn_has_come(
+    lab: Lab, grace_s: int, sidecar_grace_s: int
+) -> None:
+    """It got only SIGKILL if another container had used up the grace period."""
+    add_sidecar(lab)
+    stop = lab.node.runtime.stop_container
+    lab.worker.kill(PodKillRequest("Evicted", "", grace_s))
+    await lab.run_until(lab.worker.has_stopped.is_set)
+    assert stop.call_args.args == ("side-0", sidecar_grace_s)
