@@ -19,6 +19,8 @@ from decube.parts.orchestrator.model.kinds import (
     PERSISTENT_VOLUMES,
     POD_DISRUPTION_BUDGETS,
     PODS,
+    SERVICES,
+    STATEFUL_SETS,
     STORAGE_CLASSES,
 )
 from decube.parts.orchestrator.model.pods import DEFAULT_SCHEDULER, TERMINAL_PHASES
@@ -44,13 +46,13 @@ WATCHED_KINDS: Final[tuple[ResourceKind, ...]] = (
     CSI_NODES,
     CSI_DRIVERS,
     CSI_STORAGE_CAPACITIES,
+    SERVICES,
+    STATEFUL_SETS,
     NODES,
     PODS,
 )
 _POD_DECODER: Final = msgspec.json.Decoder(structs.Pod)
 _NODE_DECODER: Final = msgspec.json.Decoder(structs.Node)
-_CLAIM_DECODER: Final = msgspec.json.Decoder(structs.PersistentVolumeClaim)
-_VOLUME_DECODER: Final = msgspec.json.Decoder(structs.PersistentVolume)
 _BINDING_IN_FLIGHT: Final = 0
 KeyT = TypeVar("KeyT")
 StructT = TypeVar("StructT")
@@ -108,6 +110,11 @@ class SchedulerEventHandler:
                 self._handle_node_event(key[1], row)
             elif kind is NAMESPACES:
                 self._handle_namespace_event(key[1], row)
+            elif kind is SERVICES:
+                self._cache.default_selectors.set_service(key, _decode(row, structs.Service))
+            elif kind is STATEFUL_SETS:
+                stateful_set = _decode(row, structs.StatefulSet)
+                self._cache.default_selectors.set_stateful_set(key, stateful_set)
             elif kind is POD_DISRUPTION_BUDGETS:
                 _update_cached_object(
                     self._cache.disruption_budgets, key, row, structs.PodDisruptionBudget
@@ -201,10 +208,9 @@ class SchedulerEventHandler:
         storage, name = self._cache.storage, key[1]
         storage.version += 1
         if kind is PERSISTENT_VOLUME_CLAIMS:
-            storage.set_claim(key, _CLAIM_DECODER.decode(row.value) if row and row.value else None)
+            storage.set_claim(key, _decode(row, structs.PersistentVolumeClaim))
         elif kind is PERSISTENT_VOLUMES:
-            volume = _VOLUME_DECODER.decode(row.value) if row and row.value else None
-            storage.set_volume(name, volume)
+            storage.set_volume(name, _decode(row, structs.PersistentVolume))
         elif kind is CSI_NODES:
             _update_cached_object(storage.csi_nodes, name, row, structs.CSINode)
         elif kind is CSI_DRIVERS:
@@ -215,14 +221,19 @@ class SchedulerEventHandler:
             _update_cached_object(storage.classes, name, row, structs.StorageClass)
 
 
+def _decode(row: KeyValue | None, struct: type[StructT]) -> StructT | None:
+    """Decode a watch event's object. Return None if it was deleted."""
+    return msgspec.json.decode(row.value, type=struct) if row and row.value else None
+
+
 def _update_cached_object(
     objects: dict[KeyT, StructT], key: KeyT, row: KeyValue | None, struct: type[StructT]
 ) -> None:
     """Decode a watch event's object into the dict `objects`, or remove it there if deleted."""
-    if row is None or not row.value:
+    if (decoded := _decode(row, struct)) is None:
         objects.pop(key, None)
     else:
-        objects[key] = msgspec.json.decode(row.value, type=struct)
+        objects[key] = decoded
 
 
 def _has_preemption_condition(row: KeyValue) -> bool:

@@ -176,7 +176,7 @@ class Framework:
         scorers: list[tuple[object, int, Scorer]] = [
             (self._taints.should_score(pod), 3, self._taints.score),
             (self._node_affinity.should_score(pod), 2, self._node_affinity.score),
-            (pod.soft_spread_constraints, 2, self._topology_spread.score),
+            (True, 2, self._topology_spread.score),
             (True, 2, self._pod_affinity.score),
             (self._images.should_score(pod), 1, self._images.score),
         ]

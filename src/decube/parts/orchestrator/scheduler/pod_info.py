@@ -19,7 +19,6 @@ from weakref import WeakValueDictionary
 import msgspec
 
 from decube.model.selector import Operator, Requirement, Selector
-from decube.parts.orchestrator.model.nodes import LABEL_HOSTNAME, LABEL_ZONE
 from decube.parts.orchestrator.model.pods import is_sidecar
 from decube.parts.orchestrator.model.resize import may_pod_have_been_resized
 from decube.parts.orchestrator.model.resource_lists import (
@@ -31,12 +30,6 @@ from decube.parts.orchestrator.model.resource_lists import (
     resource_list_to_integers,
 )
 from decube.parts.orchestrator.model.volumes import ephemeral_claim_name
-from decube.parts.orchestrator.model.workloads import (
-    POD_INDEX_LABEL,
-    POD_NAME_LABEL,
-    REVISION_HASH_LABEL,
-)
-from decube.parts.orchestrator.scheduler.structs import TopologySpreadConstraint
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -49,16 +42,12 @@ if TYPE_CHECKING:
         PodAffinityTerm,
         PodSpec,
         PodStatus,
+        TopologySpreadConstraint,
     )
 
 GROUP_LABEL: Final = "pod-group.scheduling.sigs.k8s.io/name"
 GROUP_SIZE_LABEL: Final = "pod-group.scheduling.sigs.k8s.io/min-available"
 _REPLICATING_KINDS: Final = ("ReplicaSet", "ReplicationController", "StatefulSet")
-_PER_REPLICA_LABELS: Final = (POD_NAME_LABEL, POD_INDEX_LABEL, REVISION_HASH_LABEL)
-_DEFAULT_SPREAD_CONSTRAINTS: Final = (
-    TopologySpreadConstraint(3, LABEL_HOSTNAME, "ScheduleAnyway"),
-    TopologySpreadConstraint(5, LABEL_ZONE, "ScheduleAnyway"),
-)
 _NON_ZERO_REQUESTS: Final = parse_resources({CPU: "100m", MEMORY: "200Mi"})
 """For scoring, a container without requests counts as this, as in `GetNonzeroRequests`."""
 _MATCHES_NOTHING: Final = Selector((Requirement("a", Operator.IN, ()),))
@@ -118,6 +107,8 @@ class PodInfo:
     pod_group_name: str
     """The name of the pod's group for gang scheduling, or ""."""
     is_terminating: bool
+    workload: tuple[str, str]
+    """The kind and name of its ReplicaSet, ReplicationController or StatefulSet, or empty ones."""
     requests: Mapping[str, int]
     """CPU in millicores, other resources in whole units, and 1 of the resource `pods`."""
     non_zero_requests: tuple[int, int]
@@ -158,13 +149,15 @@ class PodInfoCache:
     def get_or_create(self, pod: Pod) -> PodInfo:
         """Return the shared `PodInfo` of a pod. Raises `Invalid` for a malformed selector."""
         metadata = pod.metadata
-        spec = msgspec.structs.replace(pod.spec, node_name="", volumes=())
+        # Others, such as that of the token, have a different name in each replica.
+        volumes = tuple([volume for volume in pod.spec.volumes if volume.image is not None])
+        spec = msgspec.structs.replace(pod.spec, node_name="", volumes=volumes)
         signature = self._encoder.encode(
             (
                 metadata.namespace,
                 metadata.labels,
                 bool(metadata.deletion_timestamp),
-                _is_owned_by_replicated_workload(pod),
+                _replicated_workload_of(pod),
                 _pod_volume_claim_names(pod),
                 spec,
             )
@@ -205,7 +198,7 @@ def _new_pod_info(pod: Pod, spec: PodSpec) -> PodInfo:
         for term in terms
     )
     claims, ephemeral_claims = _pod_volume_claim_names(pod)
-    constraints = _spread_constraints_or_defaults(pod)
+    constraints = [_parse_spread_constraint(item, pod) for item in spec.topology_spread_constraints]
     return PodInfo(
         namespace=pod.metadata.namespace,
         labels=pod.metadata.labels,
@@ -213,6 +206,7 @@ def _new_pod_info(pod: Pod, spec: PodSpec) -> PodInfo:
         priority=spec.priority,
         pod_group_name=pod.metadata.labels.get(GROUP_LABEL, ""),
         is_terminating=bool(pod.metadata.deletion_timestamp),
+        workload=_replicated_workload_of(pod),
         requests={**resource_list_to_integers(pod_requests(api_spec)), POD_COUNT: 1},
         non_zero_requests=(non_zero[CPU].milli_value, non_zero[MEMORY].value),
         host_ports=_pod_host_ports(spec),
@@ -256,12 +250,11 @@ def _pod_volume_claim_names(pod: Pod) -> tuple[list[str], list[tuple[str, str]]]
     return names, ephemeral
 
 
-def _is_owned_by_replicated_workload(pod: Pod) -> bool:
-    """Return whether a ReplicaSet, ReplicationController or StatefulSet controls a pod."""
-    owners = pod.metadata.owner_references
-    return bool(owners) and any(
-        owner.controller and owner.kind in _REPLICATING_KINDS for owner in owners
-    )
+def _replicated_workload_of(pod: Pod) -> tuple[str, str]:
+    for owner in pod.metadata.owner_references:
+        if owner.controller and owner.kind in _REPLICATING_KINDS:
+            return owner.kind, owner.name
+    return "", ""
 
 
 def _parse_affinity_term(term: PodAffinityTerm, pod: Pod, weight: int = 0) -> AffinityTerm:
@@ -276,31 +269,19 @@ def _parse_affinity_term(term: PodAffinityTerm, pod: Pod, weight: int = 0) -> Af
     return AffinityTerm(selector, term.topology_key, weight)
 
 
-def _spread_constraints_or_defaults(pod: Pod) -> list[SpreadConstraint]:
-    """Return a pod's topology spread constraints, or the default ones for a workload's pod."""
+def _parse_spread_constraint(spec: TopologySpreadConstraint, pod: Pod) -> SpreadConstraint:
+    labels = _parse_selector_with_label_keys(spec.label_selector, pod, spec.match_label_keys)
+    return new_spread_constraint(spec, labels, pod.metadata.namespace)
 
-    def constraint(labels: Selector, spec: TopologySpreadConstraint) -> SpreadConstraint:
-        if labels.is_everything:  # As in `countPodsMatchSelector`.
-            labels = _MATCHES_NOTHING
-        namespaces = frozenset((pod.metadata.namespace,))
-        return SpreadConstraint(PodSelector(labels, namespaces, includes_terminating=False), spec)
 
-    if not pod.spec.topology_spread_constraints and _is_owned_by_replicated_workload(pod):
-        # Kubernetes uses the selectors of the owner and of Services. Replicas share these labels.
-        labels = Selector.equal_to(
-            {
-                key: value
-                for key, value in pod.metadata.labels.items()
-                if key not in _PER_REPLICA_LABELS
-            }
-        )
-        return [constraint(labels, spec) for spec in _DEFAULT_SPREAD_CONSTRAINTS]
-    return [
-        constraint(
-            _parse_selector_with_label_keys(spec.label_selector, pod, spec.match_label_keys), spec
-        )
-        for spec in pod.spec.topology_spread_constraints
-    ]
+def new_spread_constraint(
+    spec: TopologySpreadConstraint, labels: Selector, namespace: str
+) -> SpreadConstraint:
+    """Return a constraint that counts the pods of a namespace like `countPodsMatchSelector`."""
+    if labels.is_everything:
+        labels = _MATCHES_NOTHING
+    selector = PodSelector(labels, frozenset((namespace,)), includes_terminating=False)
+    return SpreadConstraint(selector, spec)
 
 
 def _is_hard_spread_constraint(constraint: SpreadConstraint) -> bool:

@@ -25,6 +25,7 @@ class OwnerReference(_PartialObjectBase, frozen=True):
     """An entry of `metadata.ownerReferences`."""
 
     kind: str = ""
+    name: str = ""
     uid: str = ""
     controller: bool = False
 
@@ -131,12 +132,19 @@ class PersistentVolumeClaimVolumeSource(_PartialObjectBase, frozen=True):
     claim_name: str = ""
 
 
+class ImageVolumeSource(_PartialObjectBase, frozen=True):
+    """The `image` of a pod's volume."""
+
+    reference: str = ""
+
+
 class Volume(_PartialObjectBase, frozen=True):
-    """A pod's volume. Only claims and generic ephemeral volumes affect scheduling."""
+    """A pod's volume. Only claims, generic ephemeral volumes and images affect scheduling."""
 
     name: str = ""
     persistent_volume_claim: PersistentVolumeClaimVolumeSource | None = None
     ephemeral: dict[str, object] | None = None
+    image: ImageVolumeSource | None = None
 
 
 class PodSchedulingGate(_PartialObjectBase, frozen=True):
@@ -199,6 +207,30 @@ class PodDisruptionBudget(_PartialObjectBase, frozen=True):
 
     spec: PodDisruptionBudgetSpec = PodDisruptionBudgetSpec()
     status: PodDisruptionBudgetStatus = PodDisruptionBudgetStatus()
+
+
+class ServiceSpec(_PartialObjectBase, frozen=True):
+    """The `selector` of a Service."""
+
+    selector: dict[str, str] = {}
+
+
+class Service(_PartialObjectBase, frozen=True):
+    """A Service, whose pods are spread by default."""
+
+    spec: ServiceSpec = ServiceSpec()
+
+
+class StatefulSetSpec(_PartialObjectBase, frozen=True):
+    """The `selector` of a StatefulSet."""
+
+    selector: LabelSelector = msgspec.field(default_factory=LabelSelector)
+
+
+class StatefulSet(_PartialObjectBase, frozen=True):
+    """A StatefulSet, whose pods are spread by default."""
+
+    spec: StatefulSetSpec = msgspec.field(default_factory=StatefulSetSpec)
 
 
 # Nodes

@@ -18,10 +18,16 @@ from tests.support.orchestrator.slow_scheduler import (
     SlowCluster,
 )
 
+from decube.kit.clock import ManualClock
+from decube.parts.orchestrator.model.kinds import SERVICES, STATEFUL_SETS, ResourceKind
 from decube.parts.orchestrator.scheduler.cache.cache import AssignedPod, SchedulerCache
+from decube.parts.orchestrator.scheduler.event_handlers import SchedulerEventHandler
 from decube.parts.orchestrator.scheduler.framework import Framework
-from decube.parts.orchestrator.scheduler.pod_info import PodInfoCache
+from decube.parts.orchestrator.scheduler.pod_info import PodInfo, PodInfoCache
+from decube.parts.orchestrator.scheduler.queue import SchedulingQueue
 from decube.parts.orchestrator.scheduler.structs import Node, Pod
+from decube.reconcile.supervisor import ControllerStatus
+from decube.store.types import KeyValue, Revision
 
 
 def random_node(random: Random, number: int) -> Object:
@@ -137,19 +143,55 @@ def test_decisions_are_those_of_the_slow_scheduler(seed: int) -> None:
             cache.remove_pod(("", gone["metadata"]["name"]))
 
 
-def test_the_pods_of_a_stateful_set_are_spread_by_default() -> None:
-    """All replicas went to the largest node."""
+def small_and_large_node(images_of_small: tuple[Object, ...] = ()) -> SchedulerCache:
     cache = SchedulerCache()
-    for name, cpu in (("small", "2"), ("large", "16")):
-        status = {"allocatable": {"cpu": cpu, "pods": "9"}}
+    for name, cpu, images in (("small", "2", images_of_small), ("large", "16", ())):
+        status = {"allocatable": {"cpu": cpu, "pods": "9"}, "images": images}
         node = {"metadata": {"name": name, "labels": {HOSTNAME: name}}, "status": status}
         cache.nodes.add_or_update_node(msgspec.convert(node, Node))
-    for name in ("db-0", "db-1"):
+    return cache
+
+
+@pytest.mark.parametrize(
+    ("kind", "selector"),
+    [(STATEFUL_SETS, {"matchLabels": {"app": "db"}}), (SERVICES, {"app": "db"})],
+    ids=["StatefulSet", "Service"],
+)
+def test_the_pods_of_a_selector_are_spread_by_default(kind: ResourceKind, selector: Object) -> None:
+    """Replicas of two revisions, and those that an operator creates, shared the largest node."""
+    cache = small_and_large_node()
+    framework, infos = Framework(cache), PodInfoCache()
+    handler = SchedulerEventHandler(cache, SchedulingQueue(ManualClock()), ControllerStatus())
+
+    def replica(version: str) -> PodInfo:
         metadata = {
-            "labels": {"app": "db", "statefulset.kubernetes.io/pod-name": name},
-            "ownerReferences": [{"kind": "StatefulSet", "controller": True}],
+            "namespace": "default",
+            "labels": {"app": "db", "version": version},
+            "ownerReferences": [{"kind": kind.kind, "name": "db", "controller": True}],
         }
-        pod = msgspec.convert({"metadata": metadata, "spec": {"containers": [{}]}}, Pod)
-        info = PodInfoCache().get_or_create(pod)
-        cache.add_pod(("", name), AssignedPod(info, Framework(cache).find_best_node(info).node))
-    assert cache.pods_by_node.keys() == {"small", "large"}
+        pod = {"metadata": metadata, "spec": {"containers": [{}]}}
+        return infos.get_or_create(msgspec.convert(pod, Pod))
+
+    cache.add_pod(("default", "db-0"), AssignedPod(replica("1"), "large"))
+    new, key = replica("2"), kind.key("default", "db")
+    row = KeyValue(
+        key, msgspec.json.encode({"spec": {"selector": selector}}), Revision(1), Revision(1), 1
+    )
+    for event, node in ((row, "small"), (None, "large")):
+        handler.handle_watch_event(kind, key, event)
+        assert framework.find_best_node(new).node == node
+
+
+@pytest.mark.parametrize(
+    "spec",
+    [
+        {"containers": [{"image": "model"}]},
+        {"containers": [{}], "volumes": [{"image": {"reference": "model"}}]},
+    ],
+    ids=["container", "volume"],
+)
+def test_a_pod_prefers_the_node_that_has_its_image(spec: Object) -> None:
+    """The images of volumes did not count."""
+    cache = small_and_large_node(({"names": ["model:latest"], "sizeBytes": 2**31},))
+    info = PodInfoCache().get_or_create(msgspec.convert({"spec": spec}, Pod))
+    assert Framework(cache).find_best_node(info).node == "small"

@@ -15,6 +15,7 @@ import msgspec
 from msgspec.structs import replace
 
 from decube.parts.orchestrator.model.volumes import SELECTED_NODE
+from decube.parts.orchestrator.scheduler.cache.default_selectors import DefaultSelectorCache
 from decube.parts.orchestrator.scheduler.cache.node_table import NodeTable, NodeValues
 from decube.parts.orchestrator.scheduler.cache.pod_counts import MatchingPodCounter
 from decube.parts.orchestrator.scheduler.structs import storage_class_of
@@ -113,6 +114,7 @@ class SchedulerCache:
     def __init__(self) -> None:
         self.nodes = NodeTable()
         self.storage = VolumeBindingCache()
+        self.default_selectors = DefaultSelectorCache()
         self.disruption_budgets: dict[ObjectKey, structs.PodDisruptionBudget] = {}
         self.pods: dict[ObjectKey, AssignedPod] = {}
         self.pods_by_node: dict[str, dict[ObjectKey, AssignedPod]] = {}

@@ -1,4 +1,4 @@
-"""The `ImageLocality` plugin: prefers nodes that already have a pod's container images."""
+"""The `ImageLocality` plugin: prefers nodes that already have a pod's images."""
 
 from __future__ import annotations
 
@@ -52,7 +52,9 @@ class ImageLocalityPlugin:
 
 def _image_names(pod: PodInfo) -> list[str]:
     containers = (*pod.spec.init_containers, *pod.spec.containers)
-    return [_normalized_image_name(container.image) for container in containers]
+    images = [container.image for container in containers]
+    images += [volume.image.reference for volume in pod.spec.volumes if volume.image is not None]
+    return list(map(_normalized_image_name, images))
 
 
 def _normalized_image_name(image: str) -> str:

@@ -6,12 +6,15 @@ from typing import TYPE_CHECKING, Final, SupportsInt
 
 import numpy as np
 
-from decube.parts.orchestrator.model.nodes import LABEL_HOSTNAME
+from decube.parts.orchestrator.model.nodes import LABEL_HOSTNAME, LABEL_ZONE
 from decube.parts.orchestrator.scheduler.plugins.interface import (
     MAX_NODE_SCORE,
     FilterRejection,
+    PerPodResultCache,
     new_unresolvable_rejection,
 )
+from decube.parts.orchestrator.scheduler.pod_info import new_spread_constraint
+from decube.parts.orchestrator.scheduler.structs import TopologySpreadConstraint
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -24,6 +27,10 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.scheduler.pod_info import PodInfo, SpreadConstraint
 
 _REASON: Final = "node(s) didn't match pod topology spread constraints"
+_DEFAULT_CONSTRAINTS: Final = (
+    TopologySpreadConstraint(3, LABEL_HOSTNAME, "ScheduleAnyway"),
+    TopologySpreadConstraint(5, LABEL_ZONE, "ScheduleAnyway"),
+)
 
 
 class PodTopologySpreadPlugin:
@@ -37,6 +44,7 @@ class PodTopologySpreadPlugin:
         self._pod_counts = cache.pod_counts
         self._affinity = affinity
         self._taints = taints
+        self._soft_constraints = PerPodResultCache(self._soft_or_default_constraints)
 
     def filter(self, pod: PodInfo) -> Rejections:
         """Reject the nodes that lack a topology label, or where `maxSkew` would be exceeded."""
@@ -68,9 +76,11 @@ class PodTopologySpreadPlugin:
             FilterRejection(_REASON, skewed),
         )
 
-    def score(self, pod: PodInfo, feasible: NodeMask) -> NodeValues:
+    def score(self, pod: PodInfo, feasible: NodeMask) -> NodeValues | None:
         """Prefer the nodes whose topology domains have the fewest matching pods."""
-        constraints = pod.soft_spread_constraints
+        version = self._cache.default_selectors.version
+        if not (constraints := self._soft_constraints.get_or_compute(pod, version)):
+            return None
         # The system's default constraints also apply to nodes without the topology labels.
         explicit = constraints if pod.spec.topology_spread_constraints else ()
         labeled = self._nodes_with_topology_labels(explicit, self._nodes.exists)
@@ -96,6 +106,13 @@ class PodTopologySpreadPlugin:
                 by_domain[0] = 0
                 total += by_domain[domains]
         return _normalize_scores_lower_is_better(np.rint(total).astype(np.int64), scored)
+
+    def _soft_or_default_constraints(self, pod: PodInfo) -> tuple[SpreadConstraint, ...]:
+        if pod.spec.topology_spread_constraints:
+            return pod.soft_spread_constraints
+        labels = self._cache.default_selectors.selector_for_pod(pod)
+        specs = () if labels.is_everything else _DEFAULT_CONSTRAINTS
+        return tuple(new_spread_constraint(spec, labels, pod.namespace) for spec in specs)
 
     def _nodes_with_topology_labels(
         self, constraints: Iterable[SpreadConstraint], nodes: NodeMask
