@@ -25,6 +25,7 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
 )
 from decube.parts.orchestrator.controllers.runtime.watches import (
     MapFunc,
+    Predicate,
     Watch,
     map_object_to_own_key,
 )
@@ -40,6 +41,7 @@ from decube.parts.orchestrator.model.api import (
     CSIDriver,
     CSIPersistentVolumeSource,
     Node,
+    ObjectMeta,
     PersistentVolume,
     PersistentVolumeClaim,
     Pod,
@@ -55,7 +57,13 @@ from decube.parts.orchestrator.model.kinds import (
     VOLUME_ATTACHMENTS,
     ResourceKind,
 )
-from decube.parts.orchestrator.model.metadata import ObjectKey, is_terminating, name_of
+from decube.parts.orchestrator.model.metadata import (
+    ObjectKey,
+    is_terminating,
+    name_of,
+    namespace_of,
+    uid_of,
+)
 from decube.parts.orchestrator.model.pods import is_terminal
 from decube.parts.orchestrator.model.taints import is_out_of_service
 from decube.parts.orchestrator.model.volumes import (
@@ -108,6 +116,13 @@ def _map_node_to_attached_volumes(
         yield from _map_attachment_to_volume(attachment, snapshot)
 
 
+def _map_node_to_volumes_of_pods(
+    node: CachedObject[Node], snapshot: CacheSnapshot
+) -> Iterator[ObjectKey]:
+    for pod in snapshot.list_by_index(PODS, "node", node.name):
+        yield from _map_pod_to_volumes(pod, snapshot)
+
+
 def _map_csi_driver_to_volumes(
     driver: CachedObject[CSIDriver], snapshot: CacheSnapshot
 ) -> Iterable[ObjectKey]:
@@ -132,7 +147,9 @@ def _map_volume_to_oldest_alias(
     return [aliases[0].key if aliases else volume.key]
 
 
-def _watch_for_oldest_aliases(kind: ResourceKind, map_to_volumes: MapFunc) -> Watch:
+def _watch_for_oldest_aliases(
+    kind: ResourceKind, map_to_volumes: MapFunc, predicate: Predicate | None = None
+) -> Watch:
     """Return a watch that enqueues the oldest alias of each volume that a change affects."""
 
     def keys(changed: CachedObject, snapshot: CacheSnapshot) -> Iterator[ObjectKey]:
@@ -140,7 +157,7 @@ def _watch_for_oldest_aliases(kind: ResourceKind, map_to_volumes: MapFunc) -> Wa
             if volume := snapshot.get_undecoded(PERSISTENT_VOLUMES, *key):
                 yield from _map_volume_to_oldest_alias(volume, snapshot)
 
-    return Watch(kind, keys)
+    return Watch(kind, keys, predicate)
 
 
 class AttachDetachController(Controller[PersistentVolume]):
@@ -156,6 +173,7 @@ class AttachDetachController(Controller[PersistentVolume]):
         _watch_for_oldest_aliases(PERSISTENT_VOLUME_CLAIMS, _map_claim_to_volume),
         _watch_for_oldest_aliases(PODS, _map_pod_to_volumes),
         _watch_for_oldest_aliases(NODES, _map_node_to_attached_volumes),
+        _watch_for_oldest_aliases(NODES, _map_node_to_volumes_of_pods, lambda old, _: old is None),
         Watch(CSI_DRIVERS, _map_csi_driver_to_volumes),
     )
 
@@ -178,6 +196,8 @@ class AttachDetachController(Controller[PersistentVolume]):
             (pod, alias)
             for alias in map(snapshot.decode_full_object, aliases)
             for pod in _pods_using_volume(alias, attached_nodes, snapshot)
+            if pod["spec"]["nodeName"] in attached_nodes
+            or snapshot.get_undecoded(NODES, "", pod["spec"]["nodeName"])
         ]
         desired_nodes = {pod["spec"]["nodeName"]: alias for pod, alias in users}
         for attachment in attachments:
@@ -209,7 +229,14 @@ def _multi_attach_event(pod: Pod, volume: PersistentVolume, holder: str) -> Even
         f'Multi-Attach error for volume "{name_of(volume)}": its access modes allow one node, '
         f"and it is still attached to {holder}"
     )
-    return EventToRecord("FailedAttachVolume", message, is_warning=True, involved_object=pod)
+    # Only the pod's identity: when the events of a plan change, they are recorded again.
+    metadata: ObjectMeta = {
+        "namespace": namespace_of(pod),
+        "name": name_of(pod),
+        "uid": uid_of(pod),
+    }
+    involved: Pod = {"apiVersion": "v1", "kind": "Pod", "metadata": metadata}
+    return EventToRecord("FailedAttachVolume", message, is_warning=True, involved_object=involved)
 
 
 def _plan_attachment_create(volume: PersistentVolume, node_name: str) -> Step:

@@ -10,7 +10,7 @@ from tests.support.orchestrator.controllers import Json, cluster, snapshot_of
 from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.controllers.runtime.plan import CreateStep, DeleteStep, ReconcilePlan
 from decube.parts.orchestrator.controllers.volumes.attach_detach import AttachDetachController
-from decube.parts.orchestrator.model.kinds import PODS, VOLUME_ATTACHMENTS, built_in_kind
+from decube.parts.orchestrator.model.kinds import NODES, PODS, VOLUME_ATTACHMENTS, built_in_kind
 from decube.parts.orchestrator.model.metadata import name_of
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
@@ -54,8 +54,9 @@ def node(name: str, *, ready: str = "True", since_s: int = 0, taint: str = "") -
 
 
 def plan(planned: Json, *others: Json) -> ReconcilePlan:
-    """Plan a volume that is older than the other objects."""
-    return AttachDetachController().plan(planned, snapshot_of(NOW, planned, *others))
+    """Plan a volume that is older than the other objects. The nodes `a` and `b` exist."""
+    nodes = [item("v1", "Node", name, {}) for name in {"a", "b"} - set(map(name_of, others))]
+    return AttachDetachController().plan(planned, snapshot_of(NOW, planned, *others, *nodes))
 
 
 def steps(planned: Json, *others: Json) -> list[str]:
@@ -82,6 +83,12 @@ def test_a_volume_for_one_node_moves_only_after_it_is_free() -> None:
     assert steps(volume(), pod("new", "b"), attachment("a"), node("a")) == []
     assert steps(volume(), pod("one", "a"), pod("two", "b")) == ["+a"]
     assert steps(volume("ReadWriteMany"), pod("one", "a"), pod("two", "b")) == ["+a", "+b"]
+
+
+def test_a_volume_is_not_attached_for_a_missing_node() -> None:
+    """The attachment kept the volume from a pod on an existing node."""
+    assert steps(volume(), pod("one", "absent"), pod("two", "b")) == ["+b"]
+    assert steps(volume(), pod("one", "absent"), attachment("absent")) == []
 
 
 def test_some_drivers_need_no_attachments() -> None:
@@ -146,6 +153,8 @@ def test_a_pod_learns_that_another_node_has_its_volume() -> None:
     assert event.involved_object is not None
     assert (event.reason, name_of(event.involved_object)) == ("FailedAttachVolume", "new")
     assert not plan(volume("ReadWriteMany"), *objects).events
+    objects[2]["status"]["phase"] = "Pending"
+    assert plan(volume(), *objects).events == [event], "a changed event is recorded again"
 
 
 def alias_with_claim() -> tuple[Json, Json]:
@@ -186,6 +195,8 @@ async def test_a_disk_follows_the_pods_of_a_younger_alias() -> None:
             await it.create(kind, obj)
         spec = pod("db", "b", claim="other")["spec"] | {"containers": [{"name": "a", "image": "a"}]}
         await it.create(PODS, {"metadata": {"name": "db"}, "spec": spec})
+        await it.until_settled()
+        await it.create(NODES, {"metadata": {"name": "b", "namespace": ""}})
         await it.until(lambda: it.all(VOLUME_ATTACHMENTS), "the disk is attached")
         await it.delete(PODS, "db")
         await it.until(lambda: not it.all(VOLUME_ATTACHMENTS), "the disk is detached")
