@@ -122,20 +122,21 @@ def provisioned_volume_name(claim: PersistentVolumeClaim) -> str:
 
 
 def new_provisioned_volume(
-    claim: PersistentVolumeClaim, provisioner: str, source: PersistentVolumeSpec
+    claim: PersistentVolumeClaim, storage_class: StorageClass, source: PersistentVolumeSpec
 ) -> PersistentVolume:
     """Return a new volume that is pre-bound to a claim. `source` is merged into its spec."""
     spec = claim["spec"]
     return {
         "metadata": {
             "name": provisioned_volume_name(claim),
-            "annotations": {PROVISIONED_BY: provisioner},
+            "annotations": {PROVISIONED_BY: storage_class["provisioner"]},
         },
         "spec": {
             "capacity": {"storage": spec["resources"]["requests"]["storage"]},
             "accessModes": spec["accessModes"],
             "storageClassName": storage_class_of(claim),
-            "persistentVolumeReclaimPolicy": "Delete",
+            "volumeMode": spec.get("volumeMode", "Filesystem"),
+            "persistentVolumeReclaimPolicy": storage_class.get("reclaimPolicy", "Delete"),
             "claimRef": new_claim_ref(claim),
             **source,
         },

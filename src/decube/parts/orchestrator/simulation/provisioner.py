@@ -40,11 +40,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
     from decube.client.kubernetes.client import KubernetesClient
-    from decube.parts.orchestrator.model.api import (
-        PersistentVolumeClaim,
-        PersistentVolumeSpec,
-        StorageClass,
-    )
+    from decube.parts.orchestrator.model.api import PersistentVolumeClaim, StorageClass
 
 _PROVISIONER: Final = "simulation.decube.io/volumes"
 _DEFAULT_CLASS: Final[StorageClass] = {
@@ -90,15 +86,12 @@ async def _delete_released_volumes(api: KubernetesClient) -> None:
 
 
 async def _create_volume(api: KubernetesClient, claim: PersistentVolumeClaim) -> None:
-    source: PersistentVolumeSpec = {
-        "volumeMode": claim["spec"].get("volumeMode", "Filesystem"),
-        "hostPath": {"path": f"/simulated/{provisioned_volume_name(claim)}"},
-    }
+    storage_class = _DEFAULT_CLASS
     if class_name := storage_class_of(claim):
         with suppress(NotFound):
             storage_class = await api.get(STORAGE_CLASSES, "", class_name)
-            source["persistentVolumeReclaimPolicy"] = storage_class["reclaimPolicy"]
-    volume = new_provisioned_volume(claim, _PROVISIONER, source)
+    path = f"/simulated/{provisioned_volume_name(claim)}"
+    volume = new_provisioned_volume(claim, storage_class, {"hostPath": {"path": path}})
     await api.create(
         PERSISTENT_VOLUMES, "", {"apiVersion": "v1", "kind": "PersistentVolume", **volume}
     )

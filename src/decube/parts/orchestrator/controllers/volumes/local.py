@@ -116,20 +116,18 @@ class LocalProvisionerController(Controller[PersistentVolumeClaim]):
     def plan(self, claim: PersistentVolumeClaim, snapshot: CacheSnapshot) -> ReconcilePlan:
         storage_class = snapshot.get(STORAGE_CLASSES, "", storage_class_of(claim))
         if storage_class is None or not claim_awaits_provisioner(claim, LOCAL_PROVISIONER):
-            return ReconcilePlan()
+            return ReconcilePlan()  # `ClaimBindingController` reports a missing class.
         if reason := _unsupported_claim_reason(claim, storage_class):
             return ReconcilePlan(events=[warning_event("ProvisioningFailed", reason)])
         if not (node_name := annotations_of(claim).get(SELECTED_NODE)):
             return ReconcilePlan()
         name = provisioned_volume_name(claim)
         volume = new_provisioned_volume(
-            claim, LOCAL_PROVISIONER, local_volume_path_and_affinity(node_name, name)
+            claim, storage_class, local_volume_path_and_affinity(node_name, name)
         )
         volume["metadata"] = new_local_volume_metadata(
             node_name, name, VolumeDirectoryState.PENDING
         )
-        if policy := storage_class.get("reclaimPolicy"):
-            volume["spec"]["persistentVolumeReclaimPolicy"] = policy
         return ReconcilePlan([CreateStep(PERSISTENT_VOLUMES, volume)])
 
 
