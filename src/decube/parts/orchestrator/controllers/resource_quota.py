@@ -42,6 +42,7 @@ from decube.parts.orchestrator.model.resource_lists import (
 from decube.parts.orchestrator.registry.quotas.evaluator import (
     EVALUATED_KINDS,
     ObjectScopes,
+    is_quota_resource_evaluated,
     matches_scopes,
     object_count_usage,
     quota_scopes_of_object,
@@ -194,8 +195,10 @@ class ResourceQuotaController(Controller[ResourceQuota]):
                 used = add_resources(used, total)
         if not spec.get("scopes") and not spec.get("scopeSelector"):
             used = add_resources(used, self._object_count_usage_in_namespace(namespace))
-        limited = format_resources({name: used[name] for name in hard})
-        return {"hard": hard, "used": limited} if hard else {}
+        status: ResourceQuotaStatus = {"hard": hard} if hard else {}
+        if limited := {name: used[name] for name in filter(is_quota_resource_evaluated, hard)}:
+            status["used"] = format_resources(limited)
+        return status
 
     def _object_count_usage_in_namespace(self, namespace: str) -> ResourceList:
         """Return a namespace's usage of object count quotas, such as `count/secrets`."""

@@ -45,6 +45,19 @@ async def test_equal_and_different_objects_are_added_up_by_scope() -> None:
         await until_used(running, total={"memory": "5Gi", "secrets": "0"}, batch={"pods": "0"})
 
 
+async def test_a_resource_that_nothing_counts_has_no_usage() -> None:
+    """A limit without effect, such as one for GPUs without `requests.`, looked unused."""
+    counted = (
+        "requests.a.io/gpu",
+        "count/secrets",
+        "a.storageclass.storage.k8s.io/requests.storage",
+    )
+    spec = {"hard": dict.fromkeys((*counted, "a.io/gpu", "limits.a.io/gpu"), "1")}
+    async with cluster() as running:
+        await running.create(RESOURCE_QUOTAS, {"metadata": {"name": "a"}, "spec": spec})
+        await until_used(running, a=dict.fromkeys(counted, "0"))
+
+
 async def test_a_quota_without_limits_settles() -> None:
     """Its status was recounted every five seconds, with a pause of its namespace's writes."""
     async with cluster() as running:

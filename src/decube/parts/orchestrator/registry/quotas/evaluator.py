@@ -63,7 +63,8 @@ _POD_RESOURCES: Final = frozenset(
     {"pods", "count/pods", *_COMPUTE_RESOURCES}
     | {f"{side}.{name}" for side in ("requests", "limits") for name in _COMPUTE_RESOURCES}
 )
-
+_PER_STORAGE_CLASS: Final = ".storageclass.storage.k8s.io/"
+_PER_DEVICE_CLASS: Final = ".deviceclass.resource.k8s.io/devices"
 _BEST_EFFORT: Final = "BestEffort"
 _DEVICES_PER_CLAIM_MAX: Final = 32
 """A request for all devices of a class is charged with this number."""
@@ -75,6 +76,16 @@ def object_count_usage(kind: ResourceKind) -> ResourceList:
     if kind.group_resource in _LEGACY_COUNTS:
         counts[kind.group_resource] = _ONE
     return counts
+
+
+def is_quota_resource_evaluated(name: str) -> bool:
+    """Return whether objects can use a resource of `hard`. Validation checks unqualified names."""
+    return (
+        "/" not in name
+        or name.startswith(("count/", "requests."))
+        or _PER_STORAGE_CLASS in name
+        or name.endswith(_PER_DEVICE_CLASS)
+    )
 
 
 def quota_usage_of_object(kind: ResourceKind, item: AnyObject, now: datetime) -> ResourceList:
@@ -121,7 +132,7 @@ def _pvc_quota_usage(claim: PersistentVolumeClaim) -> ResourceList:
     whole_bytes = size._replace(nano=size.value * _ONE.nano)
     usage = {"persistentvolumeclaims": _ONE, "requests.storage": whole_bytes}
     if class_name := storage_class_of(claim):
-        prefix = f"{class_name}.storageclass.storage.k8s.io/"
+        prefix = class_name + _PER_STORAGE_CLASS
         usage |= {prefix + name: amount for name, amount in usage.items()}
     return usage
 
@@ -138,7 +149,7 @@ def _resource_claim_quota_usage(claim: Object) -> ResourceList:
                 largest[class_name] = count
         totals.update(largest)
     return {
-        f"{class_name}.deviceclass.resource.k8s.io/devices": parse_quantity(str(total))
+        class_name + _PER_DEVICE_CLASS: parse_quantity(str(total))
         for class_name, total in totals.items()
     }
 
