@@ -255,3 +255,30 @@ async def test_the_query_of_a_list_is_read_alike(real: RealApiServer, own: OwnAp
         sent = Request("GET", f"{pods}?{query}")
         for response in (real.send(sent), await own.send(sent)):
             assert len(response.item.get("items", ())) == 1, query
+
+
+async def test_a_collection_stays_if_its_list_is_not_acceptable(
+    real: RealApiServer, own: OwnApi
+) -> None:
+    """It was deleted, although the response was 406."""
+    for sent, status in (
+        (Request("POST", MAPS, {"metadata": {"name": "kept"}}), 201),
+        (Request("DELETE", f"{MAPS}?fieldSelector=metadata.name=kept", accept="text/html"), 406),
+        (Request("GET", f"{MAPS}/kept"), 200),
+    ):
+        assert (await own.send(sent)).status == real.send(sent).status == status
+
+
+async def test_a_scale_can_be_read_as_metadata(real: RealApiServer, own: OwnApi) -> None:
+    """The whole `Scale` was returned."""
+    path = f"{DEFAULT}/replicationcontrollers"
+    template = {
+        "metadata": {"labels": {"app": "scaled"}},
+        "spec": {"containers": [{"name": "a", "image": "a"}]},
+    }
+    body = {"metadata": {"name": "scaled"}, "spec": {"template": template}}
+    created = Request("POST", path, body)
+    assert (await own.send(created)).status == real.send(created).status == 201
+    accept = "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1"
+    sent = Request("GET", f"{path}/scaled/scale", accept=accept)
+    assert (await own.send(sent)).item["kind"] == real.send(sent).item["kind"]

@@ -8,6 +8,7 @@ import msgspec
 
 from decube.parts.orchestrator.apiserver.handlers.lists import list_response
 from decube.parts.orchestrator.apiserver.handlers.reads import parse_list_query
+from decube.parts.orchestrator.apiserver.http.content import negotiate_object_table_or_metadata
 from decube.parts.orchestrator.apiserver.http.options import (
     validate_delete_options,
     validate_list_options,
@@ -127,6 +128,7 @@ class DeleteHandler:
         To save memory, the deleted objects are not kept, but listed again at the old revision.
         """
         validate_list_options(request.query, is_watch=False)
+        negotiate_object_table_or_metadata(request.header(b"accept"))  # A 406 must delete nothing.
         kind, query = target.kind, parse_list_query(target, request.query)
         store = store_with_version_conversion(self._store, kind, self._converter)
         listing = ListIterator(store, kind, query)

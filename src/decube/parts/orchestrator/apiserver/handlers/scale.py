@@ -56,12 +56,15 @@ class ScaleHandler:
         self._clock = clock
 
     async def get(self, target: ResourceRequest, accept: str) -> Response:
-        """Return the `Scale` of an object, or a table of it. Raises `StatusError`."""
+        """Return the `Scale` of an object, its metadata or a table. Raises `StatusError`."""
         obj = await self._registry.get(target.kind, *target.key)
         scale = to_scale_subresource(obj, target.kind.custom)
-        if negotiate_object_table_or_metadata(accept) != "Table":
-            return _scale_response(scale)
-        return json_response(self.scale_to_table(scale))
+        match negotiate_object_table_or_metadata(accept):
+            case "Table":
+                return json_response(self.scale_to_table(scale))
+            case "PartialObjectMetadata":
+                return json_response(partial_object_metadata(scale))
+        return _scale_response(scale)
 
     def scale_to_table(self, scale: Object) -> Object:
         """Return a `Scale` as a `Table`."""
