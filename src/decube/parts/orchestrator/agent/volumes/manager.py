@@ -3,19 +3,19 @@
 from __future__ import annotations
 
 import asyncio
-from contextlib import AsyncExitStack
-from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from decube.containers.types import Mount
 from decube.kit.errors import DecubeError, Internal, system_reason
 from decube.parts.orchestrator.agent.csi.volume_spec import pending_node_expansion_size
 from decube.parts.orchestrator.agent.fs_group import apply_fs_group, pod_fs_group
-from decube.parts.orchestrator.agent.mounts import is_selinux_enabled, supports_selinux_labels
 from decube.parts.orchestrator.agent.references import PodConfigError, PodReferencedObjectReader
-from decube.parts.orchestrator.agent.runtime.dns import pod_etc_hosts_content
+from decube.parts.orchestrator.agent.volumes.container_mounts import (
+    ContainerMountBuilder,
+    ContainerMountContext,
+    volume_names_mounted_by_containers,
+)
 from decube.parts.orchestrator.agent.volumes.devices import (
     block_device_of_local_volume,
     format_if_blank_and_mount,
@@ -26,11 +26,8 @@ from decube.parts.orchestrator.agent.volumes.pod_directories import PodDirectory
 from decube.parts.orchestrator.agent.volumes.projected import is_atomic_writer_volume
 from decube.parts.orchestrator.agent.volumes.projected_manager import ProjectedVolumeManager
 from decube.parts.orchestrator.agent.volumes.sources import (
-    allows_selinux_relabel,
-    create_nested_mount_points,
     ensure_empty_dir,
     ensure_host_path,
-    is_recursive_read_only,
     is_volume_read_only,
     pod_volumes_using_pvc,
     pv_mount_options,
@@ -38,20 +35,14 @@ from decube.parts.orchestrator.agent.volumes.sources import (
     verify_node_affinity,
     verify_volume_mode,
 )
-from decube.parts.orchestrator.agent.volumes.sub_paths import bind_sub_path, volume_mount_sub_path
-from decube.parts.orchestrator.agent.volumes.termination_messages import (
-    create_termination_message_file,
-)
 from decube.parts.orchestrator.model.kinds import NODES
 from decube.parts.orchestrator.model.local_volumes import is_local_path_volume
 from decube.parts.orchestrator.model.metadata import name_of, namespace_of, uid_of
 from decube.parts.orchestrator.model.pods import all_containers, pvc_name_of_pod_volume
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Mapping
-
     from decube.client.kubernetes.client import KubernetesClient
-    from decube.containers.features import RuntimeFeatures
+    from decube.containers.types import Mount
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.agent.csi.mounter import CsiMounter
     from decube.parts.orchestrator.agent.events import NodeEventRecorder
@@ -61,21 +52,9 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import Container, PersistentVolume, Pod, Volume
 
 
+__all__ = ["ContainerMountContext", "MountedClaim", "VolumeManager"]
+
 _CSI_REFRESH_INTERVAL_S: Final = 60.0
-_NO_IMAGE_MOUNTS: Final = (
-    "the runtime of this node does not support image volumes: it needs containerd 2.1 or later"
-)
-
-
-class ContainerMountContext(NamedTuple):
-    """The env vars, runtime features and running containers that a container's mounts depend on."""
-
-    environment: Mapping[str, str]
-    features: RuntimeFeatures
-    running_containers: Collection[str]
-    """The names of those in the same pod."""
-    attempt: int
-    """The restart count of the new container instance."""
 
 
 class MountedClaim(NamedTuple):
@@ -104,10 +83,11 @@ class VolumeManager:
     ) -> None:
         self._api = api
         self._node_name = node_name
-        self._cluster_domain = cluster_domain
         self._directories = PodDirectoryStore(directory)
         self._projected = ProjectedVolumeManager(api, self._directories, references, events, clock)
-        self._images = images
+        self._mounts = ContainerMountBuilder(
+            self._resolve_volume, self._directories, self._projected, images, cluster_domain
+        )
         self._local = local
         self._references = references
         self._csi = csi
@@ -251,7 +231,7 @@ class VolumeManager:
         if is_local_path_volume(persistent):
             await self._local.prepare_volume_for_pod(name_of(persistent), uid_of(pod))
         containers = [container["name"] for container in all_containers(pod["spec"])]
-        if volume["name"] not in _volume_names_mounted_by_containers(pod, containers):
+        if volume["name"] not in volume_names_mounted_by_containers(pod, containers):
             return  # A raw or unused device must not be formatted.
         path = await self._mount_if_block_device(pod, volume, persistent)
         is_owned = "local" in persistent["spec"] or is_local_path_volume(persistent)
@@ -288,101 +268,8 @@ class VolumeManager:
     async def prepare_container_mounts(
         self, pod: Pod, container: Container, context: ContainerMountContext
     ) -> tuple[Mount, ...]:
-        """Return a container's mounts and devices, like `makeMounts`.
-
-        Raises `DecubeError`, and `ContainerStartError` if the image of a volume cannot be pulled.
-        """
-        volumes = {volume["name"]: volume for volume in pod["spec"].get("volumes", ())}
-        mounts = [
-            await self._prepare_mount(pod, container, index, volumes[mount["name"]], context)
-            for index, mount in enumerate(container.get("volumeMounts", ()))
-        ]
-        for device in container.get("volumeDevices", ()):
-            volume = volumes[device["name"]]
-            source = await self._resolve_volume_host_path(pod, volume)
-            mounts.append(
-                Mount(
-                    path=device["devicePath"],
-                    source=str(source),
-                    is_read_only=is_volume_read_only(volume),
-                    is_device=True,
-                )
-            )
-        paths = {mount.path for mount in mounts}
-        mounts += [
-            default
-            for default in self._make_etc_hosts_and_termination_log_mounts(
-                pod, container, context.attempt
-            )
-            if default.path not in paths
-        ]
-        for mount, outer in zip(container.get("volumeMounts", ()), mounts, strict=False):
-            if is_atomic_writer_volume(volumes[mount["name"]]):
-                create_nested_mount_points(outer, mounts)
-        return tuple(mounts)
-
-    async def _prepare_mount(
-        self,
-        pod: Pod,
-        container: Container,
-        index: int,
-        volume: Volume,
-        context: ContainerMountContext,
-    ) -> Mount:
-        """Convert a `volumeMounts` entry to a CRI mount, bind-mounting its `subPath` if any."""
-        spec, name = container["volumeMounts"][index], volume["name"]
-        sub_path = volume_mount_sub_path(spec, context.environment)
-        mount = Mount(
-            path="/" + spec["mountPath"].removeprefix("/"),
-            source="",
-            is_read_only=bool(spec.get("readOnly")) or is_volume_read_only(volume),
-            is_recursive_read_only=is_recursive_read_only(spec, context.features),
-            propagation=spec.get("mountPropagation") or "None",
-        )
-        if "image" in volume:
-            if not context.features.has_image_mounts:
-                raise PodConfigError(f"volume {name}: {_NO_IMAGE_MOUNTS}")
-            image = await self._images.ensure_volume_image(pod, container["name"], volume["image"])
-            return replace(mount, image=image, image_sub_path=sub_path)
-        source = await self._resolve_volume_host_path(pod, volume)
-        persistent = self._claims.get(uid_of(pod), {}).get(
-            pvc_name_of_pod_volume(pod, volume) or ""
-        )
-        if allows_selinux_relabel(volume, persistent) and supports_selinux_labels(source):
-            mount = replace(mount, needs_relabel=True)
-        async with AsyncExitStack() as held:
-            if is_atomic_writer_volume(volume):
-                is_in_use = name in _volume_names_mounted_by_containers(
-                    pod, context.running_containers
-                )
-                hold = self._projected.write_volume_if_missing_and_block_updates(
-                    pod, name, is_in_use=is_in_use
-                )
-                await held.enter_async_context(hold)
-            if not sub_path:
-                return replace(mount, source=str(source))
-            target = self._directories.sub_path_mount_point(uid_of(pod), container["name"], index)
-            is_private = mount.propagation == "None"
-            bind = partial(bind_sub_path, source, sub_path, target, is_private=is_private)
-            await self._directories.run_file_operation_in_thread(uid_of(pod), bind)
-        return replace(mount, source=str(target))
-
-    def _make_etc_hosts_and_termination_log_mounts(
-        self, pod: Pod, container: Container, attempt: int
-    ) -> list[Mount]:
-        """Return the mounts of the termination message file and of `/etc/hosts`."""
-        pod_directory = self._directories.pod_path(uid_of(pod))
-        message = create_termination_message_file(pod_directory, container["name"], attempt)
-        path = container.get("terminationMessagePath", "/dev/termination-log")
-        hosts, content = pod_directory / "hosts", pod_etc_hosts_content(pod, self._cluster_domain)
-        # Write only on a change: running containers of the pod may be reading the file.
-        if not hosts.exists() or hosts.read_text("utf-8", "replace") != content:
-            hosts.write_text(content)
-            hosts.chmod(0o644)
-        return [
-            Mount(path=target, source=str(source), needs_relabel=is_selinux_enabled())
-            for target, source in ((path, message), ("/etc/hosts", hosts))
-        ]
+        """Return the mounts of a container. Raises `DecubeError` or `ContainerStartError`."""
+        return await self._mounts.prepare_mounts(pod, container, context)
 
     async def unmount_volumes(self, pod: Pod) -> None:
         """Unmount all volumes of a pod whose containers have ended. Raises `DecubeError`."""
@@ -398,6 +285,13 @@ class VolumeManager:
         """Unmount a pod's volumes and remove its directory. Raises `DecubeError`."""
         await self.unmount_volumes(pod)
         await self._directories.remove(uid_of(pod))
+
+    async def _resolve_volume(
+        self, pod: Pod, volume: Volume
+    ) -> tuple[Path, PersistentVolume | None]:
+        path = await self._resolve_volume_host_path(pod, volume)
+        claim = pvc_name_of_pod_volume(pod, volume) or ""
+        return path, self._claims.get(uid_of(pod), {}).get(claim)
 
     async def _resolve_volume_host_path(self, pod: Pod, volume: Volume) -> Path:
         """Return the host path of a volume. Raises `PodConfigError`."""
@@ -483,12 +377,3 @@ class VolumeManager:
 def _nfs_export_of_claim(volume: Volume, persistent: PersistentVolume) -> NfsExport:
     source, is_read_only = persistent["spec"]["nfs"], is_volume_read_only(volume)
     return nfs_export(source, pv_mount_options(persistent), is_read_only=is_read_only)
-
-
-def _volume_names_mounted_by_containers(pod: Pod, container_names: Collection[str]) -> set[str]:
-    return {
-        mount["name"]
-        for container in all_containers(pod["spec"])
-        if container["name"] in container_names
-        for mount in container.get("volumeMounts", ())
-    }
