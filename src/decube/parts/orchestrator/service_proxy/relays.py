@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import resource
 import socket
+import struct
 from collections import Counter
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final, NamedTuple
@@ -23,6 +24,7 @@ if TYPE_CHECKING:
 
 _BUFFER_BYTES: Final = 65536
 _CONNECT_TIMEOUT_S: Final = 10.0
+_NO_LINGER: Final = struct.pack("ii", 1, 0)
 _TCP_CONNECTIONS_MAX: Final = 10_000
 _UDP_IDLE_TIMEOUT_S: Final = 60.0
 _UDP_SESSIONS_MAX: Final = 10_000
@@ -51,7 +53,7 @@ class TcpRelay:
         if reason := self._connection_limit_error(client_ip):
             self._on_rejection(reason)
         if reason or not client_ip:  # Without an address, the client has left already.
-            writer.transport.abort()
+            _reset_connection(writer)
             return
         task = asyncio.create_task(
             _relay_tcp_connection(connect, client_ip, reader, writer), name="relay"
@@ -110,11 +112,13 @@ class UdpRelay(asyncio.DatagramProtocol):
         if (session := self._sessions.pop(client, None)) is not None:
             session.idle_timer.cancel()
             endpoint, upstream = session.endpoint, session.socket
-        elif len(self._sessions) < _UDP_SESSIONS_MAX and (endpoint := self._select(client[0])):
-            family = socket_family_of(endpoint)
-            upstream = socket.socket(family, socket.SOCK_DGRAM)
-            upstream.settimeout(0)
-            upstream.connect(_split_host_and_port(endpoint))
+        elif endpoint := self._select(client[0]):
+            if len(self._sessions) >= _UDP_SESSIONS_MAX:
+                self._close_session(next(iter(self._sessions)))  # the least recently used
+            try:
+                upstream = _connect_udp_socket(endpoint)
+            except OSError:  # no route, or no file descriptor
+                return
             self._loop.add_reader(upstream, self._forward_reply, client, upstream)
         else:
             return
@@ -145,6 +149,14 @@ class UdpRelay(asyncio.DatagramProtocol):
         session.socket.close()
 
 
+def _connect_udp_socket(endpoint: str) -> socket.socket:
+    """Return a non-blocking socket that is connected to an endpoint. Raises `OSError`."""
+    with socket.socket(socket_family_of(endpoint), socket.SOCK_DGRAM) as upstream:
+        upstream.settimeout(0)
+        upstream.connect(_split_host_and_port(endpoint))
+        return upstream.dup()
+
+
 async def connect_to_endpoint(select: SelectEndpoint, client_ip: str) -> Streams:
     """Connect to the endpoint that is selected for a client. Raises `OSError`."""
     if not (endpoint := select(client_ip)):
@@ -157,16 +169,24 @@ async def _relay_tcp_connection(
     connect: Connect, client_ip: str, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
 ) -> None:
     """Relay a TCP connection until both sides have closed it."""
+    writers = [writer]
     try:
         from_upstream, to_upstream = await connect(client_ip)
-        try:
-            await run_all(_copy_stream(reader, to_upstream), _copy_stream(from_upstream, writer))
-        finally:
-            to_upstream.close()
+        writers.append(to_upstream)
+        await run_all(_copy_stream(reader, to_upstream), _copy_stream(from_upstream, writer))
     except (OSError, RuntimeError):  # uvloop raises the latter for a closed transport.
-        writer.transport.abort()
+        for side in writers:
+            _reset_connection(side)
     finally:
-        writer.close()
+        for side in writers:
+            side.close()
+
+
+def _reset_connection(writer: asyncio.StreamWriter) -> None:
+    """Close with a RST. `abort` alone sends a FIN, so a cut stream would look complete."""
+    if not writer.is_closing():
+        writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _NO_LINGER)
+    writer.transport.abort()
 
 
 async def _copy_stream(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:

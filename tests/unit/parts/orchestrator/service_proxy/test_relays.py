@@ -4,10 +4,28 @@ from __future__ import annotations
 
 import asyncio
 import gc
-from contextlib import suppress
+import socket
+import struct
+from contextlib import asynccontextmanager, closing, suppress
 from functools import partial
+from typing import TYPE_CHECKING
 
-from decube.parts.orchestrator.service_proxy.relays import TcpRelay, connect_to_endpoint
+import pytest
+
+from decube.parts.orchestrator.service_proxy.relays import TcpRelay, UdpRelay, connect_to_endpoint
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator
+
+    from decube.parts.orchestrator.service_proxy.relays import SelectEndpoint, Streams
+
+
+@asynccontextmanager
+async def udp_relay(select: SelectEndpoint) -> AsyncIterator[UdpRelay]:
+    loop = asyncio.get_running_loop()
+    _, relay = await loop.create_datagram_endpoint(partial(UdpRelay, select), ("127.0.0.1", 0))
+    with closing(relay):
+        yield relay
 
 
 async def listen(relay: TcpRelay, endpoint: asyncio.Server) -> asyncio.Server:
@@ -75,3 +93,52 @@ async def test_one_client_gets_half_of_the_connections_and_closed_ones_count_no_
     await relay.drain(0)
     for closable in (*writers, listening, endpoint):
         closable.close()
+
+
+@pytest.mark.parametrize("is_from_client", [True, False])
+async def test_a_reset_reaches_the_other_side_as_a_reset(*, is_from_client: bool) -> None:
+    """It became a regular end, so a part of a stream passed for the whole."""
+    accepted: asyncio.Queue[Streams] = asyncio.Queue()
+    relay = TcpRelay()
+    endpoint = await asyncio.start_server(lambda *ends: accepted.put_nowait(ends), "127.0.0.1", 0)
+    listening = await listen(relay, endpoint)
+    sides = [await asyncio.open_connection(*listening.sockets[0].getsockname())]
+    sides.append(await accepted.get())
+    (_, aborted), (reader, writer) = sides if is_from_client else reversed(sides)
+    aborted.write(b"part")
+    assert await reader.readexactly(4) == b"part"
+    linger = struct.pack("ii", 1, 0)
+    aborted.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, linger)
+    aborted.close()
+    try:
+        with pytest.raises(ConnectionResetError):
+            await reader.read()
+    finally:
+        await relay.drain(0)
+        for closable in (writer, listening, endpoint):
+            closable.close()
+
+
+async def test_a_new_udp_client_replaces_the_longest_idle_one(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """At the limit, which a few hundred DNS queries a second reach, new clients were dropped."""
+    monkeypatch.setattr("decube.parts.orchestrator.service_proxy.relays._UDP_SESSIONS_MAX", 2)
+    selected: list[str] = []
+
+    def select(client_ip: str) -> str:
+        selected.append(client_ip)
+        return f"127.0.0.1 . {endpoint.getsockname()[1]}"
+
+    with socket.socket(type=socket.SOCK_DGRAM) as endpoint:
+        endpoint.bind(("127.0.0.1", 0))
+        async with udp_relay(select) as relay:
+            for client_ip in "abacab":
+                relay.datagram_received(b"?", (client_ip, 1))
+    assert "".join(selected) == "abcb"
+
+
+async def test_a_datagram_for_an_unreachable_endpoint_is_dropped() -> None:
+    """Each one put a traceback into the log."""
+    async with udp_relay(lambda _: "fe80::1 . 53") as relay:  # unusable without an interface
+        relay.datagram_received(b"?", ("127.0.0.1", 1))
