@@ -244,6 +244,16 @@ def test_only_endpoints_that_had_a_service_end_with_it() -> None:
     assert [step.kind for step in mirrored(item, *slices).steps] == [ENDPOINTS]
 
 
+def test_endpoints_without_slices_end_with_their_service() -> None:
+    """They stayed, so a reinstalled Patroni found the annotations of its old cluster."""
+    controller, item = EndpointSliceMirroringController(), endpoints() | {"subsets": []}
+    assert controller.plan(item, snapshot_of(NOW, item, service(selector=None))).steps == []
+    (step,) = controller.plan(item, snapshot_of(NOW, item)).steps
+    assert isinstance(step, DeleteStep)
+    recreated = endpoints(uid="new")
+    assert controller.plan(recreated, snapshot_of(NOW, recreated)).steps == []
+
+
 def test_the_service_of_the_api_leads_to_all_servers() -> None:
     namespace = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "default"}}
     hosts = ["192.0.2.2", "192.0.2.1", "127.0.0.1"]

@@ -38,6 +38,7 @@ from decube.parts.orchestrator.model.metadata import (
     key_of,
     labels_of,
     name_of,
+    uid_of,
 )
 from decube.parts.orchestrator.model.networks import SERVICE_NAME
 
@@ -45,6 +46,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from decube.parts.orchestrator.controllers.runtime.snapshot import CacheSnapshot
+    from decube.parts.orchestrator.model.metadata import ObjectKey
 
 SKIP_MIRROR_LABEL: Final = "endpointslice.kubernetes.io/skip-mirror"
 _LEADER_ELECTION_ANNOTATION: Final = "control-plane.alpha.kubernetes.io/leader"
@@ -64,6 +66,13 @@ class EndpointSliceMirroringController(Controller[Endpoints]):
         Watch(ENDPOINT_SLICES, map_endpoint_slice_to_service),
     )
 
+    def __init__(self) -> None:
+        self._uids_seen_with_service: dict[ObjectKey, str] = {}
+
+    @override
+    def drop_state_of_deleted_object(self, key: ObjectKey) -> None:
+        self._uids_seen_with_service.pop(key, None)
+
     @override
     def plan(self, endpoints: Endpoints, snapshot: CacheSnapshot) -> ReconcilePlan:
         service = snapshot.get(SERVICES, *key_of(endpoints))
@@ -72,8 +81,14 @@ class EndpointSliceMirroringController(Controller[Endpoints]):
         if service is None:
             # Users may create the Endpoints before the Service. But mirrored slices prove that the
             # Service existed, and caches never go back in time.
-            had_service = bool(slices) or ENDPOINTS_MANAGED_BY.items() <= labels.items()
+            had_service = (
+                bool(slices)
+                or ENDPOINTS_MANAGED_BY.items() <= labels.items()
+                or self._uids_seen_with_service.get(key_of(endpoints)) == uid_of(endpoints)
+            )
             return ReconcilePlan([plan_delete(endpoints)] if had_service else [])
+        if not service["spec"].get("selector"):
+            self._uids_seen_with_service[key_of(endpoints)] = uid_of(endpoints)
         should_mirror = not (
             service["spec"].get("selector")
             or labels.get(SKIP_MIRROR_LABEL) == "true"
