@@ -37,6 +37,7 @@ class UpstreamDns(asyncio.DatagramProtocol):
         self.unanswered = ""
         """A name that this server searches for without end."""
         self.knows_edns = True
+        self.validates_dnssec = False
         self.questions: list[str] = []
         self._transport: asyncio.DatagramTransport | None = None
 
@@ -71,6 +72,8 @@ class UpstreamDns(asyncio.DatagramProtocol):
             answer.use_edns(edns=False)
             answer.set_rcode(dns.rcode.FORMERR)
             return answer
+        if self.validates_dnssec:
+            answer.flags |= question.flags & dns.flags.AD
         (asked,) = question.question
         name = asked.name.to_text().lower().rstrip(".")
         while name:

@@ -158,6 +158,7 @@ async def _query_upstream(server: NameServer, query: DnsQuery) -> DnsResponse | 
         payload=UDP_SIZE_MAX,
         use_edns=0,
     )
+    message.flags |= dns.flags.AD  # always, since clients with and without it share the cache
     if query.is_dnssec_checking_disabled:
         message.flags |= dns.flags.CD
     try:
@@ -174,6 +175,7 @@ async def _query_upstream(server: NameServer, query: DnsQuery) -> DnsResponse | 
         response.rcode(),
         _rrsets_to_dns_records(response.answer),
         _rrsets_to_dns_records(response.authority),
+        is_authentic=bool(response.flags & dns.flags.AD),
     )
 
 
@@ -222,11 +224,12 @@ class _ResponseCache:
             self._remove_cache_entry(key)
             return None
         self._entries.move_to_end(key)
-        (rcode, answers, authority, _), age_s = entry.response, int(now_s - entry.stored_s)
+        response, age_s = entry.response, int(now_s - entry.stored_s)
         return DnsResponse(
-            rcode,
-            _subtract_age_from_ttls(answers, age_s),
-            _subtract_age_from_ttls(authority, age_s),
+            response.rcode,
+            _subtract_age_from_ttls(response.answers, age_s),
+            _subtract_age_from_ttls(response.authority, age_s),
+            is_authentic=response.is_authentic,
         )
 
     def put(self, key: _CacheKey, response: DnsResponse) -> None:

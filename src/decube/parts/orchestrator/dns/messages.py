@@ -24,11 +24,13 @@ HEADER: Final = struct.Struct("!HHHHHH")
 _CLASS_IN: Final = 1
 _RESPONSE, _AUTHORITATIVE, _TRUNCATED = 0x8000, 0x0400, 0x0200
 _RECURSION_DESIRED, _RECURSION_AVAILABLE, _CHECKING_DISABLED = 0x0100, 0x0080, 0x0010
+_AUTHENTIC_DATA: Final = 0x0020
 _OPCODE: Final = 0x7800
 _DNSSEC_OK: Final = 0x8000
 _TYPE_AND_CLASS: Final = struct.Struct("!HH")
 _RECORD_HEADER: Final = struct.Struct("!HHIH")
-_OPT_RECORD: Final = struct.Struct("!xHHHHH")
+_OPT_RECORD: Final = struct.Struct("!xHHBBHH")
+_BADVERS_EXTENDED_RCODE: Final = 1
 _UDP_SIZE_MIN: Final = 512
 _LABEL_LENGTH_MAX: Final = 63
 _NAME_LENGTH_MAX: Final = 255
@@ -57,6 +59,11 @@ class DnsQuery(NamedTuple):
         """Whether the DO bit is set: the client requests DNSSEC records."""
         return self.opt_record[7:8] == b"\x80"
 
+    @property
+    def has_unknown_edns_version(self) -> bool:
+        """Whether `opt_record` turns an empty NOERROR response into BADVERS."""
+        return self.opt_record[5:6] == b"\x01"
+
 
 class DnsRecord(NamedTuple):
     """A DNS resource record. An empty `owner` stands for the name in the query."""
@@ -74,6 +81,8 @@ class DnsResponse(NamedTuple):
     answers: tuple[DnsRecord, ...] = ()
     authority: tuple[DnsRecord, ...] = ()
     is_authoritative: bool = False
+    is_authentic: bool = False
+    """Whether the upstream server has validated it by DNSSEC (the AD bit)."""
 
 
 SERVFAIL_RESPONSE: Final = DnsResponse(SERVFAIL)
@@ -106,9 +115,10 @@ def parse_query(message: bytes) -> DnsQuery:
         qtype, qclass = _TYPE_AND_CLASS.unpack_from(message, end)
         udp_size_max, opt_record = _UDP_SIZE_MIN, b""
         if additional and message[end + 4 : end + 7] == b"\0\0\x29":
-            _, size, _, edns_flags, _ = _OPT_RECORD.unpack_from(message, end + 4)
+            _, size, _, version, edns_flags, _ = _OPT_RECORD.unpack_from(message, end + 4)
             udp_size_max = min(max(size, _UDP_SIZE_MIN), UDP_SIZE_MAX)
-            opt_record = _OPT_RECORD.pack(OPT, UDP_SIZE_MAX, 0, edns_flags & _DNSSEC_OK, 0)
+            rcode = _BADVERS_EXTENDED_RCODE if version else 0
+            opt_record = _OPT_RECORD.pack(OPT, UDP_SIZE_MAX, rcode, 0, edns_flags & _DNSSEC_OK, 0)
     except (struct.error, IndexError) as error:
         raise Invalid("the query is truncated") from error
     name = message[HEADER.size : end]
@@ -140,6 +150,8 @@ def encode_response(query: DnsQuery, response: DnsResponse, size_max: int) -> by
     flags |= query.flags & (_RECURSION_DESIRED | _CHECKING_DISABLED)
     if response.is_authoritative:
         flags |= _AUTHORITATIVE
+    if response.is_authentic and (query.flags & _AUTHENTIC_DATA or query.wants_dnssec_records):
+        flags |= _AUTHENTIC_DATA
     for section, records in enumerate((response.answers, response.authority)):
         for owner, rtype, ttl_s, data in records:
             start = len(message)

@@ -4,11 +4,18 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.dns.messages import ANY, CNAME, SERVFAIL, SERVFAIL_RESPONSE
+from decube.parts.orchestrator.dns.messages import (
+    ANY,
+    CNAME,
+    NOERROR,
+    SERVFAIL,
+    SERVFAIL_RESPONSE,
+    DnsResponse,
+)
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.dns.forwarder import Forwarder
-    from decube.parts.orchestrator.dns.messages import DnsQuery, DnsRecord, DnsResponse
+    from decube.parts.orchestrator.dns.messages import DnsQuery, DnsRecord
     from decube.parts.orchestrator.dns.zone import ClusterDnsZone
 
 _CNAME_CHAIN_MAX: Final = 8
@@ -23,6 +30,8 @@ class Resolver:
 
     def resolve_from_zone_or_cache(self, query: DnsQuery) -> DnsResponse | None:
         """Answer a DNS query from the cluster's records or the cache; None if neither can."""
+        if query.has_unknown_edns_version:
+            return DnsResponse(NOERROR)
         response = self._zone.lookup(query) or self._forwarder.cached_response(query)
         if response is None or _is_external_name_cname(query, response):
             return None
@@ -44,7 +53,9 @@ class Resolver:
                 for record in response.answers
             )
             if not _is_external_name_cname(current, response):
-                return _rotate_address_records(query, response._replace(answers=answers))
+                is_authentic = response.is_authentic and current is query  # Our CNAME is unsigned.
+                response = response._replace(answers=answers, is_authentic=is_authentic)
+                return _rotate_address_records(query, response)
             target = response.answers[0].data
             current = current._replace(name=target, lower_name=target)
         return SERVFAIL_RESPONSE

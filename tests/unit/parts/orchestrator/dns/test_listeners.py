@@ -8,6 +8,7 @@ from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING
 
 import dns.asyncquery
+import dns.flags
 import dns.message
 import dns.rcode
 import pytest
@@ -30,12 +31,13 @@ if TYPE_CHECKING:
     from tests.support.nodes.upstream_dns import UpstreamDns
 
 WEB = "web.default.svc.cluster.local"
+ALIAS = service("alias", type="ExternalName", externalName="www.test")
 
 
 @asynccontextmanager
 async def serving(upstream: UpstreamDns) -> AsyncIterator[int]:
     """Run both servers; yield their port."""
-    zone = zone_of((service("web", clusterIP="10.96.0.7"), []))
+    zone = zone_of((service("web", clusterIP="10.96.0.7"), []), (ALIAS, []))
     answers = Resolver(zone, Forwarder(lambda: [upstream.address], ManualClock()))
     datagrams, stream = bind_udp_and_tcp_sockets("127.0.0.1", free_port())
     with datagrams, stream:
@@ -117,3 +119,30 @@ async def test_connections_beyond_the_limit_are_closed(upstream: UpstreamDns) ->
         for _, writer in opened:
             writer.close()
             await writer.wait_closed()
+
+
+async def test_the_ad_bit_of_the_upstream_reaches_clients_that_ask(upstream: UpstreamDns) -> None:
+    """It was dropped, so DANE and SSHFP could not be used in pods."""
+    upstream.records["www.test"] = ["60 IN A 192.0.2.1"]
+
+    async def is_authentic(name: str, flags: int = 0, *, want_dnssec: bool = False) -> bool:
+        query = dns.message.make_query(name, "A", flags=flags, want_dnssec=want_dnssec)
+        response = await dns.asyncquery.udp(query, "127.0.0.1", port=port)
+        return bool(response.flags & dns.flags.AD)
+
+    async with serving(upstream) as port:
+        assert not await is_authentic("unsigned.test", dns.flags.AD)
+        upstream.validates_dnssec = True
+        assert not await is_authentic("www.test")
+        assert await is_authentic("www.test", dns.flags.AD)  # from the cache
+        assert await is_authentic("www.test", want_dnssec=True)
+        assert not await is_authentic("alias.default.svc.cluster.local", dns.flags.AD)
+
+
+async def test_an_unknown_edns_version_gets_badvers(upstream: UpstreamDns) -> None:
+    async with serving(upstream) as port:
+        for send in (dns.asyncquery.udp, dns.asyncquery.tcp):
+            response = await send(
+                dns.message.make_query(WEB, "A", use_edns=1), "127.0.0.1", port=port
+            )
+            assert (response.rcode(), response.edns, response.answer) == (dns.rcode.BADVERS, 0, [])
