@@ -69,7 +69,9 @@ def decide(run: Run, decision: Decision, now: datetime) -> Run:
         comment=decision.comment,
     )
     steps = tuple(decided if other is status else other for other in run.status.steps)
-    return replace(run, status=replace(run.status, steps=steps))
+    # The leader sets the next reason, a moment later.
+    reason = "" if run.status.reason == f"step {name} {status.reason}" else run.status.reason
+    return replace(run, status=replace(run.status, steps=steps, reason=reason))
 
 
 def _approval_of(run: Run, name: str) -> Approval:

@@ -190,6 +190,13 @@ def test_only_another_member_of_the_group_decides_once() -> None:
     assert (flow.run.status.state, list(flow.children)) == ("FAILED", ["build"])
 
 
+def test_a_decided_approval_is_not_awaited_until_the_leader_notices() -> None:
+    """`jobs run --wait` printed "it waits: step approve awaits approval" after the approval."""
+    flow = PlannedRun(release())
+    flow.end("build")
+    assert not decide(flow.run, Decision("approve", BOB, is_approved=True), flow.now).status.reason
+
+
 def test_an_approval_times_out_also_before_the_leader_notices() -> None:
     flow = PlannedRun(release())
     flow.end("build")
