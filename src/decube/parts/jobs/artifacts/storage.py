@@ -106,7 +106,10 @@ class FileStorage:
             except NotFound:
                 chunk = b""
             if not chunk:
-                raise NotFound("the file is not stored any more", hint=_MISSING_HINT)
+                message = "the file is not stored any more"
+                if isinstance(self._location, DistributedLocation):
+                    message += ", or is on a server that is down"
+                raise NotFound(message, hint=_MISSING_HINT)
             start += len(chunk)
             yield chunk
 
