@@ -175,3 +175,12 @@ def test_ctrl_c_only_stops_waiting_and_a_limit_is_named(decube: Cli) -> None:
     wait_until(lambda: "it waits: " in decube("jobs", "steps", second_id).stderr, "it is blocked")
     assert decube("jobs", "cancel", second_id, run_id).returncode == 0
     assert decube("jobs", "steps", run_id, "--watch").returncode == 130
+
+
+def test_deleting_a_job_names_the_workflows_that_need_it(decube: Cli) -> None:
+    """They, and their schedules, failed from then on without a warning."""
+    part = {"name": "part", "command": ["true"]}
+    whole = {"name": "whole", "steps": [{"name": "a", "job": "part"}]}
+    decube("apply", "-f", "-", typed=f"{json.dumps(part)}\n---\n{json.dumps(whole)}")
+    assert "is a step of workflows: whole\n" in decube("jobs", "delete", "part").stderr
+    assert decube("jobs", "delete", "whole").stderr == ""

@@ -113,12 +113,16 @@ def stored_job_of(response: Object) -> Object:
 
 
 def _names_referring_to(client: RestClient, path: str, job: str) -> list[str]:
-    """Return the names of a job's schedules or triggers, none if the user may not list them."""
+    """Return the schedules, triggers or workflows that name a job, if the user may list them."""
     try:
         items = read_all_pages(client, path, {}).items
     except (Denied, Unimplemented):  # older servers have no triggers
         return []
-    return [item["name"] for item in items if item["job"] == job]
+    return [
+        item["name"]
+        for item in items
+        if any(part.get("job") == job for part in item.get("steps") or [item])
+    ]
 
 
 def delete(
@@ -132,7 +136,7 @@ def delete(
     """Delete jobs with their secrets. Exit code 3 if one does not exist.
 
     Runs that exist continue; one that still needs a secret of the job fails.
-    Schedules and triggers of a deleted job stay, and are named.
+    Schedules, triggers and workflows that use a deleted job stay, and are named.
 
     For example:
 
@@ -144,7 +148,7 @@ def delete(
 
 
 def delete_job(client: RestClient, name: str) -> bool:
-    """Delete a job, and warn about its schedules and triggers. Return whether it existed."""
+    """Delete a job, and warn about what still uses it. Return whether it existed."""
     if not JOB.delete(client, name):
         return False
     for plural, command, path in (
@@ -156,6 +160,11 @@ def delete_job(client: RestClient, name: str) -> bool:
                 f"job {name} is deleted, but still has {plural}: {', '.join(names)}",
                 f"`decube jobs {command} remove {' '.join(names)}` deletes them",
             )
+    if names := _names_referring_to(client, JOBS, name):
+        report(
+            f"job {name} is deleted, but is a step of workflows: {', '.join(names)}",
+            "they cannot start until you publish the job again, or change their steps",
+        )
     return True
 
 
