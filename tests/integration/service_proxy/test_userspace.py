@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import closing
 from typing import TYPE_CHECKING
 
 import pytest
 from tests.support.nodes.pod_network import PodNetwork, ask, datagrams
-from tests.support.orchestrator.services import ADDRESS, changes, endpoint, service, slice_of
+from tests.support.orchestrator.services import ADDRESS, changes, endpoint, node, service, slice_of
 
 from decube.kit.net.ip_families import ip_family_of
 from decube.kit.net.local_addresses import route_source
@@ -36,7 +37,10 @@ async def check(address: str, client: Pod, pods: list[Pod]) -> None:
 
     desired.update_services(changes(service(address=address, ports=PORTS)))
     await lead_to(*pods)
-    responses = {(await asyncio.to_thread(ask, client, address, 80))[0] for _ in range(4)}
+    responses = set()
+    for _ in pods:
+        responses.add((await asyncio.to_thread(ask, client, address, 80))[0])
+        await asyncio.to_thread(datagram)  # With one counter for all ports, this skipped a pod.
     assert responses == {pod.address for pod in pods}
     # The external IP belongs to another machine, which must stay reachable.
     external = [pods[0].address]
@@ -62,3 +66,24 @@ def test_connections_and_datagrams_reach_endpoints(address: str) -> None:
             asyncio.run(check(address, client, pods))
     finally:
         network.close()
+
+
+def test_a_local_policy_does_not_apply_to_the_node_itself() -> None:
+    """The node was treated as an external client, and could not use its own node port."""
+    network = PodNetwork()
+    machine, desired, rules = network.machines[0], DesiredProxyState("one"), UserspaceProxier()
+
+    async def check_node_port(pod: Pod) -> None:
+        ports = [{"port": 80, "nodePort": 30080}]
+        made = service(type="NodePort", ports=ports, externalTrafficPolicy="Local")
+        desired.update_node(changes(node("one", machine.address, network.pod_cidr(1))))
+        desired.update_services(changes(made))
+        desired.update_endpoint_slices(changes(slice_of("web", endpoint(pod.address, "two"))))
+        with closing(rules):
+            await rules.sync(desired)
+            assert (await asyncio.to_thread(ask, machine, machine.address, 30080))[0] == pod.address
+            with pytest.raises(ConnectionResetError):
+                await asyncio.to_thread(ask, network.outside, machine.address, 30080)
+
+    with closing(network), machine.entered():
+        asyncio.run(check_node_port(network.add_pod(2, 2)))

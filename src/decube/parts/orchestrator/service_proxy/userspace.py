@@ -24,7 +24,7 @@ from decube.parts.orchestrator.service_proxy.relays import TcpRelay, UdpRelay, c
 from decube.parts.orchestrator.service_proxy.table import REMEMBERED_CLIENTS_MAX
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Iterable, Iterator
 
     from decube.parts.orchestrator.service_proxy.desired_state import DesiredProxyState
     from decube.parts.orchestrator.service_proxy.frontends import ServiceFrontend
@@ -41,7 +41,6 @@ class UserspaceProxier:
         self._listeners: dict[str, asyncio.Server | UdpRelay] = {}
         self._tcp_relay = TcpRelay()
         self._routed_ips: set[str] = set()
-        self._connection_counter = count()
         self._clients: dict[tuple[str, str], tuple[str, float]] = {}
         """For session affinity: the endpoint and its expiry, by frontend address and client IP."""
         self._errors: dict[str, str] = {}
@@ -88,7 +87,7 @@ class UserspaceProxier:
     async def _listen_on_service_address(
         self, desired: DesiredProxyState, address: str, protocol: str, bind_address: tuple[str, int]
     ) -> None:
-        select = partial(self._select_endpoint, desired, address)
+        select = partial(self._select_endpoint, desired, address, count())
         if protocol == _TCP:
             self._listeners[address] = await asyncio.start_server(
                 partial(self._tcp_relay.accept, partial(connect_to_endpoint, select)),
@@ -100,16 +99,18 @@ class UserspaceProxier:
                 sock=_bind_socket_to_service_address(socket.SOCK_DGRAM, bind_address),
             )
 
-    def _select_endpoint(self, desired: DesiredProxyState, address: str, client_ip: str) -> str:
+    def _select_endpoint(
+        self, desired: DesiredProxyState, address: str, counter: Iterator[int], client_ip: str
+    ) -> str:
         """Select an endpoint by session affinity or round robin. Return "" to reject the client."""
         frontend = desired.frontends.get(address, DROPPING_FRONTEND)
-        pod_cidrs = desired.node.pod_cidrs + desired.node.pod_network
-        if not (endpoints := _endpoints_for_client(frontend, client_ip, pod_cidrs)):
+        internal = desired.node.addresses + desired.node.pod_cidrs + desired.node.pod_network
+        if not (endpoints := _endpoints_for_client(frontend, client_ip, internal)):
             return ""
         now_s = asyncio.get_running_loop().time()
         endpoint, expiry_s = self._clients.pop((address, client_ip), ("", now_s))
         if expiry_s <= now_s or endpoint not in endpoints:
-            endpoint = endpoints[next(self._connection_counter) % len(endpoints)]
+            endpoint = endpoints[next(counter) % len(endpoints)]
         if frontend.affinity_timeout_s:
             if len(self._clients) >= REMEMBERED_CLIENTS_MAX:
                 del self._clients[next(iter(self._clients))]  # the least recently used
@@ -133,7 +134,7 @@ def _bind_socket_to_service_address(
 
 
 def _endpoints_for_client(
-    frontend: ServiceFrontend, client_ip: str, pod_cidrs: Iterable[str]
+    frontend: ServiceFrontend, client_ip: str, internal_cidrs: Iterable[str]
 ) -> tuple[str, ...]:
     """Return the endpoints that the traffic policy and the source ranges allow for a client."""
     client = ip_address(client_ip)
@@ -143,6 +144,6 @@ def _endpoints_for_client(
 
     if frontend.source_ranges and not is_client_in_cidrs(frontend.source_ranges):
         return ()
-    if frontend.external_endpoints is not None and not is_client_in_cidrs(pod_cidrs):
+    if frontend.external_endpoints is not None and not is_client_in_cidrs(internal_cidrs):
         return frontend.external_endpoints
     return frontend.endpoints
