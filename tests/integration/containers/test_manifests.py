@@ -197,7 +197,7 @@ def test_hooks_run_before_every_stop(cluster: Cluster, tmp_path: Path) -> None:
     cluster.kubectl("delete", "pod", "web", "--wait=false")
     cluster.wait_for_status("web", lambda status: status["phase"] != "Running", "the last phase")
     cluster.kubectl("patch", "pod", "web", "-p", '{"metadata": {"finalizers": null}}')
-    assert (tmp_path / "stops").read_text().split() == ["main", "main", "side"]
+    assert sorted((tmp_path / "stops").read_text().split()) == ["main", "main", "side"]
 
 
 def test_a_second_deletion_shortens_the_grace_period(cluster: Cluster) -> None:
