@@ -22,7 +22,7 @@ import structlog
 
 from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.clock import Clock, SystemClock
-from decube.kit.errors import Closed, DecubeError, Unavailable
+from decube.kit.errors import Closed, DecubeError, Denied, Unavailable
 from decube.kit.tasks import is_being_cancelled
 from decube.reconcile.queue import WorkQueue
 from decube.reconcile.supervisor import ControllerStatus
@@ -36,6 +36,14 @@ K = TypeVar("K")
 RETRIES = BackoffPolicy(initial_s=0.1, max_s=60.0)
 _SYSTEM_CLOCK = SystemClock()
 _log = structlog.get_logger("decube.reconcile")
+
+
+class DeniedWithTimer(Denied):
+    """A write was denied. The retry follows after `requeue_after_s` if the backoff is longer."""
+
+    def __init__(self, message: str, requeue_after_s: float) -> None:
+        super().__init__(message)
+        self.requeue_after_s = requeue_after_s
 
 
 class ReconcileLoop(Generic[K]):
@@ -113,6 +121,8 @@ class ReconcileLoop(Generic[K]):
         self._status.record_error(key, error)
         backoff = self._backoffs.setdefault(key, Backoff(self._retries, clock=self._clock))
         retry_s = backoff.next_delay_s()
+        if isinstance(error, DeniedWithTimer):
+            retry_s = min(retry_s, error.requeue_after_s)
         log_fields = {"controller": self._name, "key": str(key), "retry_s": round(retry_s, 1)}
         if isinstance(error, Unavailable):
             # An outage affects all controllers, and the store already logs it.

@@ -93,9 +93,10 @@ class NamespaceController(ObjectController[Namespace]):
             remaining.failures.append(snapshot.last_rejection)
         poll_s = _DELETION_POLL_S if aggregated is None else _AGGREGATED_POLL_S
         if remaining:
-            debounce_s = _REJECTED_DEBOUNCE_S if steps else 0.0
-            steps += _plan_conditions_update(namespace, remaining, snapshot)
-            return ReconcilePlan(steps, poll_s, debounce_s=debounce_s)
+            update = _plan_conditions_update(namespace, remaining, snapshot)
+            if steps:  # They were rejected, and are retried with backoff.
+                return ReconcilePlan(steps + update, debounce_s=_REJECTED_DEBOUNCE_S)
+            return ReconcilePlan(update, poll_s)
         deleted = datetime.fromisoformat(namespace["metadata"]["deletionTimestamp"])
         if aggregated is not None and abs(snapshot.now - deleted) < _AGGREGATED_GRACE:
             return ReconcilePlan(requeue_after_s=poll_s)

@@ -40,7 +40,7 @@ from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject,
 from decube.parts.orchestrator.controllers.runtime.summaries import SummaryCache
 from decube.parts.orchestrator.model.metadata import ObjectKey
 from decube.reconcile.informer import LIST_BATCH_SIZE, OLD_AND_NEW, EntryChange, list_and_watch
-from decube.reconcile.loop import ReconcileLoop
+from decube.reconcile.loop import DeniedWithTimer, ReconcileLoop
 from decube.store.types import Revision
 
 if TYPE_CHECKING:
@@ -62,6 +62,8 @@ _DEBOUNCE_S: Final = attrgetter("debounce_s")
 _RESYNC_PAUSE_S: Final = 1.0
 _RESYNC_PAUSE_S_PER_OBJECT: Final = 0.01
 _NAME_CONFLICT_RETRY_S: Final = 1.0
+_REJECTED_TIMER_S_MIN: Final = 5.0
+"""A plan that polls repeats its rejected writes no more often than this."""
 
 
 async def run_controller(
@@ -271,6 +273,9 @@ class ControllerRunner(CustomQueueController[ObjectKey]):
         state.has_unknown_writes = result.error is not None
         if result.error is None and result.first_api_error is not None:
             state.last_rejection = result.first_api_error.message
+            if plan.requeue_after_s is not None:  # such as a Job's deadline under a full quota
+                timer_s = max(plan.requeue_after_s, _REJECTED_TIMER_S_MIN)
+                raise DeniedWithTimer(state.last_rejection, timer_s)
         result.raise_if_any_write_failed()
 
         if state.last_rejection:

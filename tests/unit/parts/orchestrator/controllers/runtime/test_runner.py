@@ -7,6 +7,7 @@ from contextlib import asynccontextmanager
 from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+import pytest
 from tests.support.orchestrator.controllers import cluster
 from tests.support.store.backends import embedded
 
@@ -14,6 +15,7 @@ from decube.kit.clock import ManualClock
 from decube.kit.ids import SequentialIds
 from decube.parts.orchestrator.controllers.replica_set import ReplicaSetController
 from decube.parts.orchestrator.controllers.runtime import watches
+from decube.parts.orchestrator.controllers.runtime.plan import CreateStep, ReconcilePlan
 from decube.parts.orchestrator.controllers.runtime.runner import run_controller
 from decube.parts.orchestrator.controllers.runtime.summaries import IDLE_S
 from decube.parts.orchestrator.model.kinds import NAMESPACES, PODS, REPLICA_SETS
@@ -26,7 +28,6 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
     from decube.objects.cache import Cache
-    from decube.parts.orchestrator.controllers.runtime.plan import ReconcilePlan
     from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, CacheSnapshot
     from decube.parts.orchestrator.model.api import ReplicaSet
     from decube.parts.orchestrator.model.metadata import Object
@@ -227,6 +228,27 @@ async def test_a_deletion_that_a_relist_hides_is_noticed() -> None:
         running.pods._entries.remove(pod.row.key)
         running.pods._history.restart(running.pods.revision)
         assert await running.settle() > before
+
+
+@pytest.mark.parametrize(("timer_s", "period_s"), [(10, 10), (0.2, 5)])
+async def test_a_rejected_write_keeps_the_timer_of_its_plan(timer_s: float, period_s: int) -> None:
+    """Under a full quota, deadlines and `minReadySeconds` waited for a backoff of a minute."""
+
+    class Rejected(Counting):
+        def plan(self, item: ReplicaSet, snapshot: CacheSnapshot) -> ReconcilePlan:
+            super().plan(item, snapshot)
+            invalid = {"metadata": {"name": "a", "namespace": "default"}}
+            return ReconcilePlan([CreateStep(PODS, invalid)], timer_s)
+
+    async with controller_with_pods(0, Rejected()) as running:
+        while running.controller.plans < 12:  # The backoff reaches its maximum.
+            await running.clock.advance(60)
+            await running.settle(step_s=0)
+        before = running.controller.plans
+        for _ in range(3 * period_s - 1):
+            await running.clock.advance(1)
+            await running.settle(step_s=0)
+        assert 1 <= running.controller.plans - before <= 3
 
 
 def with_phase(phase: str, pod: Object) -> Object:
