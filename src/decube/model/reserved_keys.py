@@ -38,6 +38,8 @@ JOB_REMNANT_PREFIXES: Final = (b"/decube/finished-runs/", b"/decube/triggers/")
 """Keys that outlast their job. A store stays guarded while it has them."""
 NAMESPACES_PREFIX: Final = b"/decube/kubernetes/core/namespaces/"
 """The orchestrator's namespaces: if such keys exist, the store is guarded."""
+API_SERVERS_PREFIX: Final = b"/decube/kubernetes/servers/"
+"""The address of each live server that runs the orchestrator."""
 LEADER_KEY: Final = b"/decube/leader"
 """The leader election key of a store that several servers share."""
 

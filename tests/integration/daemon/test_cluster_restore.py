@@ -14,15 +14,22 @@ import msgspec
 from tests.support.access.secured import succeed
 from tests.support.cli import InnerCli
 from tests.support.peers import etcd_of, peer
-from tests.support.replication.three_machines import ClusteredServer, call_rest, free_peer_port
+from tests.support.replication.three_machines import (
+    ClusteredServer,
+    call_rest,
+    free_peer_port,
+    three_machines,
+)
 from tests.support.waiting import WAIT_S_MAX, wait_until
 from tools.servers import EtcdProcess, NodeProcess
 
-from decube.config.sections.snapshot import SnapshotSettings
+from decube.config.sections.node import NodeSettings
+from decube.config.settings import Settings
 from decube.daemon.recovery.etcd_timeline import EtcdTimeline
 from decube.daemon.recovery.gate import GatedStore
 from decube.kit.clock import SystemClock
 from decube.kit.crypto.encryption import Encryption
+from decube.kit.net.addresses import Address
 from decube.model.recovery import TIMELINE_KEY, Timeline, read_timeline
 from decube.store.remote.options import RemoteOptions
 from decube.store.remote.store import RemoteStore
@@ -65,6 +72,30 @@ def test_a_restored_cluster_holds_runs_and_keeps_revocations(tmp_path: Path) -> 
         server.close()
 
 
+def test_the_newest_snapshot_of_three_directories_counts(tmp_path: Path) -> None:
+    """The fastest server corrected the data, and knew only the revocations in its own snapshots."""
+    with three_machines(tmp_path) as servers:
+        clis = [InnerCli({"DECUBE_ADDRESS": f"unix:{item.data}/rest.sock"}) for item in servers]
+        run, manager = partial(succeed, clis[0]), ("--data-dir", str(servers[0].data))
+        wait_until(lambda: not clis[0]("cluster", "status", *manager).returncode, "it is healthy")
+        run("jobs", "create", "-f", "-", typed=json.dumps({"name": "a", "command": ["true"]}))
+        queued = run("jobs", "run", "a").strip()
+        for user in ("ada", "bob", "eve"):
+            run("access", "tokens", "create", user)
+        run("cluster", "snapshot", *manager)
+        for user, cli in (("bob", clis[1]), ("eve", clis[2])):
+            run("access", "tokens", "revoke", "--user", user)
+            succeed(cli, "snapshots", "create")
+
+        run("cluster", "restore", "--replace-data", "--yes", *manager)
+        wait_until(
+            lambda: queued in clis[0]("jobs", "runs", "--state", "in_doubt").stdout,
+            "the run is in doubt",
+        )
+        tokens = json.loads(run("access", "tokens", "list", "-o", "json"))["tokens"]
+        assert [token["user"] for token in tokens] == ["ada"]
+
+
 def test_a_revoked_token_is_never_valid_during_a_restore(tmp_path: Path) -> None:
     """Tokens were loaded from the restored etcd before its data was corrected."""
     own = f"127.0.0.1:{free_peer_port()}"
@@ -102,8 +133,9 @@ async def test_the_first_read_of_a_restored_etcd_waits_for_its_recovery(tmp_path
         etcd.ensure_started()
         store = await RemoteStore.connect(RemoteOptions(endpoints=(etcd.etcd_address,)))
         gate = GatedStore(store)
+        settings = Settings(node=NodeSettings(peer_addresses=(Address("localhost", 2380),)))
         gate.timeline = EtcdTimeline(
-            store, SnapshotSettings(), tmp_path, Encryption([bytes(32)], "test"), SystemClock()
+            store, settings, tmp_path, Encryption([bytes(32)], "test"), SystemClock()
         )
         try:
             await gate.timeline.check(record=True)

@@ -1,8 +1,8 @@
 """Detects that an etcd was restored from its own backup, and corrects its data.
 
 A restored etcd has a new cluster id. The timeline records the old one, once there are jobs,
-Kubernetes objects or access control, so that an unused etcd stays empty. Any server may correct the
-data: its writes are conditional on the timeline, which the last of them replaces.
+Kubernetes objects or access control, so that an unused etcd stays empty. The server with the newest
+snapshot corrects the data. Its writes are conditional on the timeline, which the last one replaces.
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ import msgspec
 import structlog
 from msgspec.structs import replace
 
+from decube.daemon.recovery.offers import SnapshotOffers
 from decube.kit.errors import Conflict, DecubeError, Unavailable
 from decube.model.recovery import TIMELINE_KEY, Rollback, Rows, Timeline, read_timeline
 from decube.model.timestamps import rfc3339
@@ -26,7 +27,7 @@ from decube.store.types import KeyRange, Put, RangeRequest, Txn, has_revision
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from decube.config.sections.snapshot import SnapshotSettings
+    from decube.config.settings import Settings
     from decube.kit.clock import Clock
     from decube.kit.crypto.encryption import Encryption
     from decube.store.protocol import Store
@@ -46,17 +47,18 @@ class EtcdTimeline:
     def __init__(
         self,
         store: RemoteStore,
-        snapshots: SnapshotSettings,
+        settings: Settings,
         directory: Path,
         encryption: Encryption,
         clock: Clock,
     ) -> None:
         self.is_recorded = False
         self._store = store
-        self._snapshots = snapshots
+        self._snapshots = settings.snapshot
         self._directory = directory
         self._encryption = encryption
         self._clock = clock
+        self._offers = SnapshotOffers(store, len(settings.node.peer_addresses), clock)
         self._recovery_lock = asyncio.Lock()
         self._checked_connect_count = 0
         self._failure = ""
@@ -139,7 +141,10 @@ class EtcdTimeline:
 
         collector = planning.RowCollector(encryption=self._encryption)
         rows = await collector.read_store(self._store)
-        later = await self._read_newer_snapshot(rows, timeline.cluster_id, collector.revision)
+        later, later_revision = await self._read_newer_snapshot(
+            rows, timeline.cluster_id, collector.revision
+        )
+        await self._offers.wait_for_turn(cluster_id, later_revision, unchanged)
         rollback = Rollback(restored=rows, later=later, now=self._clock.now())
         plan = await asyncio.to_thread(planning.plan_recovery, rollback)
         ancestors = (*timeline.ancestors, (timeline.cluster_id, collector.revision))
@@ -151,8 +156,8 @@ class EtcdTimeline:
 
     async def _read_newer_snapshot(
         self, restored: Rows, cluster_id: int, revision: int
-    ) -> Rows | None:
-        """Return the keys and values of the newest snapshot, if newer than etcd's backup."""
+    ) -> tuple[Rows | None, int]:
+        """Return the data and revision of the newest snapshot, if newer than etcd's backup."""
         from decube.daemon.recovery.newer_snapshots import NewerSnapshots  # noqa: PLC0415 - rarely needed
 
         identity = self._snapshots.encryption.identity_file
@@ -166,5 +171,5 @@ class EtcdTimeline:
                 result = await newer.read(restored, revision)
         except (DecubeError, TimeoutError) as error:
             _log.warning("revocations since the backup are not known", error=str(error))
-            return None
-        return None if result is None else result[0].rows
+            result = None
+        return (None, 0) if result is None else (result[0].rows, result[1])

@@ -51,7 +51,7 @@ async def open_recovery(
     if backend.etcd is not None:
         from decube.daemon.recovery.etcd_timeline import EtcdTimeline  # noqa: PLC0415 - only etcd
 
-        gate.timeline = EtcdTimeline(backend.etcd, settings.snapshot, directory, encryption, clock)
+        gate.timeline = EtcdTimeline(backend.etcd, settings, directory, encryption, clock)
     recovery = ServerRecovery(backend, gate, encryption, directory, clock)
     await recovery.finish_interrupted()
     if backend.replication is not None:

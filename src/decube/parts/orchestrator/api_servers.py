@@ -23,6 +23,7 @@ import structlog
 from decube.client.destination import ServerAddress
 from decube.kit.errors import DecubeError, NotFound
 from decube.kit.net.addresses import Address
+from decube.model.reserved_keys import API_SERVERS_PREFIX
 from decube.model.servers import ServerInfo
 from decube.store.types import NO_LEASE, KeyRange, Put, RangeRequest, RangeResult, Txn
 
@@ -33,11 +34,12 @@ if TYPE_CHECKING:
     from decube.store.protocol import Store
     from decube.store.types import LeaseId
 
-_ADDRESSES: Final = b"/decube/kubernetes/servers/"
 _RECORDS: Final = b"/decube/kubernetes/servers-info/"
 # Two ranges, because the objects of an API group such as `servers.example.com` lie between them.
 _READ_SERVERS: Final = Txn(
-    success=tuple(RangeRequest(range=KeyRange.prefix(prefix)) for prefix in (_ADDRESSES, _RECORDS))
+    success=tuple(
+        RangeRequest(range=KeyRange.prefix(prefix)) for prefix in (API_SERVERS_PREFIX, _RECORDS)
+    )
 )
 _TTL_S: Final = 15
 _RENEWAL_S: Final = 5.0
@@ -129,7 +131,7 @@ class PeerApiServerTracker:
         lease = self.lease or (await self._store.lease_grant(_TTL_S)).id
         name = f"{own.host}/{own.port}".encode()
         rows = (
-            Put(_ADDRESSES + name, f"{own.host} {own.port}".encode(), lease=lease),
+            Put(API_SERVERS_PREFIX + name, f"{own.host} {own.port}".encode(), lease=lease),
             Put(_RECORDS + name, msgspec.json.encode(record), lease=lease),
         )
         await self._store.txn(Txn(success=rows))
