@@ -44,6 +44,7 @@ from decube.parts.orchestrator.registry.storage.rows import (
     encode_update_for_storage,
     read_stored_object,
     require_size_within_limit,
+    without_dropped_fields,
 )
 from decube.parts.orchestrator.registry.storage.transactions import (
     NO_EXTRA_OPERATIONS,
@@ -182,7 +183,7 @@ class ObjectUpdater:
                 require_readable_object(kind, row)
             del options.warnings[warning_count:]  # They were about an outdated object.
             await next_stage()
-            old, new, weight = await _compute_updated_object(kind, row, change, options)
+            stored, old, new, weight = await _compute_updated_object(kind, row, change, options)
             expected_version = new["metadata"].pop("resourceVersion", "")
             if expected_version not in ("", "0", str(row.mod_revision)):
                 raise conflict(kind, kind.parse_key(row.key)[1])
@@ -200,7 +201,7 @@ class ObjectUpdater:
             now = rfc3339(self._clock.now())
             new = await self._mutate_and_validate_update(attributes, now, weight)
             await next_stage()
-            is_noop = is_noop_update(new, old) and not needs_storage_version_migration(
+            is_noop = is_noop_update(new, stored) and not needs_storage_version_migration(
                 store, kind, row
             )
             read_all = is_retry or options.is_dry_run
@@ -287,13 +288,16 @@ class ObjectUpdater:
 
 async def _compute_updated_object(
     kind: ResourceKind, row: KeyValue, change: Callable[[Object], Object], options: WriteOptions
-) -> tuple[Object, Object, int]:
+) -> tuple[Object, Object, Object, int]:
     """Decode a stored object and apply `change` to it, without storing the result.
 
-    Returns the old object, the new object, and the estimated CPU cost of validating it.
+    Returns the object as reads show it, the same pruned by its current schema, the new object, and
+    the estimated CPU cost of validating it.
     """
     weight = await estimate_validation_cpu_cost(kind, row.value)
-    old = await offload(weight, decode_stored_object, kind, row.value, row.mod_revision)
+    old = stored = await offload(weight, decode_stored_object, kind, row.value, row.mod_revision)
+    if kind.custom is not None:
+        old = await offload(weight, without_dropped_fields, kind, stored)
     live = await offload(weight, deep_copy, old) if options.replaced_version is None else old
     if options.patch_weight is None:
         changed = change(live)
@@ -302,4 +306,5 @@ async def _compute_updated_object(
     if not isinstance(changed, dict):
         raise bad_request("the result of the patch is not an object")
     weight = max(weight, await estimate_validation_cpu_cost(kind, changed, options.body_weight))
-    return old, await offload(weight, decode_request_object, kind, changed, options, old), weight
+    new = await offload(weight, decode_request_object, kind, changed, options, stored)
+    return stored, old, new, weight

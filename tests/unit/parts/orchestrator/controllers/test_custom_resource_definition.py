@@ -29,6 +29,7 @@ DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 ROUTES = "/apis/example.com/v1/routes"
 ROUTES_V2 = "/apis/example.com/v2/routes"
 MERGE = "application/merge-patch+json"
+ROUTE = {"apiVersion": "example.com/v1", "kind": "Route", "metadata": {"name": "a"}}
 APPROVAL = "api-approved.kubernetes.io"
 
 
@@ -148,8 +149,7 @@ async def test_a_definition_is_established_when_its_name_becomes_free() -> None:
 async def test_a_create_responds_with_the_default_status(api: OwnApi, query: str) -> None:
     """Only reads had the status that Gateways and Flux's objects start with."""
     await establish(api, definition("example.com", subresources={"status": {}}))
-    route = {"apiVersion": "example.com/v1", "kind": "Route", "metadata": {"name": "a"}}
-    created = await api.send(Request("POST", ROUTES + query, route | {"status": {"phase": "Old"}}))
+    created = await api.send(Request("POST", ROUTES + query, ROUTE | {"status": {"phase": "Old"}}))
     assert created.item["status"] == {"phase": "New"}
 
 
@@ -193,8 +193,7 @@ async def test_writes_use_the_storage_version_without_a_webhook() -> None:
         api = OwnApi(store)
         await api.start()
         await establish(api, definition("example.com"))
-        route = {"apiVersion": "example.com/v1", "kind": "Route", "metadata": {"name": "a"}}
-        created = await api.send(Request("POST", ROUTES, route))
+        created = await api.send(Request("POST", ROUTES, ROUTE))
         await set_versions(api, {"storage": False}, {"name": "v2"})
         migrated = await api.send(Request("PUT", f"{ROUTES}/a", created.item))
         assert migrated.item["apiVersion"] == "example.com/v1"
@@ -217,6 +216,32 @@ async def test_a_watch_ends_when_its_schema_has_changed(api: OwnApi) -> None:
     assert (await api.send(Request("POST", ROUTES_V2, route))).status == 201
     assert await anext(events, None) is None
     assert b'"port":80' in await anext(await api.watch(ROUTES, query))
+
+
+async def test_a_field_selector_sees_a_new_default(api: OwnApi) -> None:
+    """Lists and watches omitted older objects, although they showed the selected value."""
+    await establish(api, definition("example.com"))
+    await api.send(Request("POST", ROUTES, ROUTE))
+    schema = {"type": "object", "properties": {"port": {"type": "integer", "default": 80}}}
+    fields = [{"jsonPath": ".port"}]
+    await set_versions(api, {"schema": {"openAPIV3Schema": schema}, "selectableFields": fields})
+    (route,) = (await api.send(Request("GET", f"{ROUTES}?fieldSelector=port=80"))).item["items"]
+    assert route["port"] == 80
+
+
+async def test_reads_drop_malformed_metadata_of_a_newly_embedded_resource(api: OwnApi) -> None:
+    """One such object made each list fail with 500, and could not be deleted."""
+    template = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}
+    properties = {"template": template, "port": {"type": "integer", "default": 80}}
+    schema = {"openAPIV3Schema": {"type": "object", "properties": properties}}
+    await establish(api, definition("example.com", schema=schema))
+    metadata = {"name": "b", "labels": {"version": 1}}
+    await api.send(Request("POST", ROUTES, ROUTE | {"template": {"metadata": metadata}}))
+    template["x-kubernetes-embedded-resource"] = True
+    await set_versions(api, {"schema": schema})
+    (route,) = (await api.send(Request("GET", ROUTES))).item["items"]
+    assert route["template"] == {"metadata": {"name": "b"}}
+    assert (await api.send(Request("DELETE", f"{ROUTES}/a"))).status == 200
 
 
 async def test_dependents_are_collected_after_their_owners_definition_is_gone() -> None:

@@ -18,8 +18,10 @@ import msgspec
 from decube.parts.orchestrator.model.errors import StatusError, not_found
 from decube.parts.orchestrator.model.kinds import EVENTS, HORIZONTAL_POD_AUTOSCALERS
 from decube.parts.orchestrator.model.pods import has_no_containers
-from decube.parts.orchestrator.model.schema.decoder import UnknownFieldCollector
 from decube.parts.orchestrator.registry.custom.compiled_schema import get_compiled_schema
+from decube.parts.orchestrator.registry.custom.schema.structural import (
+    prune_and_default_stored_object,
+)
 from decube.parts.orchestrator.registry.storage import containerless_pods, versions
 from decube.parts.orchestrator.registry.storage.unreadable import require_readable_object
 from decube.store.types import KeyRange, KeyValue, RangeRequest
@@ -29,6 +31,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.custom_types import CustomResourceVersion
     from decube.parts.orchestrator.model.kinds import ObjectT, ResourceKind
     from decube.parts.orchestrator.model.metadata import AnyObject, Object
+    from decube.parts.orchestrator.registry.custom.schema.structural import StructuralSchema
     from decube.store.protocol import Store
 
 _KINDS_MAX: Final = 1024
@@ -124,8 +127,8 @@ def decode_stored_object(
         item = versions.core_event_to_events_v1(item)
     if versions.is_autoscaling_v1_hpa(kind):
         item = versions.autoscaler_v2_to_v1(item)
-    if kind.custom is not None and get_compiled_schema(kind.custom).structural_schema.has_defaults:
-        item = get_compiled_schema(kind.custom).prune_and_default(item, UnknownFieldCollector())
+    if kind.custom is not None and _schema_of(kind.custom).has_defaults:
+        item = prune_and_default_stored_object(item, _schema_of(kind.custom))
     item["kind"], item["apiVersion"] = kind.kind, kind.api_version
     item["metadata"]["resourceVersion"] = str(revision)
     if kind.key_prefix == containerless_pods.POD_KEY_PREFIX:
@@ -133,26 +136,39 @@ def decode_stored_object(
     return cast("ObjectT", item)
 
 
+def without_dropped_fields(kind: ResourceKind, item: Object) -> Object:
+    """Return a decoded object without the fields that its CRD has dropped since it was stored.
+
+    To keep reads cheap, `decode_stored_object` prunes only while it applies defaults.
+    """
+    if kind.custom is None or _schema_of(kind.custom).has_defaults:
+        return item
+    return prune_and_default_stored_object(item, _schema_of(kind.custom))
+
+
 def with_crd_status_defaults(kind: ResourceKind, item: Object) -> Object:
     """Return a new custom resource with the CRD's default `status`, if it has no `status`."""
     if kind.custom is None or "status" in item:
         return item
-    schema = get_compiled_schema(kind.custom)
-    if "status" not in schema.structural_schema.properties_with_defaults:
+    if "status" not in _schema_of(kind.custom).properties_with_defaults:
         return item
-    return schema.prune_and_default(item, UnknownFieldCollector())
+    return prune_and_default_stored_object(item, _schema_of(kind.custom))
+
+
+def _schema_of(custom: CustomResourceVersion) -> StructuralSchema:
+    return get_compiled_schema(custom).structural_schema
 
 
 def _can_serve_without_defaulting(custom: CustomResourceVersion, value: bytes) -> bool:
     """Return whether a stored custom resource already has all of its CRD's current defaults."""
-    schema = get_compiled_schema(custom)
-    if not schema.structural_schema.has_defaults:
+    schema = _schema_of(custom)
+    if not schema.has_defaults:
         return True
     if (digest := hash((custom.schema_digest, value))) not in _is_served_as_stored:
         if len(_is_served_as_stored) >= _CHECKED_OBJECTS_MAX:
             _is_served_as_stored.clear()
         item = _DECODER.decode(value)
-        served = schema.prune_and_default(item, UnknownFieldCollector())
+        served = prune_and_default_stored_object(item, schema)
         _is_served_as_stored[digest] = _SORTING_ENCODER.encode(served) == _SORTING_ENCODER.encode(
             item
         )

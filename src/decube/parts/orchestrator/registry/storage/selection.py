@@ -19,6 +19,7 @@ from decube.model.selector import EVERYTHING, LabelSelector, Selector, parse_sel
 from decube.parts.orchestrator.model.errors import bad_request
 from decube.parts.orchestrator.model.kinds import ResourceKind
 from decube.parts.orchestrator.registry.storage import containerless_pods, versions
+from decube.parts.orchestrator.registry.storage.rows import stored_object_to_response_json
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
@@ -251,7 +252,13 @@ def selectable_field_values(
             yield kind.parse_key(row.key)[_KEY_FIELDS[field]]
         else:
             if item is None:
-                item = msgspec.json.decode(row.value)
+                # The CRD of a custom resource may have got new defaults.
+                value = (
+                    row.value
+                    if kind.custom is None
+                    else stored_object_to_response_json(kind, row.value, row.mod_revision)
+                )
+                item = msgspec.json.decode(value)
                 if is_pod:
                     containerless_pods.fill_containerless_pod_defaults(item)
             yield _selectable_field_value(kind, item, field)

@@ -39,13 +39,17 @@ def struct(**properties: Object) -> Object:
     return {"type": "object", "properties": properties}
 
 
-async def apply(registry: Registry, schema: Object, fields: Object, **options: Any) -> Object:  # noqa: ANN401 - of WriteOptions
-    """Apply a widget whose `spec` and `status` have a schema."""
+def widgets(schema: Object) -> ResourceKind:
+    """Return the kind of widgets whose `spec` and `status` have a schema."""
     root = msgspec.Raw(msgspec.json.encode(struct(spec=schema, status=schema)))
     custom = CustomResourceVersion("widgets.a.io", root, has_status=True)
-    kind = ResourceKind(
+    return ResourceKind(
         "a.io", "v1", "widgets", "Widget", is_namespaced=False, verbs=(), custom=custom
     )
+
+
+async def apply(registry: Registry, schema: Object, fields: Object, **options: Any) -> Object:  # noqa: ANN401 - of WriteOptions
+    kind = widgets(schema)
     config = {"apiVersion": "a.io/v1", "kind": "Widget", "metadata": {"name": "w"}, **fields}
     item, _ = await server_side_apply(registry, kind, ("", "w"), config, WriteOptions(**options))
     return item
@@ -130,6 +134,20 @@ async def test_a_field_that_the_schema_dropped_does_not_disturb_writes(registry:
     assert item["spec"] == {"b": "1"}
     await apply(registry, old, {"spec": {"gone": "1"}}, manager="other")
     await apply(registry, new, {"spec": {"b": "2"}}, validation="Strict")
+
+
+@pytest.mark.parametrize("metadata", [{}, {"labels": {"a": "b"}}])
+async def test_a_field_that_the_schema_dropped_is_no_change(
+    registry: Registry, metadata: Object
+) -> None:
+    """It raised the generation and ended ratcheting, so that not even a finalizer was removable."""
+    old = {"type": "array", "items": struct(a=TEXT, gone=TEXT)}
+    new = widgets({"type": "array", "items": struct(a={**TEXT, "maxLength": 1})})
+    stored = await apply(registry, old, {"spec": [{"a": "long", "gone": "1"}]})
+    stored["metadata"] |= metadata
+    await registry.update(new, ("", "w"), lambda _: stored, WriteOptions(validation="Strict"))
+    item = await registry.get(new, "", "w")
+    assert (item["spec"], item["metadata"]["generation"]) == ([{"a": "long"}], 1)
 
 
 async def test_old_duplicates_do_not_block_status_updates(registry: Registry) -> None:

@@ -5,6 +5,7 @@ Validation is separate, because a stored object must stay readable when its sche
 
 from __future__ import annotations
 
+from contextlib import suppress
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, Final
 
@@ -17,6 +18,7 @@ from decube.parts.orchestrator.model.schema.decoder import (
 )
 from decube.parts.orchestrator.model.schema.json_values import whole_float_as_int
 from decube.parts.orchestrator.model.schema.types import META
+from decube.parts.orchestrator.model.schema.values import JsonUnmarshalError
 from decube.parts.orchestrator.registry.patches.managed.shapes import (
     ATOMIC,
     SCHEMALESS,
@@ -147,6 +149,14 @@ def prune_and_default_object(
     return _PrunerAndDefaulter(unknown).prune_and_default_resource(value, schema)
 
 
+def prune_and_default_stored_object(value: Object, schema: StructuralSchema) -> Object:
+    """Prune and default a stored object, and drop malformed `metadata` fields. Raises `TooLarge`.
+
+    A value can have such fields if it was stored before its schema made it an embedded resource.
+    """
+    return _StoredObjectPruner(UnknownFieldCollector()).prune_and_default_resource(value, schema)
+
+
 def prune_and_default(
     value: JsonValue, schema: StructuralSchema | None, unknown: UnknownFieldCollector
 ) -> JsonValue:
@@ -165,13 +175,16 @@ class _PrunerAndDefaulter:
         implicit: Object = {name: value[name] for name in IMPLICIT_FIELDS if name in value}
         if "metadata" in implicit:
             unknown_count = len(self._unknown)
-            implicit["metadata"] = normalize_json_as_go_struct(
-                {} if value["metadata"] is None else value["metadata"], META, self._unknown
-            )
+            implicit["metadata"] = self._decode_metadata(value["metadata"])
             self._unknown.prefix_paths_with_parent(unknown_count, "metadata")
         rest = {name: item for name, item in value.items() if name not in IMPLICIT_FIELDS}
         # These come first, and their defaults do not replace them.
         return {**implicit, **self._prune_and_default_fields(rest, schema), **implicit}
+
+    def _decode_metadata(self, metadata: JsonValue) -> Object:
+        return normalize_json_as_go_struct(
+            {} if metadata is None else metadata, META, self._unknown
+        )
 
     def prune_and_default_value(
         self, value: JsonValue, schema: StructuralSchema | None
@@ -231,3 +244,16 @@ class _PrunerAndDefaulter:
         if self._default_bytes > EXPANSION_BYTES_MAX:
             raise TooLarge(f"its defaults have more than {EXPANSION_BYTES_MAX} bytes")
         return msgspec.json.decode(schema.default_value_as_json)
+
+
+class _StoredObjectPruner(_PrunerAndDefaulter):
+    """Keeps only the well-formed fields of `metadata`, like `DropMalformedFields`."""
+
+    def _decode_metadata(self, metadata: JsonValue) -> Object:
+        with suppress(JsonUnmarshalError):
+            return super()._decode_metadata(metadata)
+        decoded: Object = {}
+        for name, value in metadata.items() if isinstance(metadata, dict) else ():
+            with suppress(JsonUnmarshalError):
+                decoded |= super()._decode_metadata({name: value})
+        return decoded
