@@ -11,7 +11,7 @@ from decube.daemon.recovery.offers import SnapshotOffers
 from decube.kit.clock import ManualClock, SystemClock
 from decube.kit.errors import Conflict
 from decube.model.recovery import TIMELINE_KEY
-from decube.store.types import Put, is_absent
+from decube.store.types import Put, Txn, is_absent
 
 UNCORRECTED = is_absent(TIMELINE_KEY)
 
@@ -21,7 +21,7 @@ async def test_the_first_server_waits_for_one_with_a_newer_snapshot() -> None:
 
         async def correct(revision: int) -> None:
             await SnapshotOffers(store, 3, SystemClock()).wait_for_turn(1, revision, UNCORRECTED)
-            await store.put(Put(TIMELINE_KEY, b"{}"))
+            await store.txn(Txn(success=(Put(TIMELINE_KEY, b"{}"),)))
 
         outcomes = await asyncio.gather(*map(correct, (0, 9, 10)), return_exceptions=True)
     assert [isinstance(outcome, Conflict) for outcome in outcomes] == [True, True, False]

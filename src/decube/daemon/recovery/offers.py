@@ -45,7 +45,8 @@ class SnapshotOffers:
         store, started_s = self._store, self._clock.monotonic_s()
         prefix = b"/decube/timeline-offers/%016x/" % cluster_id
         lease = await store.lease_grant(_OFFER_TTL_S)
-        await store.put(Put(prefix + self._server_id, b"%d" % revision, lease=lease.id))
+        own_offer = Put(prefix + self._server_id, b"%d" % revision, lease=lease.id)
+        await store.txn(Txn(success=(own_offer,)))
         # 0 means unknown: only the orchestrator records the servers.
         server_count = max(self._configured_server_count, (await store.range(_COUNT_SERVERS)).count)
         while (waited_s := self._clock.monotonic_s() - started_s) < _OFFER_TTL_S:
