@@ -348,7 +348,7 @@ class ContainerRuntime:
                     yield event.pod_sandbox_status.metadata.uid
 
     async def list_stats(self) -> list[ContainerStats]:
-        """Return the resource usage of all running containers."""
+        """Return the resource usage of all containers. An exited one only uses disk space."""
         request = pb.ListContainerStatsRequest()
         response = await self._client.call(request, pb.ListContainerStatsResponse)
         return [

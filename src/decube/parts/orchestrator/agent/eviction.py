@@ -3,8 +3,8 @@
 While memory, disk or PIDs are low, the node has a pressure condition that keeps new pods away, and
 pods are evicted one at a time: first those that exceed their requests, then by priority.
 
-The kernel does not enforce `ephemeral-storage` limits, so usage is measured: a container's logs and
-writable layer, and the pod's `emptyDir` volumes.
+The kernel does not enforce `ephemeral-storage` limits, so usage is measured: the logs and writable
+layers of running containers, and the pod's `emptyDir` volumes.
 """
 
 from __future__ import annotations
@@ -225,7 +225,11 @@ async def evict_pods_over_storage_limits(node: PodWorkerDependencies, manager: P
         await node.clock.sleep(_LIMIT_CHECK_INTERVAL_S)
         try:
             limited = list(filter(_needs_storage_limit_check, manager.list_non_static_pods()))
-            stats = await node.runtime.list_stats() if limited else []
+            if not limited:
+                continue
+            instances = await node.runtime.list_containers()
+            running = {instance.id for instance in instances if instance.state == "running"}
+            stats = [item for item in await node.runtime.list_stats() if item.id in running]
             for pod in limited:
                 if message := await asyncio.to_thread(
                     _find_storage_limit_violation, node, pod, stats
@@ -242,15 +246,15 @@ def _needs_storage_limit_check(pod: Pod) -> bool:
 
 
 def _find_storage_limit_violation(
-    node: PodWorkerDependencies, pod: Pod, all_stats: Iterable[ContainerStats]
+    node: PodWorkerDependencies, pod: Pod, running_stats: Iterable[ContainerStats]
 ) -> str:
     """Measure a pod's ephemeral storage. Return the eviction message, "" if within limits."""
     logs = pod_log_directory(pod, node.config.log_root)
-    containers = {name: disk_usage_bytes(logs / name) for name in _container_storage_limits(pod)}
-    for stats in all_stats:
+    names, containers = _container_storage_limits(pod).keys(), {}
+    for stats in running_stats:
         name = stats.labels.get(CONTAINER_NAME_LABEL, "")
-        if stats.labels.get(POD_UID_LABEL) == uid_of(pod) and name in containers:
-            containers[name] += stats.disk_bytes
+        if stats.labels.get(POD_UID_LABEL) == uid_of(pod) and name in names:
+            containers[name] = stats.disk_bytes + disk_usage_bytes(logs / name)
     volumes = {
         name: disk_usage_bytes(path)
         for name, path in _disk_backed_empty_dir_paths(node, pod).items()

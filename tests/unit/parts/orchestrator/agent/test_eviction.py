@@ -15,12 +15,13 @@ from decube.parts.orchestrator.agent.eviction import (
     NodePressureTracker,
     _evict_pod_to_relieve_pressure,
     _needs_storage_limit_check,
+    evict_pods_over_storage_limits,
     evict_pods_under_node_pressure,
     first_pod_to_evict,
     storage_limit_eviction_message,
 )
 from decube.parts.orchestrator.agent.host_stats import disk_usage_bytes
-from decube.parts.orchestrator.agent.runtime.cri_config import POD_UID_LABEL
+from decube.parts.orchestrator.agent.runtime.cri_config import CONTAINER_NAME_LABEL, POD_UID_LABEL
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -200,3 +201,34 @@ async def test_containers_of_finished_pods_go_before_running_pods(tmp_path: Path
         await check_once(tmp_path, runtime, manager, AsyncMock())
     manager.kill_pod.assert_not_called()
     runtime.remove_container.assert_awaited_once_with("job-0")
+
+
+@pytest.mark.parametrize(("running_bytes", "is_evicted"), [(60, False), (101, True)])
+async def test_exited_containers_do_not_count_against_storage_limits(
+    tmp_path: Path, running_bytes: int, *, is_evicted: bool
+) -> None:
+    """A pod was evicted for the files of its container's previous run, or of an init container."""
+    limited, runtime = pod("web"), AsyncMock()
+    limited["spec"]["containers"][0]["resources"] = {"limits": {"ephemeral-storage": "100"}}
+    limited["spec"]["initContainers"] = [{"name": "init"}]
+    (log := tmp_path / "default_web_web/init/0.log").parent.mkdir(parents=True)
+    log.write_bytes(b"x" * 10_000)
+    sizes = [
+        (instance("init", "exited"), 500),
+        (instance("a", "exited"), 60),
+        (instance("a", attempt=1), running_bytes),
+    ]
+    runtime.list_containers.return_value = [item for item, _ in sizes]
+    runtime.list_stats.return_value = [
+        Mock(
+            id=item.id,
+            labels={POD_UID_LABEL: "web", CONTAINER_NAME_LABEL: item.name},
+            disk_bytes=size,
+        )
+        for item, size in sizes
+    ]
+    node, manager = Mock(runtime=runtime, config=Mock(log_root=tmp_path)), manager_of(limited)
+    node.clock.sleep = AsyncMock(side_effect=[None, EOFError])
+    with pytest.raises(EOFError):
+        await evict_pods_over_storage_limits(node, manager)
+    assert manager.kill_pod.called is is_evicted
