@@ -3,19 +3,22 @@
 from __future__ import annotations
 
 import asyncio
-from contextlib import closing
+from contextlib import ExitStack, closing
 from typing import TYPE_CHECKING, Final, NamedTuple, cast
 from urllib.parse import SplitResult, quote, urljoin, urlsplit
 
 from decube.client.tls import insecure_tls_context
-from decube.kit.errors import DecubeError, Invalid
+from decube.kit.errors import DecubeError, Internal, Invalid
 from decube.kit.grpc.status import RpcError
 from decube.kit.grpc.transport import Call, ConnectOptions, Transport
 from decube.kit.http.messages import (
+    CONNECTION_ERRORS,
     Headers,
     MalformedMessage,
     encode_request_head,
+    has_response_body,
     read_final_response_head,
+    read_response_body,
 )
 from decube.kit.net.addresses import Address
 from decube.parts.orchestrator.model.version import KUBERNETES_VERSION
@@ -43,6 +46,7 @@ _URL_CHARACTERS: Final = "/?&=%:@+,;!$'()*~#[]"
 _GRPC_RESPONSE_BYTES_MAX: Final = 4 * 1024 * 1024
 """gRPC's default. The response takes the memory of the agent, not of its pod."""
 _OUTPUT_MAX: Final = 1024
+_BODY_BYTES_MAX: Final = 10 * 1024
 _HOOK_S_MAX: Final = 3600.0
 _MINOR_VERSION: Final = KUBERNETES_VERSION.removeprefix("v").rpartition(".")[0]
 
@@ -74,27 +78,17 @@ async def run_probe_or_hook(
         )
         return "" if not code else output.decode(errors="replace")[:_OUTPUT_MAX] or f"exit {code}"
     try:
+        if http_get := handler.get("httpGet"):
+            return await _run_http_get_action(http_get, target, timeout_s, warn, is_hook=is_hook)
         async with asyncio.timeout(timeout_s):
-            if is_hook and (http_get := handler.get("httpGet")):
-                # Like `runHTTPHandler`: a hook only has to be delivered.
-                return await _run_http_get_action(http_get, target, warn, is_hook=True)
-            return await _run_network_probe_action(handler, target, warn)
+            if tcp_socket := handler.get("tcpSocket"):
+                return await _run_tcp_socket_action(tcp_socket, target)
+            grpc = handler.get("grpc")
+            return await _run_grpc_health_check(grpc, target) if grpc else ""
     except TimeoutError:
         return f"no response within {timeout_s:g} s"
     except (OSError, ValueError) as error:
         return str(error)
-
-
-async def _run_network_probe_action(
-    handler: Probe, target: ProbeOrHookTarget, warn: Callable[[str], None]
-) -> str:
-    if http_get := handler.get("httpGet"):
-        return await _run_http_get_action(http_get, target, warn)
-    if tcp_socket := handler.get("tcpSocket"):
-        return await _run_tcp_socket_action(tcp_socket, target)
-    if grpc := handler.get("grpc"):
-        return await _run_grpc_health_check(grpc, target)
-    return ""
 
 
 def _resolve_container_port(port: int | str, container: Container) -> int:
@@ -132,11 +126,17 @@ async def _run_tcp_socket_action(action: TCPSocketAction, target: ProbeOrHookTar
 async def _run_http_get_action(
     action: HTTPGetAction,
     target: ProbeOrHookTarget,
+    timeout_s: float,
     warn: Callable[[str], None],
     *,
-    is_hook: bool = False,
+    is_hook: bool,
 ) -> str:
-    """Run an `httpGet` action. Like the kubelet, it follows redirects only to the same host."""
+    """Run an `httpGet` action. Like the kubelet, it follows redirects only to the same host.
+
+    A hook only has to be delivered, as with `runHTTPHandler`. A probe without the first 10 KiB of
+    its body has no result, as with `DoHTTPProbe`: that raises `Internal`.
+    """
+    deadline_s = asyncio.get_running_loop().time() + timeout_s
     port = _resolve_container_port(action["port"], target.container)
     address = Address(action.get("host") or target.pod_ip, port)
     path = action.get("path", "").removeprefix("/")
@@ -144,12 +144,18 @@ async def _run_http_get_action(
     headers = [(field["name"].lower(), field["value"]) for field in action.get("httpHeaders", ())]
     user_agent = f"kube-{'lifecycle' if is_hook else 'probe'}/{_MINOR_VERSION}"
     for _ in range(_REDIRECTS_MAX):
-        try:
-            status, location, body = await _send_http_get(url, headers, user_agent)
-        except (EOFError, MalformedMessage):
-            return "the response is not HTTP"
-        if not is_hook and not _SUCCESS_MIN <= status < _ERROR_MIN:
-            return f"HTTP probe failed with statuscode: {status}"
+        with ExitStack() as connection:
+            try:
+                async with asyncio.timeout_at(deadline_s):
+                    reader = await _send_http_get(url, headers, user_agent, connection)
+                    status, fields, _ = await read_final_response_head(reader)
+            except (EOFError, MalformedMessage):
+                return "the response is not HTTP"
+            if not is_hook and not _SUCCESS_MIN <= status < _ERROR_MIN:
+                return f"HTTP probe failed with statuscode: {status}"
+            needs_body = not is_hook and has_response_body(status)
+            body = await _read_probe_body(reader, fields, deadline_s) if needs_body else ""
+        location = dict(fields).get("location")
         if status not in _REDIRECT_STATUSES or not location:
             return ""
         previous, url = url, urlsplit(urljoin(url.geturl(), location))
@@ -160,9 +166,9 @@ async def _run_http_get_action(
 
 
 async def _send_http_get(
-    url: SplitResult, custom_headers: Headers, user_agent: str
-) -> tuple[int, str, str]:
-    """Return the status of a URL, and a redirect's `Location` and body. TLS is not verified."""
+    url: SplitResult, custom_headers: Headers, user_agent: str, connection: ExitStack
+) -> asyncio.StreamReader:
+    """Request a URL without verifying TLS. The response is readable until `connection` ends."""
     custom_names = {name for name, _ in custom_headers}
     defaults = (("host", url.netloc), ("user-agent", user_agent), ("accept", "*/*"))
     headers = [
@@ -175,16 +181,21 @@ async def _send_http_get(
     target = (url.path or "/") + (f"?{url.query}" if url.query else "")
     address = Address(url.hostname or "", url.port or _DEFAULT_PORTS[url.scheme])
     reader, writer = await _open_tcp_connection(address, is_tls=url.scheme == "https")
+    connection.callback(writer.close)
+    writer.write(encode_request_head("GET", quote(target, safe=_URL_CHARACTERS), headers))
+    return reader
+
+
+async def _read_probe_body(reader: asyncio.StreamReader, fields: Headers, deadline_s: float) -> str:
+    """Read up to 10 KiB of a response's body, and return its beginning. Raises `Internal`."""
+    body, pieces = b"", read_response_body(reader, fields)
     try:
-        writer.write(encode_request_head("GET", quote(target, safe=_URL_CHARACTERS), headers))
-        status, response_headers, _ = await read_final_response_head(reader)
-        fields = dict(response_headers)
-        length = fields.get("content-length", "")
-        has_body = status in _REDIRECT_STATUSES and length.isdecimal()
-        body = await reader.read(min(int(length), _OUTPUT_MAX)) if has_body else b""
-    finally:
-        writer.close()
-    return status, fields.get("location", ""), body.decode(errors="replace")
+        async with asyncio.timeout_at(deadline_s):
+            while len(body) < _BODY_BYTES_MAX and (piece := await anext(pieces, b"")):
+                body += piece
+    except CONNECTION_ERRORS as error:
+        raise Internal(f"cannot read the response body: {str(error) or 'timeout'}") from error
+    return body[:_OUTPUT_MAX].decode(errors="replace")
 
 
 async def _run_grpc_health_check(action: GRPCAction, target: ProbeOrHookTarget) -> str:

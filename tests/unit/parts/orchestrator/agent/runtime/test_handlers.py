@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import socket
+from contextlib import closing
 from typing import TYPE_CHECKING, cast
 from unittest.mock import Mock
 
 import pytest
 
+from decube.kit.errors import Internal
 from decube.kit.http.messages import encode_response_head, read_request_head
 from decube.parts.orchestrator.agent.runtime.handlers import (
     LifecycleHookRunner,
@@ -115,3 +117,34 @@ async def test_headers_are_spelled_as_by_the_kubelet(sender: str) -> None:
         )
     assert f"\r\nUser-Agent: kube-{sender}/".encode() in heads[0]
     assert b"\r\nX-B3id: a\r\n" in heads[0]
+
+
+async def probe_with_body(body: bytes, *, stalls: bool = False, is_hook: bool = False) -> str:
+    """Probe a server that announces a megabyte, sends `body`, and then stalls or disconnects."""
+    has_ended = asyncio.Event()
+
+    async def send_part(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        with closing(writer):
+            await read_request_head(reader)
+            writer.write(encode_response_head(200, [("Content-Length", "1000000")]) + body)
+            if stalls:
+                await has_ended.wait()
+
+    target = ProbeOrHookTarget(cast("ContainerRuntime", None), "", "127.0.0.1", {})
+    async with await asyncio.start_server(send_part, "127.0.0.1") as server:
+        port = server.sockets[0].getsockname()[1]
+        try:
+            return await run_probe_or_hook({"httpGet": {"port": port}}, target, 30, is_hook=is_hook)
+        finally:
+            has_ended.set()
+
+
+async def test_a_truncated_body_is_no_result() -> None:
+    """It made the container ready."""
+    with pytest.raises(Internal, match="body"):
+        await probe_with_body(b"part")
+
+
+async def test_a_probe_reads_10_kib_of_a_body_and_a_hook_needs_none() -> None:
+    assert not await probe_with_body(b"x" * 10240, stalls=True)
+    assert not await probe_with_body(b"", stalls=True, is_hook=True)
