@@ -105,7 +105,9 @@ class Prober:
         for container_id, (container, started_ns) in running.items():
             if container_id not in self._containers:
                 self._start_probes(
-                    pod, ProbeOrHookTarget(self._runtime, container_id, pod_ip, container)
+                    pod,
+                    ProbeOrHookTarget(self._runtime, container_id, pod_ip, container),
+                    is_stopping=is_stopping,
                 )
             self._containers[container_id].pod_ip = pod_ip
             self._containers[container_id].started_ns = started_ns
@@ -135,11 +137,11 @@ class Prober:
         for task in self._containers.pop(container_id).tasks.values():
             task.cancel()
 
-    def _start_probes(self, pod: Pod, target: ProbeOrHookTarget) -> None:
-        container = target.container
-        probed = _ContainerProbeState(
-            uid_of(pod), container, _find_container_status(pod, target.container_id)
-        )
+    def _start_probes(self, pod: Pod, target: ProbeOrHookTarget, *, is_stopping: bool) -> None:
+        container, status = target.container, _find_container_status(pod, target.container_id)
+        probed = _ContainerProbeState(uid_of(pod), container, status)
+        if is_stopping:  # The stop may have interrupted the container's `postStart` hook.
+            probed.is_ready = bool(status.get("ready"))
         self._containers[target.container_id] = probed
         probes = {
             _STARTUP: None if probed.has_started else container.get("startupProbe"),

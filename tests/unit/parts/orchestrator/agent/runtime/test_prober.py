@@ -124,3 +124,17 @@ async def test_the_first_readiness_probe_of_a_new_container_is_repeated_soon() -
         for duration_s in (2, 50):
             await clock.advance(duration_s)
             assert runtime.exec_sync.await_count == 2
+
+
+@pytest.mark.parametrize("was_ready", [False, True])
+async def test_a_stop_does_not_make_a_container_ready(*, was_ready: bool) -> None:
+    """A pod that was deleted during its `postStart` hook was ready until it had stopped."""
+    pod: Pod = {
+        "metadata": {"uid": "uid"},
+        "spec": {"containers": [{"name": "a"}]},
+        "status": {"containerStatuses": [{"containerID": "containerd://a-0", "ready": was_ready}]},
+    }
+    prober = Prober(Mock(), Mock(), Mock(), ManualClock())
+    state = PodRuntimeState([], [instance("a")])
+    _, ready = prober.sync_probes_of_pod(pod, state, "127.0.0.1", is_stopping=True)
+    assert bool(ready) is was_ready
