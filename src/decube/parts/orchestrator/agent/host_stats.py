@@ -35,6 +35,12 @@ def has_disk_pressure(directory: Path) -> bool:
     return lacks_space or has_inode_pressure(directory)
 
 
+def allocatable_disk_bytes(directory: Path) -> int:
+    """Return the size of a filesystem, less the free space below which pods are evicted."""
+    disk = os.statvfs(directory)
+    return disk.f_blocks * disk.f_frsize - _free_space_threshold_bytes(disk, _EVICTION_THRESHOLD)
+
+
 def has_inode_pressure(directory: Path) -> bool:
     """Return whether a filesystem is below the eviction threshold for inodes."""
     disk = os.statvfs(directory if directory.exists() else "/")

@@ -93,6 +93,7 @@ class NodeStatusUpdater:
         self._is_ready = self._was_ready = False
         self._is_registered = self._is_unschedulable = False
         self._written_readiness: str | None = None
+        self._written_pressures: dict[str, str] = {}
         """The `status` of the last written `Ready` condition, until the informer has synced."""
         self.on_node_created: Callable[[], None] = lambda: None
         """Called after the Node was created, so that other writers of it start over."""
@@ -329,6 +330,11 @@ class NodeStatusUpdater:
         new = self._written_readiness = _ready_condition_status(status)
         if old not in (None, new):
             self._record_status_event("NodeReady" if new == "True" else "NodeNotReady")
+        for condition in status["conditions"]:
+            name, value = condition["type"], condition["status"]
+            if name.endswith("Pressure") and self._written_pressures.get(name, "False") != value:
+                self._written_pressures[name] = value
+                self._record_status_event(condition["reason"].replace("Kubelet", "Node"))
         await self._patch_node_addresses(status["addresses"], written)
 
     async def _patch_node_addresses(self, own: list[NodeAddress], node: Node) -> None:

@@ -12,6 +12,7 @@ from decube.containers.image_import import ARCHITECTURES
 from decube.kit.version import product_version
 from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.agent.host_stats import (
+    allocatable_disk_bytes,
     read_host_memory_usage,
     read_huge_page_capacity,
 )
@@ -78,10 +79,13 @@ class NodeStatusBuilder(NamedTuple):
         }
 
     def allocatable(self) -> dict[str, str]:
-        """Return `status.allocatable`: the capacity minus the reserved memory and huge pages."""
+        """Return `status.allocatable`: the capacity minus eviction thresholds and huge pages."""
         huge_page_bytes = sum(read_huge_page_capacity().values())
         memory_bytes = max(0, self.memory_bytes - _RESERVED_MEMORY_BYTES - huge_page_bytes)
-        return {**self.capacity(), "memory": f"{memory_bytes // _KIB}Ki"}
+        return self.capacity() | {
+            "ephemeral-storage": f"{allocatable_disk_bytes(self.directory) // _KIB}Ki",
+            "memory": f"{memory_bytes // _KIB}Ki",
+        }
 
     def status(self, problems: list[str], now: datetime) -> NodeStatus:
         """Return the node's status. It is `NotReady` if there are `problems`."""

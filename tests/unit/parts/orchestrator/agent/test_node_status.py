@@ -159,3 +159,26 @@ async def test_a_denied_label_does_not_stop_the_heartbeats(lab: Lab) -> None:
     await lab.heartbeat_with_labels({})
     assert lab.api.patch.called
     assert lab.renew_lease.called
+
+
+async def test_changes_of_pressure_are_events(lab: Lab) -> None:
+    """Nothing showed that a node had been short of memory or disk space."""
+    pressures = [(), ("DiskPressure",), ("DiskPressure", "MemoryPressure"), ()]
+    with patch.object(lab.host.pressure, "node_conditions", side_effect=pressures):
+        for _ in pressures:
+            await lab.updater._sync_node_status()
+    assert lab.reasons() == [
+        "NodeHasDiskPressure",
+        "NodeHasInsufficientMemory",
+        "NodeHasSufficientMemory",
+        "NodeHasNoDiskPressure",
+    ]
+
+
+@pytest.mark.parametrize(("disk_gib", "allocatable_gib"), [(50, 45), (1000, 990)])
+def test_pods_cannot_request_the_disk_space_that_evictions_keep_free(
+    lab: Lab, disk_gib: int, allocatable_gib: int
+) -> None:
+    """Pods that were all within their requests were evicted."""
+    with patch("os.statvfs", return_value=Mock(f_frsize=2**30, f_blocks=disk_gib)):
+        assert lab.host.allocatable()["ephemeral-storage"] == f"{allocatable_gib * 2**20}Ki"
