@@ -82,7 +82,10 @@ async def test_a_rejected_watch_is_a_warning_of_the_pod(
     volumes.track_pod(
         {
             "metadata": {"namespace": "shop", "name": "web", "uid": "1"},
-            "spec": {"volumes": [{"name": "settings", "configMap": {"name": "one"}}]},
+            "spec": {
+                "containers": [{"volumeMounts": [{"name": "settings"}]}],
+                "volumes": [{"name": "settings", "configMap": {"name": "one"}}],
+            },
         }
     )
     first_event = asyncio.ensure_future(events.get())

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
 from decube.kit.errors import DecubeError
 from decube.kit.tasks import run_in_network_thread
 from decube.parts.orchestrator.agent.host_stats import disk_usage_bytes
+from decube.parts.orchestrator.agent.volumes.sources import volumes_in_use
 from decube.parts.orchestrator.model.pods import pvc_name_of_pod_volume
 
 if TYPE_CHECKING:
@@ -69,7 +70,7 @@ class VolumeStatsCache:
         paths, claims = {}, {}
         for pod in pods:
             metadata = pod["metadata"]
-            for volume in pod["spec"].get("volumes", ()):
+            for volume in volumes_in_use(pod):
                 if claim := pvc_name_of_pod_volume(pod, volume):
                     with suppress(DecubeError):
                         mounted = await self._node.volumes.find_mounted_claim(pod, volume, claim)

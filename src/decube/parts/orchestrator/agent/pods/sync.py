@@ -48,7 +48,10 @@ from decube.parts.orchestrator.agent.runtime.state import (
     next_container_restart_count,
 )
 from decube.parts.orchestrator.agent.volumes.manager import ContainerMountContext
-from decube.parts.orchestrator.agent.volumes.sources import uses_image_volume_or_recursive_read_only
+from decube.parts.orchestrator.agent.volumes.sources import (
+    uses_image_volume_or_recursive_read_only,
+    volumes_in_use,
+)
 from decube.parts.orchestrator.model.metadata import uid_of
 from decube.parts.orchestrator.model.pods import (
     init_and_regular_containers,
@@ -144,13 +147,13 @@ class PodSyncer:
         self, pod: Pod, containers: list[Container], pod_ips: list[str]
     ) -> None:
         """Cache env vars, pull Secrets and PVs, so containers can restart during an API outage."""
-        node, spec = self._node, pod["spec"]
+        node = self._node
         for container in containers:
             with suppress(DecubeError):  # The next sync retries, and a restart reports the error.
                 await self._get_runtime_handler(pod)
                 if container.get("imagePullPolicy") == "Always":
                     await node.images.get_pull_secrets(pod)
-                for volume in spec.get("volumes", ()):
+                for volume in volumes_in_use(pod):
                     if claim := pvc_name_of_pod_volume(pod, volume):
                         await node.volumes.get_bound_persistent_volume(pod, claim)
                 await self._resolve_environment(

@@ -34,6 +34,7 @@ from decube.parts.orchestrator.agent.volumes.sources import (
     verify_claim_owner,
     verify_node_affinity,
     verify_volume_mode,
+    volumes_in_use,
 )
 from decube.parts.orchestrator.model.kinds import NODES
 from decube.parts.orchestrator.model.local_volumes import is_local_path_volume
@@ -108,7 +109,7 @@ class VolumeManager:
         while True:
             await self._clock.sleep(_CSI_REFRESH_INTERVAL_S)
             for pod in list(self._pods.values()):
-                for volume in pod["spec"].get("volumes", ()):
+                for volume in volumes_in_use(pod):
                     try:
                         await self._remount_or_expand_volume(pod, volume)
                     except DecubeError as error:
@@ -173,18 +174,21 @@ class VolumeManager:
         return {volume["image"]["reference"] for volume in volumes if "image" in volume}
 
     async def set_up(self, pod: Pod) -> None:
-        """Create and mount the volumes of a pod. Idempotent. Raises `DecubeError`."""
+        """Create and mount the volumes that a pod uses. Idempotent. Raises `DecubeError`."""
+        await self._set_up_volumes(pod, volumes_in_use(pod))
+        await self._projected.set_up(pod)
+        self._pods[uid_of(pod)] = pod
+
+    async def _set_up_volumes(self, pod: Pod, volumes: list[Volume]) -> None:
         try:
             # Other volumes may be in the directories that these create.
             for volume in sorted(
-                pod["spec"].get("volumes", ()),
+                volumes,
                 key=lambda volume: volume.get("hostPath", {}).get("type") != "DirectoryOrCreate",
             ):
                 await self._set_up_volume(pod, volume)
         except OSError as error:
             raise Internal(f"{error.filename}: {system_reason(error)}") from error
-        await self._projected.set_up(pod)
-        self._pods[uid_of(pod)] = pod
 
     async def _set_up_volume(self, pod: Pod, volume: Volume) -> None:
         if "hostPath" in volume:
@@ -232,7 +236,7 @@ class VolumeManager:
             await self._local.prepare_volume_for_pod(name_of(persistent), uid_of(pod))
         containers = [container["name"] for container in all_containers(pod["spec"])]
         if volume["name"] not in volume_names_mounted_by_containers(pod, containers):
-            return  # A raw or unused device must not be formatted.
+            return  # A raw device must not be formatted.
         path = await self._mount_if_block_device(pod, volume, persistent)
         is_owned = "local" in persistent["spec"] or is_local_path_volume(persistent)
         needs_group = pod_fs_group(pod) >= 0 and is_owned and not is_volume_read_only(volume)
@@ -269,6 +273,10 @@ class VolumeManager:
         self, pod: Pod, container: Container, context: ContainerMountContext
     ) -> tuple[Mount, ...]:
         """Return the mounts of a container. Raises `DecubeError` or `ContainerStartError`."""
+        # Only an ephemeral container can use volumes that were not set up with the sandbox.
+        earlier = volumes_in_use({"spec": {**pod["spec"], "ephemeralContainers": []}})
+        own = volumes_in_use({"spec": {"containers": [container], "volumes": volumes_in_use(pod)}})
+        await self._set_up_volumes(pod, [volume for volume in own if volume not in earlier])
         return await self._mounts.prepare_mounts(pod, container, context)
 
     async def unmount_volumes(self, pod: Pod) -> None:

@@ -36,6 +36,7 @@ from decube.parts.orchestrator.agent.volumes.projected import (
     watched_sources_of_volume,
     write_volume_files_atomically,
 )
+from decube.parts.orchestrator.agent.volumes.sources import volumes_in_use
 from decube.parts.orchestrator.model.metadata import uid_of
 from decube.parts.orchestrator.model.resize import resources_by_container
 
@@ -100,14 +101,11 @@ class ProjectedVolumeManager:
 
     def track_pod(self, pod: Pod) -> None:
         """Start refreshing a pod's projected volumes, or pass them a newer version of the pod."""
-        if (volumes := self._volumes.get(uid_of(pod))) is None:
-            self._volumes[uid_of(pod)] = {
-                spec["name"]: self._new_projected_volume_state(pod, spec)
-                for spec in pod["spec"].get("volumes", ())
-                if is_atomic_writer_volume(spec)
-            }
-            self._needs_sync.set()
-            return
+        volumes = self._volumes.setdefault(uid_of(pod), {})
+        for spec in filter(is_atomic_writer_volume, volumes_in_use(pod)):
+            if spec["name"] not in volumes:
+                volumes[spec["name"]] = self._new_projected_volume_state(pod, spec)
+                self._needs_sync.set()
         for volume in volumes.values():
             shows_pod = "downwardAPI" in volume.spec or "projected" in volume.spec
             if shows_pod and _mutable_downward_api_fields(

@@ -63,9 +63,19 @@ def is_volume_read_only(volume: Volume) -> bool:
     return bool(source and source.get("readOnly")) or is_never_writable
 
 
+def volumes_in_use(pod: Pod) -> list[Volume]:
+    """Return the volumes that a container mounts or uses as a device, like `GetPodVolumeNames`."""
+    names = {
+        use["name"]
+        for container in all_containers(pod["spec"])
+        for use in (*container.get("volumeMounts", ()), *container.get("volumeDevices", ()))
+    }
+    return [volume for volume in pod["spec"].get("volumes", ()) if volume["name"] in names]
+
+
 def pod_volumes_using_pvc(pod: Pod, claim: str | None) -> list[Volume]:
     """Return the volumes of a pod that use a claim."""
-    volumes = pod["spec"].get("volumes", ())
+    volumes = volumes_in_use(pod)
     return [volume for volume in volumes if pvc_name_of_pod_volume(pod, volume) == claim]
 
 

@@ -133,7 +133,8 @@ def pod_with(*claims: str, name: str = "web", **security: int) -> Any:  # noqa: 
         {"name": f"v{index}", "persistentVolumeClaim": {"claimName": claim}}
         for index, claim in enumerate(claims)
     ]
-    containers = [{"name": "main", "volumeMounts": [{"name": "v0"}]}]
+    mounts = [{"name": volume["name"]} for volume in volumes]
+    containers = [{"name": "main", "volumeMounts": mounts}]
     spec = {"nodeName": "one", "volumes": volumes, "containers": containers}
     metadata = {"namespace": "shop", "name": name, "uid": name}
     return {"metadata": metadata, "spec": {**spec, "securityContext": security}}
@@ -241,7 +242,7 @@ async def test_a_pod_starts_although_its_volume_cannot_be_expanded(node: Node) -
 
 async def test_an_ephemeral_volume_needs_the_claim_of_its_own_pod(node: Node) -> None:
     """A pod wrote its scratch files to any claim that had the right name."""
-    claim, pod = node.add_claim("web-v0"), pod_with()
+    claim, pod = node.add_claim("web-v0"), pod_with("web-v0")
     pod["spec"]["volumes"] = [{"name": "v0", "ephemeral": {}}]
     with pytest.raises(DecubeError, match="PVC shop/web-v0 was not created for pod shop/web"):
         await node.volumes.set_up(pod)
@@ -395,12 +396,11 @@ async def test_a_host_file_may_precede_the_volume_that_creates_its_directory(
 ) -> None:
     """The pod never started, because each attempt ended at the first volume."""
     file = tmp_path / "new" / "file"
-    volumes = [
-        {"name": "file", "hostPath": {"path": str(file), "type": "FileOrCreate"}},
-        {"name": "directory", "hostPath": {"path": str(file.parent), "type": "DirectoryOrCreate"}},
+    pod = pod_with("file", "directory")
+    pod["spec"]["volumes"] = [
+        {"name": "v0", "hostPath": {"path": str(file), "type": "FileOrCreate"}},
+        {"name": "v1", "hostPath": {"path": str(file.parent), "type": "DirectoryOrCreate"}},
     ]
-    metadata = {"namespace": "default", "name": "a", "uid": "a"}
-    pod: Any = {"metadata": metadata, "spec": {"containers": [], "volumes": volumes}}
     await node.volumes.set_up(pod)
     assert file.is_file()
 
@@ -414,3 +414,40 @@ async def test_a_relative_mount_path_starts_at_the_root(node: Node, tmp_path: Pa
     context = ContainerMountContext({}, RuntimeFeatures(), (), 0)
     mounts = await node.volumes.prepare_container_mounts(pod, container, context)
     assert mounts[0].path == "/data/sub"
+
+
+@pytest.mark.parametrize(
+    "source",
+    [
+        {"secret": {"secretName": "missing"}},
+        {"persistentVolumeClaim": {"claimName": "missing"}},
+        {"hostPath": {"path": "/missing", "type": "Socket"}},
+    ],
+)
+async def test_a_volume_that_no_container_uses_is_not_set_up(
+    tmp_path: Path, source: Object
+) -> None:
+    """Its missing source kept the pod from starting."""
+    volumes, pod = Node(tmp_path).volumes, pod_with()
+    pod["spec"]["volumes"] = [{"name": "v0", **source}]
+    await volumes.set_up(pod)
+    pod["spec"]["containers"][0]["volumeMounts"] = [{"name": "v0"}]
+    with pytest.raises(DecubeError, match="missing"):
+        await volumes.set_up(pod)
+
+
+async def test_an_ephemeral_container_can_mount_unused_volumes(node: Node) -> None:
+    node.add_claim("data")
+    node.objects["ConfigMap", "tools"] = {"data": {"key": "value"}}
+    pod = pod_with("data")
+    pod["spec"]["volumes"].append({"name": "v1", "configMap": {"name": "tools"}})
+    pod["spec"]["containers"] = [{"name": "main"}]
+    await node.volumes.set_up(pod)
+    assert not node.calls()
+    mounts = [{"name": name, "mountPath": name} for name in ("v0", "v1")]
+    debugger: Any = {"name": "debugger", "volumeMounts": mounts}
+    pod["spec"]["ephemeralContainers"] = [debugger]
+    context = ContainerMountContext({}, RuntimeFeatures(), (), 0)
+    _, tools, *_ = await node.volumes.prepare_container_mounts(pod, debugger, context)
+    assert node.calls() == "Stage Publish"
+    assert await asyncio.to_thread(Path(tools.source, "key").read_text) == "value"
