@@ -6,6 +6,7 @@ import asyncio
 
 import pytest
 from tests.support.store.backends import embedded
+from typing_extensions import override
 
 from decube.daemon.recovery.offers import SnapshotOffers
 from decube.kit.clock import ManualClock, SystemClock
@@ -14,6 +15,14 @@ from decube.model.recovery import TIMELINE_KEY
 from decube.store.types import Put, Txn, is_absent
 
 UNCORRECTED = is_absent(TIMELINE_KEY)
+
+
+class SkippingClock(ManualClock):
+    """Advances only by the time that its user sleeps, so that the store's speed does not count."""
+
+    @override
+    async def sleep(self, duration_s: float) -> None:
+        await self.advance(duration_s)
 
 
 async def test_the_first_server_waits_for_one_with_a_newer_snapshot() -> None:
@@ -30,12 +39,20 @@ async def test_the_first_server_waits_for_one_with_a_newer_snapshot() -> None:
 
 @pytest.mark.parametrize("server_count", [0, 3])
 async def test_the_wait_for_absent_servers_ends(server_count: int) -> None:
-    clock = ManualClock()
-    started_s = clock.monotonic_s()
+    clock = SkippingClock()
     async with embedded() as store:
-        offers = SnapshotOffers(store, server_count, clock)
-        turn = asyncio.create_task(offers.wait_for_turn(1, 0, UNCORRECTED))
-        while not turn.done():
-            await clock.advance(0.2)
-        await turn
-    assert clock.monotonic_s() - started_s >= 10
+        await SnapshotOffers(store, server_count, clock).wait_for_turn(1, 0, UNCORRECTED)
+    assert round(clock.monotonic_s()) == 10
+
+
+@pytest.mark.parametrize(("has_read", "wait_s"), [(False, 60), (True, 0)])
+async def test_a_server_that_reads_its_snapshot_is_awaited(*, has_read: bool, wait_s: int) -> None:
+    """After 10 s, a server without a snapshot overtook the one with a large snapshot."""
+    clock = SkippingClock()
+    async with embedded() as store:
+        fast, slow = SnapshotOffers(store, 2, clock), SnapshotOffers(store, 1, clock)
+        await slow.announce(1)
+        if has_read:
+            await slow.wait_for_turn(1, 5, UNCORRECTED)
+        await fast.wait_for_turn(1, 9, UNCORRECTED)
+    assert round(clock.monotonic_s()) == wait_s

@@ -139,6 +139,7 @@ class EtcdTimeline:
     async def _correct_data(self, timeline: Timeline, cluster_id: int, unchanged: Compare) -> None:
         from decube.daemon.recovery import planning  # noqa: PLC0415 - rarely needed
 
+        await self._offers.announce(cluster_id)
         collector = planning.RowCollector(encryption=self._encryption)
         rows = await collector.read_store(self._store)
         later, later_revision = await self._read_newer_snapshot(

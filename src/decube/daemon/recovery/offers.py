@@ -4,6 +4,8 @@ Without a shared `snapshot.location`, each server has only its own snapshots, an
 revocations. Each one offers the revision of its newest snapshot, in a key that expires:
 
     /decube/timeline-offers/CLUSTER_ID/SERVER    REVISION
+
+Reading a snapshot takes time. Until a server has done so, its offer beats every revision.
 """
 
 from __future__ import annotations
@@ -20,10 +22,12 @@ if TYPE_CHECKING:
     from decube.store.protocol import Store
     from decube.store.types import Compare
 
+_OFFERS_PREFIX: Final = b"/decube/timeline-offers/%016x/"
 _OFFERS_WAIT_S: Final = 10.0
 """How long to wait for the offers of servers that may be down."""
 _OFFER_TTL_S: Final = 60
-"""How long the server with the best offer has for the correction."""
+"""How long a server has to read its snapshot, and then the best one for the correction."""
+_STILL_READING: Final = 2**63
 _POLL_S: Final = 0.2
 _COUNT_SERVERS: Final = RangeRequest(range=KeyRange.prefix(API_SERVERS_PREFIX), count_only=True)
 
@@ -37,23 +41,30 @@ class SnapshotOffers:
         self._clock = clock
         self._server_id = secrets.token_hex(8).encode()
 
+    async def announce(self, cluster_id: int) -> None:
+        """Make the other servers wait while this one reads its snapshot."""
+        await self._offer(cluster_id, _STILL_READING)
+
     async def wait_for_turn(self, cluster_id: int, revision: int, uncorrected: Compare) -> None:
         """Offer a snapshot's revision, or 0, and return when no other server has a newer one.
 
         Raises `Conflict` when `uncorrected` fails, because another server has corrected the data.
         """
         store, started_s = self._store, self._clock.monotonic_s()
-        prefix = b"/decube/timeline-offers/%016x/" % cluster_id
-        lease = await store.lease_grant(_OFFER_TTL_S)
-        own_offer = Put(prefix + self._server_id, b"%d" % revision, lease=lease.id)
-        await store.txn(Txn(success=(own_offer,)))
+        await self._offer(cluster_id, revision)
+        read_offers = RangeRequest(range=KeyRange.prefix(_OFFERS_PREFIX % cluster_id))
         # 0 means unknown: only the orchestrator records the servers.
         server_count = max(self._configured_server_count, (await store.range(_COUNT_SERVERS)).count)
         while (waited_s := self._clock.monotonic_s() - started_s) < _OFFER_TTL_S:
-            offers = (await store.range(RangeRequest(range=KeyRange.prefix(prefix)))).kvs
+            offers = (await store.range(read_offers)).kvs
             if not (await store.txn(Txn(compares=(uncorrected,)))).succeeded:
                 raise Conflict("another server has recovered the store")
             has_all_offers = 0 < server_count <= len(offers) or waited_s >= _OFFERS_WAIT_S
             if has_all_offers and all(int(offer.value) <= revision for offer in offers):
                 return
             await self._clock.sleep(_POLL_S)
+
+    async def _offer(self, cluster_id: int, revision: int) -> None:
+        key = _OFFERS_PREFIX % cluster_id + self._server_id
+        lease = await self._store.lease_grant(_OFFER_TTL_S)
+        await self._store.txn(Txn(success=(Put(key, b"%d" % revision, lease=lease.id),)))
