@@ -19,13 +19,14 @@ from tests.support.orchestrator.slow_scheduler import (
 )
 
 from decube.kit.clock import ManualClock
+from decube.model.selector import Selector
 from decube.parts.orchestrator.model.kinds import SERVICES, STATEFUL_SETS, ResourceKind
 from decube.parts.orchestrator.scheduler.cache.cache import AssignedPod, SchedulerCache
 from decube.parts.orchestrator.scheduler.event_handlers import SchedulerEventHandler
 from decube.parts.orchestrator.scheduler.framework import Framework
 from decube.parts.orchestrator.scheduler.pod_info import PodInfo, PodInfoCache
 from decube.parts.orchestrator.scheduler.queue import SchedulingQueue
-from decube.parts.orchestrator.scheduler.structs import Node, Pod
+from decube.parts.orchestrator.scheduler.structs import Node, Pod, Service, ServiceSpec
 from decube.reconcile.supervisor import ControllerStatus
 from decube.store.types import KeyValue, Revision
 
@@ -195,3 +196,23 @@ def test_a_pod_prefers_the_node_that_has_its_image(spec: Object) -> None:
     cache = small_and_large_node(({"names": ["model:latest"], "sizeBytes": 2**31},))
     info = PodInfoCache().get_or_create(msgspec.convert({"spec": spec}, Pod))
     assert Framework(cache).find_best_node(info).node == "small"
+
+
+def test_a_pod_is_compared_only_with_services_that_may_select_it() -> None:
+    """With 5,000 Services in its namespace, a pod took nine times as long to schedule."""
+    compared: list[str] = []
+
+    class CountedSelector(dict[str, str]):
+        def items(self) -> Any:  # noqa: ANN401 - `dict_items` cannot be imported
+            compared.append(self["id"])
+            return super().items()
+
+    cache = SchedulerCache().default_selectors
+    for name in map(str, range(100)):
+        cache.set_service(("", name), Service(ServiceSpec(CountedSelector(app="db", id=name))))
+    compared.clear()
+    metadata = {"labels": {"app": "db", "id": "7"}}
+    pod = msgspec.convert({"metadata": metadata, "spec": {"containers": [{}]}}, Pod)
+    selector = cache.selector_for_pod(PodInfoCache().get_or_create(pod))
+    assert selector == Selector.equal_to(pod.metadata.labels)
+    assert len(compared) <= 2

@@ -11,26 +11,33 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.scheduler.pod_info import PodInfo
     from decube.parts.orchestrator.scheduler.structs import Service, StatefulSet
 
+_Label = tuple[str, str, str]
+"""A namespace, and the key and value of a label."""
+
 
 class DefaultSelectorCache:
     """The selectors of Services and StatefulSets. `version` rises when one changes."""
 
     def __init__(self) -> None:
         self.version = 0
-        self._services: dict[str, dict[str, dict[str, str]]] = {}
-        """By namespace and name."""
+        self._services: dict[_Label, dict[str, dict[str, str]]] = {}
+        """By name, under one of the labels that they require, so that no pod has to try all."""
+        self._label_of_service: dict[ObjectKey, _Label] = {}
         self._stateful_sets: dict[ObjectKey, Selector] = {}
 
     def set_service(self, key: ObjectKey, service: Service | None) -> None:
         """Add or replace a Service, or remove it for None."""
-        namespace, name = key
-        selectors = self._services.setdefault(namespace, {})
-        old = selectors.pop(name, None)
-        if service is not None and service.spec.selector:
-            selectors[name] = service.spec.selector
-        self.version += old != selectors.get(name)
-        if not selectors:
-            del self._services[namespace]
+        (namespace, name), old = key, {}
+        if label := self._label_of_service.pop(key, None):
+            old = self._services[label].pop(name)
+            if not self._services[label]:
+                del self._services[label]
+        if selector := {} if service is None else service.spec.selector:
+            labels = [(namespace, *item) for item in selector.items()]
+            rarest = min(labels, key=lambda label: len(self._services.get(label, ())))
+            self._label_of_service[key] = rarest
+            self._services.setdefault(rarest, {})[name] = selector
+        self.version += old != selector
 
     def set_stateful_set(self, key: ObjectKey, stateful_set: StatefulSet | None) -> None:
         """Add or replace a StatefulSet, or remove it for None."""
@@ -49,8 +56,9 @@ class DefaultSelectorCache:
         if kind and kind != "StatefulSet":
             return Selector.equal_to(pod.labels)
         labels: dict[str, str] = {}
-        for selector in self._services.get(pod.namespace, {}).values():
-            if selector.items() <= pod.labels.items():
-                labels |= selector
+        for item in pod.labels.items():
+            for selector in self._services.get((pod.namespace, *item), {}).values():
+                if selector.items() <= pod.labels.items():
+                    labels |= selector
         owner = self._stateful_sets.get((pod.namespace, name), Selector())
         return Selector((*Selector.equal_to(labels).requirements, *owner.requirements))
