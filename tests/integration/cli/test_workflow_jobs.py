@@ -184,3 +184,14 @@ def test_deleting_a_job_names_the_workflows_that_need_it(decube: Cli) -> None:
     decube("apply", "-f", "-", typed=f"{json.dumps(part)}\n---\n{json.dumps(whole)}")
     assert "is a step of workflows: whole\n" in decube("jobs", "delete", "part").stderr
     assert decube("jobs", "delete", "whole").stderr == ""
+
+
+@pytest.mark.parametrize("command", ["jobs delete inside outside", "delete -f -"])
+def test_a_workflow_that_is_deleted_with_its_job_is_not_named(decube: Cli, command: str) -> None:
+    """All jobs were listed after each deletion, which was also slow."""
+    inside = {"name": "inside", "command": ["true"]}
+    outside = {"name": "outside", "steps": [{"name": "a", "job": "inside"}]}
+    files = f"{json.dumps(inside)}\n---\n{json.dumps(outside)}"
+    decube("apply", "-f", "-", typed=files)
+    done = decube(*command.split(), typed=files)
+    assert (done.returncode, done.stderr) == (0, "")

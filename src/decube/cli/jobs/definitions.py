@@ -4,7 +4,7 @@ import json
 import shlex
 import sys
 from collections.abc import Iterator
-from functools import partial
+from contextlib import suppress
 from pathlib import Path
 from typing import Annotated, Final, Literal
 
@@ -23,10 +23,9 @@ from decube.client.routes import JOBS, SCHEDULES, TRIGGERS
 from decube.kit.errors import (
     AlreadyExists,
     Conflict,
-    Denied,
+    DecubeError,
     Invalid,
     NotFound,
-    Unimplemented,
     system_reason,
 )
 
@@ -112,17 +111,14 @@ def stored_job_of(response: Object) -> Object:
     return stored
 
 
-def _names_referring_to(client: RestClient, path: str, job: str) -> list[str]:
-    """Return the schedules, triggers or workflows that name a job, if the user may list them."""
-    try:
-        items = read_all_pages(client, path, {}).items
-    except (Denied, Unimplemented):  # older servers have no triggers
-        return []
-    return [
-        item["name"]
-        for item in items
-        if any(part.get("job") == job for part in item.get("steps") or [item])
-    ]
+def _names_by_used_job(client: RestClient, path: str) -> dict[str, list[str]]:
+    """Return the schedules, triggers or workflows that name each job, if they can be listed."""
+    names: dict[str, list[str]] = {}
+    with suppress(DecubeError):  # The user may not list them, or an older server has no triggers.
+        for item in read_all_pages(client, path, {}).items:
+            for job in {part.get("job", "") for part in item.get("steps") or [item]}:
+                names.setdefault(job, []).append(item["name"])
+    return names
 
 
 def delete(
@@ -142,30 +138,37 @@ def delete(
 
         decube jobs delete hello
     """
-    identities = JOB.parse_all(names)
-    delete_one = partial(delete_job, job_client(server))
-    JOB.delete_each(identities, delete_one, ignore_not_found=ignore_not_found, output=output)
+    identities, client = JOB.parse_all(names), job_client(server)
+    deleted: list[str] = []
+
+    def delete_one(name: str) -> bool:
+        if existed := JOB.delete(client, name):
+            deleted.append(name)
+        return existed
+
+    try:
+        JOB.delete_each(identities, delete_one, ignore_not_found=ignore_not_found, output=output)
+    finally:
+        if deleted:
+            warn_about_users_of_deleted_jobs(client, deleted)
 
 
-def delete_job(client: RestClient, name: str) -> bool:
-    """Delete a job, and warn about what still uses it. Return whether it existed."""
-    if not JOB.delete(client, name):
-        return False
-    for plural, command, path in (
-        ("schedules", "schedule", SCHEDULES),
-        ("triggers", "triggers", TRIGGERS),
-    ):
-        if names := _names_referring_to(client, path, name):
-            report(
-                f"job {name} is deleted, but still has {plural}: {', '.join(names)}",
-                f"`decube jobs {command} remove {' '.join(names)}` deletes them",
-            )
-    if names := _names_referring_to(client, JOBS, name):
-        report(
-            f"job {name} is deleted, but is a step of workflows: {', '.join(names)}",
+def warn_about_users_of_deleted_jobs(client: RestClient, jobs: list[str]) -> None:
+    """Name the schedules, triggers and workflows that still use some deleted jobs."""
+    for path, relation, hint in (
+        (SCHEDULES, "still has schedules", "`decube jobs schedule remove {}` deletes them"),
+        (TRIGGERS, "still has triggers", "`decube jobs triggers remove {}` deletes them"),
+        (
+            JOBS,
+            "is a step of workflows",
             "they cannot start until you publish the job again, or change their steps",
-        )
-    return True
+        ),
+    ):
+        names_by_job = _names_by_used_job(client, path)
+        for job in jobs:
+            if names := names_by_job.get(job):
+                message = f"job {job} is deleted, but {relation}: {', '.join(names)}"
+                report(message, hint.format(" ".join(names)))
 
 
 def list_jobs(

@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 from typing import Annotated, Any, Final, Literal
 
+from decube.cli.jobs.definitions import warn_about_users_of_deleted_jobs
 from decube.cli.options import Output
 from decube.cli.orchestrator.job_definitions import BoundJob, bind_jobs
 from decube.cli.orchestrator.manifests import (
@@ -137,6 +138,7 @@ class _Deletion:
 
     def delete_jobs_and_print(self, jobs: Sequence[BoundJob]) -> None:
         """Delete jobs, and then print all deleted names if the output is JSON or YAML."""
+        deleted = []
         for job in jobs:
             try:
                 job.delete()
@@ -144,6 +146,9 @@ class _Deletion:
                 self._record_failure(error)
             else:
                 self._record_success(job.reference)
+                deleted.append(job.source.name)
+        if deleted:
+            warn_about_users_of_deleted_jobs(jobs[0].client, deleted)
         if self._output in ("json", "yaml"):
             print_object({"deleted": self._deleted}, self._output)
 

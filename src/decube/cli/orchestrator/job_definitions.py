@@ -6,7 +6,7 @@ Jobs are not Kubernetes objects. They go to the REST API, so they need no orches
 from typing import Final, NamedTuple
 
 from decube.cli.jobs.client import job_client
-from decube.cli.jobs.definitions import delete_job, stored_job_of
+from decube.cli.jobs.definitions import stored_job_of
 from decube.cli.jobs.job_files import JobFromFile
 from decube.cli.jobs.output import JOB
 from decube.cli.orchestrator.connection import has_ca_in_first, kubeconfigs_from_environment
@@ -45,7 +45,7 @@ class BoundJob(NamedTuple):
 
     def delete(self) -> None:
         """Delete the job with its secrets. Raises `DecubeError`."""
-        if not delete_job(self.client, self.source.name):
+        if not JOB.delete(self.client, self.source.name):
             raise NotFound(f"no such job: {self.source.name}")
 
 
