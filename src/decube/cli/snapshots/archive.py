@@ -43,7 +43,7 @@ def download(
         decube snapshots download snap-20260131T120000000Z-1f2e3d4c backup.tar
         decube snapshots download before-upgrade
     """
-    client = server.client()
+    client = server.client(_STALL_S) if server.timeout is TIMEOUT_DEFAULT else server.client()
     snapshot_id = SNAPSHOT.find_id(client, snapshot)
     target = file or Path(f"{snapshot_id}.tar")
     exists = os.path.exists(target)  # noqa: PTH110 - never raises
@@ -53,8 +53,7 @@ def download(
         raise AlreadyExists(f"{target} exists already", hint="--force replaces it")
     partial = target.with_name(f"{target.name}.partial")
     old_status = _get_snapshot_status(client, snapshot_id)
-    patient = server.client(_STALL_S) if server.timeout is TIMEOUT_DEFAULT else client
-    with patient.download(f"{SNAPSHOT.path(snapshot_id)}/archive") as (size, chunks):
+    with client.download(f"{SNAPSHOT.path(snapshot_id)}/archive") as (size, chunks):
         try:
             with (
                 _open_private_file(partial) as file_,
@@ -66,7 +65,7 @@ def download(
                 os.fsync(file_.fileno())
             partial.replace(target)
         except Unavailable as error:
-            raise _download_error(error, client, snapshot_id, old_status) from error
+            raise _download_error(error, server.client(), snapshot_id, old_status) from error
         except OSError as error:
             raise translate_file_error("write", target, error) from error
         finally:

@@ -21,6 +21,22 @@ if TYPE_CHECKING:
 SNAPSHOT = "snap-20260131T120000000Z-1f2e3d4c"
 
 
+def test_a_download_waits_longer_than_the_default_timeout(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A slow location delays the status of a snapshot too, not only its archive."""
+    default = Duration.of_seconds(0.05)
+    monkeypatch.setattr("decube.cli.snapshots.archive.TIMEOUT_DEFAULT", default)
+
+    def respond_late(request: BaseHTTPRequestHandler) -> None:
+        threading.Event().wait(3 * default.seconds)
+        send(request, b"{}" if request.path.endswith("/status") else b"an archive")
+
+    with responding(respond_late) as address:
+        download(SNAPSHOT, tmp_path / "a.tar", server=Server(address=address, timeout=default))
+    assert (tmp_path / "a.tar").read_bytes() == b"an archive"
+
+
 @pytest.mark.parametrize("frozen_route", ["/status", "/archive"])
 def test_a_download_from_a_frozen_server_ends_after_the_given_timeout(
     tmp_path: Path, frozen_route: str
