@@ -46,6 +46,20 @@ _KUBELET: Final = {
     "makeIPTablesUtilChains": False,
     "resolvConf": "",
 }
+# The kubelet sets these for the whole machine, which would then reboot after a kernel oops. It gets
+# files instead. Its directory is a shared mount, so that containerd sees the volumes in it.
+_WITH_PRIVATE_SYSCTLS: Final = """
+mkdir kubelet sysctls
+mount --bind --make-shared kubelet kubelet
+exec unshare --mount --propagation unchanged sh -ec '
+  mount --make-rprivate /proc
+  for name in vm/overcommit_memory vm/panic_on_oom kernel/panic kernel/panic_on_oops \
+      kernel/keys/root_maxkeys kernel/keys/root_maxbytes; do
+    echo 0 >sysctls/${name##*/}
+    mount --bind sysctls/${name##*/} /proc/sys/$name
+  done
+  exec "$@"' sh "$@"
+"""
 
 
 class Kubernetes:
@@ -102,6 +116,7 @@ class Kubernetes:
             f"--node-ip={_ADDRESS}",
         )
         wait_until(lambda: b'"KubeletReady"' in self.get("/api/v1/nodes/one"), "the node is ready")
+        assert (own / "sysctls/panic").read_text() == "10", "the kubelet changed this machine"
 
     def _write_credentials(self) -> None:
         key = rsa.generate_private_key(public_exponent=65537, key_size=2048)
@@ -130,10 +145,11 @@ class Kubernetes:
 
     def _run(self, name: str, *options: str) -> None:
         program = Path(sys.executable).with_name(name) if name == "etcd" else require(name)
+        wrapper = ("sh", "-ec", _WITH_PRIVATE_SYSCTLS, "sh") if name == "kubelet" else ()
         with (self._directory / f"{name}.log").open("wb") as log:
             self._processes.append(
                 subprocess.Popen(
-                    [program, *options],
+                    [*wrapper, program, *options],
                     stdout=log,
                     stderr=log,
                     cwd=self._directory,
@@ -172,7 +188,6 @@ class Kubernetes:
         for process in reversed(self._processes):
             process.kill()
             process.wait(WAIT_S_MAX)
-        # The kubelet mounts its directory on itself.
         subprocess.run(["umount", "--recursive", self._directory / "kubelet"], check=False)
 
 
