@@ -7,6 +7,7 @@ import math
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.containers.cgroups import PodCgroup
+from decube.kit.tasks import cancel_and_wait
 from decube.parts.orchestrator.agent.runtime.state import containers_in_termination_order
 from decube.parts.orchestrator.model.conditions import with_condition
 from decube.parts.orchestrator.model.metadata import uid_of
@@ -74,13 +75,20 @@ async def stop_pod(
     containers, sidecars = containers_in_termination_order(pod, state)
     for name in (instance.name for instance in (*containers, *sidecars)):
         node.events.record_pod_event(pod, "Killing", f"Stopping container {name}", container=name)
-    await asyncio.gather(
-        *(stop_container(node, pod, item.name, item.id, grace_s) for item in containers),
-        *(_run_pre_stop_hook(node, pod, item.name, item.id, grace_s) for item in sidecars),
-    )
+    stops = [stop_container(node, pod, item.name, item.id, grace_s) for item in containers]
+    hooks = [
+        asyncio.create_task(_run_pre_stop_hook(node, pod, item.name, item.id, grace_s), name="hook")
+        for item in sidecars
+    ]
     grace_s_min = _GRACE_AFTER_WAIT_S_MIN if grace_s > 0 else 0.0
-    for sidecar in sidecars:
-        await node.runtime.stop_container(sidecar.id, max(grace_s_min, deadline_s - loop.time()))
+    try:
+        await asyncio.gather(*stops)
+        for sidecar, hook in zip(sidecars, hooks, strict=True):
+            await hook
+            remaining_s = deadline_s - loop.time()
+            await node.runtime.stop_container(sidecar.id, max(grace_s_min, remaining_s))
+    finally:
+        await cancel_and_wait(*hooks)
     for sandbox in state.sandboxes:
         await node.runtime.stop_sandbox(sandbox.id)
     PodCgroup(uid_of(pod)).remove()

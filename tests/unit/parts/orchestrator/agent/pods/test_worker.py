@@ -449,6 +449,19 @@ async def test_the_pre_stop_hook_of_a_sidecar_runs_when_its_pod_begins_to_stop(l
     assert [call.args[0] for call in stop.call_args_list] == ["a-0"]
 
 
+async def test_a_sidecar_does_not_wait_for_the_hook_of_one_that_stops_later(lab: Lab) -> None:
+    add_sidecar(lab)["lifecycle"] = {"preStop": {"exec": {"command": ["wait"]}}}
+    lab.pod["spec"]["initContainers"].append(
+        {"name": "last", "image": "a", "restartPolicy": "Always"}
+    )
+    lab.instances.append(instance("last"))
+    lab.node.hooks.run_pre_stop_hook.side_effect = hang
+    stop = lab.node.runtime.stop_container
+    lab.worker.kill(PodKillRequest("Evicted", ""))
+    await lab.run_until(lambda: stop.call_count == 2)
+    assert [call.args[0] for call in stop.call_args_list] == ["a-0", "last-0"]
+
+
 @pytest.mark.parametrize(("grace_s", "sidecar_grace_s"), [(1, 2), (0, 0)])
 async def test_a_sidecar_gets_time_to_exit_after_its_turn_has_come(
     lab: Lab, grace_s: int, sidecar_grace_s: int
