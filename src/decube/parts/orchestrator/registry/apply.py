@@ -16,6 +16,8 @@ from decube.parts.orchestrator.model.errors import (
 )
 from decube.parts.orchestrator.model.kinds import NODES
 from decube.parts.orchestrator.model.schema.json_values import deep_copy
+from decube.parts.orchestrator.registry.cpu_cost import estimate_validation_cpu_cost
+from decube.parts.orchestrator.registry.field_conversion import ConvertingKindSchema
 from decube.parts.orchestrator.registry.field_manager import (
     field_manager_of_request,
     merge_schema_of_kind,
@@ -36,6 +38,9 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object, ObjectKey
     from decube.parts.orchestrator.registry.options import WriteOptions
+    from decube.parts.orchestrator.registry.patches.managed.typed_values import (
+        ServerSideApplyKindSchema,
+    )
     from decube.parts.orchestrator.registry.service import Registry
 
 _ATTEMPTS_MAX: Final = 4
@@ -61,10 +66,14 @@ async def server_side_apply(  # noqa: PLR0913 - the parts of a request
     """
     _validate_apply_configuration(kind, config)
     options = msgspec.structs.replace(options, is_applied=True)
+    now, schema = registry.current_timestamp, None
+    if kind.has_conversion_webhook and registry.converter is not None:
+        await estimate_validation_cpu_cost(kind, config, 0)  # It builds the schema in a thread.
+        schema = ConvertingKindSchema(kind, key[1], registry.converter)
 
     def merge_into_live_object(live: Object) -> Object:
         precondition(live)
-        return _merge_into_live_object(kind, live, config, options, registry.current_timestamp)
+        return _merge_into_live_object(kind, live, config, options, now, schema=schema)
 
     for _ in range(_ATTEMPTS_MAX):
         try:
@@ -104,14 +113,20 @@ def _validate_apply_configuration(kind: ResourceKind, config: Object) -> None:
         raise bad_request("metadata.managedFields must be nil")
 
 
-def _merge_into_live_object(
-    kind: ResourceKind, live: Object, config: Object, options: WriteOptions, now: str
+def _merge_into_live_object(  # noqa: PLR0913 - the parts of a request
+    kind: ResourceKind,
+    live: Object,
+    config: Object,
+    options: WriteOptions,
+    now: str,
+    *,
+    schema: ServerSideApplyKindSchema | None,
 ) -> Object:
     """Return the live object with an applied configuration merged in. Raises `StatusError`."""
     writer = field_manager_of_request(kind, options, now)
     try:
         result = apply_with_client_side_migration(
-            live, config, merge_schema_of_kind(kind), writer, is_forced=options.is_forced
+            live, config, schema or merge_schema_of_kind(kind), writer, is_forced=options.is_forced
         )
     except ApplyConflict as conflicts:
         raise _conflict_error(conflicts, options.subresource) from conflicts

@@ -28,9 +28,14 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
+    from decube.parts.orchestrator.registry.patches.managed.typed_values import (
+        ServerSideApplyKindSchema,
+    )
 
 
-def set_defaults_and_managed_fields(attributes: AdmissionAttributes, now: str) -> None:
+def set_defaults_and_managed_fields(
+    attributes: AdmissionAttributes, now: str, schema: ServerSideApplyKindSchema | None = None
+) -> None:
     """Default the updated object and track its managed fields, before mutating admission."""
     new, old, strategy = (
         attributes.new or {},
@@ -41,7 +46,9 @@ def set_defaults_and_managed_fields(attributes: AdmissionAttributes, now: str) -
     strategy.set_defaults(new)
     if attributes.options.subresource == "status":
         strategy.prepare_for_status_update(new, old)
-    record_managed_fields_of_update(attributes.kind, new, old, attributes.options, now)
+    record_managed_fields_of_update(
+        attributes.kind, new, old, attributes.options, now, schema=schema
+    )
     strategy.set_status_timestamps(new, old, now)
 
 

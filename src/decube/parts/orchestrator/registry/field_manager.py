@@ -5,6 +5,7 @@ from __future__ import annotations
 from functools import cache, lru_cache
 from typing import TYPE_CHECKING, Final
 
+from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.schema.decoder import (
     UnknownFieldCollector,
     normalize_json_as_go_struct,
@@ -53,14 +54,25 @@ def record_managed_fields_of_create(
         )
 
 
-def record_managed_fields_of_update(
-    kind: ResourceKind, item: Object, old: Object, options: WriteOptions, now: str
+def record_managed_fields_of_update(  # noqa: PLR0913 - the parts of a request
+    kind: ResourceKind,
+    item: Object,
+    old: Object,
+    options: WriteOptions,
+    now: str,
+    *,
+    schema: ServerSideApplyKindSchema | None,
 ) -> None:
     """Update `managedFields` of a changed object, unless a server-side apply has done so."""
-    if not options.is_applied:
-        set_managed_fields_on_update(
-            item, old, merge_schema_of_kind(kind), field_manager_of_request(kind, options, now)
-        )
+    if options.is_applied:
+        return
+    writer = field_manager_of_request(kind, options, now)
+    try:
+        set_managed_fields_on_update(item, old, schema or merge_schema_of_kind(kind), writer)
+    except StatusError:  # A failed conversion does not fail the update, like `UpdateNoErrors`.
+        item["metadata"].pop("managedFields", None)
+        if entries := old["metadata"].get("managedFields"):
+            item["metadata"]["managedFields"] = entries
 
 
 def is_noop_update(new: Object, old: Object) -> bool:

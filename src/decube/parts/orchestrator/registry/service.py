@@ -118,14 +118,14 @@ class Registry:
         self._store = store
         self._leases = leases
         self._listers = listers
-        self._converter = None if listers is None else listers.converter
+        self.converter = None if listers is None else listers.converter
         self._clock = clock
         event_leases = EventTtlLeaseManager(store, clock)
         self._admission = AdmissionChain(listers, guard or OpenGuard(), disabled_plugins)
         quota_listers = None if "ResourceQuota" in disabled_plugins else listers
         self.quotas = quotas = quotas or QuotaEnforcer(quota_listers, clock, is_store_remote)
         retrier = ConflictRetrier(clock)
-        self._deleter = ObjectDeleter(store, clock, retrier, self._converter)
+        self._deleter = ObjectDeleter(store, clock, retrier, self.converter)
         self._creator = ObjectCreator(
             store,
             clock,
@@ -165,7 +165,7 @@ class Registry:
     async def get(self, kind: ResourceKind[ObjectT], namespace: str, name: str) -> ObjectT:
         """Read an object from the store, not from a cache. Raises `StatusError`."""
         row = await read_stored_object(
-            store_with_version_conversion(self._store, kind, self._converter), kind, namespace, name
+            store_with_version_conversion(self._store, kind, self.converter), kind, namespace, name
         )
         return decode_stored_object(kind, row.value, row.mod_revision)
 

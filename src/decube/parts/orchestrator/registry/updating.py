@@ -16,6 +16,7 @@ from decube.parts.orchestrator.model.errors import (
     bad_request,
     conflict,
 )
+from decube.parts.orchestrator.model.metadata import name_of
 from decube.parts.orchestrator.model.schema.json_values import deep_copy
 from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
 from decube.parts.orchestrator.registry.before_update import (
@@ -27,6 +28,10 @@ from decube.parts.orchestrator.registry.cpu_cost import estimate_validation_cpu_
 from decube.parts.orchestrator.registry.decoding import decode_request_object
 from decube.parts.orchestrator.registry.deletion import (
     should_delete_during_update,
+)
+from decube.parts.orchestrator.registry.field_conversion import (
+    ConvertingKindSchema,
+    offload_with_conversions,
 )
 from decube.parts.orchestrator.registry.field_manager import (
     is_noop_update,
@@ -271,7 +276,15 @@ class ObjectUpdater:
     ) -> Object:
         """Default, mutate and validate an update. Raises `StatusError`."""
         await next_stage()
-        await offload(weight, set_defaults_and_managed_fields, attributes, now)
+        if attributes.kind.has_conversion_webhook and self._converter is not None:
+            schema = ConvertingKindSchema(
+                attributes.kind, name_of(attributes.old or {}), self._converter
+            )
+            await offload_with_conversions(
+                weight, set_defaults_and_managed_fields, attributes, now, schema
+            )
+        else:
+            await offload(weight, set_defaults_and_managed_fields, attributes, now)
         await next_stage()
         unmutated = attributes.new
         new = attributes.new = await self._admission.mutate(attributes)
@@ -299,7 +312,11 @@ async def _compute_updated_object(
     if kind.custom is not None:
         old = await offload(weight, without_dropped_fields, kind, stored)
     live = await offload(weight, deep_copy, old) if options.replaced_version is None else old
-    if options.patch_weight is None:
+    if options.is_applied and kind.has_conversion_webhook:
+        changed = await offload_with_conversions(
+            max(weight, options.patch_weight or 0), change, live
+        )
+    elif options.patch_weight is None:
         changed = change(live)
     else:
         changed = await offload(max(weight, options.patch_weight), change, live)

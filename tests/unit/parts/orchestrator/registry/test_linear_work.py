@@ -125,7 +125,7 @@ async def field_managers(size: int) -> None:
         (name, "Apply", "", ""): {"fieldsV1": {"f:data": {name: {}}}} for name in names("f:", size)
     }
     written = {"f:data": {name: {} for name in names("f:new", size)}}
-    revoke_ownership_of_changed_fields(managers, written, {})
+    revoke_ownership_of_changed_fields(managers, written, {}, {})
     assert len(managers) == size
 
 

@@ -55,9 +55,12 @@ class CustomResourceConverter:
         self._ids = RandomIds()
 
     async def convert(
-        self, kind: ResourceKind, items: list[Object], api_version: str
+        self, kind: ResourceKind, items: list[Object], api_version: str, *, is_raw: bool = False
     ) -> list[Object]:
-        """Return the objects converted to an `apiVersion`. Raises `StatusError`."""
+        """Return the objects converted to an `apiVersion`. Raises `StatusError`.
+
+        Unless `is_raw`, they are pruned and defaulted by that version's schema.
+        """
         conversion = None if kind.custom is None else kind.custom.conversion
         unconverted = [item for item in items if item["apiVersion"] != api_version]
         if conversion is None or not unconverted:
@@ -65,7 +68,9 @@ class CustomResourceConverter:
         source = f"{unconverted[0]['apiVersion']}, Kind={kind.kind}"
         try:
             converted = iter(
-                await self._call_webhook(kind, conversion.webhook, unconverted, api_version)
+                await self._call_webhook(
+                    None if is_raw else kind, conversion.webhook, unconverted, api_version
+                )
             )
         except WebhookFailed as error:
             reason = str(error).removeprefix("failed to call webhook: ")
@@ -74,9 +79,9 @@ class CustomResourceConverter:
         return [item if item["apiVersion"] == api_version else next(converted) for item in items]
 
     async def _call_webhook(
-        self, kind: ResourceKind, webhook: Object, items: list[Object], version: str
+        self, kind: ResourceKind | None, webhook: Object, items: list[Object], version: str
     ) -> list[Object]:
-        """Send a ConversionReview and return the pruned objects. Raises `WebhookFailed`."""
+        """Send a ConversionReview and prune its result by `kind` if set. Raises `WebhookFailed`."""
         negotiated = pick_review_version(webhook["conversionReviewVersions"]) or "v1"
         api_version, uid = f"apiextensions.k8s.io/{negotiated}", self._ids.uid()
         review = {
@@ -118,9 +123,10 @@ def _decode_converted_objects(body: bytes, uid: str | None, count: int) -> list[
     return response.converted_objects
 
 
-def _prune_and_default_converted_object(kind: ResourceKind, converted: Object) -> Object:
+def _prune_and_default_converted_object(kind: ResourceKind | None, converted: Object) -> Object:
     """Prune and default a converted object by its version's schema. Raises `WebhookFailed`."""
-    target = kind.custom and kind.custom.conversion_targets.get(converted["apiVersion"])
+    custom = None if kind is None else kind.custom
+    target = custom and custom.conversion_targets.get(converted["apiVersion"])
     if target is None:
         return converted
     try:

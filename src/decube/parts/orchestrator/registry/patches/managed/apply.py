@@ -53,6 +53,7 @@ from decube.parts.orchestrator.validation.metadata import ANNOTATIONS_BYTES_MAX
 if TYPE_CHECKING:
     from decube.parts.orchestrator.registry.patches.managed.shapes import MergeSchema
     from decube.parts.orchestrator.registry.patches.managed.typed_values import (
+        FieldDiff,
         ServerSideApplyKindSchema,
     )
 
@@ -109,25 +110,35 @@ def apply_to_live_object(
     managers[name] = entry
     item = merge_apply_configuration(live, config, shape)
     if last is not None:
-        owned = union_all(
-            [mentioned, *(manager_entry["fieldsV1"] for manager_entry in managers.values())]
-        )
+        owned = _owned_fields_by_version(managers, mentioned, object_type, writer)
+        last_version = (object_type.other_versions([last]) or [writer.api_version])[0]
         # A stored entry can have fields that are ignored by now.
         last_fields = recursive_difference(last["fieldsV1"], writer.ignored)
-        if difference(last_fields, owned):
-            item = _prune_fields_no_longer_applied(item, last_fields, owned, shape)
-            item = restore_empty_values(item, config, shape)
+        if difference(last_fields, owned.get(last_version, {})):
+            item = _prune_fields_no_longer_applied(
+                item, last_fields, last_version, owned, object_type
+            )
+            item = restore_empty_values(
+                object_type.convert(item, writer.api_version), config, shape
+            )
     diff = diff_fields(
         without_unmanaged_fields(live), without_unmanaged_fields(item), shape
     ).without_fields(writer.ignored)
-    if diff.modified:
+    converted_diffs = {}
+    for version in object_type.other_versions(managers.values()):
+        converted_diffs[version] = object_type.diff_in(version, live, item, writer.ignored)
+    if diff.modified or converted_diffs:
         for other in managers.values():
+            version = other["apiVersion"]
             other["fieldsV1"] = _reconcile_field_set_with_schema(
-                other["fieldsV1"], diff.modified, shape
+                other["fieldsV1"],
+                converted_diffs.get(version, diff).modified,
+                object_type.shape_in(version),
             )
+    written = diff.added_or_modified
     if not is_forced:
-        _raise_on_field_conflicts(managers, diff.added_or_modified, entry)
-    revoke_ownership_of_changed_fields(managers, diff.added_or_modified, diff.removed, name)
+        _raise_on_field_conflicts(managers, written, converted_diffs, entry)
+    revoke_ownership_of_changed_fields(managers, written, diff.removed, converted_diffs, name)
     if not owned_fields:
         del managers[name]
     elif item == live:
@@ -184,32 +195,71 @@ def _reconcile_field_set_with_schema(
     }
 
 
-def _raise_on_field_conflicts(managers: Managers, written: FieldSet, applier: ManagedEntry) -> None:
-    conflicts = [
-        (entry, fields)
-        for entry in managers.values()
-        if entry is not applier and (fields := intersection(entry["fieldsV1"], written))
-    ]
+def _raise_on_field_conflicts(
+    managers: Managers,
+    written: FieldSet,
+    converted_diffs: dict[str, FieldDiff],
+    applier: ManagedEntry,
+) -> None:
+    conflicts = []
+    for entry in managers.values():
+        if entry is not applier:
+            diff = converted_diffs.get(entry["apiVersion"])
+            if fields := intersection(
+                entry["fieldsV1"], diff.added_or_modified if diff else written
+            ):
+                conflicts.append((entry, fields))
     if conflicts:
         raise ApplyConflict(conflicts)
 
 
+def _owned_fields_by_version(
+    managers: Managers,
+    mentioned: FieldSet,
+    object_type: ServerSideApplyKindSchema,
+    writer: FieldManagerIdentity,
+) -> dict[str, FieldSet]:
+    """Return the fields that any manager owns or the applier mentions, by API version."""
+    unconverted = [mentioned]
+    sets = {writer.api_version: unconverted}
+    for version in object_type.other_versions(managers.values()):
+        sets[version] = []
+    for entry in managers.values():
+        sets.get(entry["apiVersion"], unconverted).append(entry["fieldsV1"])
+    return {version: union_all(fields) for version, fields in sets.items()}
+
+
 def _prune_fields_no_longer_applied(
-    item: Object, last: FieldSet, owned: FieldSet, shape: MergeSchema
+    item: Object,
+    last: FieldSet,
+    last_version: str,
+    owned: dict[str, FieldSet],
+    object_type: ServerSideApplyKindSchema,
 ) -> Object:
-    """Remove the fields that a field manager no longer applies, unless another one owns them."""
-    last, present = (
-        ensure_named_fields_are_members(last, shape),
-        ensure_named_fields_are_members(to_field_set(item, shape), shape),
-    )
-    kept = remove_fields(item, last, shape)
-    kept_fields = union(
-        ensure_named_fields_are_members(to_field_set(kept, shape), shape),
-        ensure_named_fields_are_members(owned, shape),
-    )
-    kept = remove_fields(item, difference(present, kept_fields), shape)
-    lost = difference(present, ensure_named_fields_are_members(to_field_set(kept, shape), shape))
-    pruned: Object = remove_fields(item, intersection(lost, last), shape)
+    """Remove the fields that a field manager no longer applies, unless another one owns them.
+
+    The result is in `last_version`, in which the manager has applied the fields `last`.
+    """
+
+    def fields_of(value: Object, version: str) -> FieldSet:
+        shape = object_type.shape_in(version)
+        return ensure_named_fields_are_members(to_field_set(value, shape), shape)
+
+    item, last_shape = object_type.convert(item, last_version), object_type.shape_in(last_version)
+    last = ensure_named_fields_are_members(without_unmanaged_paths(last), last_shape)
+    present = fields_of(item, last_version)
+    merged, kept = item, remove_fields(item, last, last_shape)
+    # `last_version` comes first: the webhook may need the fields that are added back in it.
+    for version in sorted(owned, key=last_version.__ne__):
+        merged, kept = object_type.convert(merged, version), object_type.convert(kept, version)
+        shape = object_type.shape_in(version)
+        kept_fields = union(
+            fields_of(kept, version), ensure_named_fields_are_members(owned[version], shape)
+        )
+        merged_fields = present if merged is item else fields_of(merged, version)
+        kept = remove_fields(merged, difference(merged_fields, kept_fields), shape)
+    lost = difference(present, fields_of(object_type.convert(kept, last_version), last_version))
+    pruned: Object = remove_fields(item, intersection(lost, last), last_shape)
     return pruned
 
 

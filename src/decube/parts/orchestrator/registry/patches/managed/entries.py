@@ -156,7 +156,7 @@ def set_managed_fields_on_create(
     )
     if client_entries and (managers := _client_supplied_managed_fields(client_entries)):
         _record_update_in_managed_fields(
-            metadata, managers, diff.without_fields(writer.ignored), writer
+            metadata, managers, diff.without_fields(writer.ignored), {}, writer
         )
     elif fields := recursive_difference(diff.added_or_modified, writer.ignored):
         metadata["managedFields"] = [writer.managed_fields_entry(UPDATE, sorted_field_set(fields))]
@@ -165,13 +165,14 @@ def set_managed_fields_on_create(
 def set_managed_fields_on_update(
     item: Object, old: Object, object_type: ServerSideApplyKindSchema, writer: FieldManagerIdentity
 ) -> None:
-    """Update `managedFields` of a changed object."""
+    """Update `managedFields` of a changed object. Raises `StatusError` if a conversion fails."""
     metadata, old_entries = item["metadata"], old["metadata"].get("managedFields")
-    client_entries = metadata.pop("managedFields", None)
+    client_entries = metadata.get("managedFields")
     managers = None
     if client_entries != old_entries and not writer.subresource:
         managers = _client_supplied_managed_fields(client_entries)
     if managers is None and not old_entries:
+        metadata.pop("managedFields", None)
         return
     diff = diff_fields(
         without_unmanaged_fields(old), without_unmanaged_fields(item), object_type.shape
@@ -180,8 +181,12 @@ def set_managed_fields_on_update(
         metadata["managedFields"] = old_entries
         return
     managers = index_managed_fields_by_manager(old_entries) if managers is None else managers
+    converted_diffs = {}
+    for version in object_type.other_versions(managers.values()):
+        converted_diffs[version] = object_type.diff_in(version, old, item, writer.ignored)
+    metadata.pop("managedFields", None)  # Only now, because a conversion repeats this function.
     if managers:
-        _record_update_in_managed_fields(metadata, managers, diff, writer)
+        _record_update_in_managed_fields(metadata, managers, diff, converted_diffs, writer)
 
 
 def _client_supplied_managed_fields(client_entries: list[ManagedEntry] | None) -> Managers | None:
@@ -198,11 +203,15 @@ def _client_supplied_managed_fields(client_entries: list[ManagedEntry] | None) -
 
 
 def _record_update_in_managed_fields(
-    metadata: Object, managers: Managers, diff: FieldDiff, writer: FieldManagerIdentity
+    metadata: Object,
+    managers: Managers,
+    diff: FieldDiff,
+    converted_diffs: dict[str, FieldDiff],
+    writer: FieldManagerIdentity,
 ) -> None:
     """Set `managedFields`, with the writer as the owner of the fields that it changed."""
     written = diff.added_or_modified
-    revoke_ownership_of_changed_fields(managers, written, diff.removed)
+    revoke_ownership_of_changed_fields(managers, written, diff.removed, converted_diffs)
     if written:
         entry = writer.managed_fields_entry(UPDATE, written)
         name = manager_id(entry)
@@ -215,13 +224,23 @@ def _record_update_in_managed_fields(
 
 
 def revoke_ownership_of_changed_fields(
-    managers: Managers, written: FieldSet, removed: FieldSet, kept: JsonValue = None
+    managers: Managers,
+    written: FieldSet,
+    removed: FieldSet,
+    converted_diffs: dict[str, FieldDiff],
+    kept: JsonValue = None,
 ) -> None:
-    """Remove the changed fields from the `managedFields` entry of every manager except `kept`."""
+    """Remove the changed fields from the `managedFields` entry of every manager except `kept`.
+
+    For the entries of their API versions, `converted_diffs` replace `written` and `removed`.
+    """
     for name, entry in list(managers.items()):
         if name == kept:
             continue
-        fields = difference(difference(entry["fieldsV1"], written), removed)
+        if converted_diffs and (diff := converted_diffs.get(entry["apiVersion"])):
+            fields = difference(difference(entry["fieldsV1"], diff.added_or_modified), diff.removed)
+        else:
+            fields = difference(difference(entry["fieldsV1"], written), removed)
         if not fields:
             del managers[name]
         elif fields != entry["fieldsV1"]:

@@ -19,6 +19,8 @@ from decube.parts.orchestrator.registry.patches.managed.field_sets import (
 )
 
 if TYPE_CHECKING:
+    from collections.abc import Iterable
+
     from decube.parts.orchestrator.model.metadata import JsonValue, Object
     from decube.parts.orchestrator.registry.patches.managed.shapes import MergeSchema
 
@@ -60,12 +62,34 @@ class FieldDiff(NamedTuple):
 
 
 class ServerSideApplyKindSchema:
-    """A kind's server-side apply schema, and the empty object that creates are diffed against."""
+    """A kind's server-side apply schema, and the empty object that creates are diffed against.
+
+    Here a field has the same path in all API versions; not so in `ConvertingKindSchema`.
+    """
 
     def __init__(self, shape: MergeSchema, empty: Object) -> None:
         self.shape = shape
         self.empty = empty
         self.empty_for_diff = without_unmanaged_fields(empty)
+
+    def other_versions(self, entries: Iterable[Object]) -> list[str]:  # noqa: ARG002 - overridden
+        """Return the API versions of the `managedFields` entries that need a conversion."""
+        return []
+
+    def shape_in(self, api_version: str) -> MergeSchema:  # noqa: ARG002 - overridden
+        """Return the schema of an API version."""
+        return self.shape
+
+    def convert(self, item: Object, api_version: str) -> Object:  # noqa: ARG002 - overridden
+        """Return an object with the field paths of an API version."""
+        return item
+
+    def diff_in(self, api_version: str, old: Object, new: Object, ignored: FieldSet) -> FieldDiff:
+        """Return the fields that differ between two objects, by their paths in an API version."""
+        old, new = self.convert(old, api_version), self.convert(new, api_version)
+        return diff_fields(
+            without_unmanaged_fields(old), without_unmanaged_fields(new), self.shape_in(api_version)
+        ).without_fields(ignored)
 
 
 def without_unmanaged_fields(item: Object) -> Object:
