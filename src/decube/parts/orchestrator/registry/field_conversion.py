@@ -62,8 +62,12 @@ class ConvertingKindSchema(ServerSideApplyKindSchema):
         self._results: dict[tuple[bytes, str], Object | StatusError] = {}
 
     def other_versions(self, entries: Iterable[Object]) -> list[str]:
-        """Return the API versions of `managedFields` entries, except that of the request."""
-        return sorted({entry["apiVersion"] for entry in entries} - {self._kind.api_version})
+        """Return the API versions of `managedFields` entries, except that of the request.
+
+        An entry of a version that the CRD has lost is not converted. Kubernetes fails each apply.
+        """
+        versions = {entry["apiVersion"] for entry in entries} & self._versions.keys()
+        return sorted(versions - {self._kind.api_version})
 
     def shape_in(self, api_version: str) -> MergeSchema:
         """Return the schema of an API version, or the request's if the CRD lacks that version."""
@@ -76,9 +80,6 @@ class ConvertingKindSchema(ServerSideApplyKindSchema):
         """Return an object in an API version, which need not be served. Raises `StatusError`."""
         if item["apiVersion"] == api_version:
             return item
-        if api_version not in self._versions:
-            message = f"request to convert CR to an invalid group/version: {api_version}"
-            raise StatusError("InternalError", message)
         # Pruning can have removed all metadata.
         item = {**item, "metadata": {"name": self._name, **(item.get("metadata") or {})}}
         key = msgspec.json.encode(item, order="sorted"), api_version
