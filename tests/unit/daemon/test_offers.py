@@ -56,3 +56,16 @@ async def test_a_server_that_reads_its_snapshot_is_awaited(*, has_read: bool, wa
             await slow.wait_for_turn(1, 5, UNCORRECTED)
         await fast.wait_for_turn(1, 9, UNCORRECTED)
     assert round(clock.monotonic_s()) == wait_s
+
+
+async def test_a_server_that_dies_while_it_reads_does_not_cancel_the_best_offer() -> None:
+    """All others gave up at once, so the first won, which had no snapshot to read."""
+    async with embedded() as store:
+
+        async def wait_s(revision: int) -> int:
+            clock = SkippingClock()
+            await SnapshotOffers(store, 3, clock).wait_for_turn(1, revision, UNCORRECTED)
+            return round(clock.monotonic_s())
+
+        await SnapshotOffers(store, 3, ManualClock()).announce(1)
+        assert (await wait_s(9), await wait_s(0)) == (60, 120)

@@ -5,7 +5,7 @@ revocations. Each one offers the revision of its newest snapshot, in a key that 
 
     /decube/timeline-offers/CLUSTER_ID/SERVER    REVISION
 
-Reading a snapshot takes time. Until a server has done so, its offer beats every revision.
+Reading a snapshot takes time. For a minute, a server that has not done so beats every revision.
 """
 
 from __future__ import annotations
@@ -25,8 +25,10 @@ if TYPE_CHECKING:
 _OFFERS_PREFIX: Final = b"/decube/timeline-offers/%016x/"
 _OFFERS_WAIT_S: Final = 10.0
 """How long to wait for the offers of servers that may be down."""
-_OFFER_TTL_S: Final = 60
-"""How long a server has to read its snapshot, and then the best one for the correction."""
+_READING_S_MAX: Final = 60
+"""How long a server has to read its snapshot."""
+_OFFER_TTL_S: Final = _READING_S_MAX + 60
+"""The server with the best offer may have to wait for one that reads, and then corrects."""
 _STILL_READING: Final = 2**63
 _POLL_S: Final = 0.2
 _COUNT_SERVERS: Final = RangeRequest(range=KeyRange.prefix(API_SERVERS_PREFIX), count_only=True)
@@ -43,7 +45,7 @@ class SnapshotOffers:
 
     async def announce(self, cluster_id: int) -> None:
         """Make the other servers wait while this one reads its snapshot."""
-        await self._offer(cluster_id, _STILL_READING)
+        await self._offer(cluster_id, _STILL_READING, _READING_S_MAX)
 
     async def wait_for_turn(self, cluster_id: int, revision: int, uncorrected: Compare) -> None:
         """Offer a snapshot's revision, or 0, and return when no other server has a newer one.
@@ -51,7 +53,7 @@ class SnapshotOffers:
         Raises `Conflict` when `uncorrected` fails, because another server has corrected the data.
         """
         store, started_s = self._store, self._clock.monotonic_s()
-        await self._offer(cluster_id, revision)
+        await self._offer(cluster_id, revision, _OFFER_TTL_S)
         read_offers = RangeRequest(range=KeyRange.prefix(_OFFERS_PREFIX % cluster_id))
         # 0 means unknown: only the orchestrator records the servers.
         server_count = max(self._configured_server_count, (await store.range(_COUNT_SERVERS)).count)
@@ -60,11 +62,14 @@ class SnapshotOffers:
             if not (await store.txn(Txn(compares=(uncorrected,)))).succeeded:
                 raise Conflict("another server has recovered the store")
             has_all_offers = 0 < server_count <= len(offers) or waited_s >= _OFFERS_WAIT_S
-            if has_all_offers and all(int(offer.value) <= revision for offer in offers):
+            better = {int(offer.value) for offer in offers if int(offer.value) > revision}
+            if waited_s >= _READING_S_MAX:  # A server that keeps failing renews its announcement.
+                better.discard(_STILL_READING)
+            if has_all_offers and not better:
                 return
             await self._clock.sleep(_POLL_S)
 
-    async def _offer(self, cluster_id: int, revision: int) -> None:
+    async def _offer(self, cluster_id: int, revision: int, ttl_s: int) -> None:
         key = _OFFERS_PREFIX % cluster_id + self._server_id
-        lease = await self._store.lease_grant(_OFFER_TTL_S)
+        lease = await self._store.lease_grant(ttl_s)
         await self._store.txn(Txn(success=(Put(key, b"%d" % revision, lease=lease.id),)))
