@@ -64,9 +64,12 @@ class ApiEventSink:
         return await self._patch(key, {"count": count, "lastTimestamp": last_timestamp})
 
     async def _create_or_combine(self, event: Event) -> str:
-        series = self._add_to_series(event)
-        if series.count <= _SIMILAR_MAX:
-            return await self._create(event)
+        series = self._series_of(event)
+        if series.count < _SIMILAR_MAX:
+            name = await self._create(event)
+            series.count += 1  # Only now: the recorder takes a repeat of a failed write for new.
+            return name
+        series.count += 1
         patch: Event = {
             "message": f"{event['message'].rstrip()} (combined from similar events)",
             "count": series.count - _SIMILAR_MAX,
@@ -76,7 +79,7 @@ class ApiEventSink:
             series.combined_name = await self._create(event | patch)
         return ""
 
-    def _add_to_series(self, event: Event) -> _SimilarEvents:
+    def _series_of(self, event: Event) -> _SimilarEvents:
         involved, now_s = event["involvedObject"], self._clock.monotonic_s()
         # The first word keeps a container's liveness and readiness probes apart.
         first_word = event["message"].partition(" ")[0]
@@ -86,7 +89,7 @@ class ApiEventSink:
             series = _SimilarEvents(now_s)
         if len(self._series) >= _SERIES_MAX:
             del self._series[next(iter(self._series))]
-        series.count, series.last_s, self._series[key] = series.count + 1, now_s, series
+        series.last_s, self._series[key] = now_s, series
         return series
 
     async def _patch(self, key: ObjectKey, patch: Event) -> bool:

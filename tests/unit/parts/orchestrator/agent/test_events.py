@@ -50,3 +50,24 @@ async def test_events_with_ever_new_messages_are_combined() -> None:
             await clock.advance(601)
             assert (await record("Unhealthy", "n"))[-1] == ("Probe n", 1)
             await cancel_and_wait(task)
+
+
+async def test_failed_writes_are_no_similar_events() -> None:
+    """After an outage of the API server, a single repeated message was shown as combined."""
+    messages, loop = asyncio.Queue[str](), asyncio.get_running_loop()
+
+    def reject(request: BaseHTTPRequestHandler) -> None:
+        body = json.loads(request.rfile.read(int(request.headers["Content-Length"])))
+        send(request, b"{}", 403)
+        loop.call_soon_threadsafe(messages.put_nowait, body["message"])
+
+    with responding(reject) as address:
+        destination = RestClient(f"http://{address}", 30).destination
+        with closing(KubernetesClient(ClientConfig(destination, "", ""))) as api:
+            recorder = NodeEventRecorder(api, ManualClock(), "one")
+            task = asyncio.create_task(recorder.run())
+            for _ in range(10):
+                recorder.record_node_event("Unhealthy", "Probe a")
+            sent = {await asyncio.wait_for(messages.get(), 30) for _ in range(10)}
+            await cancel_and_wait(task)
+    assert sent == {"Probe a"}
