@@ -153,15 +153,15 @@ async def _run_http_get_action(
                 return "the response is not HTTP"
             if not is_hook and not _SUCCESS_MIN <= status < _ERROR_MIN:
                 return f"HTTP probe failed with statuscode: {status}"
+            location = dict(fields).get("location") if status in _REDIRECT_STATUSES else None
+            previous, url = url, urlsplit(urljoin(url.geturl(), location))
+            if location and url.hostname == previous.hostname and url.scheme in _DEFAULT_PORTS:
+                continue
             needs_body = not is_hook and has_response_body(status)
             body = await _read_probe_body(reader, fields, deadline_s) if needs_body else ""
-        location = dict(fields).get("location")
-        if status not in _REDIRECT_STATUSES or not location:
-            return ""
-        previous, url = url, urlsplit(urljoin(url.geturl(), location))
-        if url.hostname != previous.hostname or url.scheme not in _DEFAULT_PORTS:
+        if location:
             warn(f"Probe terminated redirects, Response body: {body}")
-            return ""
+        return ""
     return f"stopped after {_REDIRECTS_MAX} redirects"
 
 

@@ -148,3 +148,18 @@ async def test_a_truncated_body_is_no_result() -> None:
 async def test_a_probe_reads_10_kib_of_a_body_and_a_hook_needs_none() -> None:
     assert not await probe_with_body(b"x" * 10240, stalls=True)
     assert not await probe_with_body(b"", stalls=True, is_hook=True)
+
+
+async def test_a_followed_redirect_needs_no_body() -> None:
+    """A broken body hid the failure of the redirect's target, so the probe never failed."""
+
+    async def respond(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        with closing(writer):
+            path, _ = await read_request_head(reader)
+            headers = [("Location", "/health"), ("Content-Length", "10")]
+            writer.write(encode_response_head(302 if path == "/" else 500, headers))
+
+    target = ProbeOrHookTarget(cast("ContainerRuntime", None), "", "127.0.0.1", {})
+    async with await asyncio.start_server(respond, "127.0.0.1") as server:
+        port = server.sockets[0].getsockname()[1]
+        assert "500" in await run_probe_or_hook({"httpGet": {"port": port}}, target, 30)
