@@ -93,8 +93,8 @@ class NodeStatusUpdater:
         self._is_ready = self._was_ready = False
         self._is_registered = self._is_unschedulable = False
         self._written_readiness: str | None = None
-        self._written_pressures: dict[str, str] = {}
         """The `status` of the last written `Ready` condition, until the informer has synced."""
+        self._written_pressures: dict[str, str] = {}
         self.on_node_created: Callable[[], None] = lambda: None
         """Called after the Node was created, so that other writers of it start over."""
 
