@@ -76,3 +76,18 @@ def test_a_failed_verification_is_reported_until_one_passes(tmp_path: Path) -> N
         (tmp_path / "etcdutl").symlink_to(Path(etcd_of("3.7")).with_name("etcdutl"))
         wait_until(lambda: not machine.ask("status")["backup_problem"], "the problem has ended")
         assert backups(machine, "verified.json")
+
+
+def test_a_new_leader_creates_a_backup_at_once(tmp_path: Path) -> None:
+    """It waited for up to an interval, although all backups can be lost with the old leader."""
+    with managed_cluster(tmp_path) as cluster:
+        cluster.common["snapshot"] = {"interval": "1h"}
+        cluster.form()
+        heir = min(cluster.followers, key=backups)
+        # The first round of a new manager finds its member following.
+        heir.kill_manager()
+        cluster.start(heir)
+        heir.wait_until_healthy()
+        heir.wait_until_planned("switchover", heir.name, text=heir.name)
+        heir.run("switchover", heir.name)
+        wait_until(lambda: backups(heir), "the new leader has a backup")

@@ -25,8 +25,8 @@ Progress: TypeAlias = "Callable[[int, int], None]"
 _RETRY_S_MAX: Final = 60.0
 # A test restore costs as much as a real one.
 _VERIFY_RETRY_S: Final = 3600.0
-# A new cluster gets its first backup soon.
-_STARTING_S: Final = 2.0
+# A new leader creates a backup soon: the earlier ones can be lost with the old leader's disk.
+_LEADERSHIP_POLL_S: Final = 2.0
 _log = structlog.get_logger("decube.cluster")
 
 
@@ -64,20 +64,18 @@ class BackupSchedule:
         if not self._interval_s:
             return
         while True:
-            delay_s = self._interval_s
+            delay_s = min(self._interval_s, _LEADERSHIP_POLL_S)
             try:
                 status = await self._context.local_status()
-                if status is None or not status.leader:
-                    delay_s = min(delay_s, _STARTING_S)
-                elif status.is_leader:
-                    delay_s = min(delay_s, _RETRY_S_MAX)
+                if status is not None and status.is_leader:
+                    delay_s = min(self._interval_s, _RETRY_S_MAX)
                     header = status.header
                     await self._ensure_current_backup(header.revision, f"{header.cluster_id:x}")
                     # Later errors must not cause more backups: they may not be deletable.
                     delay_s = self._interval_s
                     await self._verify_backup_if_due()
                     await self.backups.prune()
-                else:
+                elif status is not None and status.leader:
                     # The new leader verifies the backups, and reports its own result.
                     self._verify_problem = ""
                     self._next_verify_check_s = self._context.clock.monotonic_s()
