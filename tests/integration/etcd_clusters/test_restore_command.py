@@ -74,6 +74,23 @@ def test_the_status_shows_a_lost_manager_and_keeps_its_backup(tmp_path: Path) ->
         assert status["last_backup"]
 
 
+def test_a_restore_names_the_machine_that_has_a_newer_backup(tmp_path: Path) -> None:
+    """It took an old backup of its own machine for the newest, and without one advised --empty."""
+    with managed_cluster(tmp_path) as cluster:
+        cluster.common["snapshot"] = {"interval": "0"}
+        cluster.form()
+        older, newer, without = cluster.machines
+        wait_until_all_are_known(older)
+        first = older.ask("snapshot")["created_at"][:19]
+        wait_until(lambda: newer.ask("snapshot")["created_at"][:19] > first, "a second has passed")
+        older.wait_until_planned("restore", "--replace-data", text="although m2 has a newer backup")
+        assert "although" not in newer.run("restore", "--replace-data", "--dry-run")
+        wait_until(
+            lambda: "run this on m2" in without.run("restore", "--dry-run", code=3),
+            "the machine without backups names the one with the newest",
+        )
+
+
 def test_a_running_cluster_goes_back_to_a_backup(tmp_path: Path) -> None:
     with managed_cluster(tmp_path) as cluster:
         encrypted(cluster)

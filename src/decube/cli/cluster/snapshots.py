@@ -75,7 +75,9 @@ def list_snapshots(*, manager: ManagerOptions = ManagerOptions(), output: Form =
 
 def restore(
     *,
-    snapshot: Annotated[str, Parameter(help="The id of the backup; by default the newest.")] = "",
+    snapshot: Annotated[
+        str, Parameter(help="The id of the backup; by default the newest that this machine lists.")
+    ] = "",
     empty: Annotated[bool, Parameter(negative=(), help="Start without data instead.")] = False,
     replace_data: Annotated[
         bool, Parameter(negative=(), help="Do it also if machines have data.")

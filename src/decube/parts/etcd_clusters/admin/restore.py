@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from decube.kit.errors import Conflict, Invalid, NotFound
+from decube.model.timestamps import rfc3339
 from decube.parts.etcd_clusters.bootstrap.absent_data import with_absent_data
 from decube.parts.etcd_clusters.bootstrap.restore_orders import RestoreOrders, replaced_clusters
 from decube.parts.etcd_clusters.overview import fetch_overview
@@ -52,6 +53,9 @@ class RestoreCommand:
         loses = _describe_data_loss(
             [*owners, *sorted(peer.name for peer in absent)], missing, backup
         )
+        if loses and backup is not None and not request.snapshot:
+            holder = self._machine_with_backup_after(rfc3339(backup.created_at))
+            loses += f", although {holder} has a newer backup" if holder else ""
         if loses and not request.replace_data:
             raise Conflict(f"this would {loses}", hint="--replace-data does it, after a question")
         order = await self._build_restore_order(backup, peers, absent)
@@ -87,11 +91,23 @@ class RestoreCommand:
             return await self._restorer.find(backup_id)
         newest = await self._backups.newest()
         if newest is None:
+            holder = self._machine_with_backup_after("")
             raise NotFound(
                 "there is no backup in the location of this machine",
-                hint="--empty starts a cluster without data",
+                hint=f"run this on {holder}, which has the newest"
+                if holder
+                else "--empty starts a cluster without data",
             )
         return newest
+
+    def _machine_with_backup_after(self, timestamp: str) -> str:
+        """Name the other machine with the newest backup, if that is after a time; else "".
+
+        Without a shared location, each machine finds only the backups that it has created.
+        """
+        peers = [machine.metadata for machine in self._context.machines.others()]
+        newer = [peer for peer in peers if peer is not None and peer.last_backup > timestamp]
+        return max(newer, key=lambda peer: peer.last_backup).name if newer else ""
 
     async def _build_restore_order(
         self,
