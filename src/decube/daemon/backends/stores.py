@@ -26,7 +26,9 @@ if TYPE_CHECKING:
 
 def has_log_segments(directory: Path) -> bool:
     """Return whether a directory exists and has a write-ahead log. Raises `OSError`."""
-    return directory.is_dir() and any(file.suffix == ".log" for file in directory.iterdir())
+    return directory.is_dir() and any(
+        file.suffix == ".log" and file.stem.isdigit() for file in directory.iterdir()
+    )
 
 
 def find_log_directory(directory: Path) -> Path:

@@ -19,6 +19,7 @@ def test_a_log_is_found_by_its_directory_or_the_data_directory(
     monkeypatch.setenv("HOME", str(tmp_path))
     log = tmp_path / "node" / "etcd" / "wal"
     log.mkdir(parents=True)
+    (log / "audit.log").touch()
     with pytest.raises(NotFound, match="there is no log of a store in"):
         find_log_directory(log)
     (log / "00000000000000000001.log").touch()
