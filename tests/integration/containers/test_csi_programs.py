@@ -146,6 +146,7 @@ def test_a_pod_waits_for_storage_that_fails(disks: Disks) -> None:
     fault.touch()
     disks.claim("late", "disks")
     container = {"name": "main", "image": IMAGE}
+    container["volumeMounts"] = [{"name": "data", "mountPath": "/data"}]
     volume = {"name": "data", "persistentVolumeClaim": {"claimName": "late"}}
     disks.cluster.run_pod("patient", containers=[container], volumes=[volume])
     events = ("get", "events", "--field-selector=reason=ProvisioningFailed", "-o", "yaml")
