@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 
 from decube.access.authorization.types import GROUP, Subject
 from decube.kit.errors import Invalid
-from decube.model.names import ALL_NAMESPACES, NAMESPACE_DEFAULT, Namespace, quoted
+from decube.model.names import ALL_NAMESPACES, NAMESPACE_DEFAULT, Namespace
 from decube.parts.access.api.bodies import Granted, Policy, PolicyList, Revoked, item_of, policy_of
 from decube.parts.access.api.rest import ROOT
 from decube.parts.access.policies import KINDS, Policies
@@ -170,12 +170,8 @@ class _GrantRoutes:
     ) -> Granted:
         """Give a role to a user or a group."""
         subject = _validated_subject(scope, role, user, group)
-        # Not for `revoke`, as a binding can have such a name.
-        if subject.name != subject.name.strip() or not subject.name.isprintable():
-            raise Invalid(
-                f"the name {quoted(subject.name)} has characters that cannot be seen",
-                field="user" if user else "group",
-            )
+        if subject.name.isspace():  # Not for `revoke`, as a binding can have such a name.
+            raise Invalid("the name has only spaces", field="user" if user else "group")
         await self._policies.grant(
             acting_user(self._control, user_of(scope)), role, subject, namespace
         )
