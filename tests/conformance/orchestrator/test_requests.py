@@ -276,9 +276,9 @@ async def test_a_scale_can_be_read_as_metadata(real: RealApiServer, own: OwnApi)
         "metadata": {"labels": {"app": "scaled"}},
         "spec": {"containers": [{"name": "a", "image": "a"}]},
     }
-    body = {"metadata": {"name": "scaled"}, "spec": {"template": template}}
+    body = {"metadata": {"name": "read-as-metadata"}, "spec": {"template": template}}
     created = Request("POST", path, body)
     assert (await own.send(created)).status == real.send(created).status == 201
     accept = "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1"
-    sent = Request("GET", f"{path}/scaled/scale", accept=accept)
+    sent = Request("GET", f"{path}/read-as-metadata/scale", accept=accept)
     assert (await own.send(sent)).item["kind"] == real.send(sent).item["kind"]

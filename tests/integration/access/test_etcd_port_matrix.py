@@ -76,6 +76,7 @@ PREFIXES: Final = {
     "tables": "open",
     "servers": "guarded",
     "timeline": "guarded",
+    "timeline-offers": "guarded",
     "trigger-deliveries": "guarded",
     "trigger-revocations": "guarded",
     "triggers": "guarded",

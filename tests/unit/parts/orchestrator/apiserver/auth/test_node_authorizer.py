@@ -8,6 +8,7 @@ from decube.access.users import User
 from decube.parts.orchestrator.apiserver.auth.node_authorizer import NodeAuthorizer
 from decube.parts.orchestrator.apiserver.http.request_info import ResourceRequest
 from decube.parts.orchestrator.model.kinds import (
+    NODES,
     PERSISTENT_VOLUME_CLAIMS,
     PERSISTENT_VOLUMES,
     PODS,
@@ -47,6 +48,7 @@ async def test_secrets_and_attachments_of_drivers_are_for_the_node_of_the_pod() 
             "containers": [{"name": "main", "image": "any"}],
             "volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}],
         }
+        await running.create(NODES, {"metadata": {"name": "a", "namespace": ""}})
         await running.create(PODS, {"metadata": {"name": "web"}, "spec": spec})
         await running.until(lambda: running.all(VOLUME_ATTACHMENTS), "the volume is attached")
         attachment = running.all(VOLUME_ATTACHMENTS)[0]["metadata"]["name"]
