@@ -11,6 +11,8 @@ import asyncio
 import os
 import signal
 import subprocess
+from contextlib import suppress
+from pathlib import Path
 from typing import TYPE_CHECKING, Final, Self
 
 import msgspec
@@ -22,11 +24,11 @@ from decube.parts.etcd_clusters.process.binary import EtcdBinary, environment
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
-    from pathlib import Path
-
 
 PID_FILE: Final = "etcd.pid"
 LOG_FILE: Final = "etcd.log"
+_STARTING_FILE: Final = "etcd.starting"
+"""The record without a pid. It remains if the manager is killed while it starts etcd."""
 
 # etcd hands over its leadership and closes its files.
 STOP_S_MAX: Final = 10.0
@@ -66,6 +68,8 @@ class EtcdProcess:
         cls, binary: EtcdBinary, arguments: Sequence[str], directory: Path, trusted: str = ""
     ) -> Self:
         """Start etcd with its log and pid file in `directory`. Raises `Invalid`."""
+        record = _PidFile(0, "", str(binary.path), str(binary.version), tuple(arguments), trusted)
+        (directory / _STARTING_FILE).write_bytes(msgspec.json.encode(record))
         descriptor = os.open(
             directory / LOG_FILE, os.O_WRONLY | os.O_CREAT | os.O_APPEND | os.O_CLOEXEC, 0o600
         )
@@ -82,22 +86,13 @@ class EtcdProcess:
             raise Invalid(f"cannot run {binary.path}: {system_reason(error)}") from error
         finally:
             os.close(descriptor)
-        record = _PidFile(
-            child.pid,
-            _process_start_time(child.pid, allow_zombie=True),
-            str(binary.path),
-            str(binary.version),
-            tuple(arguments),
-            trusted,
-        )
-        partial = directory / f"{PID_FILE}.partial"
-        partial.write_bytes(msgspec.json.encode(record))
-        partial.replace(directory / PID_FILE)
-        return cls(record, child)
+        return cls(_write_pid_file(directory, record, child.pid), child)
 
     @classmethod
     def adopt(cls, directory: Path) -> Self | None:
         """Return the etcd that an earlier manager left running, None if there is none."""
+        with suppress(OSError, msgspec.DecodeError):
+            _complete_interrupted_start(directory)
         try:
             record = msgspec.json.decode((directory / PID_FILE).read_bytes(), type=_PidFile)
             if record.started and _process_start_time(record.pid) == record.started:
@@ -145,6 +140,27 @@ class EtcdProcess:
         if self.code < 0:
             return f"it was ended by {signal.Signals(-self.code).name}"
         return f"it exited with {self.code}"
+
+
+def _write_pid_file(directory: Path, record: _PidFile, pid: int) -> _PidFile:
+    started = _process_start_time(pid, allow_zombie=True)
+    record = msgspec.structs.replace(record, pid=pid, started=started)
+    partial = directory / f"{PID_FILE}.partial"
+    partial.write_bytes(msgspec.json.encode(record))
+    partial.replace(directory / PID_FILE)
+    (directory / _STARTING_FILE).unlink()
+    return record
+
+
+def _complete_interrupted_start(directory: Path) -> None:
+    """Write the missing pid file of an etcd, which is the session leader that writes the log."""
+    record = msgspec.json.decode((directory / _STARTING_FILE).read_bytes(), type=_PidFile)
+    log = str((directory / LOG_FILE).resolve())
+    for pid in (int(entry.name) for entry in Path("/proc").iterdir() if entry.name.isdigit()):
+        with suppress(OSError):
+            if os.getsid(pid) == pid and str(Path(f"/proc/{pid}/fd/1").readlink()) == log:
+                _write_pid_file(directory, record, pid)
+                return
 
 
 def _process_start_time(pid: int, *, allow_zombie: bool = False) -> str:

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import warnings
 from pathlib import Path
 
+import pytest
 from tests.support.waiting import WAIT_S_MAX, wait_until
 
 from decube.parts.etcd_clusters.process.binary import EtcdBinary, Version
@@ -43,3 +45,17 @@ async def test_an_etcd_without_a_leader_can_be_ended_soon(tmp_path: Path) -> Non
     wait_until(ready.exists, "it ignores the signal")
     await process.stop(within_s=0)
     assert process.exit_description == "it was ended by SIGKILL"
+
+
+async def test_a_process_is_adopted_if_its_pid_file_was_not_written(tmp_path: Path) -> None:
+    """After a kill of the manager at this point, the orphan kept the ports."""
+    obstacle = tmp_path / "etcd.pid.partial"
+    obstacle.mkdir()
+    with warnings.catch_warnings(action="ignore"), pytest.raises(IsADirectoryError):
+        EtcdProcess.start(SLEEP, ["30"], tmp_path)
+    obstacle.rmdir()
+    orphan = EtcdProcess.adopt(tmp_path)
+    assert orphan is not None
+    assert orphan.arguments == ("30",)
+    await orphan.stop()
+    assert EtcdProcess.adopt(tmp_path) is None
