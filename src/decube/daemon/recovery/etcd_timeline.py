@@ -17,7 +17,7 @@ import msgspec
 import structlog
 from msgspec.structs import replace
 
-from decube.daemon.recovery.offers import SnapshotOffers
+from decube.daemon.recovery.offers import READING_S_MAX, SnapshotOffers
 from decube.kit.errors import Conflict, DecubeError, Unavailable
 from decube.model.recovery import TIMELINE_KEY, Rollback, Rows, Timeline, read_timeline
 from decube.model.timestamps import rfc3339
@@ -35,7 +35,6 @@ if TYPE_CHECKING:
     from decube.store.types import Compare, RangeResult
 
 _INTERVAL_S: Final = 5.0
-_SNAPSHOTS_S_MAX: Final = 60.0
 _READ_ATTEMPTS_MAX: Final = 5
 _ANCESTORS_MAX: Final = 32
 _log = structlog.get_logger("decube.recovery")
@@ -163,7 +162,7 @@ class EtcdTimeline:
 
         identity = self._snapshots.encryption.identity_file
         try:
-            async with asyncio.timeout(_SNAPSHOTS_S_MAX):
+            async with asyncio.timeout(READING_S_MAX):
                 index = SnapshotIndex(open_configured_location(self._snapshots, self._directory)[0])
                 file = Path(identity) if identity else None
                 newer = NewerSnapshots(

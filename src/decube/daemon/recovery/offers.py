@@ -25,9 +25,9 @@ if TYPE_CHECKING:
 _OFFERS_PREFIX: Final = b"/decube/timeline-offers/%016x/"
 _OFFERS_WAIT_S: Final = 10.0
 """How long to wait for the offers of servers that may be down."""
-_READING_S_MAX: Final = 60
+READING_S_MAX: Final = 60
 """How long a server has to read its snapshot."""
-_OFFER_TTL_S: Final = _READING_S_MAX + 60
+_OFFER_TTL_S: Final = READING_S_MAX + 60
 """The server with the best offer may have to wait for one that reads, and then corrects."""
 _STILL_READING: Final = 2**63
 _POLL_S: Final = 0.2
@@ -45,7 +45,7 @@ class SnapshotOffers:
 
     async def announce(self, cluster_id: int) -> None:
         """Make the other servers wait while this one reads its snapshot."""
-        await self._offer(cluster_id, _STILL_READING, _READING_S_MAX)
+        await self._offer(cluster_id, _STILL_READING, READING_S_MAX)
 
     async def wait_for_turn(self, cluster_id: int, revision: int, uncorrected: Compare) -> None:
         """Offer a snapshot's revision, or 0, and return when no other server has a newer one.
@@ -63,7 +63,7 @@ class SnapshotOffers:
                 raise Conflict("another server has recovered the store")
             has_all_offers = 0 < server_count <= len(offers) or waited_s >= _OFFERS_WAIT_S
             better = {int(offer.value) for offer in offers if int(offer.value) > revision}
-            if waited_s >= _READING_S_MAX:  # A server that keeps failing renews its announcement.
+            if waited_s >= READING_S_MAX:  # A server that keeps failing renews its announcement.
                 better.discard(_STILL_READING)
             if has_all_offers and not better:
                 return
