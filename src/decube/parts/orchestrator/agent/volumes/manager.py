@@ -35,6 +35,7 @@ from decube.parts.orchestrator.agent.volumes.sources import (
     verify_node_affinity,
     verify_volume_mode,
     volumes_in_use,
+    volumes_not_set_up_with_sandbox,
 )
 from decube.parts.orchestrator.model.kinds import NODES
 from decube.parts.orchestrator.model.local_volumes import is_local_path_volume
@@ -273,10 +274,7 @@ class VolumeManager:
         self, pod: Pod, container: Container, context: ContainerMountContext
     ) -> tuple[Mount, ...]:
         """Return the mounts of a container. Raises `DecubeError` or `ContainerStartError`."""
-        # Only an ephemeral container can use volumes that were not set up with the sandbox.
-        earlier = volumes_in_use({"spec": {**pod["spec"], "ephemeralContainers": []}})
-        own = volumes_in_use({"spec": {"containers": [container], "volumes": volumes_in_use(pod)}})
-        await self._set_up_volumes(pod, [volume for volume in own if volume not in earlier])
+        await self._set_up_volumes(pod, volumes_not_set_up_with_sandbox(pod, container))
         return await self._mounts.prepare_mounts(pod, container, context)
 
     async def unmount_volumes(self, pod: Pod) -> None:

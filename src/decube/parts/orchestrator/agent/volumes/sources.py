@@ -22,7 +22,11 @@ from decube.parts.orchestrator.model.metadata import (
     uid_of,
 )
 from decube.parts.orchestrator.model.node_affinity import NodeSelectorMatcher
-from decube.parts.orchestrator.model.pods import all_containers, pvc_name_of_pod_volume
+from decube.parts.orchestrator.model.pods import (
+    all_containers,
+    init_and_regular_containers,
+    pvc_name_of_pod_volume,
+)
 from decube.parts.orchestrator.model.quantities import parse_quantity
 from decube.parts.orchestrator.model.resource_lists import (
     huge_page_bytes_by_page_size,
@@ -37,6 +41,7 @@ if TYPE_CHECKING:
     from decube.containers.types import Mount
     from decube.parts.orchestrator.model.api import (
         Container,
+        EphemeralContainer,
         HostPathVolumeSource,
         Node,
         PersistentVolume,
@@ -65,12 +70,23 @@ def is_volume_read_only(volume: Volume) -> bool:
 
 def volumes_in_use(pod: Pod) -> list[Volume]:
     """Return the volumes that a container mounts or uses as a device, like `GetPodVolumeNames`."""
-    names = {
+    names = _volume_names_used_by(all_containers(pod["spec"]))
+    return [volume for volume in pod["spec"].get("volumes", ()) if volume["name"] in names]
+
+
+def volumes_not_set_up_with_sandbox(pod: Pod, container: Container) -> list[Volume]:
+    """Return the volumes of an ephemeral container that no init or regular container uses."""
+    earlier = _volume_names_used_by(init_and_regular_containers(pod["spec"]))
+    names = _volume_names_used_by([container]) - earlier
+    return [volume for volume in pod["spec"].get("volumes", ()) if volume["name"] in names]
+
+
+def _volume_names_used_by(containers: Iterable[Container | EphemeralContainer]) -> set[str]:
+    return {
         use["name"]
-        for container in all_containers(pod["spec"])
+        for container in containers
         for use in (*container.get("volumeMounts", ()), *container.get("volumeDevices", ()))
     }
-    return [volume for volume in pod["spec"].get("volumes", ()) if volume["name"] in names]
 
 
 def pod_volumes_using_pvc(pod: Pod, claim: str | None) -> list[Volume]:
