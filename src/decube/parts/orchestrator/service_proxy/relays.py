@@ -151,10 +151,14 @@ class UdpRelay(asyncio.DatagramProtocol):
 
 def _connect_udp_socket(endpoint: str) -> socket.socket:
     """Return a non-blocking socket that is connected to an endpoint. Raises `OSError`."""
-    with socket.socket(socket_family_of(endpoint), socket.SOCK_DGRAM) as upstream:
-        upstream.settimeout(0)
+    upstream = socket.socket(socket_family_of(endpoint), socket.SOCK_DGRAM)
+    upstream.settimeout(0)
+    try:
         upstream.connect(_split_host_and_port(endpoint))
-        return upstream.dup()
+    except OSError:
+        upstream.close()
+        raise
+    return upstream
 
 
 async def connect_to_endpoint(select: SelectEndpoint, client_ip: str) -> Streams:
