@@ -92,9 +92,8 @@ class NodeStatusUpdater:
         self._lease: Lease | None = None
         self._is_ready = self._was_ready = False
         self._is_registered = self._is_unschedulable = False
-        self._written_readiness: str | None = None
-        """The `status` of the last written `Ready` condition, until the informer has synced."""
-        self._written_pressures: dict[str, str] = {}
+        self._written_conditions: list[NodeCondition] = []
+        """Stand in for those of the cached Node until the informer has synced."""
         self.on_node_created: Callable[[], None] = lambda: None
         """Called after the Node was created, so that other writers of it start over."""
 
@@ -116,7 +115,7 @@ class NodeStatusUpdater:
             await self._api.create(NODES, "", node)
         except AlreadyExists:
             existing = await self._api.get(NODES, "", host.name)
-        if self._written_readiness is None:  # Earlier, the event is lost if no server responds.
+        if not self._written_conditions:  # Earlier, the event is lost if no server responds.
             self._events.record_node_event("Starting", "Starting kubelet.")
         if existing is not None:
             # Like the kubelet's `reconcileDefaultLabels`: the machine may have been replaced.
@@ -129,8 +128,8 @@ class NodeStatusUpdater:
                 self._events.record_node_event("Rebooted", message, is_warning=True)
             await self._patch_node_status(status, existing)
         else:
-            self._written_readiness = _ready_condition_status(status)
             self._events.record_node_event("Registered", "the agent has registered this node")
+            self._record_condition_events(status["conditions"], {})
             self.on_node_created()
         self._is_registered = True
 
@@ -326,16 +325,20 @@ class NodeStatusUpdater:
         path = NODES.path(name=self._host.name, subresource="status")
         media_type = "application/strategic-merge-patch+json"
         written = await self._api.call("PATCH", path, {"status": patch}, media_type=media_type)
-        old = _ready_condition_status(node.get("status", {})) or self._written_readiness
-        new = self._written_readiness = _ready_condition_status(status)
-        if old not in (None, new):
-            self._record_status_event("NodeReady" if new == "True" else "NodeNotReady")
-        for condition in status["conditions"]:
-            name, value = condition["type"], condition["status"]
-            if name.endswith("Pressure") and self._written_pressures.get(name, "False") != value:
-                self._written_pressures[name] = value
-                self._record_status_event(condition["reason"].replace("Kubelet", "Node"))
+        self._record_condition_events(status["conditions"], node)
         await self._patch_node_addresses(status["addresses"], written)
+
+    def _record_condition_events(self, written: list[NodeCondition], old_node: Node) -> None:
+        """Record an Event, such as `NodeNotReady`, for each change of readiness or pressure."""
+        old = old_node.get("status", {}).get("conditions") or self._written_conditions
+        self._written_conditions = written
+        for condition in written:
+            name, value = condition["type"], condition["status"]
+            old_value = find_condition(old, name).get(
+                "status", value if name == "Ready" else "False"
+            )
+            if name.endswith(("Ready", "Pressure")) and old_value != value:
+                self._record_status_event(condition["reason"].replace("Kubelet", "Node"))
 
     async def _patch_node_addresses(self, own: list[NodeAddress], node: Node) -> None:
         """Replace the agent's own addresses, unless someone has changed the Node meanwhile.
@@ -351,10 +354,6 @@ class NodeStatusUpdater:
             await self._api.patch(NODES, "", self._host.name, patch, "status")
         except Conflict:
             self._problems.changed.set()
-
-
-def _ready_condition_status(status: NodeStatus) -> str | None:
-    return find_condition(status.get("conditions"), "Ready").get("status")
 
 
 def _extended_resources_patch(node: Node) -> dict[str, str | None]:

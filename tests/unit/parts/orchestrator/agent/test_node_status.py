@@ -175,6 +175,14 @@ async def test_changes_of_pressure_are_events(lab: Lab) -> None:
     ]
 
 
+async def test_a_new_agent_records_the_end_of_an_earlier_pressure(lab: Lab) -> None:
+    lab.api.create.side_effect = AlreadyExists("one")
+    conditions = [{"type": "DiskPressure", "status": "True"}]
+    lab.api.get.return_value = {"metadata": {}, "status": {"conditions": conditions}}
+    await lab.updater.register()
+    assert lab.reasons() == ["Starting", "NodeHasNoDiskPressure"]
+
+
 @pytest.mark.parametrize(("disk_gib", "allocatable_gib"), [(50, 45), (1000, 990)])
 def test_pods_cannot_request_the_disk_space_that_evictions_keep_free(
     lab: Lab, disk_gib: int, allocatable_gib: int
