@@ -196,7 +196,7 @@ class VolumeManager:
             ensure_host_path(volume["hostPath"])
         elif "emptyDir" in volume:
             path = self.pod_volume_directory(pod, volume["name"])
-            create = partial(ensure_empty_dir, pod, volume, path)
+            create = partial(ensure_empty_dir, pod, volume, path, self._references.allocatable)
             await self._directories.run_file_operation_in_thread(uid_of(pod), create)
         elif "nfs" in volume:
             await self._mount_nfs(pod, volume, nfs_export(volume["nfs"]))

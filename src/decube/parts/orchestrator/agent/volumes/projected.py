@@ -14,6 +14,7 @@ import base64
 import os
 import re
 import shutil
+import stat
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from decube.model.selector import read_selector
@@ -288,7 +289,9 @@ def write_volume_files_atomically(
             os.chown(path, content.owner, group)
             path.chmod(content.mode | (_GROUP_READABLE if group >= 0 else 0))
         for subdirectory in (directory, *new_directory.glob("**/")):
-            subdirectory.chmod(_DIRECTORY_MODE)  # regardless of the agent's umask
+            os.chown(subdirectory, -1, group)
+            # Regardless of the agent's umask. The links inherit the group.
+            subdirectory.chmod(_DIRECTORY_MODE | (stat.S_ISGID if group >= 0 else 0))
         link = directory / "..data_tmp"
         link.unlink(missing_ok=True)
         link.symlink_to(new_directory.name)

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final, Literal
 from decube.parts.orchestrator.agent.fs_group import pod_fs_group
 from decube.parts.orchestrator.agent.mounts import mount_hugetlbfs, mount_tmpfs
 from decube.parts.orchestrator.agent.references import PodConfigError
+from decube.parts.orchestrator.agent.runtime.resources import pod_cgroup_resources
 from decube.parts.orchestrator.agent.volumes.projected import is_atomic_writer_volume
 from decube.parts.orchestrator.model.local_volumes import is_local_path_volume
 from decube.parts.orchestrator.model.metadata import (
@@ -35,7 +36,7 @@ from decube.parts.orchestrator.model.resource_lists import (
 from decube.parts.orchestrator.model.volumes import BETA_MOUNT_OPTIONS
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
+    from collections.abc import Callable, Iterable, Mapping
 
     from decube.containers.features import RuntimeFeatures
     from decube.containers.types import Mount
@@ -185,8 +186,11 @@ def create_nested_mount_points(outer: Mount, mounts: Iterable[Mount]) -> None:
                 mount_point.touch()
 
 
-def ensure_empty_dir(pod: Pod, volume: Volume, path: Path) -> None:
-    """Create an `emptyDir` volume, on disk or in memory. Raises `PodConfigError`, `OSError`."""
+def ensure_empty_dir(pod: Pod, volume: Volume, path: Path, allocatable: Mapping[str, str]) -> None:
+    """Create an `emptyDir` volume, on disk or in memory. Raises `PodConfigError`, `OSError`.
+
+    Like `calculateEmptyDirMemorySize`, one in memory is no larger than its pod or its node.
+    """
     source = volume["emptyDir"]
     medium, group = source.get("medium", ""), pod_fs_group(pod)
     if medium.partition("-")[0] not in ("", "Memory", "HugePages"):
@@ -195,7 +199,10 @@ def ensure_empty_dir(pod: Pod, volume: Volume, path: Path) -> None:
     path.mkdir(mode=0, parents=True, exist_ok=True)
     if medium and not path.is_mount():
         if medium == "Memory":
-            mount_tmpfs(path, parse_quantity(str(source.get("sizeLimit", "0"))).value, mode=0)
+            limits = (source.get("sizeLimit"), allocatable.get("memory"))
+            sizes = [parse_quantity(str(limit or 0)).value for limit in limits]
+            sizes.append(pod_cgroup_resources(pod).memory_bytes)
+            mount_tmpfs(path, min(filter(None, sizes), default=0), mode=0)
         else:
             mount_hugetlbfs(path, huge_page_size_of_medium(pod, medium), mode=0)
     if path.stat().st_mode & 0o777:
