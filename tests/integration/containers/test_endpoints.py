@@ -110,6 +110,8 @@ def test_the_node_describes_its_pods(admin: httpx2.Client) -> None:
         container["memory"]["availableBytes"] + container["memory"]["workingSetBytes"] == 64 << 20
     )
     assert pod["ephemeral-storage"]["usedBytes"] >= container["logs"]["usedBytes"] > 0
+    inodes = [container[name]["inodesUsed"] for name in ("logs", "rootfs")]
+    assert (inodes[0], pod["ephemeral-storage"]["inodesUsed"]) == (1, sum(inodes))
     assert [volume["pvcRef"]["name"] for volume in pod["volume"]] == ["data"]
     for path in ("/pods", "/runningpods/", "/allocatedPods"):
         assert [item["metadata"]["name"] for item in get(path)["items"]] == ["web"]

@@ -17,16 +17,14 @@ from typing import TYPE_CHECKING, Final
 
 import structlog
 
-from decube.containers.cgroup_stats import CgroupReader
+from decube.containers.cgroup_stats import CgroupReader, CgroupStats
 from decube.containers.cgroups import PodCgroup
 from decube.kit.errors import DecubeError
 from decube.parts.orchestrator.agent.host_stats import (
-    count_inodes,
+    Shortage,
+    disk_usage,
     disk_usage_bytes,
-    has_disk_pressure,
-    has_inode_pressure,
-    read_host_memory_usage,
-    read_host_pid_usage,
+    find_shortages,
 )
 from decube.parts.orchestrator.agent.pods.termination import PodKillRequest
 from decube.parts.orchestrator.agent.pods.worker import wait_until_pods_stop
@@ -44,7 +42,7 @@ from decube.parts.orchestrator.model.pods import (
     is_sidecar,
     is_terminal,
 )
-from decube.parts.orchestrator.model.quantities import parse_quantity
+from decube.parts.orchestrator.model.quantities import Quantity, parse_quantity
 from decube.parts.orchestrator.model.resource_lists import (
     pod_limits,
     pod_requests,
@@ -61,15 +59,14 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.agent.pods.manager import PodManager
     from decube.parts.orchestrator.model.api import Pod
 
-_AVAILABLE_MEMORY_BYTES_MIN: Final = 100 * 2**20
-_FREE_PIDS_FRACTION_MIN: Final = 0.05
 _PRESSURE_CHECK_INTERVAL_S: Final = 10.0
 _PRESSURE_TRANSITION_PERIOD_S: Final = 300.0
 
-_RESOURCE_NAMES: Final = {
-    MEMORY_PRESSURE: "memory",
-    DISK_PRESSURE: "ephemeral-storage",
-    PID_PRESSURE: "pids",
+_CONDITIONS: Final = {
+    "memory": MEMORY_PRESSURE,
+    "ephemeral-storage": DISK_PRESSURE,
+    "inodes": DISK_PRESSURE,
+    "pids": PID_PRESSURE,
 }
 _SIGNALS: Final = {
     "memory": "memory.available",
@@ -87,20 +84,14 @@ class NodePressureTracker:
     """Measures the node's pressure conditions, such as `MemoryPressure`."""
 
     def __init__(self, directory: Path, clock: Clock) -> None:
-        self.directory = directory
+        self._directory = directory
         self._clock = clock
         self._last_observed_s: dict[str, float] = {}
 
-    def check_eviction_thresholds(self) -> set[str]:
-        """Return the pressure conditions, such as `DiskPressure`, whose threshold is met now."""
-        conditions = set()
-        if read_host_memory_usage().available_bytes < _AVAILABLE_MEMORY_BYTES_MIN:
-            conditions.add(MEMORY_PRESSURE)
-        if has_disk_pressure(self.directory):
-            conditions.add(DISK_PRESSURE)
-        pids, pids_max = read_host_pid_usage()
-        if pids > (1 - _FREE_PIDS_FRACTION_MIN) * pids_max:
-            conditions.add(PID_PRESSURE)
+    def check_eviction_thresholds(self) -> dict[str, Shortage]:
+        """Return the first shortage of each condition, such as `DiskPressure`, that has one now."""
+        shortages = reversed(find_shortages(self._directory))
+        conditions = {_CONDITIONS[shortage.resource]: shortage for shortage in shortages}
         self._last_observed_s |= dict.fromkeys(conditions, self._clock.monotonic_s())
         return conditions
 
@@ -125,7 +116,11 @@ async def evict_pods_under_node_pressure(
     remove_containers = partial(_remove_containers_of_terminal_pods, node, manager)
     while True:
         await node.clock.sleep(_PRESSURE_CHECK_INTERVAL_S)
-        for condition, resource in _RESOURCE_NAMES.items():
+        for condition in (MEMORY_PRESSURE, DISK_PRESSURE, PID_PRESSURE):
+            if not (shortage := pressure.check_eviction_thresholds().get(condition)):
+                continue
+            message = f"Attempting to reclaim {shortage.resource}"
+            node.events.record_node_event("EvictionThresholdMet", message, is_warning=True)
             is_disk = condition == DISK_PRESSURE
             # Like `reclaimNodeLevelResources`. Removed containers leave more images unused.
             for reclaim in (remove_images, remove_containers, remove_images) if is_disk else ():
@@ -135,11 +130,9 @@ async def evict_pods_under_node_pressure(
                     await reclaim()
                 except DecubeError as error:
                     _log.warning("cannot reclaim disk space", error=error.message)
-            if condition not in pressure.check_eviction_thresholds():
-                continue
-            starved = "inodes" if is_disk and has_inode_pressure(pressure.directory) else resource
             try:
-                await _evict_pod_to_relieve_pressure(node, starved, manager)
+                if shortage := pressure.check_eviction_thresholds().get(condition):
+                    await _evict_pod_to_relieve_pressure(node, shortage, manager)
             except DecubeError as error:
                 _log.warning("cannot evict a pod", condition=condition, error=error.message)
 
@@ -158,7 +151,7 @@ async def _remove_containers_of_terminal_pods(
 
 
 async def _evict_pod_to_relieve_pressure(
-    node: PodWorkerDependencies, resource: str, manager: PodManager
+    node: PodWorkerDependencies, shortage: Shortage, manager: PodManager
 ) -> None:
     """Evict the first pod in eviction order for a starved resource."""
     # A stopped pod has nothing more to free, but keeps its phase while the API server is down.
@@ -168,13 +161,26 @@ async def _evict_pod_to_relieve_pressure(
         if not worker.has_stopped.is_set()
     }
     pods = [pod for pod in manager.list_non_static_pods() if uid_of(pod) in workers]
+    resource = shortage.resource
     pod = first_pod_to_evict(pods, await _measure_usage_by_pod(node, pods, resource), resource)
     if pod is not None:
-        message = f"The node was low on resource: {resource}."
+        message = _shortage_message(shortage)
         manager.kill_pod(pod, _EVICTION._replace(message=message, is_disruption=True))
         node.metrics.increment_counter("evictions", eviction_signal=_SIGNALS[resource])
         # The pressure lasts until its volumes are deleted, which must not cost another pod.
         await wait_until_pods_stop([workers[uid_of(pod)]], _CLEANUP_WAIT_S_MAX)
+
+
+def _shortage_message(shortage: Shortage) -> str:
+    resource, *amounts = shortage
+    is_count = resource in ("inodes", "pids")
+    threshold, available = (
+        amount if is_count else Quantity(amount * 10**9, "binary") for amount in amounts
+    )
+    return (
+        f"The node was low on resource: {resource}. "
+        f"Threshold quantity: {threshold}, available: {available}."
+    )
 
 
 async def _measure_usage_by_pod(
@@ -182,23 +188,30 @@ async def _measure_usage_by_pod(
 ) -> Mapping[str, int]:
     """Return the usage of a resource by pod uid."""
     if resource == "pids":
-        return {uid: _count_pod_threads(uid) for uid in map(uid_of, pods)}
+        return {uid: _read_pod_cgroup(uid).threads or 0 for uid in map(uid_of, pods)}
     used: Counter[str] = Counter()
     for stats in await node.runtime.list_stats():
         amounts = {"memory": stats.memory_bytes, "inodes": stats.inodes}
         used[stats.labels.get(POD_UID_LABEL, "")] += amounts.get(resource, stats.disk_bytes)
-    for pod in pods if resource != "memory" else ():
-        used[uid_of(pod)] += await asyncio.to_thread(
-            count_inodes if resource == "inodes" else disk_usage_bytes,
+    if resource == "memory":
+        # Only a pod's cgroup, if it has one, counts what exited containers have left in a tmpfs.
+        return {
+            uid: max(used[uid], _read_pod_cgroup(uid).working_set_bytes)
+            for uid in map(uid_of, pods)
+        }
+    for pod in pods:
+        used_bytes, inodes = await asyncio.to_thread(
+            disk_usage,
             pod_log_directory(pod, node.config.log_root),
             *_disk_backed_empty_dir_paths(node, pod).values(),
         )
+        used[uid_of(pod)] += inodes if resource == "inodes" else used_bytes
     return used
 
 
-def _count_pod_threads(pod_uid: str) -> int:
+def _read_pod_cgroup(pod_uid: str) -> CgroupStats:
     by_driver = (CgroupReader(path).read_stats() for path in PodCgroup(pod_uid).paths())
-    return sum(stats.threads or 0 for stats in by_driver if stats is not None)
+    return next(filter(None, by_driver), CgroupStats(cpu_ns=0, working_set_bytes=0))
 
 
 def first_pod_to_evict(pods: Iterable[Pod], used: Mapping[str, int], resource: str) -> Pod | None:

@@ -1,6 +1,6 @@
-"""The host's CPU, memory and disk usage, and the thresholds for disk pressure and image GC.
+"""The host's CPU, memory and disk usage, and the thresholds for evictions and image GC.
 
-As in the kubelet, thresholds are fractions of the filesystem, but they are capped for large disks.
+As in the kubelet, those of a filesystem are fractions of it, but they are capped for large disks.
 """
 
 from __future__ import annotations
@@ -16,6 +16,8 @@ from decube.containers.cgroup_stats import TICK_NS
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
+AVAILABLE_MEMORY_BYTES_MIN: Final = 100 * 2**20
+"""The memory that evictions keep free, and that is not allocatable to pods."""
 _GIB: Final = 2**30
 _EVICTION_THRESHOLD, _GC_START_THRESHOLD, _GC_STOP_THRESHOLD = (
     (0.10, 10 * _GIB),
@@ -24,15 +26,43 @@ _EVICTION_THRESHOLD, _GC_START_THRESHOLD, _GC_STOP_THRESHOLD = (
 )
 """The free space below which pods are evicted, image GC starts, and image GC stops."""
 _FREE_INODES_FRACTION_MIN: Final = 0.05
+_FREE_PIDS_FRACTION_MIN: Final = 0.05
 _BLOCK_BYTES: Final = 512
 _HUGE_PAGES: Final = Path("/sys/kernel/mm/hugepages")
 
 
+class Shortage(NamedTuple):
+    """A resource of which less is available than its eviction threshold, in bytes or as a count."""
+
+    resource: str
+    threshold: int
+    available: int
+
+
+def find_shortages(directory: Path) -> list[Shortage]:
+    """Return what the host lacks, in the order of evictions. `directory` selects the filesystem."""
+    pids, pids_max = read_host_pid_usage()
+    candidates = (
+        Shortage("memory", AVAILABLE_MEMORY_BYTES_MIN, read_host_memory_usage().available_bytes),
+        *_disk_shortages(directory),
+        Shortage("pids", round(_FREE_PIDS_FRACTION_MIN * pids_max), pids_max - pids),
+    )
+    return [item for item in candidates if item.available < item.threshold]
+
+
+def _disk_shortages(directory: Path) -> list[Shortage]:
+    disk = os.statvfs(directory)
+    bytes_min = _free_space_threshold_bytes(disk, _EVICTION_THRESHOLD)
+    candidates = (
+        Shortage("inodes", round(_FREE_INODES_FRACTION_MIN * disk.f_files), disk.f_favail),
+        Shortage("ephemeral-storage", bytes_min, _free_disk_bytes(disk)),
+    )
+    return [item for item in candidates if item.available < item.threshold]
+
+
 def has_disk_pressure(directory: Path) -> bool:
     """Return whether a filesystem is below the eviction threshold for space or inodes."""
-    disk = os.statvfs(directory)
-    lacks_space = _free_disk_bytes(disk) < _free_space_threshold_bytes(disk, _EVICTION_THRESHOLD)
-    return lacks_space or has_inode_pressure(directory)
+    return bool(_disk_shortages(directory))
 
 
 def allocatable_disk_bytes(directory: Path) -> int:
@@ -43,8 +73,8 @@ def allocatable_disk_bytes(directory: Path) -> int:
 
 def has_inode_pressure(directory: Path) -> bool:
     """Return whether a filesystem is below the eviction threshold for inodes."""
-    disk = os.statvfs(directory if directory.exists() else "/")
-    return disk.f_favail < _FREE_INODES_FRACTION_MIN * disk.f_files
+    shortages = _disk_shortages(directory if directory.exists() else Path("/"))
+    return any(item.resource == "inodes" for item in shortages)
 
 
 def image_gc_bytes_to_free(directory: Path) -> int:
@@ -60,12 +90,15 @@ def image_gc_bytes_to_free(directory: Path) -> int:
 
 def disk_usage_bytes(*directories: Path) -> int:
     """Return the disk usage of directories, like `du`. Symbolic links are not followed."""
-    return sum(stat.st_blocks for stat in _stat_files_recursively(directories)) * _BLOCK_BYTES
+    return disk_usage(*directories)[0]
 
 
-def count_inodes(*directories: Path) -> int:
-    """Return the number of inodes in directories, like `du --inodes`."""
-    return sum(1 for _ in _stat_files_recursively(directories))
+def disk_usage(*directories: Path) -> tuple[int, int]:
+    """Return the bytes and the inodes that the files in directories use."""
+    blocks = inodes = 0
+    for stat in _stat_files_recursively(directories):
+        blocks, inodes = blocks + stat.st_blocks, inodes + 1
+    return blocks * _BLOCK_BYTES, inodes
 
 
 def _stat_files_recursively(directories: Iterable[Path]) -> Iterator[os.stat_result]:
@@ -113,9 +146,10 @@ def read_meminfo() -> dict[str, int]:
 
 
 def read_host_pid_usage() -> tuple[int, int]:
-    """Return the number of the host's processes and threads, and its `pid_max`."""
+    """Return the number of the host's processes and threads, and the kernel's limit for it."""
     used = int(Path("/proc/loadavg").read_text().split()[3].partition("/")[2])
-    return used, int(Path("/proc/sys/kernel/pid_max").read_text())
+    limits = (Path("/proc/sys/kernel", name) for name in ("pid_max", "threads-max"))
+    return used, min(int(limit.read_text()) for limit in limits if limit.exists())
 
 
 class HostCpuTimes(NamedTuple):

@@ -12,6 +12,7 @@ from decube.containers.image_import import ARCHITECTURES
 from decube.kit.version import product_version
 from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.agent.host_stats import (
+    AVAILABLE_MEMORY_BYTES_MIN,
     allocatable_disk_bytes,
     read_host_memory_usage,
     read_huge_page_capacity,
@@ -37,8 +38,6 @@ if TYPE_CHECKING:
         NodeSystemInfo,
     )
 
-_RESERVED_MEMORY_BYTES: Final = 100 * 2**20
-"""The memory that is not allocatable to pods."""
 _KIB: Final = 1024
 PODS_MAX: Final = 110
 
@@ -81,7 +80,7 @@ class NodeStatusBuilder(NamedTuple):
     def allocatable(self) -> dict[str, str]:
         """Return `status.allocatable`: the capacity minus eviction thresholds and huge pages."""
         huge_page_bytes = sum(read_huge_page_capacity().values())
-        memory_bytes = max(0, self.memory_bytes - _RESERVED_MEMORY_BYTES - huge_page_bytes)
+        memory_bytes = max(0, self.memory_bytes - AVAILABLE_MEMORY_BYTES_MIN - huge_page_bytes)
         return self.capacity() | {
             "ephemeral-storage": f"{allocatable_disk_bytes(self.directory) // _KIB}Ki",
             "memory": f"{memory_bytes // _KIB}Ki",

@@ -9,6 +9,7 @@ from unittest.mock import AsyncMock, Mock, patch
 import pytest
 from tests.unit.parts.orchestrator.agent.runtime.test_plan import instance
 
+from decube.containers.cgroup_stats import CgroupReader
 from decube.kit.clock import ManualClock
 from decube.kit.errors import Unavailable
 from decube.parts.orchestrator.agent.eviction import (
@@ -20,10 +21,11 @@ from decube.parts.orchestrator.agent.eviction import (
     first_pod_to_evict,
     storage_limit_eviction_message,
 )
-from decube.parts.orchestrator.agent.host_stats import disk_usage_bytes
+from decube.parts.orchestrator.agent.host_stats import Shortage, disk_usage_bytes
 from decube.parts.orchestrator.agent.runtime.cri_config import CONTAINER_NAME_LABEL, POD_UID_LABEL
 
 if TYPE_CHECKING:
+    from contextlib import AbstractContextManager
     from pathlib import Path
 
     from decube.parts.orchestrator.model.api import Pod, ResourceRequirements
@@ -122,7 +124,7 @@ async def test_an_eviction_waits_for_its_pod_and_the_next_takes_another() -> Non
     node = Mock(runtime=Mock(list_stats=AsyncMock(return_value=[])))
     for worker in workers:
         asyncio.get_running_loop().call_soon(worker.has_stopped.set)
-        await _evict_pod_to_relieve_pressure(node, "pids", manager)
+        await _evict_pod_to_relieve_pressure(node, Shortage("pids", 2, 1), manager)
         assert worker.has_stopped.is_set()
         assert manager.kill_pod.call_args.args[0] is worker.pod
 
@@ -140,7 +142,8 @@ async def test_a_condition_outlasts_its_cause_by_five_minutes(tmp_path: Path) ->
         pressure.check_eviction_thresholds()
     with patch("os.statvfs", return_value=disk()):
         await clock.advance(299)
-        assert "DiskPressure" in pressure.node_conditions() - pressure.check_eviction_thresholds()
+        assert "DiskPressure" not in pressure.check_eviction_thresholds()
+        assert "DiskPressure" in pressure.node_conditions()
         await clock.advance(2)
         assert "DiskPressure" not in pressure.node_conditions()
 
@@ -153,13 +156,22 @@ def manager_of(*pods: Pod) -> Mock:
     )
 
 
-async def check_once(directory: Path, runtime: Mock, manager: Mock, remove_images: Mock) -> None:
+async def check_once(directory: Path, runtime: Mock, manager: Mock, remove_images: Mock) -> Mock:
     node = Mock(runtime=runtime, config=Mock(log_root=directory))
     node.clock.sleep = AsyncMock(side_effect=[None, EOFError])
     node.volumes.pod_volume_directory = lambda _, name: directory / name
     pressure = NodePressureTracker(directory, ManualClock())
     with pytest.raises(EOFError):
         await evict_pods_under_node_pressure(node, pressure, manager, remove_images)
+    return node
+
+
+def kernel_files(**texts: str) -> AbstractContextManager[object]:
+    """Replace files of `/proc` by their names. By default, the host lacks nothing."""
+    meminfo = "MemTotal: 2000000 kB\nMemAvailable: 1000000 kB"
+    files = {"meminfo": meminfo, "loadavg": "0 0 0 1/960 1", "pid_max": "4194304"}
+    files |= {"threads_max": "100000", **texts}
+    return patch("pathlib.Path.read_text", lambda path: files[path.name.replace("-", "_")])
 
 
 @pytest.mark.parametrize("gc_error", [None, Unavailable("no space left on device")])
@@ -176,16 +188,55 @@ async def test_the_pod_with_most_files_goes_when_inodes_are_low(
     manager = manager_of(large, many)
     with patch("os.statvfs", return_value=disk(free_inodes=1)):
         await check_once(tmp_path, AsyncMock(), manager, AsyncMock(side_effect=gc_error))
-    assert manager.kill_pod.call_args.args[0] is many
+    victim, request = manager.kill_pod.call_args.args
+    assert victim is many
+    assert request.message.endswith("inodes. Threshold quantity: 5, available: 1.")
 
 
-async def test_the_pod_with_most_threads_goes_when_pids_are_low() -> None:
+@pytest.mark.parametrize(
+    ("files", "message"),
+    [
+        ({"pid_max": "1000"}, "pids. Threshold quantity: 50, available: 40."),
+        ({"threads_max": "1000"}, "pids. Threshold quantity: 50, available: 40."),
+        (
+            {"meminfo": "MemTotal: 2000000 kB\nMemAvailable: 5000 kB"},
+            "memory. Threshold quantity: 100Mi, available: 5000Ki.",
+        ),
+    ],
+)
+async def test_the_pod_whose_cgroup_uses_most_goes(
+    tmp_path: Path, files: dict[str, str], message: str
+) -> None:
+    """`threads-max` was ignored, and so were the files that exited containers left in memory."""
     manager = manager_of(pod("modest"), greedy := pod("greedy"))
-    with patch(
-        "decube.containers.cgroup_stats.CgroupReader.read_stats",
-        lambda cgroup: Mock(threads=1000 if "greedy" in cgroup.path else 1),
+
+    def read_stats(cgroup: CgroupReader) -> Mock:
+        used = 1000 if "greedy" in cgroup.path else 1
+        return Mock(threads=used, working_set_bytes=used)
+
+    with (
+        kernel_files(**files),
+        patch("os.statvfs", return_value=disk()),
+        patch.object(CgroupReader, "read_stats", read_stats),
     ):
-        await _evict_pod_to_relieve_pressure(Mock(runtime=AsyncMock()), "pids", manager)
+        node = await check_once(tmp_path, AsyncMock(), manager, AsyncMock())
+    victim, request = manager.kill_pod.call_args.args
+    assert victim is greedy
+    assert request.message == f"The node was low on resource: {message}"
+    assert node.events.record_node_event.call_args.args[0] == "EvictionThresholdMet"
+
+
+async def test_the_memory_of_a_pod_without_a_cgroup_is_that_of_its_containers(
+    tmp_path: Path,
+) -> None:
+    manager, runtime = manager_of(pod("modest"), greedy := pod("greedy")), AsyncMock()
+    runtime.list_stats.return_value = [Mock(labels={POD_UID_LABEL: "greedy"}, memory_bytes=1)]
+    with (
+        kernel_files(meminfo="MemTotal: 2000000 kB\nMemAvailable: 1 kB"),
+        patch("os.statvfs", return_value=disk()),
+        patch.object(CgroupReader, "read_stats", return_value=None),
+    ):
+        await check_once(tmp_path, runtime, manager, AsyncMock())
     assert manager.kill_pod.call_args.args[0] is greedy
 
 

@@ -157,16 +157,15 @@ class _SummaryBuilder:
         if (disks := self._disks) is None:
             return stats
         for container, usage in zip(containers, pod.containers, strict=True):
-            rootfs = disks.images._replace(used_bytes=usage.disk_bytes)
-            container["rootfs"] = self._build_filesystem_stats(rootfs, is_shared=True)
+            rootfs = disks.images._replace(used_bytes=usage.disk_bytes, inodes_used=usage.inodes)
+            container["rootfs"] = self._build_filesystem_stats(rootfs)
             if logs := disks.logs.get((sandbox.uid, usage.instance.name)):
-                container["logs"] = self._build_filesystem_stats(logs, is_shared=True)
-        ephemeral = disks.node._replace(used_bytes=_ephemeral_storage_bytes(pod, disks))
+                container["logs"] = self._build_filesystem_stats(logs)
         processes = sum(usage.process_count or 0 for usage in pod.containers)
         return stats | {
             **self._build_network_stats(pod.interfaces),
             "volume": self._build_volume_stats(pod, disks),
-            "ephemeral-storage": self._build_filesystem_stats(ephemeral, is_shared=True),
+            "ephemeral-storage": self._build_filesystem_stats(_ephemeral_storage_stats(pod, disks)),
             "process_stats": {"process_count": processes},
         }
 
@@ -216,14 +215,13 @@ class _SummaryBuilder:
         for volume in pod.pod["spec"].get("volumes", ()):
             key, entry = (pod.sandbox.uid, volume["name"]), {"name": volume["name"]}
             if stats := disks.volumes.get(key):
-                entries.append(entry | self._build_filesystem_stats(stats, is_shared=True))
+                entries.append(entry | self._build_filesystem_stats(stats))
             elif (claim := disks.claims.get(key)) and claim.stats:
                 reference = {"pvcRef": {"name": claim.claim, "namespace": claim.namespace}}
                 entries.append({**entry, **self._build_filesystem_stats(claim.stats), **reference})
         return entries
 
-    def _build_filesystem_stats(self, stats: FilesystemStats, *, is_shared: bool = False) -> _Json:
-        """Return `FsStats`. `is_shared` marks only a part of a filesystem: no `inodesUsed`."""
+    def _build_filesystem_stats(self, stats: FilesystemStats) -> _Json:
         return {
             "time": self._time,
             "availableBytes": stats.available_bytes,
@@ -231,17 +229,20 @@ class _SummaryBuilder:
             "usedBytes": stats.used_bytes,
             "inodes": stats.inodes,
             "inodesFree": stats.inodes_free,
-            **({} if is_shared else {"inodesUsed": stats.inodes_used}),
+            "inodesUsed": stats.inodes_used,
         }
 
 
-def _ephemeral_storage_bytes(pod: MeasuredPodStats, disks: _DiskUsage) -> int:
+def _ephemeral_storage_stats(pod: MeasuredPodStats, disks: _DiskUsage) -> FilesystemStats:
     """Return a pod's ephemeral storage usage: writable layers, logs, and `emptyDir` on disk."""
     uid = pod.sandbox.uid
     logs = (disks.logs.get((uid, usage.instance.name)) for usage in pod.containers)
     volumes = (disks.volumes.get((uid, name)) for name in disk_backed_empty_dir_names(pod.pod))
-    layers = sum(usage.disk_bytes for usage in pod.containers)
-    return layers + sum(stats.used_bytes for stats in (*logs, *volumes) if stats)
+    used = [(usage.disk_bytes, usage.inodes) for usage in pod.containers]
+    used += [(stats.used_bytes, stats.inodes_used) for stats in (*logs, *volumes) if stats]
+    return disks.node._replace(
+        used_bytes=sum(size for size, _ in used), inodes_used=sum(inodes for _, inodes in used)
+    )
 
 
 def _extract_cpu_times_by_cgroup(usage: MeasuredNodeStats) -> _CpuSample:

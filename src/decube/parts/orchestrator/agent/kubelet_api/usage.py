@@ -46,13 +46,14 @@ class InterfaceStats(NamedTuple):
 
 
 class MeasuredContainerStats(NamedTuple):
-    """The usage of a running container. `disk_bytes` is the size of its writable layer."""
+    """The usage of a running container. `disk_bytes` and `inodes` are of its writable layer."""
 
     instance: ContainerInstance
     cgroup: str
     stats: CgroupStats
     process_count: int | None
     disk_bytes: int
+    inodes: int
 
     @property
     def image(self) -> str:
@@ -158,14 +159,14 @@ def _measure_container_usage(
     instance: ContainerInstance, pod_uid: str, reported: ContainerStats | None
 ) -> MeasuredContainerStats | None:
     """Return a container's usage, or None if it has just exited."""
-    disk_bytes = reported.disk_bytes if reported else 0
+    layer = (reported.disk_bytes, reported.inodes) if reported else (0, 0)
     if (cgroup := find_container_cgroup(pod_uid, instance.id)) and (stats := cgroup.read_stats()):
         process_count = len(cgroup.read_process_ids())
-        return MeasuredContainerStats(instance, f"/{cgroup.path}", stats, process_count, disk_bytes)
+        return MeasuredContainerStats(instance, f"/{cgroup.path}", stats, process_count, *layer)
     if reported is None or not reported.time_ns:
         return None
     stats = CgroupStats(cpu_ns=reported.cpu_ns, working_set_bytes=reported.memory_bytes)
-    return MeasuredContainerStats(instance, f"/{instance.id}", stats, None, disk_bytes)
+    return MeasuredContainerStats(instance, f"/{instance.id}", stats, None, *layer)
 
 
 def _read_node_stats() -> CgroupStats:

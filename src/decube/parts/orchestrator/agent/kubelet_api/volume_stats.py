@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
 
 from decube.kit.errors import DecubeError
 from decube.kit.tasks import run_in_network_thread
-from decube.parts.orchestrator.agent.host_stats import disk_usage_bytes
+from decube.parts.orchestrator.agent.host_stats import disk_usage
 from decube.parts.orchestrator.agent.volumes.sources import volumes_in_use
 from decube.parts.orchestrator.model.pods import pvc_name_of_pod_volume
 
@@ -86,7 +86,7 @@ class VolumeStatsCache:
         return {key: claim._replace(stats=stats.get(key)) for key, claim in claims.items()}
 
     async def measure_directories(self, paths: Mapping[_K, Path]) -> dict[_K, FilesystemStats]:
-        """Return filesystem stats for directories; `used_bytes` is the size of the directory."""
+        """Return filesystem stats for directories, with the usage of the directory alone."""
         return await self._refresh_volume_stats(paths, _read_directory_stats, asyncio.to_thread)
 
     async def _refresh_volume_stats(
@@ -135,4 +135,5 @@ def read_filesystem_stats(path: Path) -> FilesystemStats:
 
 
 def _read_directory_stats(directory: Path) -> FilesystemStats:
-    return read_filesystem_stats(directory)._replace(used_bytes=disk_usage_bytes(directory))
+    used_bytes, inodes = disk_usage(directory)
+    return read_filesystem_stats(directory)._replace(used_bytes=used_bytes, inodes_used=inodes)
