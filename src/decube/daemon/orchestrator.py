@@ -27,7 +27,7 @@ from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import DecubeError, Invalid
 from decube.kit.exit_codes import ExitCode, StartFailure
-from decube.kit.net.addresses import ALL_INTERFACES, Address, parse_address
+from decube.kit.net.addresses import ALL_INTERFACES, Address, parse_address, strip_port
 from decube.kit.net.ip_families import IPV4, IPV6, first_of_family, ip_family_of
 from decube.kit.net.local_addresses import default_route_sources
 from decube.kit.process.interpreter import python_command
@@ -148,7 +148,7 @@ class Orchestrator:
 
     def _advertised_host(self, bound: Address) -> str:
         address = self._node.advertise("kubernetes", bound)
-        return address.rpartition("//")[2].rpartition(":")[0].strip("[]")
+        return strip_port(address.rpartition("//")[2])
 
     def _create_address_tracker(self) -> ServerAddressTracker | None:
         """Return None if the API listens on one address, or is advertised by a name."""

@@ -18,7 +18,7 @@ from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import print_line, print_object
 from decube.client.routes import KUBERNETES_MOUNT
 from decube.kit.errors import DecubeError
-from decube.kit.net.addresses import Address, parse_address
+from decube.kit.net.addresses import Address, parse_address, strip_port
 from decube.model.joining import Role
 
 if TYPE_CHECKING:
@@ -110,8 +110,7 @@ def _print_token(token: dict[str, Any], address: str, role: Role | None, output:
         print_line(join)
         if role == "node":
             report(f"or, to run the agent in the foreground: {agent}")
-    host_port = address.removeprefix("https://")
-    if Address(host_port.rpartition(":")[0].strip("[]") or host_port, 0).is_loopback:
+    if Address(strip_port(address.removeprefix("https://")), 0).is_loopback:
         report(
             f"warning: other machines cannot reach {address}: let the server listen on all "
             "interfaces with orchestrator.address=:6443, or name its address with --server"

@@ -16,6 +16,7 @@ from decube.client.local_token import local_token_file, read_token
 from decube.client.rest import RestClient
 from decube.client.tls import ClientTls
 from decube.kit.errors import DecubeError
+from decube.kit.net.addresses import Address, strip_port
 from decube.model.reserved_keys import OWNER_HEADER
 from decube.store.remote.options import Endpoint
 
@@ -64,13 +65,12 @@ def _find_token(address: str, options: RemoteOptions) -> tuple[str, Path | None]
     if file is None or client.peer is None or is_secure:
         return address, file
     # A name such as localhost has several addresses, and another user may listen on one of them.
-    host, port = client.peer
-    return (f"[{host}]:{port}" if ":" in host else f"{host}:{port}"), file
+    return str(Address(*client.peer)), file
 
 
 def _is_local_endpoint(endpoint: Endpoint) -> bool:
     """Return whether an endpoint is on this machine, by trying to bind its address."""
-    host = endpoint.target.rpartition(":")[0].strip("[]")
+    host = strip_port(endpoint.target)
     try:
         family, kind, _, _, address = socket.getaddrinfo(host, 0, type=socket.SOCK_DGRAM)[0]
         with socket.socket(family, kind) as probe:

@@ -9,7 +9,7 @@ from decube.config.clusters import GOSSIP_PORT_OFFSET, uses_derived_certificates
 from decube.config.listeners import ListenerName, listener_tls_settings
 from decube.keyring.sources import configured_secrets
 from decube.kit.durations import Duration
-from decube.kit.net.addresses import ALL_INTERFACES, Address
+from decube.kit.net.addresses import ALL_INTERFACES, Address, strip_port
 from decube.parts.etcd_clusters.backups.locations import open_backups
 from decube.parts.etcd_clusters.backups.settings import BackupSettings
 from decube.parts.etcd_clusters.discovery.discovery import open_discovery
@@ -57,7 +57,7 @@ def derive_certificates(
         data_directory / CERTIFICATES_DIRECTORY, configured_secrets(settings.cluster)
     )
     node = settings.node
-    advertised = node.advertise_host or node.advertise_address.rpartition(":")[0].strip("[]")
+    advertised = node.advertise_host or strip_port(node.advertise_address)
     hosts = (local.peer.host, advertised or node.listen_address.host, *_LOCAL)
     return ClusterTls(
         CaOptions(

@@ -95,6 +95,13 @@ def parse_address(text: str) -> Address:
     return Address(_parse_host(text, host), int(port_text))
 
 
+def strip_port(address: str) -> str:
+    """Return the host of `host`, `host:port` or `[::1]:port`, without validating it."""
+    if address.startswith("["):
+        return address[1:].partition("]")[0]
+    return address.rpartition(":")[0] if address.count(":") == 1 else address
+
+
 def _parse_host(text: str, host: str) -> str:
     if host.startswith("[") and host.endswith("]"):
         try:

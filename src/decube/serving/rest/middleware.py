@@ -18,7 +18,7 @@ from prometheus_client import CollectorRegistry, Counter, Histogram, disable_cre
 
 from decube.access.web_sessions import SESSION_START
 from decube.kit.errors import DecubeError
-from decube.kit.net.addresses import Address
+from decube.kit.net.addresses import Address, strip_port
 from decube.model.names import quoted
 from decube.serving.rest.access import RestAccess
 from decube.serving.rest.cors import Cors
@@ -265,7 +265,7 @@ class HostValidator:
         if not _HOST.fullmatch(host):
             message = f"header host {quoted(decoded)} is not a host with an optional port"
             raise HttpError(_BAD_REQUEST, "invalid", message, field="host")
-        if self._is_loopback and host and not self._is_loopback_name(_strip_port(decoded).lower()):
+        if self._is_loopback and host and not self._is_loopback_name(strip_port(decoded).lower()):
             raise HttpError(
                 _MISDIRECTED_REQUEST,
                 "wrong_host",
@@ -277,12 +277,6 @@ class HostValidator:
 
     def _is_loopback_name(self, name: str) -> bool:
         return name in self._names or name.endswith(".localhost") or Address(name, 0).is_loopback
-
-
-def _strip_port(host: str) -> str:
-    if host.startswith("["):
-        return host[1:].partition("]")[0]
-    return host.rpartition(":")[0] if host.count(":") == 1 else host
 
 
 class RestMetrics:
