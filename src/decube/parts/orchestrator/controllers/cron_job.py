@@ -125,9 +125,10 @@ class CronJobController(Controller[CronJob]):
             else:
                 steps += _plan_scheduled_job_create(cron_job, jobs, scheduled_time, snapshot)
         next_time = schedule.next_schedule_time(last_time, now)
-        return ReconcilePlan(
-            steps, None if next_time is None else (next_time - now).total_seconds(), events
-        )
+        if next_time is None:
+            message = f"invalid schedule: {spec['schedule']} : it matches no date"
+            return ReconcilePlan(steps, events=[*events, warning_event("InvalidSchedule", message)])
+        return ReconcilePlan(steps, (next_time - now).total_seconds(), events)
 
     def _track_schedule_change(self, cron_job: CronJob, now: datetime) -> _ScheduleWithChangeTime:
         """Return a CronJob's schedule, and when this controller saw it change."""

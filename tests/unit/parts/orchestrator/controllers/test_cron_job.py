@@ -158,6 +158,7 @@ def test_events_explain_jobs_that_are_skipped_late_or_manual() -> None:
     manual = job(item, 5)
     manual["metadata"]["annotations"] = {}
     assert reasons(cron_job(suspend=True), manual) == ["UnexpectedJob"]
+    assert reasons(cron_job(schedule="59 23 31 2 *")) == ["InvalidSchedule"]
 
 
 @pytest.mark.parametrize("annotation", ["manual", "2030-01-01T00:00:00Z"])
