@@ -106,6 +106,50 @@ async def test_fields_select_the_same_objects(real: RealApiServer, own: OwnApi) 
         assert len(real.send(sent).item["items"]) == count
 
 
+@pytest.mark.parametrize(
+    ("user_agent", "query", "is_indented"),
+    [
+        ("curl/8.5.0", "", True),
+        ("Wget/1.21", "", True),
+        ("curl/8.5.0", "?pretty=false", False),
+        ("kubectl/v1.34.3", "", False),
+        ("kubectl/v1.34.3", "?pretty=True", True),
+        ("kubectl/v1.34.3", "?pretty=yes", False),
+    ],
+)
+async def test_json_is_indented_for_people(
+    real: RealApiServer, own: OwnApi, user_agent: str, query: str, *, is_indented: bool
+) -> None:
+    """Scripts search the output of curl for lines such as `"allowed": true`."""
+    for path in (DEFAULT, MAPS, f"{MAPS}/missing", "/api"):
+        sent = Request("GET", path + query, user_agent=user_agent)
+        for response in (real.exchange(sent), await own.exchange(sent)):
+            assert (b'\n  "kind": "' in response.content) == is_indented, path
+
+
+async def test_a_list_that_is_sent_in_chunks_is_indented_like_others(own: OwnApi) -> None:
+    for name in "abcde":
+        body = {"metadata": {"name": name}, "data": {"text": "]" * 100_000}}
+        assert (await own.send(Request("POST", MAPS, body))).status == 201
+    response = await own.exchange(Request("GET", f"{MAPS}?pretty=1"))
+    assert not response.header_values("content-length")
+    assert response.content.decode() == json.dumps(
+        (await own.send(Request("GET", MAPS))).item, indent=2
+    )
+
+
+async def test_very_many_values_are_not_indented(own: OwnApi) -> None:
+    """If they are deeply nested, the response could be a hundred times as large."""
+    for name in "ab":
+        data = {str(number): "" for number in range(60_000)}
+        body = {"metadata": {"name": name}, "data": data}
+        assert (await own.send(Request("POST", MAPS, body))).status == 201
+    for path in (f"{MAPS}/a", MAPS):
+        content = (await own.exchange(Request("GET", f"{path}?pretty=1"))).content
+        assert content.count(b"\n") < 100
+        assert json.loads(content) == (await own.send(Request("GET", path))).item
+
+
 async def test_a_list_is_never_older_than_its_client_wants(own: OwnApi) -> None:
     found = await own.send(Request("GET", f"{MAPS}?resourceVersion=1000000"))
     assert found.status == 504

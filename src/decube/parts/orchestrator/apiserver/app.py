@@ -106,9 +106,7 @@ class KubernetesApi:
             if audit is not None:
                 audit.remember_response_for_audit(response)
                 added_headers = (audit.header, *added_headers)
-            if request.responds_in_protobuf:
-                weight = len(response.body) // _PROTOBUF_BYTES_PER_UNIT
-                await offload(weight, response.convert_to_protobuf)
+            await _encode_as_requested(request, response)
             request.release_seat()
             status, body = response.status, response.body
             headers = [*response.headers, *added_headers]
@@ -184,6 +182,14 @@ def _exception_to_status_response(request: ApiRequest, error: Exception) -> Resp
         failure = StatusError("InternalError", "the server could not serve the request")
     request.failure_reason = failure.message
     return error_response(failure)
+
+
+async def _encode_as_requested(request: ApiRequest, response: Response) -> None:
+    """Convert a response from compact JSON to protobuf or indented JSON, if the client wants it."""
+    if request.responds_in_protobuf:
+        await offload(len(response.body) // _PROTOBUF_BYTES_PER_UNIT, response.convert_to_protobuf)
+    elif request.wants_indented_json:
+        response.indent()
 
 
 async def _send_body_with_backpressure(

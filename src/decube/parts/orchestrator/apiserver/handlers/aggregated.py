@@ -24,7 +24,11 @@ from decube.parts.orchestrator.apiserver.http.limits import InFlightLimiter
 from decube.parts.orchestrator.apiserver.http.request_info import (
     parse_unknown_resource_request,
 )
-from decube.parts.orchestrator.apiserver.http.responses import HijackedResponse, Response
+from decube.parts.orchestrator.apiserver.http.responses import (
+    HijackedResponse,
+    RelayedResponse,
+    Response,
+)
 from decube.parts.orchestrator.model.errors import StatusError, bad_request
 from decube.serving.rest.transport.connection import (
     abort_connection,
@@ -167,7 +171,7 @@ async def _buffer_or_stream_response(response: Connection) -> Response | Hijacke
     body = await read_body(response, length, _RESPONSE_S_MAX)
     content_type = response.header("content-type").encode("latin-1") or b"text/plain"
     others = [field for field in headers if field[0] != b"content-type"]
-    return Response(response.status, body, content_type, others)
+    return RelayedResponse(response.status, body, content_type, others)
 
 
 async def _relay_streamed_response(

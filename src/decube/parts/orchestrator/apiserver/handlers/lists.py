@@ -15,6 +15,7 @@ from decube.parts.orchestrator.apiserver.http.responses import (
     ChunkedResponse,
     Response,
     add_warning_headers,
+    indent_json,
 )
 from decube.parts.orchestrator.apiserver.tables.convertor import (
     PARTIAL_OBJECT_METADATA_TEMPLATE,
@@ -53,9 +54,8 @@ async def list_response(
         items = await _buffer_protobuf_list_items(listing, encoder, items[0])
     warnings = _unreadable_object_warnings(kind, listing.unreadable_object_reasons())
     if not listing.is_complete:
-        return ChunkedResponse(
-            _encode_list_in_chunks(listing, encoder, head, b"".join(items)), warnings=warnings
-        )
+        encode = _indent_list_in_chunks if request.wants_indented_json else _encode_list_in_chunks
+        return ChunkedResponse(encode(listing, encoder, head, b"".join(items)), warnings=warnings)
     head["metadata"] = encoder.list_metadata(listing)
     body = b"".join([encoder.encode_list_header(head), *items, b"]}"])
     return add_warning_headers(Response(200, body), warnings)
@@ -91,6 +91,24 @@ async def _encode_list_in_chunks(
         if items := await encoder.encode_items(await listing.next_chunk()):
             yield b"," + items
     yield b'],"metadata":%b}' % msgspec.json.encode(encoder.list_metadata(listing))
+
+
+async def _indent_list_in_chunks(
+    listing: ListIterator, encoder: _ListEncoder, head: dict[str, Any], items: bytes
+) -> AsyncGenerator[bytes]:
+    """Like `_encode_list_in_chunks`, but indented."""
+    empty_list = indent_json(encoder.encode_list_header(head) + b"]}")
+    yield empty_list.rpartition(b"]")[0] + _indent_items(items)
+    while not listing.is_complete:
+        if items := await encoder.encode_items(await listing.next_chunk()):
+            yield b"," + _indent_items(items)
+    ending = indent_json(msgspec.json.encode({"metadata": encoder.list_metadata(listing)}))
+    yield b"\n  ]," + ending.removeprefix(b"{")
+
+
+def _indent_items(items: bytes) -> bytes:
+    """Indent comma-separated objects as the items of a list, which are two levels deep."""
+    return b"\n    " + indent_json(b"[[%b]]" % items).strip(b"[] \n")
 
 
 class _ListEncoder:

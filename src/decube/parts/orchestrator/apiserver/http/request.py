@@ -26,6 +26,8 @@ if TYPE_CHECKING:
 _BODY_BYTES_MAX: Final = 3 * 1024 * 1024
 _PROTOBUF_MEDIA_TYPES: Final = (MEDIA_TYPE.encode(), f"{MEDIA_TYPE};stream=watch".encode())
 _OPAQUE_SUBRESOURCES: Final = ("log", "proxy")
+_TRUE: Final = ("1", "t", "T", "true", "True", "TRUE")
+"""As in Go's `ParseBool`, which is stricter than the parser of other boolean parameters."""
 _DEPRECATION_WARNINGS: Final = {
     "componentstatuses": "v1 ComponentStatus is deprecated in v1.19+",
     "endpoints": "v1 Endpoints is deprecated in v1.33+; use discovery.k8s.io/v1 EndpointSlice",
@@ -111,6 +113,14 @@ class ApiRequest:
         return is_collection_read and prefers_protobuf_partial_object_metadata(
             self.header(b"accept")
         )
+
+    @property
+    def wants_indented_json(self) -> bool:
+        """Whether a person reads the response, like `isPrettyPrint`. Browsers indent themselves."""
+        if pretty := self.query.get("pretty"):
+            return pretty in _TRUE
+        user_agent: bytes = self._headers_by_name.get(b"user-agent", b"")
+        return user_agent.startswith((b"curl", b"Wget"))
 
     def replace_headers(self, headers: Mapping[bytes, bytes]) -> None:
         """Set headers, replacing all their previous values."""

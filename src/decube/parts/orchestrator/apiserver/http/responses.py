@@ -6,7 +6,9 @@ import hashlib
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import msgspec
+from typing_extensions import override
 
+from decube.kit.offload import estimate_json_cost
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.schema import protobuf
 from decube.parts.orchestrator.registry.cache.watch_cache import encode_watch_frame
@@ -31,6 +33,9 @@ REVALIDATE: Final = "no-cache, private"
 """The `Cache-Control` of a document that can change at any time."""
 _WARNINGS_CHARACTERS_MAX: Final = 4096
 _WARNING_CHARACTERS_MAX: Final = 256
+_INDENTED_VALUES_MAX: Final = 50_000
+"""Each deeply nested value needs hundreds of spaces."""
+_DESCRIBE_EXACT_BYTES: Final = (b"content-encoding", b"etag")
 
 
 class Response:
@@ -52,8 +57,28 @@ class Response:
         if self.headers[0][1] != _JSON:
             return
         if (body := protobuf.object_to_protobuf(self.body)) is not None:
-            self.body = body
-            self.headers[:2] = (b"content-type", _PROTOBUF), (b"content-length", b"%d" % len(body))
+            self._replace_body(body, _PROTOBUF)
+
+    def indent(self) -> None:
+        """Indent the body, if it is JSON and no header depends on its exact bytes."""
+        if any(name in _DESCRIBE_EXACT_BYTES for name, _ in self.headers):
+            return
+        if self.body and self.headers[0][1] == _JSON:
+            self._replace_body(indent_json(self.body), _JSON)
+
+    def _replace_body(self, body: bytes, content_type: bytes) -> None:
+        self.body = body
+        self.headers[:2] = (b"content-type", content_type), (b"content-length", b"%d" % len(body))
+
+
+class RelayedResponse(Response):
+    """The response of an extension API server, whose body may be any user's file."""
+
+    __slots__ = ()
+
+    @override
+    def indent(self) -> None:
+        """Leave the body as it is. Its server has seen the same request."""
 
 
 class ChunkedResponse(NamedTuple):
@@ -74,6 +99,13 @@ class HijackedResponse(NamedTuple):
 def json_response(value: Any, status: int = 200) -> Response:  # noqa: ANN401 - any JSON
     """Return a response with a JSON body."""
     return Response(status, msgspec.json.encode(value))
+
+
+def indent_json(text: bytes) -> bytes:
+    """Indent JSON like kube-apiserver's `PrettySerializer`, unless it has very many values."""
+    if estimate_json_cost(text) > _INDENTED_VALUES_MAX:
+        return text
+    return msgspec.json.format(text, indent=2)
 
 
 def compute_etag(content: bytes) -> str:
