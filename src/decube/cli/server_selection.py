@@ -50,18 +50,27 @@ def open_client(
     if login is not None and (is_default or address is not DEFAULT_ADDRESS):
         client = _client_of_login(login, None if is_default else address, timeout_s, tls)
         return with_token(client, token_file, login.address)
-    if address is DEFAULT_ADDRESS and tls.cacert is not None:
-        local = read_secured_server(local_data_directory())
-        address = address if local is None else local.rest_address
-    elif is_default and (local := find_secured_server()) is not None:
-        if not tls.is_given and not is_token_given(token_file):
-            return RestClient(f"unix:{local.directory / OWNER_SOCKET}", timeout_s)
-        # On the socket everybody is the owner, whatever their credentials.
-        address, ca = local.rest_address, local.directory / "kubernetes" / "ca.crt"
-        tls = replace(tls, cacert=ca) if local.etcd_tls.is_given and ca.exists() else tls
+    if address is DEFAULT_ADDRESS:
+        address, tls = select_local_server(tls, has_token=is_token_given(token_file))
+        if address.startswith("unix:"):
+            return RestClient(address, timeout_s)
     client = RestClient(address, timeout_s, tls)
     client.on_unencrypted_token = warn_about_unencrypted_token
     return with_token(client, token_file)
+
+
+def select_local_server(tls: ClientTls, *, has_token: bool) -> tuple[str, ClientTls]:
+    """Return the address and TLS files for this machine's server. Raises `DecubeError`."""
+    has_ca = tls.cacert is not None
+    local = read_secured_server(local_data_directory()) if has_ca else find_secured_server()
+    if local is None:
+        return DEFAULT_ADDRESS, tls
+    # On the socket everybody is the owner, whatever their credentials.
+    if not tls.is_given and not has_token:
+        return f"unix:{local.directory / OWNER_SOCKET}", tls
+    ca = local.directory / "kubernetes" / "ca.crt"
+    needs_ca = not has_ca and local.etcd_tls.is_given and ca.exists()
+    return local.rest_address, replace(tls, cacert=ca) if needs_ca else tls
 
 
 @cache

@@ -74,6 +74,7 @@ def test_the_owner_needs_no_options(server: NodeProcess) -> None:
         "kv get /decube/access/control",
         "cluster-secret show",
         "nodes token create",
+        "executor register",
     ):
         succeed(owner, *command.split())
     succeed(owner, "apply", "-f", "-", typed=CONFIG_MAP)
@@ -119,6 +120,15 @@ def test_a_wrong_fingerprint_saves_nothing(
     options = ("--address", server.rest_address, "--token", "unused", "--ca-fingerprint")
     assert error in laptop(tmp_path)("login", *options, fingerprint).stderr
     assert not list(tmp_path.iterdir())
+
+
+def test_an_executor_with_a_token_finds_the_server_of_its_machine(server: NodeProcess) -> None:
+    """It called the default address without TLS. On the socket, its token would not count."""
+    owner = owner_of(server)
+    token = succeed(owner, "access", "tokens", "create", "--executor", "local", "-o", "json")
+    register = ("executor", "register", "--token", json.loads(token)["token"])
+    succeed(owner, *register, "--name", "local")
+    assert owner(*register, "--name", "other").returncode == 11
 
 
 def test_the_printed_command_registers_an_executor(server: NodeProcess, tmp_path: Path) -> None:

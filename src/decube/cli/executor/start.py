@@ -98,6 +98,8 @@ def parse_simple_options(arguments: Sequence[str]) -> dict[str, Any] | None:
 def build_executor_options(flags: Mapping[str, Any]) -> ExecutorOptions:
     """Build the executor's options from flags and from Octavius' file. Raises `Invalid`."""
     from decube.cli.executor.octavius_file import DEFAULT_OCTAVIUS_FILE, read_octavius_file
+    from decube.cli.server_selection import select_local_server
+    from decube.client.tokens import is_token_given
     from decube.parts.jobs.executor.options import ClusterOptions, ExecutorOptions
 
     given = {field: value for field, value in flags.items() if value not in (None, "", {})}
@@ -111,6 +113,9 @@ def build_executor_options(flags: Mapping[str, Any]) -> ExecutorOptions:
     if not cluster.get("kubeconfig"):
         cluster["kubeconfig"] = _default_kubeconfig()
     tls = ClientTls(**{field: given.pop(field, None) for field in _TLS})
+    if not given.keys() & {"server", "ca_fingerprint"}:
+        has_token = "token" in given or is_token_given(given.get("token_file"))
+        given["server"], tls = select_local_server(tls, has_token=has_token)
     return ExecutorOptions(tls=tls, cluster=ClusterOptions(**cluster), **given)
 
 
