@@ -83,6 +83,21 @@ def test_a_deleted_job_names_its_schedules_and_triggers(cli: Cli, tmp_path: Path
     schedule(cli, "remove", "weekly")
 
 
+def test_describe_names_a_missing_job_of_a_step(cli: Cli) -> None:
+    """It checked only the workflow, although no run can start."""
+    jobs = """
+    - {name: inner, command: ["true"]}
+    - {name: middle, steps: [{name: a, job: inner}]}
+    - {name: outer, steps: [{name: b, command: ["true"]}, {name: c, job: middle}]}
+    """
+    assert cli("jobs", "create", "-f", "-", typed=jobs).returncode == 0
+    schedule(cli, "create", "nested", "outer", "--cron", "@yearly")
+    assert "problem" not in schedule(cli, "describe", "nested")
+    assert cli("jobs", "delete", "inner").returncode == 0
+    assert "job inner of step a in middle does not exist" in schedule(cli, "describe", "nested")
+    schedule(cli, "remove", "nested")
+
+
 def test_an_update_warns_about_the_schedules_that_it_stops(cli: Cli, tmp_path: Path) -> None:
     file, definition = tmp_path / "clean.json", {"name": "clean", "command": ["true"]}
     file.write_text(json.dumps(definition))

@@ -181,13 +181,20 @@ def _times_without_a_run(schedule: Object) -> Iterator[tuple[str, str]]:
 
 
 def _missing_job_warning(client: RestClient, job: str) -> str:
-    """Return a warning if a schedule's job does not exist, or ""."""
-    try:
-        client.call("GET", JOB.path(job))
-    except NotFound:
-        return f"job {job} does not exist: publish it, or remove the schedule"
-    except Denied:
-        return ""
+    """Return a warning if a schedule's job, or that of a step at any depth, is missing, or ""."""
+    remaining, seen = {job: ""}, set[str]()
+    while remaining:
+        name, use = remaining.popitem()
+        seen.add(name)
+        try:
+            steps = client.call("GET", JOB.path(name))["job"].get("steps", ())
+        except NotFound:
+            return f"job {name}{use} does not exist: publish it, or remove the schedule"
+        except Denied:
+            continue
+        for step in steps:
+            if step.get("job") and step["job"] not in seen:
+                remaining[step["job"]] = f" of step {step['name']} in {name}"
     return ""
 
 
