@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import io
 import os
 import subprocess
@@ -10,7 +11,10 @@ from typing import TYPE_CHECKING, NamedTuple
 import pytest
 from tests.support.cli import Cli
 from tests.support.jobs.logs import RUN, store_run
+from tests.support.network.tcp_proxy import TcpProxy
+from tests.support.waiting import WAIT_S_MAX, wait_until
 
+from decube.cli.jobs import log_stream
 from decube.cli.jobs.logs import follow_to_end
 from decube.client.rest import RestClient, Upload
 
@@ -90,6 +94,27 @@ async def test_following_continues_after_a_restart_of_the_server(
         await store_run(executor.node, state="SUCCEEDED", finished_at="2026-01-31T12:00:00Z")
         assert command.communicate()[0] == ""
         assert command.returncode == 0
+
+
+async def test_following_leaves_a_server_that_hangs(
+    executor: Executor, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """It waited a minute for more output, although another server had it."""
+    monkeypatch.setattr(log_stream, "_SILENCE_S_MAX", 3600.0)
+    monkeypatch.setattr(log_stream, "_FAILOVER_SILENCE_S", 0.2)
+    executor.append(1, 0, b"one\n")
+    async with TcpProxy(executor.node.rest_address) as proxy:
+        client = RestClient(f"{proxy.address},{executor.node.rest_address}", 1)
+        client.token = (executor.node.directory / "data" / "local-token").read_text().strip()
+        written = io.BytesIO()
+        output = io.TextIOWrapper(written)
+        following = asyncio.create_task(asyncio.to_thread(follow_to_end, client, ID, output))
+        await asyncio.to_thread(wait_until, written.getvalue, "the first line is printed")
+        proxy.hold()
+        executor.append(1, 4, b"two\n", end=True)
+        await store_run(executor.node, state="SUCCEEDED", finished_at="2026-01-31T12:00:00Z")
+        await asyncio.wait_for(following, WAIT_S_MAX)
+    assert written.getvalue() == b"one\ntwo\n"
 
 
 async def test_following_continues_with_the_next_attempt(decube: Cli, executor: Executor) -> None:

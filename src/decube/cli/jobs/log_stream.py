@@ -5,6 +5,7 @@ again, the log of the next attempt follows.
 """
 
 import threading
+import time
 from collections.abc import Callable
 from typing import Final, Protocol
 
@@ -15,6 +16,8 @@ from decube.kit.errors import DecubeError, Exhausted, NotLeader, Unavailable
 
 _SILENCE_S_MAX: Final = 60.0
 """A quiet job and a dead connection look the same, so the request is repeated after this time."""
+_FAILOVER_SILENCE_S: Final = 5.0
+"""The same while the run is unfinished and there are other servers, to leave one that hangs."""
 _FAILURES_AFTER_END_MAX: Final = 4
 _MISSING_CAUSES: Final = "logs expire, and are not part of snapshots"
 
@@ -55,17 +58,17 @@ class LogStream:
         while True:
             printed_bytes = self._printed_bytes
             try:
-                self._print_response({})
+                self._print_response({}, _SILENCE_S_MAX)
             except Unavailable:
                 if self._printed_bytes == printed_bytes:
                     raise
             else:
                 return
 
-    def _print_response(self, extra_query: dict[str, str]) -> bool:
+    def _print_response(self, extra_query: dict[str, str], silence_s: float) -> bool:
         """Print the body of one response, and return whether the log is now complete."""
         query = {**self.query, **extra_query}
-        with self._client.read(self._path, query, idle_timeout_s=_SILENCE_S_MAX) as (headers, body):
+        with self._client.read(self._path, query, idle_timeout_s=silence_s) as (headers, body):
             attempt, offset = headers["decube-log-attempt"], int(headers["decube-log-offset"])
             self.query = {"attempt": attempt, "offset": str(offset)}
             for chunk in body:
@@ -76,8 +79,9 @@ class LogStream:
         if headers.get("decube-log-missing") == "true":
             self._notify(f"the server has no log of run {self._run}: {_MISSING_CAUSES}")
         self._is_over = headers["decube-run-over"] == "true"
-        # A response that follows the log has waited for the last upload of a finished run.
-        is_complete = headers["decube-log-complete"] == "true" or self._is_over
+        # A response that follows the log for so long has waited for a finished run's last upload.
+        has_waited = self._is_over and silence_s >= _SILENCE_S_MAX
+        is_complete = headers["decube-log-complete"] == "true" or has_waited
         return is_complete and offset >= int(headers["decube-log-size"])
 
     def follow(self, *, is_known: bool) -> None:
@@ -93,9 +97,11 @@ class LogStream:
         has_begun, is_reported = is_known, False
         failures_after_end = 0
         while True:
-            previous_query = dict(self.query)
+            previous_query, began_s = dict(self.query), time.monotonic()
+            can_fail_over = len(self._client.urls) > 1 and not self._is_over
+            silence_s = _FAILOVER_SILENCE_S if can_fail_over else _SILENCE_S_MAX
             try:
-                is_complete = self._print_response({"follow": "true"})
+                is_complete = self._print_response({"follow": "true"}, silence_s)
                 has_begun, is_reported = True, False
                 if is_complete and self._is_one_attempt:
                     return
@@ -113,8 +119,9 @@ class LogStream:
                     self._notify(f"{error.message}; trying again")
                 is_reported = True
             if self.query != previous_query:
-                backoff.reset()
                 failures_after_end = 0
+            if self.query != previous_query or time.monotonic() - began_s >= silence_s:
+                backoff.reset()
             threading.Event().wait(backoff.next_delay_s())
 
     def _is_reported_finished(self) -> bool:
