@@ -15,7 +15,7 @@ from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import OutputFormat, print_line, print_object
 from decube.cli.terminal.table import Columns, print_table
 from decube.client.rest import RestClient
-from decube.kit.errors import Invalid, NotFound
+from decube.kit.errors import Denied, Invalid, NotFound
 from decube.kit.text import count_of
 
 Object = dict[str, Any]
@@ -39,6 +39,7 @@ class RestResource:
 
     `identity` is the identifying field, `form` an example of it, and `id_pattern` matches ids if
     objects also have names. `row` formats a table row; `key_prefix` starts the objects' store keys.
+    With `is_distributed`, each server has its own objects, and lists omit those of failed ones.
     """
 
     name: str
@@ -49,6 +50,7 @@ class RestResource:
     row: Callable[[Object], Sequence[str]]
     key_prefix: str = ""
     id_pattern: str = ""
+    is_distributed: bool = False
 
     def parse(self, argument: str) -> str:
         """Return the name or id in an argument like `web` or `pod/web`. Raises `Invalid`."""
@@ -81,7 +83,8 @@ class RestResource:
             unreadable = f"; {listing.unreadable} cannot be read" if listing.unreadable else ""
             raise NotFound(
                 f'no {self.name} has the id or name "{identity}"{unreadable}',
-                hint=f"`decube {self.name}s list` shows ids and names",
+                hint=self.explain_absence(client, identity)
+                or f"`decube {self.name}s list` shows ids and names",
             )
         more = ", ..." if len(ids) > _IDS_SHOWN_MAX else ""
         raise Invalid(
@@ -89,6 +92,15 @@ class RestResource:
             field=self.name,
             hint=f"use an id: {', '.join(ids[:_IDS_SHOWN_MAX])}{more}",
         )
+
+    def explain_absence(self, client: RestClient, identity: str) -> str:
+        """Return the server's hint for a missing object, or "". Raises `Unavailable` if unsure."""
+        try:
+            if self.is_distributed:
+                client.call("GET", self.path(identity))
+        except (NotFound, Denied, Invalid) as error:
+            return str(error.details.get("hint", "")) if isinstance(error, NotFound) else ""
+        return ""
 
     def find_ids(
         self, client: RestClient, arguments: Sequence[str]
@@ -173,6 +185,7 @@ class RestResource:
         output: OutputFormat = "table",
         scope: str = "",
         missing: Iterable[str] = (),
+        explain: Callable[[str], str] = lambda _: "",
     ) -> None:
         """Delete objects and print each. Raises `NotFound` at the end if any did not exist."""
         deleted, missing = [], list(missing)
@@ -187,7 +200,8 @@ class RestResource:
         if output in ("json", "yaml"):
             print_object({"deleted": deleted, "not_found": missing}, output)
         if missing and not ignore_not_found:
-            raise NotFound(f"no such {self.name}{scope}: {', '.join(missing)}")
+            details = {"hint": hint} if (hint := explain(missing[0])) else {}
+            raise NotFound(f"no such {self.name}{scope}: {', '.join(missing)}", **details)
 
 
 def read_all_pages(client: RestClient, path: str, query: dict[str, str], limit: int = 0) -> Listing:

@@ -172,7 +172,9 @@ def test_every_server_has_all_snapshots(cluster: Cluster, tmp_path: Path) -> Non
     succeed(third, "snapshots", "download", "on-first", str(tmp_path / "copy.tar"))
     succeed(third, "snapshots", "delete", "on-first", "--yes")
     assert not list((cluster.servers[0].data / "snapshots").iterdir())
-    assert "snapshot.location" in second("snapshots", "get", created).stderr
+    for snapshot in (created, "on-first"):
+        for command in (("get", snapshot), ("delete", snapshot, "--yes")):
+            assert "a server that is down may have it" in second("snapshots", *command).stderr
     assert "lost with its machine" in succeed(second, "status")
     succeed(second, "kv", "put", "greeting", "hello")
     succeed(second, "cluster", "status")

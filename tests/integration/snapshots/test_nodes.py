@@ -185,7 +185,17 @@ async def test_the_restore_of_an_encrypted_snapshot_requires_its_key(
         **node.environment,
         "DECUBE_SNAPSHOT_ENCRYPTION_IDENTITY_FILE": str(identity),
     }
+    next_key = pyrage.x25519.Identity.generate()
+    identity.write_text(f"{next_key}\n")
     node.ensure_started()
+    # After a change of the key, the intact snapshot was called damaged.
+    verify = ("snapshots", "verify", path.rpartition("/")[2], "--address", node.rest_address)
+    verified = Cli()(*verify)
+    assert verified.returncode == 11, verified.stderr
+    assert "damaged" not in verified.stdout + verified.stderr
+    assert "further line" in verified.stderr
+    identity.write_text(f"{next_key}\n{key}\n")
+    assert Cli()(*verify).returncode == 0
     with api(node) as client:
         assert client.post(f"{path}/restore").status_code == 200
 

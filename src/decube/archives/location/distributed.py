@@ -72,6 +72,10 @@ class DistributedLocation:
         """Return whether the objects of another server can be read now."""
         return any(peer.name == server and peer.is_reachable for peer in self._peers())
 
+    def unreachable_servers(self) -> list[str]:
+        """Return the names of the living servers that listings leave out now."""
+        return [peer.name for peer in self._peers() if not peer.is_reachable]
+
     async def read(self, key: str, offset: int, length: int) -> bytes:
         """Read from the server that has an object; see `Location.read`."""
         return await self._ask_holder(lambda source: source.read(key, offset, length))

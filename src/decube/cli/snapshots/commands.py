@@ -133,6 +133,12 @@ def verify(snapshot: str, /, *, server: Server = Server(), output: Output = "tab
         print_object(result, output)
     if not result["valid"]:
         raise Damaged(f"snapshot {result['id']} is damaged: do not rely on it")
+    if result.get("key_error"):
+        raise Denied(
+            result["key_error"],
+            hint="its chunks are intact; add the private key of its time as a further line to "
+            "snapshot.encryption.identity_file",
+        )
     if result.get("secret_error"):
         raise Denied(
             result["secret_error"],
@@ -167,9 +173,13 @@ def delete(
     if ids:
         shown = ", ".join(f"{id_} ({name})" if name else id_ for id_, name in ids.items())
         confirm(f"delete {shown} at {client.address}", yes=yes)
-    delete_one = partial(SNAPSHOT.delete, client)
     SNAPSHOT.delete_each(
-        ids, delete_one, ignore_not_found=ignore_not_found, output=output, missing=missing
+        ids,
+        partial(SNAPSHOT.delete, client),
+        ignore_not_found=ignore_not_found,
+        output=output,
+        missing=missing,
+        explain=partial(SNAPSHOT.explain_absence, client),
     )
 
 

@@ -66,6 +66,7 @@ SNAPSHOT: Final = RestResource(
     ),
     row=_snapshot_table_row,
     id_pattern=r"snap-[0-9]{8}T[0-9]{9}Z-[0-9a-f]{8}",
+    is_distributed=True,
 )
 
 

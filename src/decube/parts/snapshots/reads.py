@@ -83,10 +83,9 @@ class SnapshotReads:
                 outcome = await verify(manifest, reader, activity.advance)
                 if outcome.first_error is not None:
                     activity.fail(outcome.first_error)
+                    self._damaged.record(manifest.id, outcome.first_error)
                 else:
                     self._record_intact(manifest.id)
-            if isinstance(outcome.first_error, Damaged):
-                self._damaged.record(manifest.id, outcome.first_error)
             if outcome.first_error is not None or self._keys is None:
                 return outcome.result
             try:
@@ -267,10 +266,10 @@ class SnapshotReads:
 
 
 class VerificationOutcome(NamedTuple):
-    """The result of a verification, and its first error: damage ranks before a missing key."""
+    """The result of a verification, and the first damage that it found."""
 
     result: SnapshotVerification
-    first_error: Damaged | Denied | None
+    first_error: Damaged | None
 
 
 def damaged_manifest_result(snapshot_id: str, error: Damaged) -> SnapshotVerification:
@@ -289,25 +288,31 @@ async def verify(
     manifest: Manifest, reader: SnapshotReader, on_progress: Callable[[int, int], None]
 ) -> VerificationOutcome:
     """Check every chunk, and then the whole dump if all chunks are valid and can be decrypted."""
-    errors: list[Damaged | Denied] = []
+    errors: list[Damaged] = []
+    can_decode = reader.can_decode
+    key_error: str | msgspec.UnsetType = msgspec.UNSET
     dump_digest = hashlib.sha256()
     checked_bytes = plain_bytes = 0
     for chunk_count, entry in enumerate(manifest.chunks, start=1):
         try:
-            if reader.can_decode:
-                async with aclosing(reader.read_plain_chunk(entry, check_hash=True)) as plain:
-                    async for piece in plain:
-                        dump_digest.update(piece)
-            else:
+            try:
+                if can_decode:
+                    async with aclosing(reader.read_plain_chunk(entry, check_hash=True)) as plain:
+                        async for piece in plain:
+                            dump_digest.update(piece)
+            except Denied as error:
+                # A wrong key. If the location has denied the read, it does so again below.
+                can_decode, key_error = False, error.message
+            if not can_decode:
                 async for _ in reader.read_verified_chunk(entry):
                     pass
-        except (Damaged, Denied) as error:
+        except Damaged as error:
             errors.append(error)
         checked_bytes += entry.stored_bytes
         plain_bytes += entry.plain_bytes
         on_progress(plain_bytes, chunk_count)
     # Without all chunks there is no whole dump.
-    image_checked = reader.can_decode and not errors
+    image_checked = can_decode and not errors
     if image_checked and dump_digest.hexdigest() != manifest.checksum:
         errors.append(
             Damaged(
@@ -321,9 +326,9 @@ async def verify(
         bytes_checked=checked_bytes,
         image_checked=image_checked,
         errors=[error.message for error in errors],
+        key_error=key_error,
     )
-    damage = [error for error in errors if isinstance(error, Damaged)]
-    return VerificationOutcome(result, next(iter(damage or errors), None))
+    return VerificationOutcome(result, next(iter(errors), None))
 
 
 async def _corrupt_as_damaged(manifest: Manifest, decoding: Awaitable[T]) -> T:

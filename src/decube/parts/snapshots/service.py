@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 import msgspec
 import structlog
 
+from decube.archives.location.distributed import DistributedLocation
 from decube.kit.errors import Closed, Conflict, Damaged, Invalid, NotFound, Unavailable
 from decube.kit.tasks import cancel_and_wait
 from decube.model.names import quoted
@@ -130,7 +131,8 @@ class Snapshots:
     async def find(self, id_or_name: str) -> str:
         """Return the id of the snapshot with this id or name.
 
-        Raises `NotFound`, and `Invalid` with the ids if several snapshots have that name.
+        Raises `NotFound`, `Unavailable` if a server that may have it does not respond, and
+        `Invalid` with the ids if several snapshots have that name.
         """
         if SNAPSHOT_FORMAT.is_id(id_or_name):
             return id_or_name
@@ -138,6 +140,15 @@ class Snapshots:
         ids = {activity.id for activity in unfinished if activity.name == id_or_name}
         ids |= {manifest.id for manifest in await self.index.all() if manifest.name == id_or_name}
         if not ids:
+            location = self.index.location
+            if isinstance(location, DistributedLocation) and (
+                servers := location.unreachable_servers()
+            ):
+                raise Unavailable(
+                    f"cannot find the snapshot {quoted(id_or_name)}: "
+                    f"server {', '.join(servers)} is unreachable, and may have it",
+                    hint="try again when it is back",
+                )
             raise self.index.absent_error(
                 f"there is no snapshot with the id or name {quoted(id_or_name)}"
             )

@@ -73,7 +73,8 @@ class SnapshotVerification(msgspec.Struct, frozen=True, kw_only=True):
     damaged: then only the stored chunks were checked. `errors` has one line for each damage.
     `secret_error` says which secret or key this server lacks to restore an intact snapshot.
     `other_secret_id` names the secret that a restore on a new machine needs, if that is not
-    the server's current one. Both are absent otherwise.
+    the server's current one. `key_error` says that no key of the identity file decrypts the
+    snapshot. All three are absent otherwise.
     """
 
     id: str
@@ -84,6 +85,7 @@ class SnapshotVerification(msgspec.Struct, frozen=True, kw_only=True):
     errors: list[str]
     secret_error: str | msgspec.UnsetType = msgspec.UNSET
     other_secret_id: str | msgspec.UnsetType = msgspec.UNSET
+    key_error: str | msgspec.UnsetType = msgspec.UNSET
 
 
 def validate_draft(name: str, metadata: dict[str, str]) -> None:

@@ -173,6 +173,18 @@ async def test_a_wrong_key_is_reported(index: SnapshotIndex) -> None:
         await gathered(reader(index, manifest, other).content())
 
 
+async def test_a_wrong_key_neither_is_nor_hides_damage(
+    index: SnapshotIndex, tmp_path: Path
+) -> None:
+    manifest = await stored(index, CONTENT, FORMS["age"])
+    other = DecryptionKeys([pyrage.x25519.Identity.generate()], "other.key")
+    result = (await verify(manifest, reader(index, manifest, other), lambda *_: None)).result
+    assert (result.valid, result.image_checked, result.errors) == (True, False, [])
+    flip(tmp_path / "snapshots" / SNAPSHOT_ID / "chunk-2", 100)
+    result = (await verify(manifest, reader(index, manifest, other), lambda *_: None)).result
+    assert (result.valid, len(result.errors)) == (False, 1)
+
+
 async def test_a_verification_reports_all_damaged_chunks(
     index: SnapshotIndex, form: ChunkFormat, tmp_path: Path
 ) -> None:
