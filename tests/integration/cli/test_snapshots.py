@@ -260,6 +260,8 @@ def test_a_restore_into_etcd_requires_an_empty_store(
     location = f"{running.directory / 'data'}/{create_snapshot(cli)}"
     endpoint = fresh_etcd()
     fill = ("snapshots", "restore", "--from", location, "--to-endpoint", endpoint)
+    # Nothing said that nodes miss changes, and fencing tokens fall, at a lower revision.
+    assert "--bump-revision 1000" in cli(*fill, "--dry-run").stderr
     done = cli(*fill, "-o", "json")
     assert done.returncode == 0, done.stderr
     found = cli("kv", "get", "--prefix", "/", "--count-only", "--endpoints", endpoint).stdout

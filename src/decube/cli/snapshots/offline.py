@@ -42,6 +42,8 @@ if TYPE_CHECKING:
     from decube.store.embedded import ReplayLog, RestoredStore
     from decube.store.remote import RemoteStore
 
+_REVISION_MARGIN: Final = 1_000_000_000
+"""More than the old store can have written after its snapshot."""
 # etcd finds out in the same way whether a file has a checksum: the database has only whole sectors.
 _SECTOR_SIZE, _CHECKSUM_SIZE = 512, 32
 _CHECKSUM_HINT: Final = (
@@ -67,9 +69,10 @@ async def restore_to_etcd(
     secret = RestoreSecret(options)
 
     async def fill(store: RemoteStore) -> dict[str, Any]:
-        await store.status()
+        revision = (await store.status()).revision
         await RemoteRestore(store, manifest.checksum).check_target()
         await secret.check_snapshot(manifest, opened)
+        _warn_about_lower_revision(revision, int(manifest.etcd_revision))
         # Reads the snapshot twice: a key that etcd rejects must not end the fill halfway.
         async with opened() as snapshot:
             await check_largest_key_fits(store, snapshot.dump)
@@ -108,6 +111,18 @@ async def restore_to_etcd(
     )
     result = await run_with_store(target, fill, chosen_by="--to-endpoint", patient=True)
     return {"snapshot": manifest.id, "to": options.to_endpoint, **result}
+
+
+def _warn_about_lower_revision(target: int, snapshot: int) -> None:
+    """Warn if clients know later revisions than the target's. etcd's API cannot skip any."""
+    if target <= snapshot:
+        write_message(
+            f"warning: the etcd is at revision {target}, the snapshot at {snapshot}: running nodes "
+            "and controllers will miss changes, and fencing tokens will fall",
+            "before a server uses it, raise its revision with `etcdutl snapshot restore "
+            f"--bump-revision {snapshot + _REVISION_MARGIN} --mark-compacted`, or restart them "
+            "all: see docs/howto/backup.md",
+        )
 
 
 async def restore_to_data_directory(
