@@ -128,8 +128,11 @@ async def test_while_its_primary_is_away_a_standby_reads_and_rejects_writes(
         assert response.json()["error"]["details"]["leader"] == a.rest_address
         listed = await standby.get(PODS, params={"consistency": "local"})
         assert listed.json()["count"] == 0
+    # `decube status` showed only "healthy", and the dead primary as the leader.
+    assert "not connected: no write" in Cli()("status", "--address", b.rest_address).stdout
     await two.start("a")
     await wait_until(lambda: has_primary(b), two.describe)
+    assert "connected, lag" in Cli()("status", "--address", b.rest_address).stdout
     assert await asyncio.to_thread(b.put, "key", "other") > 0
 
 

@@ -66,6 +66,16 @@ def _read_standbys(client: RestClient, node: NodeInfo) -> PartState | None:
     return PartState(f"{connected} of {len(peers)} connected", fields)
 
 
+def _read_primary(client: RestClient, node: NodeInfo) -> PartState | None:
+    if node.get("role") != "standby":
+        return None
+    state = client.call("GET", "/api/v1/replication")
+    if not (state["primary"] and state["primary"]["connected"]):
+        summary = "not connected: no write succeeds; see `decube replication status`"
+        return PartState(summary, {"connected": False})
+    return PartState(f"connected, lag {state['lag_seconds']:.1f} s", {"connected": True})
+
+
 def _read_unreplicated_writes(client: RestClient, node: NodeInfo) -> PartState | None:
     if node.get("role", "none") == "none":
         return None
@@ -146,6 +156,7 @@ _PARTS: Final[Mapping[str, _ReadPart]] = {
     "store": _read_store,
     "etcd members": _read_etcd_cluster,
     "standbys": _read_standbys,
+    "primary": _read_primary,
     "unreplicated writes": _read_unreplicated_writes,
     "nodes": _read_nodes,
     "executors": _read_executors,
