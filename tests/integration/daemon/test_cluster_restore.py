@@ -59,6 +59,9 @@ def test_a_restored_cluster_holds_runs_and_keeps_revocations(tmp_path: Path) -> 
             run("access", "tokens", "create", user)
         run("cluster", "snapshot", *manager)
         run("access", "tokens", "revoke", "--user", "bob")
+        # Only the help said that Bob's token would be valid again without a snapshot.
+        planned = decube("cluster", "restore", "--replace-data", "--dry-run", *manager)
+        assert "`decube snapshots create` first" in planned.stderr
         run("snapshots", "create")
 
         run("cluster", "restore", "--replace-data", "--yes", *manager)

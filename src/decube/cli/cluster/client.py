@@ -100,6 +100,11 @@ class ManagerClient:
         self._path = path
         self._timeout_s = timeout_s
 
+    @property
+    def is_of_server(self) -> bool:
+        """Whether the manager is a part of `decube up`, so that its etcd has DeCube's data."""
+        return self._path.match(_SOCKETS[1])
+
     def with_timeout(self, timeout_s: float) -> "ManagerClient":
         """Return a copy of this client with another timeout."""
         return ManagerClient(self._path, timeout_s)

@@ -104,6 +104,11 @@ def restore(
         decube cluster restore --snapshot ID --replace-data --dry-run
     """
     body = {"snapshot": snapshot, "empty": empty, "replace_data": replace_data}
+    if replace_data and not empty and manager.connect().is_of_server:
+        report(
+            "warning: credentials revoked since the backup and the newest snapshot become valid",
+            "if the cluster still works, run `decube snapshots create` first",
+        )
     if not dry_run:
         planned = manager.connect().call("POST", "/restore", {**body, "dry_run": True})
         if planned["loses"]:
