@@ -118,7 +118,9 @@ def test_an_upgrade_is_checked_before_it_starts(tmp_path: Path) -> None:
         cluster.start()
         cluster.wait_until_complete()
         machine = cluster.leader
-        assert " has no etcd 3.6" in machine.run("upgrade", "3.7", code=5)
+        rejected = machine.run("upgrade", "3.7", code=5)
+        assert " has no etcd 3.6" in rejected
+        assert "cluster.etcd_binaries" in rejected  # the hint had only a name that servers reject
         assert "cannot go back to 3.4" in machine.run("upgrade", "3.4", code=5)
         assert " has no etcd 3.6: it has 3.5" in machine.run("upgrade", "3.6", code=5)
         assert "is not a version such as 3.7.1" in machine.run("upgrade", "latest", code=2)

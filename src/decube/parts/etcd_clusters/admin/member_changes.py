@@ -302,5 +302,6 @@ def _require_etcd_version_installed(overview: ClusterOverview, version: str) -> 
         if peer.has_data and not versions:
             raise Conflict(
                 f"{peer.name} has no etcd {version}: it has {', '.join(peer.installed)}",
-                hint="install it next to the present one, and name the place in etcd.binaries",
+                hint="install it next to the present one, and name the place in etcd.binaries, or "
+                "for `decube up` in cluster.etcd_binaries",
             )
