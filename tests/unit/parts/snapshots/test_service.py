@@ -390,8 +390,7 @@ async def test_an_unknown_name_is_not_found(scene: Scene, name: str) -> None:
 
 async def test_a_name_is_not_absent_while_a_server_does_not_respond(scene: Scene) -> None:
     """The listing left that server out, so a deletion reported that there is no such snapshot."""
-    address = f"127.0.0.1:{free_port()}"
-    server = ServerInfo(name="second", address="", kubernetes_address=address)
+    server = ServerInfo(name="second", address="", kubernetes_address=f"127.0.0.1:{free_port()}")
     peer = PeerFileClient(server, ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT))
     location = DistributedLocation(DirectoryLocation(scene.folder), lambda: (peer,))
     service = service_with_small_chunks(scene.store, location)
