@@ -13,7 +13,6 @@ import msgspec
 from decube.kit.errors import Compacted
 from decube.migration.record import OWN_KEYS
 from decube.migration.source import PageReader, read_range
-from decube.model.reserved_keys import JOB_PREFIXES
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -71,26 +70,20 @@ class KeyComparator:
     async def _compare_page(self, page: Page, target_revision: int, result: Comparison) -> None:
         renamed = self._prefixes.to_target_key
         expected = [
-            (renamed(kv.key), kv.value, kv.lease)
-            for kv in page.kvs
-            if self._is_compared_key(kv.key)
+            (renamed(kv.key), kv.value, kv.lease) for kv in page.kvs if kv.key not in OWN_KEYS
         ]
         keys = self._prefixes.to_target_range(page.start, page.end)
         actual = await read_range(
             self._target.store, keys, revision=target_revision, about=len(expected)
         )
         if actual != expected:
-            actual = [change for change in actual if self._is_compared_key(change[0])]
+            actual = [change for change in actual if change[0] not in OWN_KEYS]
         if actual != expected:
             differences = sorted({change[0] for change in set(actual) ^ set(expected)})
             result.different += differences[: DIFFERENT_KEYS_MAX - len(result.different)]
         result.equal += len(expected) - len(
             set(expected) - set(actual) if actual != expected else ()
         )
-
-    def _is_compared_key(self, key: bytes) -> bool:
-        """Return whether a key must exist in both stores. A target may reject the keys of jobs."""
-        return key not in OWN_KEYS and not (self._target.left_out and key.startswith(JOB_PREFIXES))
 
 
 def format_keys(keys: Iterable[bytes]) -> str:

@@ -157,7 +157,7 @@ async def finish_migration(
     context.observer.report_stage(
         "finished",
         keys=None if result is None else result.equal,
-        left_out=context.target.left_out,
+        left_out=0,  # a released field
         late_deletes=late.deleted,
         ignored_deletes=late.ignored,
     )

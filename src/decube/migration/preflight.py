@@ -3,19 +3,21 @@
 from __future__ import annotations
 
 from itertools import groupby
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from decube.kit.errors import Compacted, Conflict, Invalid
+from decube.kit.errors import Compacted, Conflict, Denied, Invalid
 from decube.migration.change_stream import ChangeStream
 from decube.migration.comparison import DIFFERENT_KEYS_MAX, format_keys
 from decube.migration.fence import ALARM, is_cutover_incomplete
 from decube.migration.record import FILLER_KEY, OWN_KEYS, RECORD_KEY, MigrationRecord, Stage
 from decube.migration.source import PageReader
 from decube.migration.users import check_target_supports_users, read_users_to_migrate
+from decube.model.reserved_keys import JOB_PREFIXES
+from decube.store.pages import has_rows
 from decube.store.remote.member import version_orders_watch_progress
-from decube.store.types import KeyRange, RangeRequest
+from decube.store.types import KeyRange, Put, RangeRequest, Revision, Txn, has_revision
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -23,6 +25,9 @@ if TYPE_CHECKING:
     from decube.migration.options import MigrationContext
     from decube.store.remote import RemoteStore
     from decube.store.types import Event
+
+_ACCESS_STATE_KEY: Final = b"/decube/access/control"
+_ACCESS_IS_OFF: Final = b'"is_on":false'
 
 
 class MigrationPlan(msgspec.Struct, frozen=True):
@@ -46,6 +51,7 @@ async def preflight(context: MigrationContext) -> MigrationPlan:
         )
     users = await read_users_to_migrate(context.source, context.options.passwords)
     await check_target_supports_users(users, context.target.store)
+    await _check_administrator_if_needed(context)
     stored = await context.target.find_record()
     if stored is None:
         await _check_target_empty(context)
@@ -75,6 +81,40 @@ async def preflight(context: MigrationContext) -> MigrationPlan:
         continues=stored is not None,
     )
     return MigrationPlan(record, keys)
+
+
+async def _check_administrator_if_needed(context: MigrationContext) -> None:
+    """Raise `Denied` if the target will accept the data only from an administrator."""
+    if not (content := await _find_content_for_administrators(context)):
+        return
+    # The permission is checked although the condition never holds.
+    key = JOB_PREFIXES[0]
+    probe = Txn(compares=(has_revision(key, Revision(-1)),), success=(Put(key, b""),))
+    try:
+        await context.target.store.txn(probe)
+    except Denied as error:
+        raise Denied(
+            f"the source has {content}, which the target accepts only from an administrator",
+            hint="give --to-cert and --to-key of the group system:masters, whose CA is the target's"
+            " security.ca_file: see docs/howto/migrate.md#jobs-and-access-control",
+        ) from error
+
+
+async def _find_content_for_administrators(context: MigrationContext) -> str:
+    """Return "jobs" or "access control" if the target would get them, or else ""."""
+    prefixes = context.prefixes
+    jobs = (
+        KeyRange.prefix(prefixes.to_source_key(prefix))
+        for prefix in JOB_PREFIXES
+        if prefix.startswith(prefixes.to_prefix) or prefixes.to_prefix.startswith(prefix)
+    )
+    if await has_rows(context.source, *jobs, serializable=False):
+        return "jobs"
+    if _ACCESS_STATE_KEY.startswith(prefixes.to_prefix):
+        state = RangeRequest(range=KeyRange(prefixes.to_source_key(_ACCESS_STATE_KEY)))
+        if any(_ACCESS_IS_OFF not in kv.value for kv in (await context.source.range(state)).kvs):
+            return "access control"
+    return ""
 
 
 async def _check_target_empty(context: MigrationContext) -> None:

@@ -13,11 +13,10 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from decube.kit.errors import Compacted, Conflict, Denied, Invalid, TooLarge, Unavailable
+from decube.kit.errors import Compacted, Conflict, Invalid, TooLarge, Unavailable
 from decube.migration.rapid_puts import PipelinedPutClient
 from decube.migration.record import FILLER_KEY, RECORD_KEY, MigrationRecord
 from decube.migration.tasks import for_each_concurrently
-from decube.model.reserved_keys import JOB_PREFIXES
 from decube.pb.etcd import rpc_pb2 as rpc
 from decube.store.remote import methods
 from decube.store.remote.errors import TOO_MANY_OPERATIONS
@@ -43,8 +42,6 @@ class Target:
         self.revision = 0
         self.written_at = 0
         """The revision of the last record, whose transaction was the last of its call."""
-        self.left_out = 0
-        """The number of keys of jobs that the target denied."""
         # Reduced when the target has lower limits.
         self._keys_max = BATCH_KEYS_MAX
         self._bytes_max = BATCH_BYTES_MAX
@@ -119,13 +116,6 @@ class Target:
             if error.details.get("reason") != TOO_MANY_OPERATIONS:
                 raise
             self._keys_max = max(1, min(self._keys_max, len(batch)) // 2)
-        except Denied:
-            kept = [change for change in batch if not change[0].startswith(JOB_PREFIXES)]
-            if len(kept) == len(batch):
-                raise
-            self.left_out += len(batch) - len(kept)
-            await self._send_changes(kept)
-            return
         else:
             self.revision = max(self.revision, response.header.revision)
             if not response.succeeded:
@@ -164,7 +154,7 @@ class Target:
         request = self._build_guarded_txn([*batch, (RECORD_KEY, value, 0)])
         try:
             response = await self.store.send(methods.RAW_TXN, request)
-        except (TooLarge, Invalid, Denied):
+        except (TooLarge, Invalid):
             if not batch:
                 raise
             await self._send_changes(batch)

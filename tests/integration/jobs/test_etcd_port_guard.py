@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING
 import grpc
 import pytest
 from tests.support.cli import Cli
+from tests.support.etcd.migration import contents
 from tests.support.network.tcp_proxy import TcpProxy
 from tests.support.node import NodeProcess
 from tests.support.replication.replicas import Replicas, wait_until
@@ -34,6 +35,8 @@ from decube.store.remote import RemoteOptions, RemoteStore
 from decube.store.types import Delete, KeyRange, Put, RangeRequest, Txn, WatchRequest
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from decube.store.protocol import Store
 
 JOB = b"/decube/jobs/a"
@@ -80,8 +83,9 @@ async def test_the_port_is_guarded_from_the_first_job_to_the_last(node: NodeProc
         assert [kv.key for kv in (await stranger.range(EVERYTHING)).kvs] == [b"/registry/a"]
 
 
-async def test_the_owner_needs_no_flags(node: NodeProcess, tmp_path: Path) -> None:
-    """Also, a migration that had to leave out jobs failed when it compared the two stores."""
+async def test_the_owner_needs_no_flags(
+    node: NodeProcess, tmp_path: Path, fresh_etcd: Callable[[], str]
+) -> None:
     node.ensure_started()
     decube = owner_of(node)
     publish(node, decube)
@@ -89,13 +93,10 @@ async def test_the_owner_needs_no_flags(node: NodeProcess, tmp_path: Path) -> No
     assert "/decube/jobs/a" in decube("kv", "get", "--prefix", "/decube/", "--keys-only").stdout
     assert '"true"' in decube("kv", "get", JOB.decode(), "--endpoints", by_name).stdout
     assert (tmp_path / "data" / "etcd-token").stat().st_mode & 0o777 == 0o600
-    async with embedded() as target, serving(target) as address:
-        await asyncio.to_thread(decube, "kv", "put", "a", "b")
-        moved = await asyncio.to_thread(
-            decube, "migrate", "--from", by_name, "--to", address, "--yes"
-        )
-        assert moved.returncode == 0, moved.stderr
-        assert await has_key(target, b"a")
+    target = fresh_etcd()
+    moved = decube("migrate", "--from", by_name, "--to", target, "--yes")
+    assert moved.returncode == 0, moved.stderr
+    assert JOB in await contents(target)
     assert "NOSPACE" in decube("kv", "alarm", "disarm").stdout
 
 

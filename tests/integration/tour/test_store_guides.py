@@ -74,6 +74,11 @@ def test_migrate(tmp_path: Path) -> None:
         restart_empty(guide, new)
         guide.run(f"{MIGRATE} --prefix", new, typed=ENTER)
         assert "hello" in new.run("etcdctl --endpoints 10.0.0.2:2379 get /team/app/greeting")
+        new.run("decube certs init && decube certs issue --name db --host 10.0.0.1,10.0.0.2")
+        restart_empty(guide, new, f"{tls_options('db')} --set security.ca_file=certs/ca.pem")
+        old.run("etcdctl --endpoints 10.0.0.1:2379 put /decube/jobs/a {}")
+        assert "switched" in guide.run("decube certs issue --name ada", new, typed=ENTER)
+        old.run("etcdctl --endpoints 10.0.0.1:2379 del /decube/jobs/a")
 
         for command in ("user add root:secret", "user grant-role root root", "auth enable"):
             old.run(f"etcdctl --endpoints 10.0.0.1:2379 {command}")
@@ -102,7 +107,6 @@ def tls_options(name: str) -> str:
 
 
 def migrate_users_over_tls(guide: Guide, old: Machine, new: Machine) -> None:
-    new.terminal.run("decube certs init && decube certs issue --name db --host 10.0.0.1,10.0.0.2")
     new.terminal.run("cp certs/ca.pem .; echo secret > root.txt; echo root:secret > users.txt")
     restart_empty(guide, new.terminal, tls_options("db"))
     old.terminal.stop()

@@ -88,8 +88,6 @@ def _message_fields(details: dict[str, Any]) -> dict[str, str]:
     compared = "a store was compacted before all keys were compared again"
     if details.get("keys") is not None:
         compared = f"{details['keys']:,} keys were equal at the switch"
-    if details.get("left_out"):
-        compared += f"; {details['left_out']} keys of jobs were left out"
     if details.get("ignored_deletes"):
         compared += f"; {details['ignored_deletes']:,} later deletes there were not repeated"
     duration = f"; the switch took {details['seconds']} s" if details.get("seconds") else ""

@@ -1,0 +1,66 @@
+"""Stores with DeCube's jobs and access control."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import pytest
+from tests.support.access.certificates import TestCa
+from tests.support.etcd.migration import ALL_KEYS, EVERYTHING, Stages, contents, migrate
+from tests.support.store.backends import embedded, remote, serving
+
+from decube.access.state import KEY, AccessState, write_state
+from decube.kit.errors import Denied
+from decube.migration.migration import Migration
+from decube.migration.options import MigrationOptions
+from decube.migration.source import PrefixMapping
+from decube.store.embedded import EtcdListenerOptions
+from decube.store.embedded.options import ListenerTls
+from decube.store.remote import TlsOptions
+from decube.store.types import Put
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+    from pathlib import Path
+
+JOB = Put(b"/decube/jobs/a", b"{}")
+
+
+@pytest.mark.parametrize("content", ["jobs", "access control"])
+async def test_keys_for_administrators_are_rejected_before_the_copy(
+    fresh_etcd: Callable[[], str], content: str
+) -> None:
+    """Jobs were left out, and the command locked itself out after the switch."""
+    source = fresh_etcd()
+    async with remote(source) as store, embedded() as moved, serving(moved) as target:
+        await store.put(Put(b"/app/a", b"v"))
+        await write_state(store, AccessState(is_on=content == "access control"))
+        if content == "jobs":
+            await store.put(JOB)
+        with pytest.raises(Denied, match=f"the source has {content}") as rejected:
+            await migrate(source, target)
+        assert "--to-cert" in rejected.value.details["hint"]
+        assert (await moved.status()).revision == 1
+        await migrate(source, target, MigrationOptions(prefixes=PrefixMapping(b"/app/", b"/app/")))
+        assert (await contents(target)).keys() == {b"/app/a"}
+
+
+async def test_jobs_and_access_control_move_with_a_certificate(
+    fresh_etcd: Callable[[], str], tmp_path: Path
+) -> None:
+    ca = TestCa(tmp_path)
+    pair = ca.issue("ada", groups=("system:masters",))
+    files = {"ca_file": ca.ca_file, "cert_file": pair.cert_file, "key_file": pair.key_file}
+    served = EtcdListenerOptions(
+        address="127.0.0.1:0", tls=ListenerTls(client_auth="request", **files)
+    )
+    async with remote(fresh_etcd()) as source, embedded() as moved:
+        await source.put(JOB)
+        await write_state(source, AccessState(is_on=True))
+        listener = await moved.serve_etcd(served)
+        try:
+            async with remote(listener.address, tls=TlsOptions(**files)) as target:
+                await Migration(source, target, EVERYTHING, Stages()).run()
+        finally:
+            await listener.stop()
+        assert [kv.key for kv in (await moved.range(ALL_KEYS)).kvs] == [KEY, JOB.key]
