@@ -8,6 +8,7 @@ from __future__ import annotations
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Final
 
+from msgspec.structs import replace
 from typing_extensions import override
 
 from decube.parts.orchestrator.controllers.job.failure_policy import (
@@ -136,9 +137,12 @@ class JobController(Controller[Job]):
             plan_finalizer_removal(pod, TRACKING_FINALIZER)
             for pod in tracker.pods_with_removable_finalizer(is_job_finishing=outcome is not None)
         ]
+        if snapshot.last_rejection:  # These writes may be rejected again.
+            actions = JobPodPlan(requeue_after_s=actions.requeue_after_s)
         status = _new_job_status(tracker, actions, outcome, snapshot)
         if status != job.get("status"):
             update, event = plan_status_update(job, status), _job_transition_event(job, status)
+            update = replace(update, reports_other_writes=bool(actions.steps))
             steps.append(attach_events_to_api_write(update, on_success=event))
         deadline_s = None if outcome else seconds_until_active_deadline(tracker, snapshot.now)
         return ReconcilePlan(steps, shortest_requeue_delay_s([actions.requeue_after_s, deadline_s]))
@@ -229,7 +233,7 @@ def _new_job_status(
     optional: JobStatus = {
         **counters,
         "conditions": conditions,
-        "active": len(active) + (0 if snapshot.last_rejection else actions.created_count),
+        "active": len(active) + actions.created_count,
         "completedIndexes": str(tracker.completed_indexes),
         "completionTime": find_condition(conditions, JOB_COMPLETE).get("lastTransitionTime")
         or tracker.status.get("completionTime", ""),

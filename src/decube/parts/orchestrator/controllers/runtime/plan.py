@@ -82,7 +82,8 @@ class UpdateStep(msgspec.Struct, Generic[AnyObjectT], frozen=True):
     """A planned API write that updates an object or a subresource, and retries on conflicts.
 
     `mutate` gets the stored object and returns the updated object. The stored object can be newer
-    than the controller's cached copy, so `mutate` must recheck its preconditions.
+    than the controller's cached copy, so `mutate` must recheck its preconditions. An update that
+    `reports_other_writes` is sent last, and only if none of the plan's other writes failed.
     """
 
     kind: ResourceKind[AnyObjectT]
@@ -91,6 +92,7 @@ class UpdateStep(msgspec.Struct, Generic[AnyObjectT], frozen=True):
     mutate: Callable[[AnyObjectT], AnyObjectT]
     subresource: str = ""
     precondition: Precondition | None = None
+    reports_other_writes: bool = False
     on_success: EventToRecord | None = None
     on_failure: EventToRecord = warning_event(
         "FailedUpdate", "Error updating {kind} {name}: {error}"
@@ -316,6 +318,8 @@ async def send_api_writes(
     ]
     deletes = [step for step in steps if isinstance(step, DeleteStep)]
     updates = [step for step in steps if isinstance(step, UpdateStep)]
+    reports = [step for step in updates if step.reports_other_writes]
+    updates = [step for step in updates if not step.reports_other_writes]
     independent = [step for step in creates if not step.depends_on]
     # A replacement follows the deletion. Controllers wait for a new object, but not for a status.
     await run([*deletes, *independent[:1], *updates])
@@ -323,6 +327,8 @@ async def send_api_writes(
     if dependent := [step for step in creates if step.depends_on]:
         done = {name for step, name in result.succeeded if not isinstance(step, UpdateStep)}
         await run([step for step in dependent if step.depends_on <= done])
+    if reports and not result.rejected and result.error is None:
+        await run(reports)
     return result
 
 

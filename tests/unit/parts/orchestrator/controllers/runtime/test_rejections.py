@@ -18,6 +18,8 @@ from decube.parts.orchestrator.model.metadata import (
 )
 from decube.parts.orchestrator.registry.admission.webhooks.admission_review import WebhookDenial
 from decube.parts.orchestrator.registry.options import WriteOptions
+from decube.parts.orchestrator.registry.storage.rows import decode_stored_object
+from decube.store.types import Revision
 
 if TYPE_CHECKING:
     from tests.support.orchestrator.control_plane import ControlPlane
@@ -207,3 +209,25 @@ async def test_a_taint_evicts_a_pod_only_with_its_disruption_condition() -> None
         await plane.until(lambda: any(map(is_terminating, plane.all("Pod"))), "the eviction")
         (evicted,) = plane.all("Pod")
         assert conditions.is_condition_true(evicted["status"]["conditions"], "DisruptionTarget")
+
+
+@pytest.mark.parametrize("operation", ["CREATE", "DELETE"])
+async def test_a_jobs_status_never_counts_a_rejected_write(operation: str) -> None:
+    """It was written along with the pods: it showed missing ones, and hid those that still ran."""
+    jobs, active = kind_named("Job"), int(operation == "DELETE")
+
+    def suspend(job: Object) -> Object:
+        return {**job, "spec": {**job["spec"], "suspend": not job["spec"]["suspend"]}}
+
+    async with new_control_plane() as plane:
+        await deny(plane, operation, "pods")
+        job = sample("Job", "web")
+        job["spec"]["suspend"] = not active
+        await plane.create(job)
+        await plane.until(lambda: any(job.get("status") for job in plane.all("Job")), "a status")
+        job = await plane.registry.update(jobs, WEB, suspend, WriteOptions())
+        revision = Revision(int(job["metadata"]["resourceVersion"]))
+        events = await anext(plane.caches.for_kind(jobs).cache.watch(revision))
+        assert events[0].after is not None
+        status = decode_stored_object(jobs, events[0].after.row.value, revision)["status"]
+        assert (status.get("active", 0), status["terminating"]) == (active, 0)
