@@ -138,6 +138,13 @@ async def test_a_list_that_is_sent_in_chunks_is_indented_like_others(own: OwnApi
     )
 
 
+async def test_no_proxy_may_cache_a_response(real: RealApiServer, own: OwnApi) -> None:
+    for path in (DEFAULT, f"{MAPS}/missing", MAPS, "/apis"):
+        sent = Request("GET", path)
+        for response in (real.exchange(sent), await own.exchange(sent)):
+            assert response.header_values("cache-control") == ["no-cache, private"], path
+
+
 async def test_very_many_values_are_not_indented(own: OwnApi) -> None:
     """If they are deeply nested, the response could be a hundred times as large."""
     for name in "ab":

@@ -19,6 +19,7 @@ from decube.kit.errors import (
 from decube.kit.offload import offload
 from decube.parts.orchestrator.apiserver.http.request import ApiRequest
 from decube.parts.orchestrator.apiserver.http.responses import (
+    NO_SHARED_CACHING,
     ChunkedResponse,
     HijackedResponse,
     Response,
@@ -60,8 +61,9 @@ _PROTOBUF_BYTES_PER_UNIT: Final = 200
 """For `kit.offload`: the conversion releases the GIL, so a thread pays from about 1 ms on."""
 _START: Final = "http.response.start"
 _BODY: Final = "http.response.body"
-_CHUNKED: Final = ((b"content-type", b"application/json"), (b"transfer-encoding", b"chunked"))
-_PROTOBUF_WATCH: Final = ((b"content-type", f"{MEDIA_TYPE};stream=watch".encode()), _CHUNKED[1])
+_STREAMED: Final = ((b"transfer-encoding", b"chunked"), NO_SHARED_CACHING)
+_CHUNKED: Final = ((b"content-type", b"application/json"), *_STREAMED)
+_PROTOBUF_WATCH: Final = ((b"content-type", f"{MEDIA_TYPE};stream=watch".encode()), *_STREAMED)
 _FULL_STORE_HINT: Final = (
     "delete objects with kubectl, then run `decube kv compact --physical` and "
     "`decube kv alarm disarm`"

@@ -31,6 +31,8 @@ _PROTOBUF: Final = protobuf.MEDIA_TYPE.encode()
 _NOT_MODIFIED: Final = 304
 REVALIDATE: Final = "no-cache, private"
 """The `Cache-Control` of a document that can change at any time."""
+NO_SHARED_CACHING: Final = (b"cache-control", REVALIDATE.encode())
+"""The default of all responses, so that a caching proxy gives no Secret to another user."""
 _WARNINGS_CHARACTERS_MAX: Final = 4096
 _WARNING_CHARACTERS_MAX: Final = 256
 _INDENTED_VALUES_MAX: Final = 50_000
@@ -48,7 +50,8 @@ class Response:
     ) -> None:
         self.status = status
         self.body = body
-        self.headers = [(b"content-type", content_type), (b"content-length", b"%d" % len(body))]
+        length = b"content-length", b"%d" % len(body)
+        self.headers = [(b"content-type", content_type), length, NO_SHARED_CACHING]
         if headers:
             self.headers += headers
 
@@ -119,6 +122,7 @@ def etag_conditional_response(
     """Build a document and add caching headers, or return 304 if the client already has it."""
     etag = f'"{tag}"'
     response = Response(_NOT_MODIFIED, b"") if etag in if_none_match else build()
+    response.headers.remove(NO_SHARED_CACHING)
     if response.status == _NOT_MODIFIED:
         response.headers.clear()  # A cache would store them in place of the document's own.
     response.headers += (

@@ -66,7 +66,7 @@ def openapi_v3_response(
         return None
     if (requested := request.query.get("hash")) and requested != tag:
         location = (b"location", _openapi_v3_url_with_hash(name, tag).encode())
-        return Response(301, b"", headers=[location, (b"cache-control", REVALIDATE.encode())])
+        return Response(301, b"", headers=[location])
 
     def build() -> Response:
         if name not in built_in:
