@@ -118,7 +118,7 @@ async def finish_migration(
         source_revision=record.revision,
         target_revision=context.target.written_at,
     )
-    if not context.prefixes.to_prefix:
+    if context.options.raises_revision and not context.prefixes.to_prefix:
         await _raise_revision_above_source(context)
     prefixes, states = context.prefixes, (record.revision, context.target.written_at)
     # A later start cannot know why a key was deleted at the source since.

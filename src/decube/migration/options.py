@@ -20,13 +20,15 @@ class MigrationOptions:
     """The keys and users to migrate, and the options of the cutover (switch).
 
     A switch that takes longer than `switch_s_max` is undone. `passwords` has those of all users of
-    the source; None leaves users and roles out.
+    the source; None leaves users and roles out. `raises_revision` lets clients continue with the
+    revisions that they know.
     """
 
     prefixes: PrefixMapping
     passwords: Mapping[str, str] | None = field(default=None, repr=False)
     makes_read_only: bool = True
     switches: bool = True
+    raises_revision: bool = True
     switch_s_max: float = 20.0
 
 

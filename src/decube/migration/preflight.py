@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from itertools import groupby
 from typing import TYPE_CHECKING, Final
 
@@ -26,6 +27,9 @@ if TYPE_CHECKING:
     from decube.store.remote import RemoteStore
     from decube.store.types import Event
 
+REVISION_GAP_MAX: Final = 500_000_000
+"""A restore or a promotion adds at least twice as much."""
+_REVISIONS_PER_MINUTE: Final = 1_000_000
 _ACCESS_STATE_KEY: Final = b"/decube/access/control"
 _ACCESS_IS_OFF: Final = b'"is_on":false'
 
@@ -68,6 +72,14 @@ async def preflight(context: MigrationContext) -> MigrationPlan:
         )
     else:
         record = await _find_resume_checkpoint(context, stored)
+    below = max(0, source.revision - target.revision) if context.options.raises_revision else 0
+    if below > REVISION_GAP_MAX:
+        raise Invalid(
+            f"the revision of the target {describe_revision_gap(below)}",
+            field="to",
+            hint="start the target at the source's revision, or add --without-revision and restart"
+            " all clients after the switch: see docs/howto/migrate.md#a-high-revision",
+        )
     keys = await count_keys(context.source, prefixes.source)
     context.observer.report_stage(
         "checked",
@@ -75,12 +87,19 @@ async def preflight(context: MigrationContext) -> MigrationPlan:
         source_revision=source.revision,
         target_program=target.program,
         target_revision=target.revision,
-        below=max(0, source.revision - target.revision),
+        below=below,
         keys=keys,
         users=len(users.users),
         continues=stored is not None,
     )
     return MigrationPlan(record, keys)
+
+
+def describe_revision_gap(below: int) -> str:
+    """Return the end of a sentence about the target's revision, with an estimate of the time."""
+    minutes = math.ceil(below / _REVISIONS_PER_MINUTE)
+    count, unit = (minutes // 60, "hours") if minutes // 60 > 1 else (minutes, "minutes")
+    return f"has to rise by {below:,}, which takes {count:,} to {2 * count:,} {unit} of CPU time"
 
 
 async def _check_administrator_if_needed(context: MigrationContext) -> None:

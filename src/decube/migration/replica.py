@@ -183,14 +183,14 @@ class Replicator:
                 break
             await self._context.clock.sleep(QUIET_S)
             has_waited = True
-        while (missing := end - self._context.target.revision) > 0:
+        while (missing := self._revisions_missing(end)) > 0:
             await self._context.target.raise_revision(missing)
         return end
 
     async def raise_revision(self) -> None:
         """Raise the target's revision to near the source's, replaying changes in between."""
         target, first = self._context.target, None
-        while (missing := self._changes.position - target.revision) > LAG_MAX:
+        while (missing := self._revisions_missing(self._changes.position)) > LAG_MAX:
             first = first or missing
             if first > RAISE_AT_ONCE:
                 done = max(0, first - missing)
@@ -203,6 +203,10 @@ class Replicator:
                 await self._replica.write_checkpoint(self._replica.record)
                 await target.compact()
             await self._replica.replay(self._changes.take_nowait(), self._changes.position)
+
+    def _revisions_missing(self, revision: int) -> int:
+        context = self._context
+        return revision - context.target.revision if context.options.raises_revision else 0
 
     async def _replay_until(self, revision: int) -> bool:
         """Replay the changes up to a revision, and return whether there were any."""

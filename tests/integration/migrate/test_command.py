@@ -12,10 +12,12 @@ from tests.support.etcd.migration import Writer, contents, fill
 from tests.support.store.backends import embedded, remote, serving
 from tools.migration_command import Migrating
 
-from decube.store.types import KeyRange, RangeRequest
+from decube.store.embedded import EmbeddedOptions, restore_offline
+from decube.store.types import KeyRange, Put, RangeRequest, Txn
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable, Iterator
+    from pathlib import Path
 
 
 COUNT = RangeRequest(range=KeyRange(b"\0", b"\0"), count_only=True)
@@ -95,3 +97,23 @@ def test_an_unreachable_source_is_named(closed: str) -> None:
     done = Cli()("migrate", "--from", closed, "--to", closed, "--dry-run")
     assert done.returncode == 7
     assert "is --from the address of an etcd" in done.stderr
+
+
+async def test_the_revision_of_a_restored_store_is_out_of_reach(
+    target: str, tmp_path: Path
+) -> None:
+    """The command promised minutes, and would have written for days."""
+    async with embedded() as lost:
+        await lost.txn(Txn(success=(Put(b"a", b"v"),)))
+        async with lost.dump() as dump:
+            pieces = [piece async for piece in dump]
+    restore_offline(pieces, EmbeddedOptions(log_dir=tmp_path / "restored"))
+    async with embedded(tmp_path / "restored") as restored, serving(restored) as source:
+        async with Migrating.start(source, target, "--dry-run") as migrating:
+            code, message = await migrating.ended()
+        assert code == 2
+        assert "hours of CPU time" in message
+        assert "--without-revision" in message
+        async with Migrating.start(source, target, "--yes", "--without-revision") as migrating:
+            await migrating.finished()
+    assert await contents(target) == {b"a": (b"v", 0)}

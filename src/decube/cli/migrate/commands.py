@@ -69,13 +69,14 @@ def migrate(
         )
     passwords = read_passwords(scope.passwords)
     options = scope.to_migration_options(passwords)
+    move = "Restart all clients there" if scope.without_revision else "Move all clients"
     printer = MigrationPrinter(
         is_json=output == "json",
         asks=asks,
         source_url=source.from_url,
         target_url=target.to_url,
         source_state=f". {source.from_url} is read-only" if options.makes_read_only else "",
-        next_step="" if scope.prefix else f". Move all clients and stop {source.from_url} soon",
+        next_step="" if scope.prefix else f". {move} and stop {source.from_url} soon",
     )
     # The target has no authentication before the switch, although its user is known.
     logging.getLogger("decube.store").setLevel(logging.ERROR)

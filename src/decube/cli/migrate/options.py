@@ -44,6 +44,13 @@ class MigrationScope:
     without_users: Annotated[bool, Parameter(negative=(), help="Leave users and roles out.")] = (
         False
     )
+    without_revision: Annotated[
+        bool,
+        Parameter(
+            negative=(),
+            help="Do not raise the target's revision. Restart all clients after the switch.",
+        ),
+    ] = False
     copy_only: Annotated[
         bool, Parameter(negative=(), help="Stop before the switch. The next start continues.")
     ] = False
@@ -66,6 +73,7 @@ class MigrationScope:
             passwords=None if self.prefix or self.without_users else passwords,
             makes_read_only=not (self.prefix or self.writers_stopped),
             switches=not self.copy_only,
+            raises_revision=not self.without_revision,
         )
 
 

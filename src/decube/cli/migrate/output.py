@@ -21,8 +21,7 @@ _STAGE_MESSAGES: Final = {
     "switched": "clients can use {target_url} now{duration}{source_state}",
     "finished": "{compared}{next_step}",
 }
-# An etcd gains 10,000 revisions per second of CPU time.
-_REVISION_GAP_MAX: Final = 300_000
+_NOTICEABLE_REVISION_GAP: Final = 300_000
 _PROMPT: Final = "Press Enter to switch, or Ctrl-C to stop: the next start continues. "
 
 
@@ -83,8 +82,10 @@ class MigrationPrinter:
 def _message_fields(details: dict[str, Any]) -> dict[str, str]:
     """Return the variable phrases of the stage messages."""
     state = "has a part of them" if details.get("continues") else "is ready"
-    if details.get("below", 0) > _REVISION_GAP_MAX:
-        state += f", but its revision has to rise by {details['below']:,}, which takes minutes"
+    if details.get("below", 0) > _NOTICEABLE_REVISION_GAP:
+        from decube.migration.preflight import describe_revision_gap
+
+        state += f", but its revision {describe_revision_gap(details['below'])}"
     compared = "a store was compacted before all keys were compared again"
     if details.get("keys") is not None:
         compared = f"{details['keys']:,} keys were equal at the switch"
