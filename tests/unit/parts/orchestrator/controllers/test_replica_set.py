@@ -122,3 +122,13 @@ def test_a_rollout_first_deletes_the_old_pod_beside_a_new_one() -> None:
         item["spec"]["nodeName"] = node
     steps = plan(old, new, *pods).steps
     assert [step.name for step in steps if isinstance(step, DeleteStep)] == ["b"]
+
+
+def test_adoption_replaces_another_reference_to_the_same_owner() -> None:
+    """The pod got two references with the same uid."""
+    item = replica_set(1)
+    orphan = pod("a", item)
+    orphan["metadata"]["ownerReferences"][0]["controller"] = False
+    adoption = plan(item, orphan).steps[0]
+    assert isinstance(adoption, UpdateStep)
+    assert adoption.mutate(orphan) == pod("a", item)

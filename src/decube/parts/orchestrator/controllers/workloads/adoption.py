@@ -113,7 +113,7 @@ def _plan_orphan_adoption(
         if not is_orphan or not selector.matches(labels_of(current)):
             return current
         references = [
-            *metadata_of(current).get("ownerReferences", ()),
+            *metadata_of(without_owner_references_to(current, {uid_of(owner)}))["ownerReferences"],
             new_controller_reference(owner),
         ]
         adopted = with_metadata(current, {"ownerReferences": references})
