@@ -138,6 +138,16 @@ async def test_a_list_that_is_sent_in_chunks_is_indented_like_others(own: OwnApi
     )
 
 
+async def test_the_core_group_may_be_written_as_an_empty_one(
+    real: RealApiServer, own: OwnApi
+) -> None:
+    """Programs join the group and the version with a slash."""
+    body = {"apiVersion": "/v1", "kind": "ConfigMap", "metadata": {"name": "empty-group"}}
+    for sent in (Request("POST", MAPS, body), Request("PUT", f"{MAPS}/empty-group", body)):
+        for response in (real.send(sent), await own.send(sent)):
+            assert (response.item["kind"], response.item["apiVersion"]) == ("ConfigMap", "v1")
+
+
 async def test_no_proxy_may_cache_a_response(real: RealApiServer, own: OwnApi) -> None:
     for path in (DEFAULT, f"{MAPS}/missing", MAPS, "/apis"):
         sent = Request("GET", path)

@@ -34,7 +34,7 @@ def decode_and_list_unknown_fields(
     function that prunes and defaults the whole object by its CRD's schema.
     """
     given = (sent.get("apiVersion") or kind.api_version, sent.get("kind") or kind.kind)
-    if given != (kind.api_version, kind.kind):
+    if given not in ((kind.api_version, kind.kind), (f"{kind.group}/{kind.version}", kind.kind)):
         raise bad_request(
             f"the API version in the data ({given[0]}) and kind ({given[1]}) do not match the "
             f"expected API version ({kind.api_version}) and kind ({kind.kind})"
