@@ -56,9 +56,11 @@ class CustomResourceVersion(msgspec.Struct, frozen=True, eq=False, dict=True, we
     conversion: ConversionWebhookConfig | None = None
     """None for the conversion strategy `None`, which only changes `apiVersion`."""
     conversion_targets: dict[str, CustomResourceVersion] = {}
-    """With a conversion webhook, the schemas of all versions of the CRD, by `apiVersion`."""
+    """The schemas of all versions of the CRD, by `apiVersion`."""
     deprecation_warning: str = ""
     storage_version: str = ""
+    spec_identity: tuple[str, int] = ("", 0)
+    """The CRD's `uid`, and a number that changes only with its spec."""
 
     @cached_property
     def schema_digest(self) -> str:

@@ -53,7 +53,6 @@ if TYPE_CHECKING:
         QueryParameters,
         ResourceRequest,
     )
-    from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.cache.listers import ObjectLister
     from decube.parts.orchestrator.registry.cache.watch_cache import WatchCache, WatchEvent
@@ -202,7 +201,10 @@ class ReadHandler:
                     reason = "the changes were not read in time: list again"
                     yield encoder.encode_error(StatusError("Expired", reason))
                     return
-                if self._has_crd_changed_during_watch(target.kind, has_events=bool(pending)):
+                is_drained = subscription.is_draining and not pending
+                if is_drained or self._watch_caches.is_watch_outdated(
+                    target.kind, has_events=bool(pending)
+                ):
                     return
                 now_s, reached = self._clock.monotonic_s(), subscription.reached_revision
                 # Also between events: the selectors may match none of them.
@@ -254,19 +256,6 @@ class ReadHandler:
                 f"resource version {start_revision} is not of this cluster's store: list again"
             )
             raise StatusError("Expired", message)
-
-    def _has_crd_changed_during_watch(self, kind: ResourceKind, *, has_events: bool) -> bool:
-        """Return whether a watch must end because its CRD was changed or deleted.
-
-        Otherwise its events would be pruned with an old schema, or converted by an old webhook.
-        """
-        if (old := kind.custom) is None:
-            return False
-        catalogue = self._watch_caches.catalogue
-        served = catalogue.resolve_group_version_resource(kind.group, kind.version, kind.resource)
-        if served is None or (new := served.custom) is None:
-            return not has_events  # No later watch could get the last deletions.
-        return (new.schema_digest, new.conversion) != (old.schema_digest, old.conversion)
 
 
 class _WatchEncoder:

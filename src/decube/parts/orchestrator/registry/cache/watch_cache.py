@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from decube.kit.errors import Compacted
-from decube.model.selector import EVERYTHING, Selector
+from decube.model.selector import EVERYTHING
 from decube.objects.cache import Cache
 from decube.objects.cache_storage import Entry
 from decube.parts.orchestrator.model.errors import StatusError
@@ -111,11 +111,16 @@ class CacheWatcher:
     """
 
     def __init__(
-        self, watch_cache: WatchCache, scope: Scope, label_selector: Selector, start_revision: int
+        self,
+        watch_cache: WatchCache,
+        scope: Scope,
+        selection: SelectionPredicate,
+        start_revision: int,
     ) -> None:
+        self.kind = selection.kind
         self._watch_cache = watch_cache
         self._scope = scope
-        self.label_selector = label_selector
+        self.label_selector = EVERYTHING if self.kind.has_conversion_webhook else selection.labels
         """Events of objects that do not match it do not wake the watch."""
         self._start_revision = start_revision
         self._buffer: list[WatchEvent] = []
@@ -123,6 +128,7 @@ class CacheWatcher:
         self._replay_after: int | None = None
         self._notifier = WatcherNotifier(watch_cache.wake_queue)
         self.is_expired = False
+        self.is_draining = False
 
     @property
     def reached_revision(self) -> int:
@@ -155,10 +161,15 @@ class CacheWatcher:
         self._clear_event_buffer()
         self._notifier.notify()
 
+    def drain(self) -> None:
+        """End the watch without an error, once the client has taken the pending events."""
+        self.is_draining = True
+        self._notifier.notify()
+
     async def next_events(self, timeout_s: float) -> list[WatchEvent]:
-        """Return the next events, or an empty list on a timeout or if the watch `is_expired`."""
+        """Return the next events; none on a timeout, or if the watch has expired or is drained."""
         while not self.is_expired and await self._notifier.wait(timeout_s):
-            if events := self._take_pending_events():
+            if (events := self._take_pending_events()) or self.is_draining:
                 return events
         return []
 
@@ -173,7 +184,7 @@ class CacheWatcher:
                 self.terminate_with_410_gone()
                 return []
             self._replay_after = next_revision
-        if self._replay_after is not None:
+        if self._replay_after is not None or self.is_draining:
             self._notifier.notify()
         self._clear_event_buffer()
         return events
@@ -243,9 +254,8 @@ class WatchCache:
             except Compacted:
                 self.has_synced = False
                 self._synced.clear()
-                for group in self._subscriptions.values():
-                    for subscription in group:
-                        subscription.terminate_with_410_gone()
+                for watcher in self.watchers():
+                    watcher.terminate_with_410_gone()
 
     def _dispatch_events(self, changes: Sequence[CacheEvent[IndexedObjectFields]]) -> None:
         self.revision = self.cache.revision
@@ -274,8 +284,7 @@ class WatchCache:
         """
         await self._synced.wait()
         scope = _index_key_for_watcher(namespace, selection)
-        selector = EVERYTHING if selection.kind.has_conversion_webhook else selection.labels
-        subscription = CacheWatcher(self, scope, selector, revision)
+        subscription = CacheWatcher(self, scope, selection, revision)
         try:
             if any(self.cache.changes_between(Revision(revision), self.revision)):
                 subscription.replay_events_after_revision(revision)
@@ -284,6 +293,10 @@ class WatchCache:
             raise StatusError("Expired", message) from error
         self._subscriptions.setdefault(scope, set()).add(subscription)
         return subscription
+
+    def watchers(self) -> list[CacheWatcher]:
+        """Return the current watches of clients."""
+        return [watcher for group in self._subscriptions.values() for watcher in group]
 
     def read_event_history_page(
         self, revision: int, scope: Scope

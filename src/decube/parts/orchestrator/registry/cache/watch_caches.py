@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
+from decube.kit.errors import DecubeError
 from decube.kit.supervision import run_supervised
 from decube.kit.tasks import wait_at_most
 from decube.parts.orchestrator.model.kinds import CUSTOM_RESOURCE_DEFINITIONS, ResourceKind
@@ -34,7 +36,12 @@ class WatchCacheManager:
         self._unstarted: asyncio.Queue[WatchCache] = asyncio.Queue()
         self.definitions = CustomKindProvider(self.for_kind(CUSTOM_RESOURCE_DEFINITIONS).cache)
         self.catalogue.custom_kinds_by_group = self.definitions.served_kinds_by_group
-        self.definitions.cache.on_change = self.catalogue.invalidate
+        self.definitions.cache.on_change = self._on_crd_change
+        self._crd_changed = asyncio.Event()
+
+    def _on_crd_change(self) -> None:
+        self.catalogue.invalidate()
+        self._crd_changed.set()
 
     def for_kind(self, kind: ResourceKind) -> WatchCache:
         """Return the watch cache of a kind, starting it if necessary."""
@@ -80,6 +87,35 @@ class WatchCacheManager:
     async def run(self) -> None:
         """Run all watch caches until cancelled."""
         async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(self._drain_watches_of_changed_crds(), name="crd-watch-drainer")
             while True:
                 watch_cache = await self._unstarted.get()
                 tasks.create_task(run_supervised(watch_cache), name=watch_cache.name)
+
+    def is_watch_outdated(self, kind: ResourceKind, *, has_events: bool = False) -> bool:
+        """Return whether a watch must end because its CRD was changed or deleted.
+
+        Otherwise its events would be pruned with an old schema, or converted by an old webhook.
+        """
+        if (old := kind.custom) is None:
+            return False
+        served = self.catalogue.resolve_group_version_resource(
+            kind.group, kind.version, kind.resource
+        )
+        if served is None or (new := served.custom) is None:
+            return not has_events  # No later watch could get the last deletions.
+        return new.spec_identity != old.spec_identity
+
+    async def _drain_watches_of_changed_crds(self) -> None:
+        while True:
+            await self._crd_changed.wait()
+            self._crd_changed.clear()
+            for watch_cache in self.started_caches():
+                watchers = watch_cache.watchers() if watch_cache.kind.custom else ()
+                if outdated := [watch for watch in watchers if self.is_watch_outdated(watch.kind)]:
+                    # If the cache lags or the store fails, a watch ends at its next bookmark.
+                    with suppress(TimeoutError, DecubeError):
+                        async with asyncio.timeout(_SYNC_WAIT_S_MAX):
+                            await watch_cache.cache.wait_until(self.definitions.cache.revision)
+                        for watcher in outdated:
+                            watcher.drain()

@@ -94,6 +94,8 @@ class _CrdStatus(msgspec.Struct, rename="camel"):
 
 class _CrdObjectMeta(msgspec.Struct, rename="camel"):
     name: str
+    uid: str = ""
+    generation: int = 0
     deletion_timestamp: str = ""
 
 
@@ -197,7 +199,7 @@ def _served_kinds_of_crd(row: KeyValue) -> Iterator[ResourceKind]:
             definition.metadata.name, version.schema.schema
         )
         for version in definition.spec.versions
-        if definition.spec.conversion.webhook is not None and version.schema is not None
+        if version.schema is not None
     }
     for version in definition.spec.versions:
         if version.served:
@@ -256,6 +258,7 @@ def _parse_crd_version(
         (candidate.name for candidate in definition.spec.versions if candidate.storage),
         version.name,
     )
+    is_terminating = bool(definition.metadata.deletion_timestamp)
     return CustomResourceVersion(
         definition=definition.metadata.name,
         schema_json=schema.schema,
@@ -265,9 +268,11 @@ def _parse_crd_version(
         selectable_fields=tuple(
             field.path.removeprefix(".") for field in version.selectable_fields
         ),
-        is_terminating=bool(definition.metadata.deletion_timestamp),
+        is_terminating=is_terminating,
         conversion=None if webhook is None else ConversionWebhookConfig(storage_version, webhook),
         conversion_targets=conversion_targets,
         deprecation_warning=warning,
         storage_version=storage_version,
+        # A deletion increments the generation too.
+        spec_identity=(definition.metadata.uid, definition.metadata.generation - is_terminating),
     )
