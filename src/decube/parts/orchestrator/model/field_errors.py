@@ -115,6 +115,11 @@ class FieldErrorList(list[FieldError]):
         message = f"Too many: {count}: must have at most {count_max} item{'s' * (count_max != 1)}"
         self._add_error("FieldValueTooMany", path, message)
 
+    def add_nested(self, path: str, errors: Iterable[FieldError]) -> None:
+        """Report the errors of an object that is nested at a path."""
+        for error in errors:
+            self._add_error(error.reason, f"{path}.{error.field}", error.message)
+
     def _add_error(self, reason: str, path: str, message: str) -> None:
         if self._is_at_error_limit:
             self.append(_TRUNCATION_MARKER)

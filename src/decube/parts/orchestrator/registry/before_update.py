@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING
 
 from decube.parts.orchestrator.model.errors import invalid
 from decube.parts.orchestrator.model.field_errors import FieldError, FieldErrorList
-from decube.parts.orchestrator.model.kinds import CUSTOM_RESOURCE_DEFINITIONS
 from decube.parts.orchestrator.model.metadata import name_of
 from decube.parts.orchestrator.model.node_users import node_name_of_user
 from decube.parts.orchestrator.model.schema.json_values import deep_copy, json_equal
@@ -108,10 +107,10 @@ def _drop_preexisting_errors(
     """Drop the validation errors that the stored object already had (validation ratcheting).
 
     This keeps objects writable when validation gets stricter. It skips custom resources, which have
-    their own ratcheting, and CRDs, which are expensive to validate twice.
+    their own ratcheting.
     """
     kind = attributes.kind
-    if kind.custom is not None or kind is CUSTOM_RESOURCE_DEFINITIONS or errors.is_truncated:
+    if kind.custom is not None or errors.is_truncated:
         return errors
     stored = deep_copy(attributes.old or {})
     strategy_for_kind(kind).set_defaults(stored)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from decube.parts.orchestrator.model.label_selectors import format_label_selector
-from decube.parts.orchestrator.registry.custom.json_path import evaluate_json_path
+from decube.parts.orchestrator.registry.custom.json_path import evaluate_scale_path
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.custom_types import (
@@ -51,7 +51,7 @@ def with_replicas(item: Object, replicas: int, custom: CustomResourceVersion | N
 
 def _integer_at_path(item: Object, path: str) -> int | None:
     """Return the integer at a JSON path, None if it is missing or has another type."""
-    value = next(iter(evaluate_json_path(item, path)), None)
+    value = next(iter(evaluate_scale_path(item, path)), None)
     return value if type(value) is int else None
 
 
@@ -61,7 +61,7 @@ def _custom_resource_replicas_and_status(
     """Return the desired replica count and the Scale's `status` for a custom resource."""
     status: dict[str, Any] = {"replicas": _integer_at_path(item, paths.status_replicas_path) or 0}
     path = paths.label_selector_path
-    selector = next(iter(evaluate_json_path(item, path)), "") if path else ""
+    selector = next(iter(evaluate_scale_path(item, path)), "") if path else ""
     if selector and isinstance(selector, str):
         status["selector"] = selector
     return _integer_at_path(item, paths.spec_replicas_path) or 0, status

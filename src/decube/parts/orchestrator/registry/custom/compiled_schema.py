@@ -15,6 +15,7 @@ from decube.parts.orchestrator.model.schema.values import JsonUnmarshalError
 from decube.parts.orchestrator.registry.custom.schema.structural import (
     StructuralSchema,
     prune_and_default_object,
+    with_defaults_of,
 )
 from decube.parts.orchestrator.registry.patches.managed.typed_values import (
     ServerSideApplyKindSchema,
@@ -44,11 +45,20 @@ class CompiledSchema:
 
     def __init__(self, schema_json: msgspec.Raw) -> None:
         self._schema_json = schema_json
+        self._by_stored_version: dict[CustomResourceVersion, StructuralSchema] = {}
 
     @cached_property
     def structural_schema(self) -> StructuralSchema:
         """The structural schema of the whole object."""
         return StructuralSchema(msgspec.json.decode(self._schema_json))
+
+    def with_defaults_of_version(self, stored: CustomResourceVersion) -> StructuralSchema:
+        """Return the structural schema with the defaults of another version of the CRD."""
+        if stored not in self._by_stored_version:
+            other = msgspec.json.decode(stored.schema_json)
+            merged = with_defaults_of(self.structural_schema.source, other)
+            self._by_stored_version[stored] = StructuralSchema(merged)
+        return self._by_stored_version[stored]
 
     @cached_property
     def validation_cpu_cost(self) -> int:

@@ -1,4 +1,4 @@
-r"""The subset of JSONPath that CRDs use for printer columns and the `scale` subresource.
+r"""The subset of JSONPath that CRDs use for printer columns, and the paths of `scale`.
 
 .spec.replicas      .metadata.annotations.example\.com/owner      .spec.ports[0].name
 .status.conditions[?(@.type=="Ready")].status                      .spec.hosts[*]
@@ -67,6 +67,15 @@ def evaluate_json_path(item: JsonValue, path: str) -> list[Any]:
     for step in parse_path(path):
         values = [value for parent in values for value in step(parent)]
     return values
+
+
+def evaluate_scale_path(item: JsonValue, path: str) -> list[Any]:
+    """Return the value, if any, at a path of the `scale` subresource. Only dots are special."""
+    for name in path.strip(".").split("."):
+        if not isinstance(item, dict) or name not in item:
+            return []
+        item = item[name]
+    return [item]
 
 
 def _parse_path_segment(match: re.Match[str]) -> Step:

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 from decube.parts.orchestrator.model.field_errors import FieldErrorList
 from decube.parts.orchestrator.model.metadata import JsonValue, Object
 from decube.parts.orchestrator.registry.custom.compiled_schema import get_compiled_schema
-from decube.parts.orchestrator.registry.custom.json_path import evaluate_json_path
+from decube.parts.orchestrator.registry.custom.json_path import evaluate_scale_path
 from decube.parts.orchestrator.registry.custom.schema.object_validation import (
     NO_OLD_VALUE,
     SchemaValidator,
@@ -69,7 +69,7 @@ class CustomResourceStrategy(Strategy[Object]):
         schema = get_compiled_schema(self._custom).structural_schema
         SchemaValidator(errors).validate(obj, schema.source, old=old)
         self._validate_scale_fields(obj, errors)
-        validate_embedded_resources(obj, schema, "", errors)
+        _validate_embedded_resources_with_ratcheting(obj, old, schema, errors)
         _validate_uniqueness_with_ratcheting(obj, old, schema, "", errors)
 
     def validate_status_update(self, obj: Object, old: Object, errors: FieldErrorList) -> None:
@@ -102,7 +102,7 @@ class CustomResourceStrategy(Strategy[Object]):
         if scale is None:
             return
         for path in (scale.spec_replicas_path, scale.status_replicas_path):
-            for replicas in evaluate_json_path(obj, path):
+            for replicas in evaluate_scale_path(obj, path):
                 if type(replicas) is not int:
                     go_type = _GO_TYPES.get(type(replicas), "map[string]interface {}")
                     detail = (
@@ -115,6 +115,18 @@ class CustomResourceStrategy(Strategy[Object]):
                 elif replicas > _REPLICAS_MAX:
                     detail = f"should be less than or equal to {_REPLICAS_MAX}"
                     errors.invalid(path, replicas, detail)
+
+
+def _validate_embedded_resources_with_ratcheting(
+    obj: Object, old: Object, schema: StructuralSchema, errors: FieldErrorList
+) -> None:
+    """Validate embedded resources, tolerating the errors that the stored object has too."""
+    new_errors, old_errors = FieldErrorList(), FieldErrorList()
+    validate_embedded_resources(obj, schema, "", new_errors)
+    if new_errors:
+        validate_embedded_resources(old, schema, "", old_errors)
+        is_complete = not new_errors.is_truncated
+        errors += [error for error in new_errors if not (is_complete and error in old_errors)]
 
 
 def _validate_uniqueness_with_ratcheting(

@@ -158,6 +158,15 @@ async def test_old_duplicates_do_not_block_status_updates(registry: Registry) ->
     await apply(registry, new, {"status": {"b": "1"}}, subresource="status", manager="other")
 
 
+async def test_an_invalid_embedded_resource_does_not_block_updates(registry: Registry) -> None:
+    """Earlier releases stored any `kind` and name."""
+    spec = {"apiVersion": "v1", "kind": "%"}
+    await apply(registry, struct() | PRESERVE, {"spec": spec})
+    await apply(registry, struct() | PRESERVE | EMBEDDED, {"spec": spec | {"a": 1}})
+    with pytest.raises(StatusError, match="mixed case"):
+        await apply(registry, struct() | PRESERVE | EMBEDDED, {"spec": spec | {"kind": "$"}})
+
+
 async def test_a_field_that_became_atomic_keeps_its_owner(registry: Registry) -> None:
     """Another manager overwrote it without a conflict."""
     schema = struct(a=TEXT, b=TEXT)

@@ -13,9 +13,11 @@ from typing import TYPE_CHECKING, Any, Final
 from decube.kit.documents.limits import shorten_for_message
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.field_errors import FieldError, FieldErrorList
+from decube.parts.orchestrator.model.kinds import PODS
 from decube.parts.orchestrator.model.schema.json_values import is_int64, json_equal
 from decube.parts.orchestrator.registry.custom.schema.warnings import supported_schema_format
 from decube.parts.orchestrator.validation import formats
+from decube.parts.orchestrator.validation.metadata import validate_object_meta
 from decube.parts.orchestrator.validation.string_formats import (
     FORMAT_CHECKS,
     compile_schema_pattern,
@@ -135,6 +137,9 @@ class SchemaValidator:
                 )
                 self.validate(item, items, f"{path}[{index}]", old_item)
         min_items, max_items = schema.get("minItems", 0), schema.get("maxItems")
+        is_out_of_range = size < min_items or (max_items is not None and size > max_items)
+        if is_out_of_range and _is_reordered_map_list(value, old, schema):
+            return
         if size < min_items:
             detail = f"{path} in body should have at least {min_items} items"
             self._errors.invalid(self._field_path_for_error(path), size, detail)
@@ -242,6 +247,13 @@ def _index_items_by_list_map_key(old: JsonValue, names: list[str] | None) -> dic
     return {_encode_list_map_key(item, names): item for item in old}
 
 
+def _is_reordered_map_list(items: list[Any], old: JsonValue, schema: Object) -> bool:
+    keys = schema.get("x-kubernetes-list-map-keys")
+    if not keys or not isinstance(old, list) or len(old) != len(items):
+        return False
+    return json_equal(*(_index_items_by_list_map_key(value, keys) for value in (items, old)))
+
+
 def _validate_number(
     value: float, schema: Object, path: str, field: str, errors: FieldErrorList
 ) -> None:
@@ -319,7 +331,7 @@ def _duplicate_list_items(items: list[Any], keys: list[str] | None) -> Iterator[
 def validate_embedded_resources(
     value: JsonValue, schema: StructuralSchema | None, path: str, errors: FieldErrorList
 ) -> None:
-    """Validate `apiVersion`, `kind` and labels of each `x-kubernetes-embedded-resource`."""
+    """Validate `apiVersion`, `kind` and `metadata` of each `x-kubernetes-embedded-resource`."""
     if schema is not None and schema.is_embedded_resource and isinstance(value, dict):
         _validate_embedded_resource(value, path, errors)
     for child_path, child, child_schema in _child_values_with_schemas(value, schema, path):
@@ -335,10 +347,26 @@ def _validate_embedded_resource(item: Object, path: str, errors: FieldErrorList)
             errors.invalid(field, item[name], "must be a string")
         elif not item[name]:
             errors.invalid(field, "", "must not be empty")
-    for key, value in (item.get("metadata", {}).get("labels") or {}).items():
-        problem = formats.qualified_name_error(key) or formats.label_value(value)
-        if problem:
-            errors.invalid(f"{path}.metadata.labels", key, problem)
+        elif name == "apiVersion" and item[name].count("/") > 1:
+            errors.invalid(field, item[name], f"unexpected GroupVersion string: {item[name]}")
+        elif name == "kind" and (problem := formats.dns_1035_label(item[name].lower())):
+            detail = f"may have mixed case, but should otherwise match: {problem}"
+            errors.invalid(field, item[name], detail)
+    if metadata := item.get("metadata"):
+        errors.add_nested(path, _embedded_metadata_errors(metadata))
+
+
+def _embedded_metadata_errors(metadata: Object) -> FieldErrorList:
+    """Validate metadata in which the name is optional, and any path segment."""
+    errors = FieldErrorList()
+    prefix, namespace = metadata.get("generateName", ""), metadata.get("namespace")
+    if problem := formats.path_segment_error(f"{prefix}a"):
+        errors.invalid("metadata.generateName", prefix, problem)
+    if namespace and (problem := formats.dns_label_error(namespace)):
+        errors.invalid("metadata.namespace", namespace, problem)
+    # Like a pod, it may have a namespace.
+    validate_object_meta(PODS, {"name": "a", **metadata}, formats.path_segment_error, errors)
+    return errors
 
 
 def _child_values_with_schemas(

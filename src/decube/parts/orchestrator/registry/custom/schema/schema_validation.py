@@ -15,7 +15,10 @@ from decube.parts.orchestrator.model.schema.values import JsonUnmarshalError
 from decube.parts.orchestrator.registry.custom.schema.cel_rules import (
     validate_cel_rule_definitions,
 )
-from decube.parts.orchestrator.registry.custom.schema.object_validation import SchemaValidator
+from decube.parts.orchestrator.registry.custom.schema.object_validation import (
+    SchemaValidator,
+    validate_embedded_resources,
+)
 from decube.parts.orchestrator.registry.custom.schema.structural import (
     IMPLICIT_FIELDS,
     StructuralSchema,
@@ -38,6 +41,7 @@ _LEVEL_PHRASES: Final = {
     "root": "at the root",
     "item": "for specified array items",
     "field": "for specified object fields",
+    "metadata": "for specified object fields",  # within the metadata of an embedded resource
 }
 _DEPTH_MAX: Final = 100
 _JUNCTORS: Final = ("allOf", "anyOf", "oneOf")
@@ -85,12 +89,18 @@ def _validate_schema_node(
     if level == "root":
         for child_path, child in _combinator_subschemas(schema, path):
             _validate_structural_completeness(child, schema, child_path, path, errors)
-    if level == "root" or schema.get("x-kubernetes-embedded-resource"):
+    is_embedded = schema.get("x-kubernetes-embedded-resource")
+    if level == "root" or is_embedded:
         _validate_kind_and_metadata_schemas(schema, path, level, errors)
+    if is_embedded:
+        _validate_embedded_resource_schema(schema, path, errors)
     if "default" in schema:
         _validate_default_value(schema, path, level, errors)
     for child_path, child, child_level in _child_schemas_with_paths(schema, path):
-        if not (level == "root" and child_path == f"{path}.properties[metadata]"):
+        is_metadata = child_path == f"{path}.properties[metadata]"
+        if level == "metadata" or (is_metadata and is_embedded and level != "root"):
+            _validate_schema_node(child, child_path, "metadata", errors, depth + 1)
+        elif not (is_metadata and level == "root"):
             _validate_schema_node(child, child_path, child_level, errors, depth + 1)
 
 
@@ -111,8 +121,6 @@ def _validate_keywords_and_cel_rules(schema: Object, path: str, errors: FieldErr
     if schema.get("uniqueItems"):
         detail = "uniqueItems cannot be set to true since the runtime complexity becomes quadratic"
         errors.forbidden(f"{path}.uniqueItems", detail)
-    if isinstance(schema.get("items"), list):
-        errors.forbidden(f"{path}.items", "items must be a schema object and not an array")
     validate_cel_rule_definitions(schema, path, errors)
 
 
@@ -140,6 +148,18 @@ def _validate_schema_type(schema: Object, path: str, level: str, errors: FieldEr
         errors.invalid(field, schema_type, "must be object at the root")
     if schema_type == "array" and not schema.get("items"):
         errors.required(f"{path}.items", "must be specified")
+
+
+def _validate_embedded_resource_schema(schema: Object, path: str, errors: FieldErrorList) -> None:
+    keyword = "x-kubernetes-embedded-resource"
+    if schema.get("x-kubernetes-int-or-string"):
+        detail = "must be false if x-kubernetes-int-or-string is true"
+        errors.invalid(f"{path}.{keyword}", value=True, detail=detail)
+    if "additionalProperties" in schema:
+        errors.forbidden(f"{path}.additionalProperties", f"must not be used if {keyword} is set")
+    if not schema.get("properties") and not schema.get("x-kubernetes-preserve-unknown-fields"):
+        detail = f"{keyword} is true without x-kubernetes-preserve-unknown-fields"
+        errors.required(f"{path}.properties", f"must not be empty if {detail}")
 
 
 def _validate_map_schema(schema: Object, path: str, level: str, errors: FieldErrorList) -> None:
@@ -196,8 +216,9 @@ def _validate_default_value(schema: Object, path: str, level: str, errors: Field
         return
     if value is None:
         return
+    structural = StructuralSchema(schema, is_in_metadata=level == "metadata")
     try:
-        prune_and_default(value, StructuralSchema(schema), unknown)
+        pruned = prune_and_default(value, structural, unknown)
     except TooLarge as error:
         errors.forbidden(field, str(error))
         return
@@ -206,11 +227,14 @@ def _validate_default_value(schema: Object, path: str, level: str, errors: Field
         return
     if unknown.dotted_paths:
         errors.invalid(field, value, "must not have unknown fields")
+    validate_embedded_resources(pruned, structural, field, errors)
     SchemaValidator(errors, field).validate(value, schema)
 
 
 def _validate_pattern_and_combinators(schema: Object, path: str, errors: FieldErrorList) -> None:
-    """Validate the `pattern`, `allOf`, `anyOf`, `oneOf` and `not` of a CRD's schema."""
+    """Validate `items`, `pattern`, `allOf`, `anyOf`, `oneOf` and `not`, also within these."""
+    if isinstance(schema.get("items"), list):
+        errors.forbidden(f"{path}.items", "items must be a schema object and not an array")
     if pattern := schema.get("pattern"):
         try:
             compile_schema_pattern(pattern)

@@ -39,11 +39,15 @@ _DEFAULT_OVERHEAD_BYTES: Final = len('"":,')
 class StructuralSchema:
     """A node of an `openAPIV3Schema`, like `structuralschema.Structural`."""
 
-    def __init__(self, source: Object) -> None:
+    def __init__(self, source: Object, *, is_in_metadata: bool = False) -> None:
         self.source = source
+        self._is_in_metadata = is_in_metadata
         self.default = source.get("default")
         self.is_nullable = bool(source.get("nullable"))
-        self.preserves_unknown = bool(source.get("x-kubernetes-preserve-unknown-fields"))
+        # The metadata of an embedded resource is pruned as an `ObjectMeta`, not by its schema.
+        self.preserves_unknown = is_in_metadata or bool(
+            source.get("x-kubernetes-preserve-unknown-fields")
+        )
         self.is_embedded_resource = bool(source.get("x-kubernetes-embedded-resource"))
 
         self.is_map = "additionalProperties" in source
@@ -51,8 +55,9 @@ class StructuralSchema:
     @cached_property
     def property_schemas(self) -> dict[str, StructuralSchema]:
         """The schema of each field of an object, from the OpenAPI keyword `properties`."""
+        metadata = "metadata" if self.is_embedded_resource else None
         return {
-            name: StructuralSchema(child)
+            name: StructuralSchema(child, is_in_metadata=self._is_in_metadata or name == metadata)
             for name, child in self.source.get("properties", {}).items()
         }
 
@@ -68,7 +73,7 @@ class StructuralSchema:
         source = self.source.get("items")
         if not isinstance(source, dict):
             return None
-        items = StructuralSchema(source)
+        items = StructuralSchema(source, is_in_metadata=self._is_in_metadata)
         items.preserves_unknown |= self.preserves_unknown
         return items
 
@@ -139,6 +144,21 @@ class StructuralSchema:
         return MergeSchema(lambda: fields, items, rejects_null=rejects_null)
 
 
+def with_defaults_of(schema: Object, other: Object) -> Object:
+    """Return an `openAPIV3Schema` that has the defaults of another one instead of its own."""
+    merged = {**schema, "default": other.get("default")}
+    if fields := schema.get("properties"):
+        others = other.get("properties", {})
+        merged["properties"] = {
+            name: with_defaults_of(child, others.get(name, {})) for name, child in fields.items()
+        }
+    for keyword in ("items", "additionalProperties"):
+        if isinstance(child := schema.get(keyword), dict):
+            source = other.get(keyword)
+            merged[keyword] = with_defaults_of(child, source if isinstance(source, dict) else {})
+    return merged
+
+
 def prune_and_default_object(
     value: Object, schema: StructuralSchema | None, unknown: UnknownFieldCollector
 ) -> Object:
@@ -160,8 +180,8 @@ def prune_and_default_stored_object(value: Object, schema: StructuralSchema) -> 
 def prune_and_default(
     value: JsonValue, schema: StructuralSchema | None, unknown: UnknownFieldCollector
 ) -> JsonValue:
-    """Prune unknown fields and apply defaults. Raises `JsonUnmarshalError`, `TooLarge`."""
-    return _PrunerAndDefaulter(unknown).prune_and_default_value(value, schema)
+    """Prune a `default` and apply those within it. Raises `JsonUnmarshalError`, `TooLarge`."""
+    return _DefaultValuePruner(unknown).prune_and_default_value(value, schema)
 
 
 class _PrunerAndDefaulter:
@@ -179,12 +199,16 @@ class _PrunerAndDefaulter:
             self._unknown.prefix_paths_with_parent(unknown_count, "metadata")
         rest = {name: item for name, item in value.items() if name not in IMPLICIT_FIELDS}
         # These come first, and their defaults do not replace them.
-        return {**implicit, **self._prune_and_default_fields(rest, schema), **implicit}
+        pruned = {**implicit, **self._prune_and_default_fields(rest, schema), **implicit}
+        if schema is not None and schema.is_embedded_resource and "metadata" in pruned:
+            child = schema.property_schemas.get("metadata")
+            if child is not None and child.has_defaults:
+                defaulted = self.prune_and_default_value(pruned["metadata"], child)
+                pruned["metadata"] = _well_formed_metadata(defaulted)
+        return pruned
 
     def _decode_metadata(self, metadata: JsonValue) -> Object:
-        return normalize_json_as_go_struct(
-            {} if metadata is None else metadata, META, self._unknown
-        )
+        return _decode_metadata(metadata, self._unknown)
 
     def prune_and_default_value(
         self, value: JsonValue, schema: StructuralSchema | None
@@ -246,14 +270,31 @@ class _PrunerAndDefaulter:
         return msgspec.json.decode(schema.default_value_as_json)
 
 
-class _StoredObjectPruner(_PrunerAndDefaulter):
-    """Keeps only the well-formed fields of `metadata`, like `DropMalformedFields`."""
+class _DefaultValuePruner(_PrunerAndDefaulter):
+    """Does not report unknown fields of `metadata`: a CRD may be meant for a newer release."""
 
     def _decode_metadata(self, metadata: JsonValue) -> Object:
+        return _decode_metadata(metadata, UnknownFieldCollector())
+
+
+class _StoredObjectPruner(_PrunerAndDefaulter):
+    """Drops malformed fields of `metadata` instead of failing."""
+
+    def _decode_metadata(self, metadata: JsonValue) -> Object:
+        return _well_formed_metadata(metadata)
+
+
+def _decode_metadata(metadata: JsonValue, unknown: UnknownFieldCollector) -> Object:
+    return normalize_json_as_go_struct({} if metadata is None else metadata, META, unknown)
+
+
+def _well_formed_metadata(metadata: JsonValue) -> Object:
+    """Return the known and well-formed fields of `metadata`, like `DropMalformedFields`."""
+    unknown = UnknownFieldCollector()
+    with suppress(JsonUnmarshalError):
+        return _decode_metadata(metadata, unknown)
+    decoded: Object = {}
+    for name, value in metadata.items() if isinstance(metadata, dict) else ():
         with suppress(JsonUnmarshalError):
-            return super()._decode_metadata(metadata)
-        decoded: Object = {}
-        for name, value in metadata.items() if isinstance(metadata, dict) else ():
-            with suppress(JsonUnmarshalError):
-                decoded |= super()._decode_metadata({name: value})
-        return decoded
+            decoded |= _decode_metadata({name: value}, unknown)
+    return decoded
