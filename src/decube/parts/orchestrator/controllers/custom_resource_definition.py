@@ -18,8 +18,8 @@ from decube.parts.orchestrator.controllers.runtime.controller import Controller
 from decube.parts.orchestrator.controllers.runtime.plan import (
     ReconcilePlan,
     Step,
-    plan_finalizer_removal,
     plan_status_update,
+    plan_update,
 )
 from decube.parts.orchestrator.controllers.runtime.snapshot import new_partial_object_decoder
 from decube.parts.orchestrator.controllers.runtime.watches import Watch
@@ -30,16 +30,22 @@ from decube.parts.orchestrator.model.api import (
     CustomResourceDefinitionStatus,
 )
 from decube.parts.orchestrator.model.api_approval import crd_api_approval_state
-from decube.parts.orchestrator.model.conditions import find_condition, with_condition
+from decube.parts.orchestrator.model.conditions import (
+    find_condition,
+    is_condition_true,
+    with_condition,
+)
 from decube.parts.orchestrator.model.kinds import CUSTOM_RESOURCE_DEFINITIONS
 from decube.parts.orchestrator.model.metadata import (
     ObjectKey,
     has_finalizer,
     is_terminating,
     name_of,
+    without_finalizer,
 )
 from decube.parts.orchestrator.registry.strategies.custom_resource_definitions import (
     CLEANUP_FINALIZER,
+    has_invalid_ca_bundle,
 )
 from decube.store.types import Revision
 
@@ -131,9 +137,15 @@ class CustomResourceDefinitionController(Controller[CustomResourceDefinition]):
             await self._graph.wait_for_revision(Revision(await registry.current_store_revision()))
             return not any(list_instances())
 
+        def complete_cleanup(current: CustomResourceDefinition) -> CustomResourceDefinition:
+            status = current["status"].copy()
+            state, reason = ("Terminating", "False"), "InstanceDeletionCompleted"
+            _set_crd_condition(status, state, reason, "removed all instances", snapshot)
+            return {**without_finalizer(current, CLEANUP_FINALIZER), "status": status}
+
         instances = list(list_instances())
         if not instances:
-            release = plan_finalizer_removal(definition, CLEANUP_FINALIZER, has_no_custom_resources)
+            release = plan_update(definition, complete_cleanup, "status", has_no_custom_resources)
             return ReconcilePlan([release], _DELETION_POLL_S)
         status = definition["status"].copy()
         message = "CustomResource deletion is in progress"
@@ -191,10 +203,14 @@ def _status_with_accepted_names(
     else:
         message = "no conflicts found"
         _set_crd_condition(status, ("NamesAccepted", "True"), "NoConflicts", message, snapshot)
-        message = "the initial names have been accepted"
-        _set_crd_condition(
-            status, ("Established", "True"), "InitialNamesAccepted", message, snapshot
-        )
+        is_established = is_condition_true(status["conditions"], "Established")
+        if is_established or not has_invalid_ca_bundle(definition):
+            state, reason = "True", "InitialNamesAccepted"
+            message = "the initial names have been accepted"
+        else:
+            state, reason = "False", "InvalidCABundle"
+            message = "The conversion webhook CABundle is invalid"
+        _set_crd_condition(status, ("Established", state), reason, message, snapshot)
     return status
 
 

@@ -224,6 +224,8 @@ class ObjectDeleter:
             return None
         if old_grace_s is None and "generation" in metadata:
             metadata["generation"] += 1
+        if old_grace_s is None:
+            strategy_for_kind(kind).prepare_for_termination(item, rfc3339(self._clock.now()))
         deadline, grace_s = _deletion_timestamp_and_grace_s(metadata, grace_s, self._clock.now())
         metadata |= {
             "deletionTimestamp": rfc3339(deadline),

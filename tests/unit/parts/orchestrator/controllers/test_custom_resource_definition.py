@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
@@ -216,6 +217,76 @@ async def test_a_watch_ends_when_its_schema_has_changed(api: OwnApi) -> None:
     assert (await api.send(Request("POST", ROUTES_V2, route))).status == 201
     assert await anext(events, None) is None
     assert b'"port":80' in await anext(await api.watch(ROUTES, query))
+
+
+@pytest.mark.parametrize("versions", [[{}, {"name": "v2", "storage": False}], [{"served": False}]])
+async def test_an_idle_watch_ends_when_its_definition_changes(
+    api: OwnApi, versions: list[Json]
+) -> None:
+    """It went on for a minute or, if its own version was unchanged, forever."""
+    await establish(api, definition("example.com"))
+    events = await api.watch(ROUTES)
+    assert await anext(events) == b""
+    await set_versions(api, *versions)
+    assert await asyncio.wait_for(anext(events, None), 30) is None
+
+
+async def test_a_watch_ends_after_the_deletions_of_its_definition(api: OwnApi) -> None:
+    """It went on for a minute. It must not end earlier, since no later watch gets the events."""
+    await establish(api, definition("example.com"))
+    events = await api.watch(ROUTES)
+    assert await anext(events) == b""
+    await api.send(Request("POST", ROUTES, ROUTE))
+    path = f"{DEFINITIONS}/routes.example.com"
+    terminating = (await api.send(Request("DELETE", path))).item["metadata"]["resourceVersion"]
+    await api.watch_caches.definitions.wait_for_revision(Revision(int(terminating)))
+    assert b"ADDED" in await anext(events)
+    await api.send(Request("DELETE", f"{ROUTES}/a"))
+    await api.send(Request("PATCH", path, {"metadata": {"finalizers": None}}, MERGE))
+    async with asyncio.timeout(30):
+        assert [b"DELETED" in event async for event in events] == [True]
+
+
+async def test_a_definition_waits_for_a_valid_ca_bundle() -> None:
+    """It was established before its CA was injected, so the first conversions failed."""
+
+    def remove_bundle(crd: Json) -> Json:
+        del crd["spec"]["conversion"]["webhook"]["clientConfig"]["caBundle"]
+        return crd
+
+    crd, client = sibling("routes", "r"), {"url": "https://127.0.0.1:1/", "caBundle": "Cg=="}
+    webhook = {"clientConfig": client, "conversionReviewVersions": ["v1"]}
+    crd["spec"]["conversion"] = {"strategy": "Webhook", "webhook": webhook}
+    async with cluster() as it:
+        await it.create(CUSTOM_RESOURCE_DEFINITIONS, crd)
+        await it.until(lambda: "NoConflicts" in str(it.all(CUSTOM_RESOURCE_DEFINITIONS)), "named")
+        assert "InvalidCABundle" in str(it.all(CUSTOM_RESOURCE_DEFINITIONS))
+        key = ("", "routes.example.com")
+        await it.registry.update(CUSTOM_RESOURCE_DEFINITIONS, key, remove_bundle, WriteOptions())
+        await it.until(it.caches.catalogue.custom_kinds, "established")
+
+
+async def test_a_definition_shows_that_its_objects_are_deleted() -> None:
+    """With another finalizer, it showed no deletion, or one that was forever in progress."""
+    crd = sibling("routes", "r")
+    crd["metadata"]["finalizers"] = ["example.com/a"]
+    async with cluster() as it:
+        await it.create(CUSTOM_RESOURCE_DEFINITIONS, crd)
+        await it.registry.delete(
+            CUSTOM_RESOURCE_DEFINITIONS, "", "routes.example.com", DeleteOptions()
+        )
+        await it.until(lambda: "Completed" in str(it.all(CUSTOM_RESOURCE_DEFINITIONS)), "cleaned")
+        (crd,) = it.all(CUSTOM_RESOURCE_DEFINITIONS)
+    assert crd["metadata"]["finalizers"] == ["example.com/a"]
+
+
+async def test_a_definition_with_an_old_error_stays_writable(api: OwnApi) -> None:
+    """Earlier releases accepted an embedded resource without properties."""
+    embedded_resource = {"type": "object", "x-kubernetes-embedded-resource": True}
+    schema = {"openAPIV3Schema": {"type": "object", "properties": {"a": embedded_resource}}}
+    crd = definition("example.com", schema=schema)
+    await api.registry.create_many(CUSTOM_RESOURCE_DEFINITIONS, [crd])
+    await set_versions(api, {"schema": schema, "deprecated": True})
 
 
 async def test_a_field_selector_sees_a_new_default(api: OwnApi) -> None:

@@ -165,6 +165,9 @@ class Strategy(Generic[ObjectT]):
             return ()
         return self.warnings(obj)
 
+    def prepare_for_termination(self, obj: ObjectT, now: str, /) -> None:
+        """Change the status of an object that gets its `deletionTimestamp`, if its kind does so."""
+
     def deletion_grace_period_s(self, _obj: ObjectT, _requested_s: int | None, /) -> int:
         """Return the grace period of a deletion, like `CheckGracefulDelete`. 0 deletes at once."""
         return 0

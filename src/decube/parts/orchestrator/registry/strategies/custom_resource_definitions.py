@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import base64
 import re
 from typing import TYPE_CHECKING, Any, Final, cast
 
+from decube.kit.crypto.trust import client_context
 from decube.parts.orchestrator.model.api_approval import APPROVAL_ANNOTATION, crd_api_approval_state
-from decube.parts.orchestrator.model.conditions import is_condition_true
+from decube.parts.orchestrator.model.conditions import is_condition_true, with_condition
 from decube.parts.orchestrator.model.field_errors import IMMUTABLE, FieldErrorList
 from decube.parts.orchestrator.model.metadata import JsonValue, Object, annotations_of
 from decube.parts.orchestrator.registry.custom.json_path import parse_path
@@ -27,6 +29,7 @@ if TYPE_CHECKING:
         CustomResourceColumnDefinition,
         CustomResourceConversion,
         CustomResourceDefinition,
+        CustomResourceDefinitionCondition,
         CustomResourceDefinitionSpec,
         CustomResourceDefinitionVersion,
     )
@@ -108,6 +111,9 @@ class CustomResourceDefinitionStrategy(Strategy["CustomResourceDefinition"]):
         ):
             if value != old_value:
                 errors.invalid(f"spec.{field}", value, IMMUTABLE)
+        if is_established and has_invalid_ca_bundle(crd) and not has_invalid_ca_bundle(old):
+            detail = "unable to load root certificates: unable to parse bytes as PEM block"
+            errors.invalid("spec.conversion.webhookClientConfig.caBundle", _ca_bundle(crd), detail)
         present = {version["name"] for version in crd["spec"]["versions"] or ()}
         for index, name in enumerate(crd["status"].get("storedVersions") or ()):
             if name not in present:
@@ -118,10 +124,37 @@ class CustomResourceDefinitionStrategy(Strategy["CustomResourceDefinition"]):
                 )
                 errors.invalid(f"status.storedVersions[{index}]", name, detail)
 
+    def prepare_for_termination(self, crd: CustomResourceDefinition, now: str) -> None:
+        """Add the condition `Terminating`."""
+        condition: CustomResourceDefinitionCondition = {
+            "type": "Terminating",
+            "status": "True",
+            "lastTransitionTime": now,
+            "reason": "InstanceDeletionPending",
+            "message": "CustomResourceDefinition marked for deletion; CustomResource deletion will "
+            "begin soon",
+        }
+        crd["status"]["conditions"] = with_condition(crd["status"].get("conditions"), condition)
+
     def warnings(self, crd: CustomResourceDefinition) -> Iterator[str]:
         """Warn about unknown `format`s and non-scalar `set` lists in a CRD's schemas."""
         for version in crd["spec"]["versions"] or ():
             yield from schema_warnings(dict(version.get("schema", {}).get("openAPIV3Schema", {})))
+
+
+def has_invalid_ca_bundle(crd: CustomResourceDefinition) -> bool:
+    """Return whether the `caBundle` of a CRD's conversion webhook is set, but cannot be loaded."""
+    if bundle := _ca_bundle(crd):
+        try:
+            client_context(base64.b64decode(bundle).decode())
+        except (ValueError, OSError):
+            return True
+    return False
+
+
+def _ca_bundle(crd: CustomResourceDefinition) -> str:
+    webhook = crd["spec"].get("conversion", {}).get("webhook") or {}
+    return (webhook.get("clientConfig") or {}).get("caBundle") or ""
 
 
 def _validate_api_approval_annotation(
@@ -271,8 +304,6 @@ def _validate_scale_subresource(
             either = "either " * (len(roots) > 1)
             detail = f"should be a json path under {either}{' or '.join(roots)}"
             errors.invalid(field_path, json_path, detail)
-        elif any(mark in json_path for mark in "[]\\'\""):
-            errors.invalid(field_path, json_path, "must be a json path in the dot notation")
 
 
 def _validate_printer_column(
