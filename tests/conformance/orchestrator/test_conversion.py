@@ -16,7 +16,7 @@ from tests.support.waiting import wait_until
 
 from decube.parts.orchestrator.registry.custom import compiled_schema
 from decube.parts.orchestrator.registry.webhooks import conversion
-from decube.store.types import KeyRange, RangeRequest
+from decube.store.types import KeyRange, RangeRequest, Revision
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -142,6 +142,24 @@ async def test_large_conversions_share_schemas_and_leave_the_event_loop(
     assert threading.current_thread() not in threads
 
 
+async def check_that_the_webhook_gets_new_defaults(own: OwnApi, real: RealApiServer) -> None:
+    """Add a default to the stored version. Older objects were converted without it."""
+    path = "/spec/versions/%d/schema/openAPIV3Schema/properties/spec/properties/depth"
+    patch = [
+        {"op": "add", "path": path % 0, "value": {"type": "integer"}},
+        {"op": "add", "path": path % 1, "value": {"type": "integer", "default": 7}},
+    ]
+    sent = Request(
+        "PATCH", f"{DEFINITIONS}/boxes.example.com", patch, "application/json-patch+json"
+    )
+    real.send(sent)
+    revision = int((await own.send(sent)).item["metadata"]["resourceVersion"])
+    await own.watch_caches.definitions.cache.wait_until(Revision(revision))
+    read = Request("GET", f"{OLD}/a")
+    wait_until(lambda: real.send(read).item.get("spec", {}).get("depth") == 7, "defaulted")
+    assert (await own.send(read)).item["spec"].get("depth") == 7
+
+
 async def test_objects_are_converted_for_reads_and_writes(
     real: RealApiServer, webhooks: WebhookServer
 ) -> None:
@@ -202,5 +220,7 @@ async def test_objects_are_converted_for_reads_and_writes(
         deleted = await own.send(Request("DELETE", f"{OLD}?fieldSelector=spec.size%3D1x2"))
         assert [item["spec"] for item in deleted.item["items"]] == [{"size": "1x2"}]
         assert (await own.send(Request("GET", f"{NEW}/a"))).status == 404
+        await own.send(Request("POST", OLD, {**box, "spec": {"size": "1x2"}}))
+        await check_that_the_webhook_gets_new_defaults(own, real)
     # The real server outlives the webhook, which it would call again and again.
     assert real.send(Request("DELETE", f"{DEFINITIONS}/boxes.example.com")).status == 200

@@ -10,6 +10,11 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
+from decube.kit.offload import estimate_json_cost, offload
+from decube.parts.orchestrator.registry.custom.compiled_schema import get_compiled_schema
+from decube.parts.orchestrator.registry.custom.schema.structural import (
+    prune_and_default_stored_object,
+)
 from decube.parts.orchestrator.registry.storage.rows import (
     encode_for_storage,
     is_encoded_in_api_version,
@@ -22,6 +27,7 @@ from decube.store.wrappers import DelegatingStore
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+    from decube.parts.orchestrator.model.custom_types import CustomResourceVersion
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.webhooks.conversion import CustomResourceConverter
@@ -74,13 +80,25 @@ async def convert_to_request_version(
     ]
     if not unconverted:
         return rows
-    items = [msgspec.json.decode(row.value) for row in unconverted]
+    weight = sum(estimate_json_cost(row.value) for row in unconverted)
+    items = await offload(weight, _decode_with_defaults, kind.custom, unconverted)
     items = await converter.convert(kind, items, kind.api_version)
     converted = {
         row.key: msgspec.structs.replace(row, value=encode_for_storage(kind, item))
         for row, item in zip(unconverted, items, strict=True)
     }
     return [converted.get(row.key, row) for row in rows]
+
+
+def _decode_with_defaults(custom: CustomResourceVersion, rows: list[KeyValue]) -> list[Object]:
+    """Decode stored objects, each with the current defaults of the version that it is stored in."""
+    items = [msgspec.json.decode(row.value) for row in rows]
+    for index, item in enumerate(items):
+        if version := custom.conversion_targets.get(item["apiVersion"]):
+            schema = get_compiled_schema(version).structural_schema
+            if schema.has_defaults:
+                items[index] = prune_and_default_stored_object(item, schema)
+    return items
 
 
 class VersionConvertingStore(DelegatingStore):
