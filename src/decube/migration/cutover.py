@@ -109,6 +109,7 @@ async def finish_migration(
 
     `switch_s` is None if an earlier start has switched.
     """
+    await context.target.resume_jobs()
     if not context.prefixes.to_prefix:
         # A watch that has missed changes of the source must not continue at the target.
         await context.target.compact()

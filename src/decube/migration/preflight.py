@@ -12,7 +12,14 @@ from decube.kit.errors import Compacted, Conflict, Denied, Invalid
 from decube.migration.change_stream import ChangeStream
 from decube.migration.comparison import DIFFERENT_KEYS_MAX, format_keys
 from decube.migration.fence import ALARM, is_cutover_incomplete
-from decube.migration.record import FILLER_KEY, OWN_KEYS, RECORD_KEY, MigrationRecord, Stage
+from decube.migration.record import (
+    FILLER_KEY,
+    JOBS_PAUSED_KEY,
+    OWN_KEYS,
+    RECORD_KEY,
+    MigrationRecord,
+    Stage,
+)
 from decube.migration.source import PageReader
 from decube.migration.users import check_target_supports_users, read_users_to_migrate
 from decube.model.reserved_keys import JOB_PREFIXES
@@ -208,7 +215,8 @@ async def check_no_client_writes(context: MigrationContext) -> None:
         raise Conflict(
             f"clients have written to the target: {format_keys(written[:DIFFERENT_KEYS_MAX])}",
             hint="if they use it now, the migration is over: delete its keys that begin with"
-            f" {RECORD_KEY.decode()}. Otherwise empty the target and start again",
+            f" {RECORD_KEY.decode()}, and {JOBS_PAUSED_KEY.decode()}. Otherwise empty the target"
+            " and start again",
         )
 
 

@@ -13,11 +13,13 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from decube.kit.errors import Compacted, Conflict, Invalid, TooLarge, Unavailable
+from decube.kit.errors import Compacted, Conflict, Denied, Invalid, TooLarge, Unavailable
 from decube.migration.rapid_puts import PipelinedPutClient
-from decube.migration.record import FILLER_KEY, RECORD_KEY, MigrationRecord
+from decube.migration.record import FILLER_KEY, JOBS_PAUSED_KEY, RECORD_KEY, MigrationRecord
 from decube.migration.tasks import for_each_concurrently
+from decube.model.reserved_keys import JOB_PREFIXES, JOB_REMNANT_PREFIXES
 from decube.pb.etcd import rpc_pb2 as rpc
+from decube.store.pages import has_rows
 from decube.store.remote import methods
 from decube.store.remote.errors import TOO_MANY_OPERATIONS
 from decube.store.types import KeyRange, LeaseId, Put, RangeRequest, Revision
@@ -32,6 +34,7 @@ if TYPE_CHECKING:
 BATCH_KEYS_MAX: Final = 127
 BATCH_BYTES_MAX: Final = 1024 * 1024
 AT_ONCE: Final = 16
+_KEYS_OF_JOBS: Final = (*JOB_PREFIXES, *JOB_REMNANT_PREFIXES)
 
 
 class Target:
@@ -42,6 +45,7 @@ class Target:
         self.revision = 0
         self.written_at = 0
         """The revision of the last record, whose transaction was the last of its call."""
+        self._has_paused_jobs = False
         # Reduced when the target has lower limits.
         self._keys_max = BATCH_KEYS_MAX
         self._bytes_max = BATCH_BYTES_MAX
@@ -61,6 +65,11 @@ class Target:
 
     async def apply(self, changes: Sequence[KeyWrite], record: MigrationRecord) -> MigrationRecord:
         """Apply changes, then write the migration's checkpoint and return it."""
+        if not self._has_paused_jobs and any(
+            key.startswith(_KEYS_OF_JOBS) for key, _, _ in changes
+        ):
+            await self._send_changes([(JOBS_PAUSED_KEY, b"", 0)])
+            self._has_paused_jobs = True
         batches = list(self._split_into_batches(changes))
         # The last batch shares its transaction with the record.
         last = batches.pop() if batches and len(batches[-1]) < self._keys_max else []
@@ -68,6 +77,12 @@ class Target:
         record = msgspec.structs.replace(record, writes=record.writes + 1)
         await self._write_record(last, record)
         return record
+
+    async def resume_jobs(self) -> None:
+        """Let the target's servers run the jobs, which this or an earlier start may have paused."""
+        with suppress(Denied):  # then it could not pause them either
+            if await has_rows(self.store, KeyRange(JOBS_PAUSED_KEY), serializable=False):
+                await self._send_changes([(JOBS_PAUSED_KEY, None, 0)])
 
     async def remove_record(self) -> None:
         """Delete the migration's own keys, which ends the migration."""

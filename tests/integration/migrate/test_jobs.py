@@ -2,22 +2,34 @@
 
 from __future__ import annotations
 
+import asyncio
 from typing import TYPE_CHECKING
 
+import httpx
 import pytest
 from tests.support.access.certificates import TestCa
 from tests.support.etcd.migration import ALL_KEYS, EVERYTHING, Stages, contents, migrate
+from tests.support.node import NodeProcess
 from tests.support.store.backends import embedded, remote, serving
+from tests.support.waiting import WAIT_S_MAX
 
 from decube.access.state import KEY, AccessState, write_state
+from decube.client.local_token import local_token
+from decube.client.rest import RestClient
+from decube.kit.clock import SystemClock
 from decube.kit.errors import Denied
+from decube.kit.ids import RandomIds
 from decube.migration.migration import Migration
 from decube.migration.options import MigrationOptions
 from decube.migration.source import PrefixMapping
+from decube.model.metadata import ObjectMeta
+from decube.objects.codec import UnreadableRows
+from decube.objects.objects import Objects
+from decube.parts.jobs.schedules.types import SCHEDULES, Schedule, ScheduleSpec, ScheduleStatus
 from decube.store.embedded import EtcdListenerOptions
 from decube.store.embedded.options import ListenerTls
 from decube.store.remote import TlsOptions
-from decube.store.types import Put
+from decube.store.types import KeyRange, Put, Revision, WatchRequest
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -64,3 +76,36 @@ async def test_jobs_and_access_control_move_with_a_certificate(
         finally:
             await listener.stop()
         assert [kv.key for kv in (await moved.range(ALL_KEYS)).kvs] == [KEY, JOB.key]
+
+
+async def test_the_target_starts_no_jobs_before_the_switch(
+    fresh_etcd: Callable[[], str], tmp_path: Path
+) -> None:
+    """Its server launched the copied schedules and accepted executors, as the source's did."""
+    source, target = fresh_etcd(), fresh_etcd()
+    spec, status = ScheduleSpec("a", "@daily"), ScheduleStatus("2020-01-01T00:00:00Z")
+    overdue = Schedule(ObjectMeta(name="nightly"), spec, status)
+    async with remote(source) as store:
+        await Objects(
+            store, SCHEDULES, UnreadableRows(), clock=SystemClock(), ids=RandomIds()
+        ).create(overdue)
+    key = SCHEDULES.key("", "nightly")
+    await migrate(source, target, MigrationOptions(prefixes=PrefixMapping(), switches=False))
+    with NodeProcess(tmp_path, DECUBE_STORE_BACKEND="etcd", DECUBE_STORE_ENDPOINTS=target) as node:
+        node.ensure_started()
+        client = RestClient(node.rest_address, WAIT_S_MAX)
+        owner = {"Authorization": f"Bearer {local_token(client)}"}
+        url = f"http://{node.rest_address}/api/v1/executors/x/sessions"
+        async with httpx.AsyncClient(headers=owner, timeout=WAIT_S_MAX) as http:
+            rejected = await http.post(url, json={"instance": "1", "capacity": 1})
+            assert rejected.status_code == 503
+            assert "jobs are paused" in rejected.text
+            assert await contents(target) == await contents(source)
+            async with remote(target) as moved, asyncio.timeout(WAIT_S_MAX):
+                after = Revision((await moved.status()).revision + 1)
+                await migrate(source, target)
+                launches = WatchRequest(range=KeyRange(key), start_revision=after)
+                async with moved.watch(launches) as batches:
+                    await anext(batches)
+            accepted = await http.post(url, json={"instance": "1", "capacity": 1})
+            assert accepted.status_code == 201

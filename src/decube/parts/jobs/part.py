@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from datetime import timedelta
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from decube.access.permissions import Permission
@@ -148,7 +149,7 @@ class JobsPart(Part):
             schedules=ScheduleService(stored_schedules, submitter, launcher, clock),
             triggers=triggers,
             workflows=WorkflowService(
-                storage, runs, dispatcher, clock, is_leader=needs.is_leader, file_size=files.size
+                storage, runs, dispatcher, clock, is_leader=self._is_leader, file_size=files.size
             ),
             logs=logs,
             artifacts=artifacts,
@@ -160,11 +161,12 @@ class JobsPart(Part):
         self._needs = needs
         self._clock = clock
         self._storage = storage
+        self._pause = sessions.pause
         self._registrations = OctaviusRegistrations(store, secrets, unreadable)
-        self._timer = ScheduleTimer(store, unreadable, launcher, is_leader=needs.is_leader)
-        self._sender = NotificationSender(store, runs.get, delivery, is_leader=needs.is_leader)
+        self._timer = ScheduleTimer(store, unreadable, launcher, is_leader=self._is_leader)
+        self._sender = NotificationSender(store, runs.get, delivery, is_leader=self._is_leader)
         self._receiver = DeliveryReceiver(store, stored_triggers, triggers, runs, clock)
-        self._deliveries = DeliveryRetention(store, stored_triggers, needs.is_leader, clock)
+        self._deliveries = DeliveryRetention(store, stored_triggers, self._is_leader, clock)
         self._metrics = AutomationMetrics(store, unreadable, self._receiver, self._sender)
         self._register_metrics(needs.metrics)
         storage.on_change = self._observe_change
@@ -203,7 +205,7 @@ class JobsPart(Part):
 
     def background_tasks(self) -> tuple[Task, ...]:
         """Return the background tasks. From "lost-executors" on, only the leader writes."""
-        logs = self.services.logs
+        logs, when_known = self.services.logs, self._pause.run_when_known
         return (
             Task("job-logs", logs.writer.run),
             Task("job-log-upkeep", logs.maintenance.run),
@@ -212,9 +214,9 @@ class JobsPart(Part):
             Task("schedule-metrics", self._metrics.run),
             Task("lost-executors", self._detect_lost_executors),
             Task("old-runs", self._collect_garbage),
-            Task("workflows", self.services.workflows.engine.run),
-            Task("schedules", self._timer.run),
-            Task("notifications", self._sender.run),
+            Task("workflows", partial(when_known, self.services.workflows.engine.run)),
+            Task("schedules", partial(when_known, self._timer.run)),
+            Task("notifications", partial(when_known, self._sender.run)),
             Task("trigger-deliveries", self._deliveries.run),
         )
 
@@ -235,6 +237,9 @@ class JobsPart(Part):
         """Flush the buffered logs of runs."""
         await self.services.logs.writer.close()
 
+    def _is_leader(self) -> bool:
+        return self._needs.is_leader() and self._pause.allows_jobs
+
     def _register_metrics(self, registry: CollectorRegistry) -> None:
         approvals = self.services.workflows.engine.awaiting_approval
         registry.register(QueueMetrics(self.services.dispatcher, approvals, self._clock))
@@ -250,13 +255,13 @@ class JobsPart(Part):
     async def _detect_lost_executors(self) -> None:
         while True:
             await self._clock.sleep(_LOST_EXECUTORS_INTERVAL_S)
-            if self._needs.is_leader():
+            if self._is_leader():
                 await self.services.dispatcher.handle_lost_executors()
 
     async def _collect_garbage(self) -> None:
         """Periodically free the slots of deleted runs, delete what has expired, and index runs."""
         retention = timedelta(seconds=self._needs.settings.jobs.history.seconds)
-        is_leader, history = self._needs.is_leader, self.services.history
+        is_leader, history = self._is_leader, self.services.history
         indexer = RunIndexer(self._storage, is_leader)
         while True:
             await self._clock.sleep(_GARBAGE_COLLECTION_INTERVAL_S)

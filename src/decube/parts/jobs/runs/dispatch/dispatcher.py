@@ -128,6 +128,7 @@ class Dispatcher:
             tasks.create_task(self.runs.run())
             tasks.create_task(self.queue.limits.jobs.run())
             tasks.create_task(self.sessions.cache.run())
+            tasks.create_task(self.sessions.pause.cache.run())
             tasks.create_task(self.queue.run())
 
     def executors(self) -> list[tuple[Executor, int]]:

@@ -28,6 +28,7 @@ from decube.objects.kind import Kind
 from decube.objects.objects import Companions, Objects
 from decube.parts.jobs.protocol import SESSION_OVER, Registration, Runtime
 from decube.parts.jobs.runs.dispatch.matching import no_executor_reason, required_labels
+from decube.parts.jobs.runs.pause import MigrationPause
 from decube.parts.jobs.runs.revisions import UPGRADED_SERVER_LABEL
 from decube.store.types import Compare, CompareOperator, CompareTarget, KeyRange, LeaseId
 
@@ -122,6 +123,7 @@ class ExecutorSessions:
         self.cache: Cache[Executor] = Cache(
             store, EXECUTORS.scope(), view=codec.decode, indexes={"session": _index_by_session}
         )
+        self.pause = MigrationPause(store)
         self._renewed_at: dict[str, float] = {}
         # Derived from the cache when it had this number of changes.
         self._changes = -1
@@ -151,6 +153,7 @@ class ExecutorSessions:
         Raises `Invalid`, and `AlreadyExists` while another machine is connected under the same
         name.
         """
+        await self.pause.check()
         granted_s = self._clock.monotonic_s()
         lease = await self._store.lease_grant(
             lease_s + math.ceil(_lease_renewal_interval_s(self.ttl_s))
@@ -232,6 +235,7 @@ class ExecutorSessions:
 
         Raises `Conflict` with the reason `session_over` if it has ended.
         """
+        await self.pause.check()
         executor = self.find(session) or await self.read(name, session)
         if executor.metadata.name != name:
             raise session_over(name)
