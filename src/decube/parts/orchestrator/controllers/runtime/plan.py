@@ -58,6 +58,12 @@ class EventToRecord(msgspec.Struct, frozen=True):
     is_warning: bool = False
     involved_object: AnyObject | None = None
 
+    @property
+    def identity(self) -> tuple[str, str, str]:
+        """What stays the same while a state lasts, even if the involved object changes."""
+        uid = uid_of(self.involved_object) if self.involved_object else ""
+        return self.reason, self.message, uid
+
 
 def warning_event(reason: str, message: str) -> EventToRecord:
     """Return a Kubernetes Event of the type `Warning`, for a controller to record."""

@@ -100,7 +100,7 @@ class _PreviousReconcileResult(msgspec.Struct):
     last_rejection: str = ""
     debounce_s: float = 0.0
     paused_until_s: float = 0.0
-    plan_events: list[EventToRecord] = msgspec.field(default_factory=list)
+    plan_event_identities: frozenset[tuple[str, str, str]] = frozenset()
 
 
 _INITIAL_STATE: Final = _PreviousReconcileResult()
@@ -268,7 +268,7 @@ class ControllerRunner(CustomQueueController[ObjectKey]):
                 result = await send_api_writes(context.registry, steps, controller.field_manager)
         for event in self._events_to_record(plan, result, state):
             context.record_event(obj, event)
-        state.plan_events = plan.events
+        state.plan_event_identities = frozenset(event.identity for event in plan.events)
         state.written_revisions = result.revisions
         state.has_unknown_writes = result.error is not None
         if result.error is None and result.first_api_error is not None:
@@ -291,8 +291,9 @@ class ControllerRunner(CustomQueueController[ObjectKey]):
         if result.error is not None and not isinstance(result.error, DecubeError):
             yield self._event_for_reconcile_error(result.error)
         yield from result.events_to_record()
-        if plan.events != state.plan_events:
-            yield from plan.events
+        for event in plan.events:
+            if event.identity not in state.plan_event_identities:
+                yield event
 
     def _event_for_reconcile_error(self, error: Exception) -> EventToRecord:
         cause = error.message if isinstance(error, DecubeError) else repr(error)

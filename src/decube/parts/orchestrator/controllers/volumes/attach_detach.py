@@ -41,7 +41,6 @@ from decube.parts.orchestrator.model.api import (
     CSIDriver,
     CSIPersistentVolumeSource,
     Node,
-    ObjectMeta,
     PersistentVolume,
     PersistentVolumeClaim,
     Pod,
@@ -61,8 +60,6 @@ from decube.parts.orchestrator.model.metadata import (
     ObjectKey,
     is_terminating,
     name_of,
-    namespace_of,
-    uid_of,
 )
 from decube.parts.orchestrator.model.pods import is_terminal
 from decube.parts.orchestrator.model.taints import is_out_of_service
@@ -229,14 +226,7 @@ def _multi_attach_event(pod: Pod, volume: PersistentVolume, holder: str) -> Even
         f'Multi-Attach error for volume "{name_of(volume)}": its access modes allow one node, '
         f"and it is still attached to {holder}"
     )
-    # Only the pod's identity: when the events of a plan change, they are recorded again.
-    metadata: ObjectMeta = {
-        "namespace": namespace_of(pod),
-        "name": name_of(pod),
-        "uid": uid_of(pod),
-    }
-    involved: Pod = {"apiVersion": "v1", "kind": "Pod", "metadata": metadata}
-    return EventToRecord("FailedAttachVolume", message, is_warning=True, involved_object=involved)
+    return EventToRecord("FailedAttachVolume", message, is_warning=True, involved_object=pod)
 
 
 def _plan_attachment_create(volume: PersistentVolume, node_name: str) -> Step:

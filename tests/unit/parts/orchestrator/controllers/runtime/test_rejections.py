@@ -117,6 +117,20 @@ async def test_rejected_claims_jobs_and_replica_sets_are_reported() -> None:
         assert not plane.all("Pod")
 
 
+async def test_an_event_of_a_lasting_state_is_not_repeated_when_another_joins() -> None:
+    async with new_control_plane() as plane:
+        cron_job = sample("CronJob", "web")
+        cron_job["spec"]["suspend"] = True
+        owner = new_controller_reference(await plane.create(cron_job))
+        for name in ("first", "second"):
+            job = sample("Job", name)
+            job["metadata"]["ownerReferences"] = [owner]
+            await plane.create(job)
+            await until_event(plane, "CronJob", "UnexpectedJob", name)
+        events = [event for event in plane.all("Event") if event["reason"] == "UnexpectedJob"]
+        assert [event["count"] for event in events] == [1, 1]
+
+
 async def test_a_rejected_deletion_is_not_a_failed_creation() -> None:
     """Its event was `FailedCreate: Error creating`."""
     async with new_control_plane() as plane:

@@ -154,7 +154,8 @@ def test_a_pod_learns_that_another_node_has_its_volume() -> None:
     assert (event.reason, name_of(event.involved_object)) == ("FailedAttachVolume", "new")
     assert not plan(volume("ReadWriteMany"), *objects).events
     objects[2]["status"]["phase"] = "Pending"
-    assert plan(volume(), *objects).events == [event], "a changed event is recorded again"
+    (same,) = plan(volume(), *objects).events
+    assert same.identity == event.identity, "a changed event is recorded again"
 
 
 def alias_with_claim() -> tuple[Json, Json]:
