@@ -77,7 +77,8 @@ def test_users_grant_only_what_they_may_do(server: Orchestrator) -> None:
     rejection = server.kubectl("create", "--as=ann", "-f-", given=everything, is_ok=False)
     assert "is attempting to grant RBAC permissions not currently held" in rejection
     missing = listed(binding("dan", "Role", "later"))
-    assert "not found" in server.kubectl("create", "--as=ann", "-f-", given=missing, is_ok=False)
+    rejection = server.kubectl("create", "--as=ann", "-f-", given=missing, is_ok=False)
+    assert f'rolebindings.{GROUP} "later" not found' in rejection  # Flux's tests expect this.
     server.kubectl("create", "--as=cleo", "-f-", given=everything)
 
 

@@ -16,7 +16,7 @@ from decube.access.authorization.rules import EVERYTHING, Rule, RuleSet, actions
 from decube.access.authorization.types import GROUP
 from decube.access.permissions import Attributes, Permission
 from decube.kit.errors import Denied
-from decube.parts.orchestrator.model.errors import forbidden
+from decube.parts.orchestrator.model.errors import StatusError, forbidden, not_found
 from decube.parts.orchestrator.model.field_errors import format_value
 from decube.parts.orchestrator.model.kinds import CLUSTER_ROLES, ResourceKind, built_in_kind
 from decube.parts.orchestrator.model.metadata import labels_of
@@ -68,7 +68,13 @@ class RbacEscalationChecker:
             bind = Permission("bind", role_kind.resource, GROUP)
             if held.allows(Attributes(bind, name=reference["name"])):
                 return
-            role = await self._registry.get(role_kind, namespace, reference["name"])
+            try:
+                role = await self._registry.get(role_kind, namespace, reference["name"])
+            except StatusError as error:
+                if error.reason != "NotFound":
+                    raise
+                # Like `qualifiedResourceFromContext`, it names the resource of the request.
+                raise not_found(kind, reference["name"]) from error
             cluster_roles = (
                 await self._listers.list_objects(CLUSTER_ROLES) if AGGREGATION_RULE in role else ()
             )
