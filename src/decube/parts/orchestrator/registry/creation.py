@@ -44,7 +44,7 @@ from decube.parts.orchestrator.registry.storage.conflicts import RETRY_S_MAX
 from decube.parts.orchestrator.registry.storage.rows import (
     encode_for_storage,
     require_size_within_limit,
-    with_crd_status_defaults,
+    with_defaults_of_reads,
 )
 from decube.parts.orchestrator.registry.storage.transactions import (
     NamespaceLifecycle,
@@ -152,7 +152,7 @@ class ObjectCreator:
                 options.stored_json = value
                 metadata["resourceVersion"] = str(result.revision)
                 written = await convert_written_object_for_response(store, allocated)
-                return with_crd_status_defaults(kind, written)
+                return with_defaults_of_reads(kind, written)
             if not (existing := stored_object_after_conflict(result.results)):
                 self._handle_failed_create_transaction(kind, allocated)
             elif not is_generated:
@@ -176,7 +176,7 @@ class ObjectCreator:
         if rows := (await self._store.range(RangeRequest(range=KeyRange(key)))).kvs:
             raise _name_in_use_error(kind, rows[0])
         unwritten = await convert_dry_run_object_for_response(store, item)
-        return with_crd_status_defaults(kind, unwritten)
+        return with_defaults_of_reads(kind, unwritten)
 
     def _handle_failed_create_transaction(self, kind: ResourceKind, item: Object) -> None:
         """Prepare to retry a failed create transaction, by dropping the cached namespace.

@@ -49,6 +49,7 @@ from decube.parts.orchestrator.registry.storage.rows import (
     encode_update_for_storage,
     read_stored_object,
     require_size_within_limit,
+    with_defaults_of_reads,
     without_dropped_fields,
 )
 from decube.parts.orchestrator.registry.storage.transactions import (
@@ -123,10 +124,12 @@ class ObjectUpdater:
     ) -> Object:
         """Replace an object with the result of `change`; see `Registry.update`."""
         if (cached := self._cached_object_to_update(kind, key, options)) is not None:
-            return await self._update_from_cached_object(kind, cached, change, options)
-        store = store_with_version_conversion(self._store, kind, self._converter)
-        row = await read_stored_object(store, kind, *key)
-        return await self._update_with_retries(store, kind, row, change, options)
+            updated = await self._update_from_cached_object(kind, cached, change, options)
+        else:
+            store = store_with_version_conversion(self._store, kind, self._converter)
+            row = await read_stored_object(store, kind, *key)
+            updated = await self._update_with_retries(store, kind, row, change, options)
+        return with_defaults_of_reads(kind, updated)
 
     def _cached_object_to_update(
         self, kind: ResourceKind, key: ObjectKey, options: WriteOptions

@@ -127,8 +127,10 @@ def decode_stored_object(
         item = versions.core_event_to_events_v1(item)
     if versions.is_autoscaling_v1_hpa(kind):
         item = versions.autoscaler_v2_to_v1(item)
-    if kind.custom is not None and _schema_of(kind.custom).has_defaults:
-        item = prune_and_default_stored_object(item, _schema_of(kind.custom))
+    if kind.custom is not None:
+        schema = _schema_for_reads(kind.custom, item.get("apiVersion", ""))
+        if schema.has_defaults or _schema_of(kind.custom).has_defaults:
+            item = prune_and_default_stored_object(item, schema)
     item["kind"], item["apiVersion"] = kind.kind, kind.api_version
     item["metadata"]["resourceVersion"] = str(revision)
     if kind.key_prefix == containerless_pods.POD_KEY_PREFIX:
@@ -146,13 +148,30 @@ def without_dropped_fields(kind: ResourceKind, item: Object) -> Object:
     return prune_and_default_stored_object(item, _schema_of(kind.custom))
 
 
-def with_crd_status_defaults(kind: ResourceKind, item: Object) -> Object:
-    """Return a new custom resource with the CRD's default `status`, if it has no `status`."""
-    if kind.custom is None or "status" in item:
+def with_defaults_of_reads(kind: ResourceKind, item: Object) -> Object:
+    """Return a just written object with the defaults that a read of it would add.
+
+    They are those of a CRD's storage version, and a `status` that the write has dropped.
+    """
+    if kind.custom is None:
         return item
-    if "status" not in _schema_of(kind.custom).properties_with_defaults:
-        return item
-    return prune_and_default_stored_object(item, _schema_of(kind.custom))
+    schema = _schema_for_reads(kind.custom, f"{kind.group}/{kind.custom.storage_version}")
+    if schema is _schema_of(kind.custom):
+        lacks_defaults = "status" not in item and "status" in schema.properties_with_defaults
+    else:
+        lacks_defaults = schema.has_defaults
+    return prune_and_default_stored_object(item, schema) if lacks_defaults else item
+
+
+def _schema_for_reads(custom: CustomResourceVersion, stored_api_version: str) -> StructuralSchema:
+    """Return the requested version's schema, with the defaults of the version of a stored object.
+
+    With a conversion webhook, the fields of two versions do not correspond.
+    """
+    stored = custom.conversion_targets.get(stored_api_version, custom)
+    if custom.conversion is not None or stored.schema_digest == custom.schema_digest:
+        return _schema_of(custom)
+    return get_compiled_schema(custom).with_defaults_of_version(stored)
 
 
 def _schema_of(custom: CustomResourceVersion) -> StructuralSchema:
