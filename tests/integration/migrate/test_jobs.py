@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 import httpx
 import pytest
 from tests.support.access.certificates import TestCa
+from tests.support.cli import Cli
 from tests.support.etcd.migration import ALL_KEYS, EVERYTHING, Stages, contents, migrate
 from tests.support.node import NodeProcess
 from tests.support.store.backends import embedded, remote, serving
@@ -16,11 +17,14 @@ from tests.support.waiting import WAIT_S_MAX
 from decube.access.state import KEY, AccessState, write_state
 from decube.client.local_token import local_token
 from decube.client.rest import RestClient
+from decube.config.settings import Settings
+from decube.daemon.backends.stores import open_embedded
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Denied
 from decube.kit.ids import RandomIds
 from decube.migration.migration import Migration
 from decube.migration.options import MigrationOptions
+from decube.migration.record import JOBS_PAUSED_KEY
 from decube.migration.source import PrefixMapping
 from decube.model.metadata import ObjectMeta
 from decube.objects.codec import UnreadableRows
@@ -29,13 +33,21 @@ from decube.parts.jobs.schedules.types import SCHEDULES, Schedule, ScheduleSpec,
 from decube.store.embedded import EtcdListenerOptions
 from decube.store.embedded.options import ListenerTls
 from decube.store.remote import TlsOptions
-from decube.store.types import KeyRange, Put, Revision, WatchRequest
+from decube.store.types import KeyRange, Put, Revision, Txn, WatchRequest
 
 if TYPE_CHECKING:
     from collections.abc import Callable
     from pathlib import Path
 
+    from decube.store.protocol import Store
+
 JOB = Put(b"/decube/jobs/a", b"{}")
+
+
+async def create_overdue_schedule(store: Store) -> None:
+    spec, status = ScheduleSpec("a", "@daily"), ScheduleStatus("2020-01-01T00:00:00Z")
+    schedules = Objects(store, SCHEDULES, UnreadableRows(), clock=SystemClock(), ids=RandomIds())
+    await schedules.create(Schedule(ObjectMeta(name="nightly"), spec, status))
 
 
 @pytest.mark.parametrize("content", ["jobs", "access control"])
@@ -83,12 +95,8 @@ async def test_the_target_starts_no_jobs_before_the_switch(
 ) -> None:
     """Its server launched the copied schedules and accepted executors, as the source's did."""
     source, target = fresh_etcd(), fresh_etcd()
-    spec, status = ScheduleSpec("a", "@daily"), ScheduleStatus("2020-01-01T00:00:00Z")
-    overdue = Schedule(ObjectMeta(name="nightly"), spec, status)
     async with remote(source) as store:
-        await Objects(
-            store, SCHEDULES, UnreadableRows(), clock=SystemClock(), ids=RandomIds()
-        ).create(overdue)
+        await create_overdue_schedule(store)
     key = SCHEDULES.key("", "nightly")
     await migrate(source, target, MigrationOptions(prefixes=PrefixMapping(), switches=False))
     with NodeProcess(tmp_path, DECUBE_STORE_BACKEND="etcd", DECUBE_STORE_ENDPOINTS=target) as node:
@@ -109,3 +117,15 @@ async def test_the_target_starts_no_jobs_before_the_switch(
                     await anext(batches)
             accepted = await http.post(url, json={"instance": "1", "capacity": 1})
             assert accepted.status_code == 201
+
+
+async def test_a_paused_leader_launches_no_schedule(node: NodeProcess) -> None:
+    """An embedded store has its leader from the start, unlike an etcd."""
+    store = await open_embedded(Settings(), node.directory / "data")
+    await store.txn(Txn(success=(Put(JOBS_PAUSED_KEY, b""),)))
+    await create_overdue_schedule(store)
+    await store.close()
+    node.ensure_started()
+    decube = Cli({"DECUBE_ADDRESS": node.rest_address, "HOME": str(node.directory)})
+    runs = decube("jobs", "runs", "-o", "name")
+    assert (runs.returncode, runs.stdout) == (0, "")
