@@ -123,6 +123,19 @@ async def test_managers_of_a_config_map(pair: Pair) -> None:
         patch(f"{MAPS}/a", {"metadata": {"managedFields": [{}]}}),
         patch(f"{MAPS}/a", {"data": {"x": "2"}}),
         apply(MAPS, config_map("a", {"n": "2"}), "first"),
+        patch(f"{MAPS}/a", {"metadata": {"managedFields": []}}),
+        apply(MAPS, config_map("a", {"n": "3"}), "first", force=True),
+        Request("PUT", f"{MAPS}/a", config_map("a", {"n": "4"}, managedFields=[])),
+    )
+
+
+async def test_managers_are_dropped_from_an_object_that_is_too_large_with_them(pair: Pair) -> None:
+    """A ConfigMap within its own limit was rejected, because they repeat its keys."""
+    data = {f"{number:0>250}": "" for number in range(3500)}
+    await pair.check(
+        Request("POST", MAPS, config_map("large", data)),
+        Request("POST", MAPS, config_map("growing", {"x": "1"})),
+        patch(f"{MAPS}/growing", {"data": data}),
     )
 
 

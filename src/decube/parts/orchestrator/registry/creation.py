@@ -8,6 +8,7 @@ the object's name or allocations.
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 import msgspec
@@ -43,6 +44,7 @@ from decube.parts.orchestrator.registry.reservations import plan_ip_and_port_res
 from decube.parts.orchestrator.registry.storage.conflicts import RETRY_S_MAX
 from decube.parts.orchestrator.registry.storage.rows import (
     encode_for_storage,
+    encode_within_size_limit,
     require_size_within_limit,
     with_defaults_of_reads,
 )
@@ -137,7 +139,8 @@ class ObjectCreator:
             if metadata.pop("resourceVersion", "") not in ("", "0"):
                 message = "resourceVersion should not be set on objects to be created"
                 raise StatusError("InternalError", message)
-            value = require_size_within_limit(encode_for_storage(kind, allocated))
+            encode = partial(encode_for_storage, kind)
+            value = encode_within_size_limit(encode, allocated, is_applied=options.is_applied)
             put = Put(key, value, await self._event_leases.get_or_grant_etcd_lease_if_event(kind))
             txn = Txn(
                 compares=(is_absent(key), *namespace_conditions, *extra.compares),

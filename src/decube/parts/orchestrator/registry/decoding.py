@@ -44,6 +44,9 @@ def decode_request_object(
         errors = FieldErrorList()
         errors.invalid("patch", OMITTED, error.message)
         raise invalid(kind, sent["metadata"]["name"], errors) from error
+    if stored and not options.is_applied and sent["metadata"].get("managedFields") == []:
+        # Decoding drops empty lists, but this one clears the managers.
+        decoded["metadata"] = {**decoded["metadata"], "managedFields": []}
     return decoded
 
 

@@ -6,6 +6,7 @@ update was computed.
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from decube.kit.cohorts import next_stage
@@ -47,8 +48,8 @@ from decube.parts.orchestrator.registry.storage.rows import (
     decode_stored_object,
     encode_for_storage,
     encode_update_for_storage,
+    encode_within_size_limit,
     read_stored_object,
-    require_size_within_limit,
     with_defaults_of_reads,
     without_dropped_fields,
 )
@@ -224,7 +225,8 @@ class ObjectUpdater:
             await self._admission.validate(attributes)
             if is_noop:
                 return old
-            value = require_size_within_limit(encode_update_for_storage(kind, new, row, now))
+            encode = partial(encode_update_for_storage, kind, row=row, now=now)
+            value = encode_within_size_limit(encode, new, is_applied=options.is_applied)
             if options.is_dry_run:
                 await self._quotas.check_dry_run_against_quotas(kind, new, old)
                 return await convert_dry_run_object_for_response(store, new)

@@ -27,6 +27,8 @@ from decube.parts.orchestrator.registry.storage.unreadable import require_readab
 from decube.store.types import KeyRange, KeyValue, RangeRequest
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from decube.parts.orchestrator.model.api import Pod
     from decube.parts.orchestrator.model.custom_types import CustomResourceVersion
     from decube.parts.orchestrator.model.kinds import ObjectT, ResourceKind
@@ -98,6 +100,19 @@ def require_size_within_limit(value: bytes) -> bytes:
             f"the object has {len(value)} bytes, at most {_BYTES_MAX} are allowed",
         )
     return value
+
+
+def encode_within_size_limit(
+    encode: Callable[[Object], bytes], item: Object, *, is_applied: bool
+) -> bytes:
+    """Encode an object, and drop its `managedFields` if it is too large. Raises `StatusError`.
+
+    They can double its size. As in Kubernetes, only a server-side apply insists on them.
+    """
+    value = encode(item)
+    if len(value) > _BYTES_MAX and not is_applied and item["metadata"].pop("managedFields", None):
+        value = encode(item)
+    return require_size_within_limit(value)
 
 
 def is_encoded_in_api_version(kind: ResourceKind, value: bytes) -> bool:
