@@ -216,6 +216,7 @@ class StalePodDisruptionController(Controller[Pod]):
         reset = pod_condition_with_timestamps(
             {"type": "DisruptionTarget", "status": "False"}, snapshot.timestamp
         )
+        reset["observedGeneration"] = pod["metadata"].get("generation", 0)
         status = {**status, "conditions": with_condition(status["conditions"], reset)}
         return ReconcilePlan([plan_status_update_unless_stale(pod, status)])
 

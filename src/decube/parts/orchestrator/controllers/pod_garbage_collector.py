@@ -132,8 +132,10 @@ def plan_marking_pod_failed(pod: Pod, condition: PodCondition | None = None) -> 
         if is_terminal(current):
             return current
         status: PodStatus = {**current.get("status", {}), "phase": "Failed"}
+        status["observedGeneration"] = generation = pod["metadata"].get("generation", 0)
         if condition is not None:
-            status["conditions"] = with_condition(status.get("conditions"), condition)
+            observed: PodCondition = {**condition, "observedGeneration": generation}
+            status["conditions"] = with_condition(status.get("conditions"), observed)
         return {**current, "status": status}
 
     return plan_update(pod, mutate, "status")

@@ -77,6 +77,7 @@ async def test_a_pod_that_was_not_deleted_stops_being_a_disruption_target() -> N
             return find_condition(it.all(PODS)[0]["status"]["conditions"], "DisruptionTarget")
 
         await it.until(lambda: condition()["status"] == "False", "the condition is reset")
+        assert condition()["observedGeneration"] == 1
 
 
 @pytest.mark.parametrize(

@@ -260,3 +260,18 @@ def test_pods_that_cannot_confirm_their_end_wait_for_an_administrator() -> None:
         assert [
             (step.name, step.grace_period_s) for step in steps if isinstance(step, DeleteStep)
         ] == expected
+
+
+def test_a_disruption_has_the_generation_of_its_pod() -> None:
+    """The condition had no `observedGeneration`."""
+    victim, tainted = pod("a"), node("n1", "True", {"key": "away", "effect": "NoExecute"})
+    victim["metadata"]["generation"] = 2
+    eviction = NodeLifecycleController().plan(tainted, snapshot_of(NOW, tainted, victim)).steps[-1]
+    lost, snapshot = OrphanedPodCollector(), snapshot_of(NOW, victim)
+    lost.plan(snapshot, 0)
+    (failure,) = lost.plan(snapshot, ORPHAN_QUARANTINE_S)["n1"].status_updates
+    assert isinstance(eviction, DeleteStep)
+    assert isinstance(failure, UpdateStep)
+    assert failure.mutate(victim)["status"]["observedGeneration"] == 2
+    for update in (eviction.after[0], failure):
+        assert update.mutate(victim)["status"]["conditions"][-1]["observedGeneration"] == 2

@@ -166,6 +166,7 @@ def _plan_pod_delete_for_taint(pod: Pod, now: str) -> Step:
         "status": "True",
         "reason": "DeletionByTaintManager",
         "message": "Taint manager: deleting due to NoExecute taint",
+        "observedGeneration": pod["metadata"].get("generation", 0),
         "lastTransitionTime": now,
     }
     updates = [] if is_terminal(pod) else [_plan_pod_condition_update(pod, disruption)]
