@@ -160,7 +160,7 @@ def test_an_update_of_daemons_has_limits(
     pods = [pod(name, ready=number < ready) for number, name in enumerate(names)]
     fits = {name: NodeEligibility(should_run=True, should_continue_running=True) for name in names}
     item = {"spec": {"updateStrategy": {"rollingUpdate": rolling}}}
-    daemons = DaemonSetRolloutPlanner(item, [*map(PodSummary.from_pod, pods)], fits, "new", NOW)
+    daemons = DaemonSetRolloutPlanner(item, [*map(PodSummary.from_pod, pods)], fits, {"new"}, NOW)
     daemons.plan_rolling_update()
     assert (len(daemons.nodes_needing_pods), len(daemons.pods_to_delete)) == (
         created_count,
@@ -250,7 +250,7 @@ def test_a_surge_removes_the_old_daemon_of_a_tainted_node(
     pods = [PodSummary.from_pod(pod("a", mark="new", ready=ready)), PodSummary.from_pod(pod("b"))]
     fits = {name: NodeEligibility(name == "a", should_continue_running=True) for name in "ab"}
     item: Json = {"spec": {"updateStrategy": {"rollingUpdate": {"maxSurge": 1}}}}
-    daemons = DaemonSetRolloutPlanner(item, pods, fits, "new", NOW)
+    daemons = DaemonSetRolloutPlanner(item, pods, fits, {"new"}, NOW)
     daemons.plan_rolling_update()
     assert [pod.name for pod in daemons.pods_to_delete] == deleted
 
@@ -416,3 +416,15 @@ def test_the_first_pods_have_the_hash_of_a_revision_whose_name_was_taken() -> No
         if isinstance(step, CreateStep)
     )
     assert daemon == revision != left["metadata"]["labels"][REVISION_HASH_LABEL]
+
+
+def test_a_daemon_of_a_duplicate_revision_is_up_to_date() -> None:
+    """A second revision with the same template, as from a backup, restarted all pods."""
+    item = stateful_set() | {"kind": "DaemonSet"}
+    own: Json = ControllerRevisionHistory(item, snapshot_of(NOW, item)).latest
+    own |= {"apiVersion": "apps/v1", "kind": "ControllerRevision"}
+    metadata = {"name": "db-restored", "labels": {"app": "db", REVISION_HASH_LABEL: "restored"}}
+    restored = own | {"metadata": own["metadata"] | metadata, "revision": 2}
+    daemon = pod("a", owner=item, mark=own["metadata"]["labels"][REVISION_HASH_LABEL])
+    snapshot = snapshot_of(NOW, item, own, restored, node("a"), daemon)
+    assert PODS not in [step.kind for step in DaemonSetController().plan(item, snapshot).steps]

@@ -87,7 +87,9 @@ class DaemonSetController(Controller[DaemonSet]):
         for _, name in snapshot.unreadable_object_keys(NODES):
             nodes[name] = NodeEligibility(should_run=False, should_continue_running=True)
         revision_hash = controller_revision_hash_label(history.latest)
-        rollout = DaemonSetRolloutPlanner(daemon_set, pods, nodes, revision_hash, snapshot.now)
+        rollout = DaemonSetRolloutPlanner(
+            daemon_set, pods, nodes, history.latest_hashes, snapshot.now
+        )
         if not is_terminating(daemon_set):
             rollout.plan_one_pod_per_node()
             is_settled = not rollout.nodes_needing_pods and not rollout.pods_to_delete

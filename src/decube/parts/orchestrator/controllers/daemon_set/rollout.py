@@ -35,7 +35,7 @@ class DaemonSetRolloutPlanner:
         daemon_set: DaemonSet,
         pods: list[PodSummary],
         nodes: dict[str, NodeEligibility],
-        revision_hash: str,
+        updated_hashes: set[str],
         now: datetime,
     ) -> None:
         self.nodes = nodes
@@ -51,7 +51,7 @@ class DaemonSetRolloutPlanner:
         self.pods_to_delete: list[PodSummary] = []
         self.requeue_after_s: float | None = None
 
-        self._revision_hash, self._now = revision_hash, now
+        self._updated_hashes, self._now = updated_hashes, now
         self._min_ready_s = daemon_set["spec"].get("minReadySeconds", 0)
         strategy = daemon_set["spec"]["updateStrategy"]
         is_on_delete = strategy.get("type") == "OnDelete"  # It can have a leftover `rollingUpdate`.
@@ -62,7 +62,7 @@ class DaemonSetRolloutPlanner:
 
     def is_pod_updated(self, pod: PodSummary) -> bool:
         """Return whether a pod was created from the current template."""
-        return pod.revision_hash == self._revision_hash
+        return pod.revision_hash in self._updated_hashes
 
     def is_pod_available(self, pod: PodSummary) -> bool:
         """Return whether a pod has been ready for `minReadySeconds`."""

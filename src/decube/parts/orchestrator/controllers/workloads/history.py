@@ -60,6 +60,7 @@ class ControllerRevisionHistory:
 
     `latest` has the owner's current template, and may be created by `steps`. `collision_count` is
     the new `status.collisionCount`: it grows if another object has the name of a new revision.
+    `latest_hashes` includes those of duplicates of `latest`, which a restored backup can add.
     """
 
     def __init__(self, owner: DaemonSet | StatefulSet, snapshot: CacheSnapshot) -> None:
@@ -80,6 +81,7 @@ class ControllerRevisionHistory:
                 self.collision_count += 1
                 self.latest = new_revision(self.collision_count)
             self.steps.append(CreateStep(CONTROLLER_REVISIONS, self.latest))
+        self.latest_hashes = {*map(controller_revision_hash_label, matching or [self.latest])}
         self._is_stateful_set = owner["kind"] == "StatefulSet"
         self.older = [revision for revision in revisions if revision is not self.latest]
 
