@@ -28,10 +28,14 @@ const VERSION_3: &[u8] = &[0xa0, 3, 2, 1, 2];
 const EXTENSIONS_TAG: u8 = 0xa3;
 /// The object identifier 2.5.29.19, in DER.
 const BASIC_CONSTRAINTS: &[u8] = &[6, 3, 0x55, 0x1d, 0x13];
+/// Java rejects a handshake message above 32 KiB. Without hints, a client may send any certificate.
+const HINTS_BYTES_MAX: usize = 16 * 1024;
 
 #[derive(Debug)]
 pub(crate) struct LenientVerifier {
     roots: RootCertStore,
+    /// The names of the CAs, by which a client chooses one of its certificates.
+    hints: Vec<DistinguishedName>,
     /// Whether a client must present a certificate.
     is_mandatory: bool,
     algorithms: WebPkiSupportedAlgorithms,
@@ -39,7 +43,12 @@ pub(crate) struct LenientVerifier {
 
 impl LenientVerifier {
     pub(crate) fn new(roots: RootCertStore, is_mandatory: bool) -> Self {
-        Self { roots, is_mandatory, algorithms: provider().signature_verification_algorithms }
+        let mut hints = roots.subjects();
+        if hints.iter().map(|name| name.as_ref().len()).sum::<usize>() > HINTS_BYTES_MAX {
+            hints.clear();
+        }
+        let algorithms = provider().signature_verification_algorithms;
+        Self { roots, hints, is_mandatory, algorithms }
     }
 }
 
@@ -59,7 +68,7 @@ impl ClientCertVerifier for LenientVerifier {
     }
 
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        &[]
+        &self.hints
     }
 
     fn verify_tls12_signature(

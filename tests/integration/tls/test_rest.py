@@ -12,6 +12,7 @@ import warnings
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
+from subprocess import DEVNULL, PIPE
 from typing import TYPE_CHECKING
 
 import httpx2
@@ -21,6 +22,7 @@ from tests.support.access.certificates import Pair, TestCa, listener_tls, replac
 from tests.support.api import ANY_PORT, WAIT_S_MAX, rest_server
 from tests.support.network.http1 import Connection
 from tests.support.store.backends import embedded
+from tests.support.tools import require
 
 from decube.serving.certificate import ServerCertificate
 from decube.serving.rest.dependencies import RestOptions
@@ -77,9 +79,7 @@ class Served:
         """Call a route with curl; return the exit code."""
         url = f"https://127.0.0.1:{self.port}{path}"
         command = ["curl", "--silent", "--max-time", "20", *map(str, arguments), url]
-        process = await asyncio.create_subprocess_exec(
-            *command, stdout=asyncio.subprocess.DEVNULL, stderr=asyncio.subprocess.DEVNULL
-        )
+        process = await asyncio.create_subprocess_exec(*command, stdout=DEVNULL, stderr=DEVNULL)
         return await process.wait()
 
 
@@ -137,6 +137,18 @@ async def test_client_certificates_are_checked_as_configured(
         assert not await calls_with(other)
         assert not await calls_with(expired)
         assert (await api.curl(*trusting) == 0) == (client_auth == "request")
+
+
+async def test_a_client_is_told_which_cas_are_accepted(tmp_path: Path) -> None:
+    """Browsers, Java and Go choose among their certificates by these names."""
+    async with served(tmp_path, client_auth="request") as api:
+        command = [require("openssl"), "s_client", "-connect", f"127.0.0.1:{api.port}"]
+        process = await asyncio.create_subprocess_exec(
+            *command, stdin=DEVNULL, stdout=PIPE, stderr=DEVNULL
+        )
+        output, _ = await process.communicate()
+    issuer = output.partition(b"\nissuer=")[2].splitlines()[0]
+    assert b"Acceptable client certificate CA names\n" + issuer in output
 
 
 @pytest.mark.parametrize(
