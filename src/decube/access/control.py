@@ -329,6 +329,13 @@ class AccessControl:
             return self._sync_and_authenticate(self.authenticator, credentials)
         return self.authenticator.authenticate(credentials)
 
+    async def require_serving(self) -> None:
+        """Wait for the roles after a start. Raises `Unavailable` during a restore."""
+        if not self._initial_sync_ended.is_set():
+            await self.wait_for_initial_sync()
+        if self._watcher.is_paused:
+            raise Unavailable(_RESTORING)
+
     async def _sync_and_authenticate(
         self, authenticator: Authenticator, credentials: RequestCredentials
     ) -> User:
@@ -475,6 +482,10 @@ class AlwaysOnGuard:
     def authenticate(self, credentials: RequestCredentials) -> User | Awaitable[User]:
         """Return the user of a request; see `Authenticator.authenticate`."""
         return self._access.authenticate(credentials)
+
+    def require_serving(self) -> Awaitable[None]:
+        """Delay or reject a request like `authenticate`, if the API has found its user itself."""
+        return self._access.require_serving()
 
     def check(self, user: User, action: Attributes) -> None:
         """Raise `Denied`, or `Unauthenticated` for an anonymous user, unless authorized."""

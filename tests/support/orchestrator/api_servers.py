@@ -220,6 +220,9 @@ class Owners(OpenGuard):
         self.forbidden: set[str] = set()
         self.user = OWNER
 
+    async def require_serving(self) -> None:
+        """Return at once."""
+
     async def wait_until_ready(self) -> None:
         """Return at once: there are no roles to load."""
 

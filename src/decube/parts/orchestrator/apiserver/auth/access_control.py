@@ -11,7 +11,6 @@ from decube.access.guard import RequestCredentials
 from decube.access.permissions import Attributes, Permission, Verb, denial_message
 from decube.access.users import ANONYMOUS, OWNER, User
 from decube.kit.errors import Denied, Unauthenticated
-from decube.kit.tasks import wait_at_most
 from decube.parts.orchestrator.apiserver.auth.impersonation import (
     IMPERSONATION_HEADERS,
     authorize_impersonation_headers,
@@ -47,7 +46,6 @@ _INTERACTIVE_SUBRESOURCES: Final = ("attach", "exec", "portforward")
 """Their WebSocket upgrade is a GET, but they require the verb `create` too."""
 _EVERYTHING: Final = Attributes(Permission(cast("Verb", ALL), ALL, ALL))
 _NAME_SELECTOR: Final = re.compile(r"metadata\.name==?([^=]+)")
-_INITIAL_SYNC_S_MAX: Final = 3.0
 
 
 class ApiServerAccessControl:
@@ -113,9 +111,7 @@ class ApiServerAccessControl:
         if scheme.lower() == "bearer":
             identified = await self._accounts.authenticate_token(token.strip())
             if identified is not None:
-                if self._guard.policy_version is None:
-                    # After a start, the guard waits for the roles only if it authenticates.
-                    await wait_at_most(self._guard.wait_until_ready(), _INITIAL_SYNC_S_MAX)
+                await self._guard.require_serving()
                 return identified.user
         result = self._guard.authenticate(credential)
         return result if isinstance(result, User) else await result

@@ -1,4 +1,4 @@
-"""Authentication and authorization of requests to a server that has just started."""
+"""Authentication and authorization of requests to a server that is not ready for them."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ from tests.support.store.backends import embedded
 
 from decube.access.control import AccessControl, AlwaysOnGuard
 from decube.config.sections.access import AccessSettings
+from decube.kit.errors import Unavailable
 from decube.kit.tasks import cancel_and_wait
 from decube.objects.codec import UnreadableRows
 from decube.parts.orchestrator.apiserver.auth.access_control import ApiServerAccessControl
@@ -23,11 +24,11 @@ from decube.parts.orchestrator.registry.cache.listers import ObjectLister
 ACCOUNTS = "/api/v1/namespaces/default/serviceaccounts"
 
 
-async def test_an_early_request_of_a_service_account_waits_for_the_roles(
+async def test_a_service_account_waits_for_the_roles_and_for_a_restore(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """After each restart, operators got 503 until the roles were loaded, and dropped Events."""
-    monkeypatch.setattr(f"{ApiServerAccessControl.__module__}._INITIAL_SYNC_S_MAX", None)
+    monkeypatch.setattr(f"{AccessControl.__module__}._INITIAL_SYNC_S_MAX", None)
     async with embedded() as store:
         api = OwnApi(store)
         await api.start()
@@ -55,5 +56,8 @@ async def test_an_early_request_of_a_service_account_waits_for_the_roles(
         running = asyncio.create_task(control.run())
         try:
             access.authorize_non_resource_url(await access.authenticate_request(request), request)
+            control.pause()
+            with pytest.raises(Unavailable, match="being restored"):
+                await access.authenticate_request(request)
         finally:
             await cancel_and_wait(running)
