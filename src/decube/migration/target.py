@@ -35,6 +35,8 @@ BATCH_KEYS_MAX: Final = 127
 BATCH_BYTES_MAX: Final = 1024 * 1024
 AT_ONCE: Final = 16
 _KEYS_OF_JOBS: Final = (*JOB_PREFIXES, *JOB_REMNANT_PREFIXES)
+_DEFINITIONS: Final = (b"/decube/jobs/", b"/decube/job-secrets/")
+"""A migration of only these starts nothing, so its target continues with its own jobs."""
 
 
 class Target:
@@ -65,9 +67,8 @@ class Target:
 
     async def apply(self, changes: Sequence[KeyWrite], record: MigrationRecord) -> MigrationRecord:
         """Apply changes, then write the migration's checkpoint and return it."""
-        if not self._has_paused_jobs and any(
-            key.startswith(_KEYS_OF_JOBS) for key, _, _ in changes
-        ):
+        may_pause = not (self._has_paused_jobs or record.to_prefix.startswith(_DEFINITIONS))
+        if may_pause and any(key.startswith(_KEYS_OF_JOBS) for key, _, _ in changes):
             await self._send_changes([(JOBS_PAUSED_KEY, b"", 0)])
             self._has_paused_jobs = True
         batches = list(self._split_into_batches(changes))

@@ -15,8 +15,9 @@ from tests.support.store.backends import embedded, remote, serving
 from tests.support.waiting import WAIT_S_MAX
 
 from decube.access.state import KEY, AccessState, write_state
-from decube.client.local_token import local_token
+from decube.client.local_token import local_token, with_local_token
 from decube.client.rest import RestClient
+from decube.client.routes import PROBLEMS
 from decube.config.settings import Settings
 from decube.daemon.backends.stores import open_embedded
 from decube.kit.clock import SystemClock
@@ -32,6 +33,7 @@ from decube.objects.objects import Objects
 from decube.parts.jobs.schedules.types import SCHEDULES, Schedule, ScheduleSpec, ScheduleStatus
 from decube.store.embedded import EtcdListenerOptions
 from decube.store.embedded.options import ListenerTls
+from decube.store.pages import has_rows
 from decube.store.remote import TlsOptions
 from decube.store.types import KeyRange, Put, Revision, Txn, WatchRequest
 
@@ -120,7 +122,7 @@ async def test_the_target_starts_no_jobs_before_the_switch(
 
 
 async def test_a_paused_leader_launches_no_schedule(node: NodeProcess) -> None:
-    """An embedded store has its leader from the start, unlike an etcd."""
+    """An embedded store has its leader from the start, unlike an etcd. The pause is a problem."""
     store = await open_embedded(Settings(), node.directory / "data")
     await store.txn(Txn(success=(Put(JOBS_PAUSED_KEY, b""),)))
     await create_overdue_schedule(store)
@@ -129,3 +131,21 @@ async def test_a_paused_leader_launches_no_schedule(node: NodeProcess) -> None:
     decube = Cli({"DECUBE_ADDRESS": node.rest_address, "HOME": str(node.directory)})
     runs = decube("jobs", "runs", "-o", "name")
     assert (runs.returncode, runs.stdout) == (0, "")
+    client = with_local_token(RestClient(node.rest_address, WAIT_S_MAX))
+    problems = client.call("GET", PROBLEMS)["problems"]
+    assert ("JobsPaused", "runs") in {(found["reason"], found["source"]) for found in problems}
+
+
+@pytest.mark.parametrize(
+    ("prefix", "is_paused"), [(b"/decube/jobs/team-", False), (b"/decube/schedules/team-", True)]
+)
+async def test_definitions_alone_do_not_pause_the_target(
+    fresh_etcd: Callable[[], str], prefix: bytes, *, is_paused: bool
+) -> None:
+    """The target of a prefix has jobs of its own, whose executors it rejected."""
+    source, target = fresh_etcd(), fresh_etcd()
+    async with remote(source) as store, remote(target) as moved:
+        await store.put(Put(prefix + b"a", b"{}"))
+        options = MigrationOptions(prefixes=PrefixMapping(prefix, prefix), switches=False)
+        await migrate(source, target, options)
+        assert await has_rows(moved, KeyRange(JOBS_PAUSED_KEY), serializable=False) == is_paused

@@ -64,10 +64,11 @@ class JobProblems:
         failed = await self._without_missed_times(failed)
         await dispatcher.runs.wait_until_loaded()
         await dispatcher.sessions.cache.wait_until_loaded()
+        paused = await dispatcher.sessions.pause.problems()
         reason_of = dispatcher.sessions.no_executor_reason
         waiting = (find_waiting_run(run, reason_of, now) for run in self._unfinished_candidates())
         undelivered = map(_delivery_problem, await list_failures(self._storage.store, now))
-        return [*filter(None, waiting), *find_failed_runs(failed, now), *undelivered]
+        return [*paused, *filter(None, waiting), *find_failed_runs(failed, now), *undelivered]
 
     async def _without_missed_times(self, runs: list[Run]) -> list[Run]:
         """Leave out the runs that record the missed times of a schedule which is a problem too."""

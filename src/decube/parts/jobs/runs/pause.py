@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from decube.kit.errors import Unavailable
 from decube.migration.record import JOBS_PAUSED_KEY
+from decube.model.problems import Problem
 from decube.objects.cache import Cache
 from decube.store.pages import has_rows
 from decube.store.types import KeyRange
@@ -19,6 +20,16 @@ if TYPE_CHECKING:
     from decube.store.protocol import Store
 
 _KEY: Final = KeyRange(JOBS_PAUSED_KEY)
+_PROBLEM: Final = Problem(
+    kind="Store",
+    resource="keys",
+    name="migration",
+    severity="error",
+    reason="JobsPaused",
+    message="jobs are paused, because this store is the target of an unfinished migration",
+    next_step="finish `decube migrate`, or stop the servers of its source and delete the key "
+    + JOBS_PAUSED_KEY.decode(),
+)
 
 
 class MigrationPause:
@@ -41,8 +52,9 @@ class MigrationPause:
     async def check(self) -> None:
         """Raise `Unavailable` while jobs are paused."""
         if not self.allows_jobs and await has_rows(self._store, _KEY, serializable=False):
-            raise Unavailable(
-                "jobs are paused, because this store is the target of an unfinished migration",
-                hint="finish `decube migrate`, or stop the servers of its source and delete the"
-                f" key {JOBS_PAUSED_KEY.decode()}",
-            )
+            raise Unavailable(_PROBLEM.message, hint=_PROBLEM.next_step)
+
+    async def problems(self) -> list[Problem]:
+        """Report the pause, which outlasts an abandoned migration, and is in its snapshots."""
+        await self.cache.wait_until_loaded()
+        return [_PROBLEM] if len(self.cache) else []
