@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, Final
 from decube.cli.parsing.paths import parse_path
 from decube.client.tls import ClientTls
 from decube.kit.durations import parse_duration
-from decube.kit.errors import Invalid
+from decube.kit.errors import Denied, Invalid, Unavailable
 from decube.kit.imports import import_structlog
 from decube.kit.text import expand_home
 
@@ -30,6 +30,10 @@ OPTION_VARIABLES: Final = {
 }
 _TLS: Final = ("cacert", "cert", "key_file")
 _CLUSTER: Final = {"kubeconfig", "context", "namespace", "service_account", "annotations"}
+_SERVER_HINT: Final = (
+    "give --server: `sudo decube access tokens create --executor NAME` on a server prints the "
+    "whole command; `decube doctor` checks this machine"
+)
 
 
 def _parse_label(text: str) -> dict[str, str]:
@@ -115,7 +119,12 @@ def build_executor_options(flags: Mapping[str, Any]) -> ExecutorOptions:
     tls = ClientTls(**{field: given.pop(field, None) for field in _TLS})
     if not given.keys() & {"server", "ca_fingerprint"}:
         has_token = "token" in given or is_token_given(given.get("token_file"))
-        given["server"], tls = select_local_server(tls, has_token=has_token)
+        try:
+            given["server"], tls = select_local_server(tls, has_token=has_token)
+        except (Denied, Unavailable) as error:
+            # Other commands suggest a login, which selects no server for an executor.
+            error.details = {"hint": _SERVER_HINT}
+            raise
     return ExecutorOptions(tls=tls, cluster=ClusterOptions(**cluster), **given)
 
 

@@ -9,8 +9,9 @@ from pathlib import Path
 
 import pytest
 
+from decube.cli import server_selection
 from decube.cli.executor.start import build_executor_options, parse_simple_options
-from decube.kit.errors import Invalid
+from decube.kit.errors import Invalid, Unavailable
 
 # As in https://github.com/gopay-bootcamp/octavius
 OCTAVIUS = {
@@ -141,3 +142,16 @@ def test_the_supervisor_imports_next_to_nothing() -> None:
     parents = {"decube.kit", "decube.parts", "decube.parts.jobs", "decube.kit.boot_clock", executor}
     assert {name for name in own if not name.startswith(f"{executor}.supervisor")} == parents
     assert not {"asyncio", "dataclasses", "msgspec", "shutil"} & {*done.stdout.split()}
+
+
+def test_a_machine_without_a_server_names_the_option(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The hint was to log in, which selects no server for an executor."""
+    monkeypatch.delenv("DECUBE_NODE_DATA_DIR", raising=False)
+    monkeypatch.setattr(server_selection, "_INSTALLATION_RECORD", tmp_path)
+    for name in ("_INSTALLED_SETTINGS", "_SYSTEM_DATA"):
+        monkeypatch.setattr(server_selection, name, tmp_path / "absent")
+    with pytest.raises(Unavailable, match="not one of its servers") as rejected:
+        build_executor_options({"token": "secret"})
+    assert "--server" in str(rejected.value.details["hint"])
