@@ -45,11 +45,16 @@ async function create(name, show) {
 }
 
 /** Say what was checked, and what was found. @param {any} snapshot @returns {Result} */
-function verified(snapshot, { valid, chunks_checked, bytes_checked, image_checked, errors }) {
+function verified(snapshot, result) {
+  const { valid, chunks_checked, bytes_checked, image_checked, errors } = result;
   const name = nameOf(snapshot);
   const chunks = chunks_checked === 1 ? "1 chunk" : `${count(chunks_checked)} chunks`;
   const read = `Read: ${chunks} with ${size(bytes_checked)}`;
   if (!valid) return { text: `${name} is damaged. ${read}.`, isBad: true, errors };
+  const missing = result.key_error ?? result.secret_error;
+  if (missing) {
+    return { text: `This server cannot restore ${name}. ${read}.`, isBad: true, errors: [missing] };
+  }
   const found = image_checked
     ? `${name} is intact. Each chunk and the whole data match their SHA-256`
     : `Each chunk of ${name} matches its SHA-256. This server has no key to check the data in them`;
