@@ -81,6 +81,8 @@ class ServiceStrategy(CoreV1BaseStrategy[Service]):
             spec.setdefault("externalTrafficPolicy", "Cluster")
         if service_type != "ExternalName":
             spec.setdefault("internalTrafficPolicy", "Cluster")
+        elif spec.get("internalTrafficPolicy") in _TRAFFIC_POLICIES:
+            del spec["internalTrafficPolicy"]
         if service_type == "LoadBalancer":
             spec.setdefault("allocateLoadBalancerNodePorts", True)
             for ingress in service["status"]["loadBalancer"].get("ingress", ()):
@@ -176,7 +178,6 @@ def _drop_type_dependent_fields(spec: ServiceSpec, old_spec: ServiceSpec) -> Non
     unused: list[str] = []
     if spec["type"] == "ExternalName":
         unused += ("clusterIP", "clusterIPs", "ipFamilies", "ipFamilyPolicy")
-        unused.append("internalTrafficPolicy")
     if spec["type"] != "LoadBalancer":
         unused += ("allocateLoadBalancerNodePorts", "loadBalancerClass")
     if not needs_health_check_node_port(spec):

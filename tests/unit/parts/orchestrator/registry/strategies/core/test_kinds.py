@@ -137,3 +137,12 @@ def test_a_node_stored_with_two_different_pod_cidrs_keeps_the_one_in_use() -> No
     old["spec"]["podCIDR"] = "10.2.0.0/24"
     node, faults = changed("Node", old, unschedulable=True)
     assert (node["spec"]["podCIDRs"], faults) == (["10.1.0.0/24"], [])
+
+
+def test_an_external_name_drops_a_valid_internal_traffic_policy() -> None:
+    """A new Service kept it."""
+    spec = {"type": "ExternalName", "externalName": "example.com"}
+    item, faults = made("Service", spec={**spec, "internalTrafficPolicy": "Local"})
+    assert (item["spec"].get("internalTrafficPolicy"), faults) == (None, [])
+    _, faults = made("Service", spec={**spec, "internalTrafficPolicy": "Odd"})
+    assert faults == ["spec.internalTrafficPolicy"]
