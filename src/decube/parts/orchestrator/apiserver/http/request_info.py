@@ -123,9 +123,6 @@ def resolve_resource_request(
     # Only a proxy has further segments: the proxied path.
     if kind is None or (rest[3:] and subresource != "proxy"):
         return None
-    is_list_or_watch = method == "GET" and (not name or query.get_bool("watch"))
-    if kind.custom is not None and kind.is_namespaced and not (namespace or is_list_or_watch):
-        return None
     verb = _resolve_supported_verb(kind, method, name, subresource, query)
     if verb == "deletecollection" and kind.is_namespaced and not namespace:
         raise _method_not_allowed_error()
