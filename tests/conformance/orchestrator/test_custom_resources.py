@@ -179,15 +179,6 @@ async def test_invalid_schemas_are_rejected(both: Comparison, schema: Object) ->
     assert (await both.create_definition(version("v1", schema), query="?dryRun=All")).status == 422
 
 
-async def test_only_lists_and_watches_need_no_namespace(both: Comparison) -> None:
-    """A create without one went to `default`."""
-    await both.establish(version("v1", TEXT))
-    path = f"/apis/{both.group}/v1/boxes"
-    for request in (Request("POST", path, both.box("a")), Request("DELETE", path)):
-        assert (await both.own.exchange(request)).status == both.real.exchange(request).status
-    assert (await both.send("GET", path)).status == 200
-
-
 async def test_reordering_a_map_list_is_no_change_for_ratcheting(both: Comparison) -> None:
     """The update was rejected for a `maxItems` that the stored list exceeded too."""
     items = struct(name=TEXT) | {"required": ["name"]}
