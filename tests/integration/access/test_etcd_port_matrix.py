@@ -54,6 +54,7 @@ PREFIXES: Final = {
     "job-revisions": "guarded",
     "job-secrets": "commands",
     "jobs": "commands",
+    "jobs-paused": "guarded",
     "jobs-server-secret": "guarded",
     "keyring": "guarded",
     "kubernetes": "objects",

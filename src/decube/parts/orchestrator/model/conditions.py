@@ -15,7 +15,7 @@ _COMPARED_FIELDS: Final = ("status", "reason", "message", "observedGeneration")
 def find_condition(conditions: Iterable[ConditionT] | None, condition_type: str) -> ConditionT:
     """Return the condition of a type, or {}. Like `meta.FindStatusCondition`."""
     for condition in conditions or ():
-        if condition["type"] == condition_type:
+        if condition.get("type") == condition_type:
             return condition
     return cast(ConditionT, {})
 

@@ -134,7 +134,8 @@ class CustomResourceDefinitionStrategy(Strategy["CustomResourceDefinition"]):
             "message": "CustomResourceDefinition marked for deletion; CustomResource deletion will "
             "begin soon",
         }
-        crd["status"]["conditions"] = with_condition(crd["status"].get("conditions"), condition)
+        status = crd["status"] = crd.get("status") or {}  # A damaged CRD must stay deletable.
+        status["conditions"] = with_condition(status.get("conditions"), condition)
 
     def warnings(self, crd: CustomResourceDefinition) -> Iterator[str]:
         """Warn about unknown `format`s and non-scalar `set` lists in a CRD's schemas."""
