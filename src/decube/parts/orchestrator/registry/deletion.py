@@ -222,9 +222,9 @@ class ObjectDeleter:
         # During a grace period, only a deletion that shortens it has an effect.
         if old_grace_s == grace_s and (grace_s or finalizers == metadata.get("finalizers", [])):
             return None
-        if old_grace_s is None and "generation" in metadata:
-            metadata["generation"] += 1
         if old_grace_s is None:
+            if "generation" in metadata:
+                metadata["generation"] += 1
             strategy_for_kind(kind).prepare_for_termination(item, rfc3339(self._clock.now()))
         deadline, grace_s = _deletion_timestamp_and_grace_s(metadata, grace_s, self._clock.now())
         metadata |= {
