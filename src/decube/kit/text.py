@@ -16,6 +16,8 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
     from pathlib import Path
 
+GO_TRUE_SPELLINGS: Final = ("1", "t", "T", "true", "True", "TRUE")
+"""The strings that Go's `strconv.ParseBool` reads as true."""
 _NAME: Final = "decube-output"
 _ESCAPE: Final = re.compile(rb"\\(?:x(?P<byte>[0-9a-fA-F]{2}))?")
 

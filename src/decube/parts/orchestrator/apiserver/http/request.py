@@ -6,6 +6,7 @@ from contextlib import ExitStack
 from typing import TYPE_CHECKING, Any, Final, cast
 from urllib.parse import parse_qsl
 
+from decube.kit.text import GO_TRUE_SPELLINGS
 from decube.parts.orchestrator.apiserver.http.content import (
     prefers_protobuf_partial_object_metadata,
 )
@@ -26,8 +27,6 @@ if TYPE_CHECKING:
 _BODY_BYTES_MAX: Final = 3 * 1024 * 1024
 _PROTOBUF_MEDIA_TYPES: Final = (MEDIA_TYPE.encode(), f"{MEDIA_TYPE};stream=watch".encode())
 _OPAQUE_SUBRESOURCES: Final = ("log", "proxy")
-_TRUE: Final = ("1", "t", "T", "true", "True", "TRUE")
-"""As in Go's `ParseBool`, which is stricter than the parser of other boolean parameters."""
 _DEPRECATION_WARNINGS: Final = {
     "componentstatuses": "v1 ComponentStatus is deprecated in v1.19+",
     "endpoints": "v1 Endpoints is deprecated in v1.33+; use discovery.k8s.io/v1 EndpointSlice",
@@ -118,7 +117,7 @@ class ApiRequest:
     def wants_indented_json(self) -> bool:
         """Whether a person reads the response, like `isPrettyPrint`. Browsers indent themselves."""
         if pretty := self.query.get("pretty"):
-            return pretty in _TRUE
+            return pretty in GO_TRUE_SPELLINGS  # Stricter than `get_bool`.
         user_agent: bytes = self._headers_by_name.get(b"user-agent", b"")
         return user_agent.startswith((b"curl", b"Wget"))
 

@@ -7,6 +7,7 @@ import re
 from decimal import Decimal
 from typing import TYPE_CHECKING, Final
 
+from decube.kit.text import GO_TRUE_SPELLINGS
 from decube.parts.orchestrator.cel.language.costs import (
     UNBOUNDED,
     CallCostEstimate,
@@ -50,7 +51,7 @@ _DOUBLE: Final = re.compile(
     re.IGNORECASE,
 )
 _BOOLS: Final = {
-    **dict.fromkeys(("1", "t", "T", "true", "TRUE", "True"), True),
+    **dict.fromkeys(GO_TRUE_SPELLINGS, True),
     **dict.fromkeys(("0", "f", "F", "false", "FALSE", "False"), False),
 }
 _PLAIN_EXPONENTS: Final = range(-4, 6)

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, Final, TypedDict
 
 import msgspec
 
+from decube.kit.text import GO_TRUE_SPELLINGS
 from decube.parts.orchestrator.model.errors import forbidden
 from decube.parts.orchestrator.model.kinds import NAMESPACES, PODS, SERVICE_ACCOUNTS
 from decube.parts.orchestrator.model.metadata import is_terminating, name_or_generate_name
@@ -30,7 +31,6 @@ _DEFAULT_ACCOUNT_WAIT_S: Final = 2.0
 """How long a pod in a new namespace waits for the controller to create the default account."""
 
 _ENFORCE_ANNOTATION: Final = "kubernetes.io/enforce-mountable-secrets"
-_TRUE_VALUES: Final = ("1", "t", "T", "true", "True", "TRUE")
 _TOKEN_VOLUME: Final = "kube-api-access-"  # noqa: S105 - the start of a name
 _TOKEN_PATH: Final = "/var/run/secrets/kubernetes.io/serviceaccount"  # noqa: S105 - a directory
 _MOUNT_PATH: Final = itemgetter("mountPath")
@@ -98,7 +98,7 @@ def _enforce_mountable_secrets(
 ) -> None:
     """With `enforce-mountable-secrets`, reject Secrets that the ServiceAccount does not list."""
     annotations = account["metadata"].get("annotations") if "metadata" in account else None
-    if not annotations or annotations.get(_ENFORCE_ANNOTATION) not in _TRUE_VALUES:
+    if not annotations or annotations.get(_ENFORCE_ANNOTATION) not in GO_TRUE_SPELLINGS:
         return
     pull_secrets = (
         (f"imagePullSecrets[{index}].name", secret.get("name", ""))
