@@ -14,7 +14,6 @@ from decube.migration.comparison import DIFFERENT_KEYS_MAX, format_keys
 from decube.migration.fence import ALARM, is_cutover_incomplete
 from decube.migration.record import (
     FILLER_KEY,
-    JOBS_PAUSED_KEY,
     OWN_KEYS,
     RECORD_KEY,
     MigrationRecord,
@@ -22,7 +21,7 @@ from decube.migration.record import (
 )
 from decube.migration.source import PageReader
 from decube.migration.users import check_target_supports_users, read_users_to_migrate
-from decube.model.reserved_keys import JOB_PREFIXES
+from decube.model.reserved_keys import JOB_PREFIXES, JOBS_PAUSED_KEY
 from decube.store.pages import has_rows
 from decube.store.remote.member import version_orders_watch_progress
 from decube.store.types import KeyRange, Put, RangeRequest, Revision, Txn, has_revision

@@ -8,16 +8,11 @@ from typing import Final
 import msgspec
 
 from decube.model.recovery import TIMELINE_KEY
-from decube.model.reserved_keys import LEADER_KEY, SERVER_SECRETS
+from decube.model.reserved_keys import JOBS_PAUSED_KEY, LEADER_KEY, SERVER_SECRETS
 
 RECORD_KEY: Final = b"/decube/migration"
 FILLER_KEY: Final = b"/decube/migration-revision"
 """Written to raise the target's revision, and to mark the transactions of a migration."""
-JOBS_PAUSED_KEY: Final = b"/decube/jobs-paused"
-"""Exists from before the first key of jobs until the switch: the target's servers start no jobs.
-
-The record cannot say that, because anonymous clients of a guarded store may write it.
-"""
 OWN_KEYS: Final = SERVER_SECRETS | {
     RECORD_KEY,
     FILLER_KEY,

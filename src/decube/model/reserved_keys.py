@@ -36,6 +36,11 @@ JOB_PREFIXES: Final = tuple(
 """Without access control, the etcd port lets only administrators put keys with these prefixes."""
 JOB_REMNANT_PREFIXES: Final = (b"/decube/finished-runs/", b"/decube/triggers/")
 """Keys that outlast their job. A store stays guarded while it has them."""
+JOBS_PAUSED_KEY: Final = b"/decube/jobs-paused"
+"""Servers start no jobs. A migration's target has it from before the first job until the switch.
+
+The migration's record cannot say that, because anonymous clients of a guarded store may write it.
+"""
 NAMESPACES_PREFIX: Final = b"/decube/kubernetes/core/namespaces/"
 """The orchestrator's namespaces: if such keys exist, the store is guarded."""
 API_SERVERS_PREFIX: Final = b"/decube/kubernetes/servers/"

@@ -25,9 +25,9 @@ from decube.kit.errors import Denied
 from decube.kit.ids import RandomIds
 from decube.migration.migration import Migration
 from decube.migration.options import MigrationOptions
-from decube.migration.record import JOBS_PAUSED_KEY
 from decube.migration.source import PrefixMapping
 from decube.model.metadata import ObjectMeta
+from decube.model.reserved_keys import JOBS_PAUSED_KEY
 from decube.objects.codec import UnreadableRows
 from decube.objects.objects import Objects
 from decube.parts.jobs.schedules.types import SCHEDULES, Schedule, ScheduleSpec, ScheduleStatus

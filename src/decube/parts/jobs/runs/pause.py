@@ -8,8 +8,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from decube.kit.errors import Unavailable
-from decube.migration.record import JOBS_PAUSED_KEY
 from decube.model.problems import Problem
+from decube.model.reserved_keys import JOBS_PAUSED_KEY
 from decube.objects.cache import Cache
 from decube.store.pages import has_rows
 from decube.store.types import KeyRange
