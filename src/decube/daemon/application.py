@@ -110,7 +110,7 @@ async def open_application(
     certificates: Certificates,
     data_directory: Path,
 ) -> Application:
-    """Create the parts and open their listeners. REST does not wait for gRPC's imports."""
+    """Create the parts and open their listeners."""
     settings = node.settings
     _configure_logs(settings.logging, backend)
     quota_bytes = settings.etcd.quota_backend_bytes

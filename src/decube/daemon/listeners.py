@@ -236,6 +236,10 @@ class Listeners:
             GrpcDependencies,
             GrpcOptions,
         )
+        from decube.serving.grpc.method_names import (  # noqa: PLC0415 - see above
+            CORE_METHODS,
+            JOB_METHODS,
+        )
         from decube.serving.grpc.server import GrpcServer  # noqa: PLC0415 - see above
 
         grpc = self._settings.api.grpc
@@ -247,14 +251,14 @@ class Listeners:
         )
         dependencies = GrpcDependencies(
             parts=parts,
+            method_names=CORE_METHODS + (JOB_METHODS if self._settings.jobs.enabled else ()),
             node=self._node,
             options=options,
             metrics=metrics,
             guard=guard,
             guarded_mode=guarded_mode,
         )
-        # In a thread, because it imports the calls of all parts.
-        server = await asyncio.to_thread(GrpcServer, dependencies)
+        server = GrpcServer(dependencies)
         with self._translate_listen_errors("grpc"):
             bound = await server.start()
         self._node.grpc_address = self._node.advertise("grpc", bound)

@@ -40,6 +40,10 @@ class Series(dict[LabelValues, Value]):
         value = self[labels] = self._new_value()
         return value
 
+    def ensure(self, labels: LabelValues) -> Value:
+        """Return a value, which is exposed from now on, even without an update."""
+        return self[labels]
+
     def created_s(self, labels: LabelValues) -> float | None:
         """Return the value of a `_created` series; None after `disable_created_metrics`."""
         is_exposed = prometheus_client.metrics._use_created  # noqa: SLF001 - it has no getter

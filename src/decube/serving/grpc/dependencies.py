@@ -44,5 +44,7 @@ class GrpcDependencies:
     node: NodeInfoSource
     options: GrpcOptions
     metrics: CollectorRegistry = field(default_factory=CollectorRegistry)
+    method_names: Sequence[str] = ()
+    """The methods whose metrics exist, as zero, before their first call."""
     guard: Guard = field(default_factory=OpenGuard)
     guarded_mode: GuardedMode | None = None

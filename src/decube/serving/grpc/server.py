@@ -1,4 +1,8 @@
-"""The gRPC server: listens, serves, and stops gracefully."""
+"""The gRPC server: listens, serves, and stops gracefully.
+
+Most servers never get a call, so the first one loads the router: protobuf, the messages and the
+handlers take 3 MB.
+"""
 
 from __future__ import annotations
 
@@ -9,14 +13,15 @@ import sys
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
+import structlog
+
 from decube.kit.clock import SystemClock
+from decube.kit.grpc.status import StatusCode
 from decube.kit.net.addresses import ALL_INTERFACES, Address
-from decube.serving.grpc.access import GrpcAccess
+from decube.kit.tasks import cancel_and_wait
 from decube.serving.grpc.app import METADATA_BYTES_MAX, GrpcApplication
-from decube.serving.grpc.health import HEALTH_SERVICE, ServingHealth
 from decube.serving.grpc.metrics import GrpcMetrics
-from decube.serving.grpc.reflection import Reflection
-from decube.serving.grpc.service import Services, services_of
+from decube.serving.grpc.wire import CallError
 from decube.serving.open_streams import OpenStreams
 from decube.serving.rest.transport.listener import (
     ConnectionLimits,
@@ -27,6 +32,9 @@ from decube.serving.rest.transport.listener import (
 
 if TYPE_CHECKING:
     from decube.serving.grpc.dependencies import GrpcDependencies, GrpcOptions
+    from decube.serving.grpc.router import GrpcRouter
+
+_log = structlog.get_logger("decube.api.grpc")
 
 _HEADER_BYTES_MAX: Final = 4 * METADATA_BYTES_MAX
 """Up to this size, too much metadata gets a gRPC status instead of HTTP's 431."""
@@ -36,26 +44,16 @@ class GrpcServer:
     """The gRPC server. Call `start`, then `stop` once, both on the same event loop."""
 
     def __init__(self, dependencies: GrpcDependencies) -> None:
+        self._dependencies = dependencies
         self._options = dependencies.options
         self._address = dependencies.options.listen
         self._stopping = asyncio.Event()
         self._streams = OpenStreams(SystemClock())
         self._revalidation: asyncio.Task[None] | None = None
-        access = GrpcAccess(dependencies.guard, dependencies.guarded_mode, self._stopping)
-        metrics = GrpcMetrics(dependencies.metrics)
-        services = Services(metrics, access, self._streams, self._stopping)
-        calls = services_of(
-            {
-                name: call
-                for part in dependencies.parts
-                for name, call in part.grpc_methods().items()
-            }
-        )
-        self._health = ServingHealth(dependencies.node, calls)
-        handlers = self._health.handlers() | Reflection((*calls, HEALTH_SERVICE)).handlers()
-        for name in calls:
-            handlers |= services.handlers(name, calls[name])
-        self._application = GrpcApplication(handlers, self._options)
+        self._metrics = GrpcMetrics(dependencies.metrics, dependencies.method_names)
+        self._router: GrpcRouter | None = None
+        self._loading: asyncio.Task[None] | None = None
+        self._application = GrpcApplication(self._ensure_router, self._options)
         self._listeners: list[HttpListener] = []
 
     @property
@@ -76,17 +74,43 @@ class GrpcServer:
                     await asyncio.gather(*(listener.stop(0) for listener in self._listeners))
                     raise
         self._address = Address(self._address.host, port)
-        self._health.start()
         self._revalidation = asyncio.create_task(self._streams.run(), name="grpc-open-streams")
         return self._address
 
     async def stop(self, timeout_s: float = 10.0) -> None:
         """End streams, and finish other calls for at most `timeout_s`; then cancel them."""
         self._stopping.set()
-        await self._health.stop()
+        if self._router is not None:
+            await self._router.health.stop()
         await asyncio.gather(*(listener.stop(timeout_s) for listener in self._listeners))
         if self._revalidation is not None:
             self._revalidation.cancel()
+        if self._loading is not None:
+            await cancel_and_wait(self._loading)
+
+    async def _ensure_router(self) -> GrpcRouter:
+        """Return the router. Raises `CallError` if it cannot be loaded; the next call retries."""
+        if self._router is None:
+            if self._loading is None or self._loading.done():
+                self._loading = asyncio.create_task(self._load_router(), name="grpc-router")
+            await asyncio.shield(self._loading)
+        if self._router is None:
+            raise CallError(StatusCode.UNAVAILABLE, "cannot load the API: see the server's log")
+        return self._router
+
+    async def _load_router(self) -> None:
+        try:
+            self._router = await asyncio.to_thread(self._create_router)
+        except Exception:  # noqa: BLE001 - the root of a task
+            _log.exception("cannot load the gRPC API")
+            return
+        if not self._stopping.is_set():
+            self._router.health.start()
+
+    def _create_router(self) -> GrpcRouter:
+        from decube.serving.grpc.router import GrpcRouter  # noqa: PLC0415 - see above
+
+        return GrpcRouter(self._dependencies, self._metrics, self._streams, self._stopping)
 
     async def _listen(self, address: Address) -> Address:
         listener = HttpListener(self._application, _listener_options(address, self._options))

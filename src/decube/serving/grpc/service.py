@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
     from decube.serving.grpc.access import AuthorizedCall, GrpcAccess
     from decube.serving.grpc.context import CallContext, Handler
-    from decube.serving.grpc.metrics import GrpcMetrics, MethodMetrics
+    from decube.serving.grpc.metrics import GrpcMetrics
     from decube.serving.open_streams import OpenStreams, Revocation
     from decube.serving.part import Call, CallWithCaller, GrpcCall, Stream
 
@@ -66,20 +66,20 @@ class Services:
         prefix = "" if name == SERVICE_NAME else f"{name}/"
         return {
             f"/{name}/{method.name}": self._create_method_handler(
-                method, calls[method.name], self._metrics.of(f"{prefix}{method.name}")
+                method, calls[method.name], f"{prefix}{method.name}"
             )
             for method in service.methods
         }
 
     def _create_method_handler(
-        self, method: MethodDescriptor, call: GrpcCall, metrics: MethodMetrics
+        self, method: MethodDescriptor, call: GrpcCall, label: str
     ) -> Handler:
         message_type = GetMessageClass(method.input_type)
         serve_parsed = self._serve_stream if method.server_streaming else self._serve_unary_call
 
         async def serve(context: CallContext) -> Message | None:
             content = await context.receive_request()
-            with metrics.call():
+            with self._metrics.call(label):
                 try:
                     request = await self._decode_request(message_type, content, call, context)
                     return await serve_parsed(call, request, context)
