@@ -32,6 +32,8 @@ from decube._native_kubernetes import is_same_json as is_same_json
 from decube._native_kubernetes import join_list_items as join_list_items
 from decube._native_kubernetes import with_sorted_keys as with_sorted_keys
 from decube._native_listener import EtcdListenerOptions
+from decube._native_node_arrays import NodeMask as NodeMask
+from decube._native_node_arrays import NodeValues as NodeValues
 from decube._native_offline import OfflineRestore as OfflineRestore
 from decube._native_offline import import_etcd_file as import_etcd_file
 from decube.store.types import (
@@ -64,6 +66,8 @@ __all__ = [
     "HttpTls",
     "KubernetesCodec",
     "LogQueue",
+    "NodeMask",
+    "NodeValues",
     "Normalizer",
     "OfflineRestore",
     "PartsDigest",

@@ -30,8 +30,6 @@ def preload() -> None:
     import decube  # noqa: PLC0415
     from decube.kit.imports import import_structlog  # noqa: PLC0415
 
-    # Without it, NumPy starts a thread for each core.
-    os.environ["OPENBLAS_NUM_THREADS"] = "1"
     import_structlog()
     sys.modules.update(dict.fromkeys(NOT_PRELOADED))
     for module in pkgutil.walk_packages(decube.__path__, "decube."):

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 _UNUSED_FILES: Final = (
     *("bin", ".lock", "**/__pycache__", "**/tests", "**/*.pyi"),
     *(f"**/*.{suffix}" for suffix in ("a", "c", "cpp", "h", "pxd", "pxi", "pyx")),
-    *("numpy/f2py", "botocore/data/*/*/examples-1.json"),
+    "botocore/data/*/*/examples-1.json",
 )
 
 

@@ -23,6 +23,7 @@ mod kubernetes;
 mod listener;
 mod logs;
 mod lz4;
+mod node_arrays;
 mod notifier;
 mod offline;
 mod options;
@@ -82,6 +83,8 @@ mod _native {
     use crate::logs::PyLogQueue;
     #[pymodule_export]
     use crate::lz4::{lz4_compress, lz4_decompress};
+    #[pymodule_export]
+    use crate::node_arrays::{NodeMask, NodeValues};
     #[pymodule_export]
     use crate::offline::{PyOfflineRestore, import_etcd_file};
     #[pymodule_export]

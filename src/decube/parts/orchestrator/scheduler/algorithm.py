@@ -117,10 +117,11 @@ class SchedulingAlgorithm:
     def _run_gang_scheduling_cycle(self, pods: list[QueuedPod]) -> SchedulingPlan:
         cache, info = self._cache, pods[0].info
         label = Selector.equal_to({GROUP_LABEL: info.pod_group_name})
-        assigned = cache.pod_counts.matching_pods_per_node(
+        counts = cache.pod_counts.matching_pods_per_node(
             PodSelector(label, frozenset((info.namespace,)), includes_terminating=False)
-        ).sum()
-        missing = info.pod_group_min_size - int(assigned)
+        )
+        assigned = sum(int(counts[row]) for row in (counts > 0).rows())
+        missing = info.pod_group_min_size - assigned
         if len(pods) < missing:
             return all_pods_unschedulable_plan(pods, _GROUP_INCOMPLETE)
         placed: list[PodAwaitingVolumeBinding] = []
@@ -198,7 +199,7 @@ class SchedulingAlgorithm:
         ):
             return False
         row = self._cache.nodes.get_or_add_node_index(nominated.node)
-        return bool(diagnosis.nodes_where_preemption_might_help()[row])
+        return diagnosis.nodes_where_preemption_might_help()[row]
 
     def _assume_pod(self, pod: QueuedPod, node: str) -> PodAwaitingVolumeBinding | None:
         """Count a pod on a node. Return None if it has no claims that have to be bound first."""

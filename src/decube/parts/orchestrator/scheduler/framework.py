@@ -13,8 +13,6 @@ from itertools import chain
 from typing import TYPE_CHECKING, Final, NamedTuple
 from weakref import WeakKeyDictionary
 
-import numpy as np
-
 from decube.parts.orchestrator.scheduler.plugins.image_locality import ImageLocalityPlugin
 from decube.parts.orchestrator.scheduler.plugins.interface import PerPodResultCache
 from decube.parts.orchestrator.scheduler.plugins.node_affinity import NodeAffinityPlugin
@@ -35,8 +33,8 @@ from decube.parts.orchestrator.scheduler.plugins.volume_limits import (
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
+    from decube._native import NodeMask, NodeValues
     from decube.parts.orchestrator.scheduler.cache.cache import SchedulerCache
-    from decube.parts.orchestrator.scheduler.cache.node_table import NodeMask, NodeValues
     from decube.parts.orchestrator.scheduler.plugins.interface import Filter, Rejections, Scorer
     from decube.parts.orchestrator.scheduler.pod_info import PodInfo
 
@@ -61,10 +59,10 @@ class FilterDiagnosis(NamedTuple):
 
     def node_counts_by_rejection_reason(self) -> Counter[str]:
         """Return the number of nodes that were rejected for each reason."""
-        remaining, counts = self.exists.copy(), Counter[str]()
+        remaining, counts = self.exists, Counter[str]()
         for rejections in self.rejections:
             for rejection in rejections:
-                counts[rejection.reason] += int(np.count_nonzero(rejection.nodes & remaining))
+                counts[rejection.reason] += (rejection.nodes & remaining).count()
             for rejection in rejections:
                 remaining &= ~rejection.nodes
         return +counts
@@ -76,26 +74,24 @@ class FilterDiagnosis(NamedTuple):
                 return reasons
         return []
 
-    def unresolvable_nodes(self) -> NodeMask:
-        """Return the nodes that any filter rejects for a reason that no preemption resolves."""
-        nodes = np.zeros_like(self.exists)
+    def resolvable_nodes(self) -> NodeMask:
+        """Return the nodes that no filter rejects for a reason that preemption cannot resolve."""
+        nodes = self.exists
         for rejection in chain.from_iterable(self.rejections):
             if rejection.unresolvable is not None:
-                nodes |= rejection.unresolvable
+                nodes &= ~rejection.unresolvable
         return nodes
 
     def nodes_where_preemption_might_help(self) -> NodeMask:
-        """Return the rejected nodes on which preemption might help."""
-        remaining, resolvable = self.exists.copy(), np.zeros_like(self.exists)
+        """Return the rejected nodes on which preemption might satisfy the first failed filter."""
+        remaining = resolvable = self.exists
         for rejections in self.rejections:
-            rejected, unresolvable = np.zeros_like(remaining), np.zeros_like(remaining)
+            reached = remaining
             for rejection in rejections:
-                rejected |= rejection.nodes
+                remaining &= ~rejection.nodes
                 if rejection.unresolvable is not None:
-                    unresolvable |= rejection.unresolvable
-            resolvable |= rejected & remaining & ~unresolvable
-            remaining &= ~rejected
-        return resolvable
+                    resolvable &= ~(rejection.unresolvable & reached)
+        return resolvable & ~remaining
 
 
 class ScheduleResult(NamedTuple):
@@ -144,14 +140,14 @@ class Framework:
             return failed
         state = self._states.get_or_compute(pod, self.cache.nodes.version)
         diagnosis = self._run_filter_phase(pod, state)
-        if not np.count_nonzero(diagnosis.feasible):
+        if not diagnosis.feasible:
             result = ScheduleResult("", diagnosis)
             self._failed[pod] = version, result
             return result
         scores = self._run_score_plugins(pod, state, diagnosis.feasible)
-        (best_rows,) = (scores == scores[scores.argmax()]).nonzero()  # Faster than `max`.
+        best = diagnosis.feasible & ~(scores < scores.max(diagnosis.feasible))
         self._round_robin += 1
-        row = best_rows[self._round_robin % len(best_rows)]
+        row = best.nth_row(self._round_robin % best.count())
         return ScheduleResult(self.cache.nodes.names[row], diagnosis)
 
     def run_filters(self, pod: PodInfo) -> FilterDiagnosis:
@@ -189,32 +185,32 @@ class Framework:
 
     def _run_filter_phase(self, pod: PodInfo, state: _PreFilterState) -> FilterDiagnosis:
         if pod.claims and (message := self.volume_binding.pre_filter(pod)):
-            exists = state.diagnosis.exists
-            return FilterDiagnosis(np.zeros_like(exists), (), exists, message)
+            nowhere = self.cache.nodes.new_node_mask(value=False)
+            return FilterDiagnosis(nowhere, (), state.diagnosis.exists, message)
         return _run_filter_plugins(state.filters, pod, state.diagnosis)
 
     def _run_score_plugins(
         self, pod: PodInfo, state: _PreFilterState, feasible: NodeMask
     ) -> NodeValues:
-        """Return the total score of each feasible node, and -1 for the others."""
+        """Return the total score of each node, which is meaningful only for feasible ones."""
         total = self._resources.score(pod)
         for weight, score in state.weighted_scorers:
             scores = score(pod, feasible)
             if scores is not None:
-                total = total + weight * scores
-        return np.where(feasible, total, -1)
+                total += scores * weight
+        return total
 
 
 def _run_filter_plugins(
     filters: Iterable[Filter], pod: PodInfo, earlier: FilterDiagnosis
 ) -> FilterDiagnosis:
     """Run filter plugins for a pod, and return their results merged with the `earlier` results."""
-    feasible, results = earlier.feasible.copy(), earlier.rejections
+    feasible, results = earlier.feasible, earlier.rejections
     for run_filter in filters:
         if rejections := run_filter(pod):
             results += (rejections,)
             for rejection in rejections:
-                feasible[rejection.nodes] = False
+                feasible &= ~rejection.nodes
     return FilterDiagnosis(feasible, results, earlier.exists)
 
 

@@ -188,7 +188,7 @@ def _effective_requests_during_resize(
 
 def _new_pod_info(pod: Pod, spec: PodSpec) -> PodInfo:
     api_spec: api.PodSpec = msgspec.to_builtins(spec)
-    non_zero = pod_requests(api_spec, non_missing=_NON_ZERO_REQUESTS)
+    non_zero = resource_list_to_integers(pod_requests(api_spec, non_missing=_NON_ZERO_REQUESTS))
     affinity, anti_affinity = spec.affinity.pod_affinity, spec.affinity.pod_anti_affinity
     required = tuple(_parse_affinity_term(term, pod) for term in affinity.required)
     required_anti = tuple(_parse_affinity_term(term, pod) for term in anti_affinity.required)
@@ -208,7 +208,7 @@ def _new_pod_info(pod: Pod, spec: PodSpec) -> PodInfo:
         is_terminating=bool(pod.metadata.deletion_timestamp),
         workload=_replicated_workload_of(pod),
         requests={**resource_list_to_integers(pod_requests(api_spec)), POD_COUNT: 1},
-        non_zero_requests=(non_zero[CPU].milli_value, non_zero[MEMORY].value),
+        non_zero_requests=(non_zero[CPU], non_zero[MEMORY]),
         host_ports=_pod_host_ports(spec),
         claims=tuple(claims),
         ephemeral_claims=tuple(ephemeral_claims),

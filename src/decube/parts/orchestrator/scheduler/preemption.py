@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections import Counter
 from typing import TYPE_CHECKING, Final, NamedTuple
-
-import numpy as np
 
 from decube.parts.orchestrator.model.metadata import ObjectKey
 from decube.parts.orchestrator.scheduler.cache.cache import AssignedPod, SchedulerCache
@@ -17,8 +16,7 @@ from decube.parts.orchestrator.scheduler.framework import (
 from decube.parts.orchestrator.scheduler.plugins.node_resources import insufficient_resource_reason
 
 if TYPE_CHECKING:
-    from numpy.typing import NDArray
-
+    from decube._native import NodeMask
     from decube.model.selector import Selector
     from decube.parts.orchestrator.scheduler.pod_info import PodInfo
 
@@ -80,11 +78,12 @@ def find_best_preemption_candidate(
     PodDisruptionBudgets are violated only if there is no other way.
     """
     cache = framework.cache
-    resolvable = _candidate_rows(cache, pod, diagnosis)
-    if len(resolvable) > _DRY_RUNS_MAX:  # With fewer, dry runs give kube-scheduler's reasons.
-        resolvable = resolvable[~diagnosis.unresolvable_nodes()[resolvable]]
+    searched = _nodes_to_search(cache, pod, diagnosis)
+    if searched.count() > _DRY_RUNS_MAX:  # With fewer, dry runs give kube-scheduler's reasons.
+        searched &= diagnosis.resolvable_nodes()
+    resolvable = searched.rows()
     reasons = Counter({_NOT_HELPFUL: cache.nodes.node_count - len(resolvable)})
-    if not len(resolvable) or not cache.has_lower_priority_pod(pod.priority):
+    if not resolvable or not cache.has_lower_priority_pod(pod.priority):
         reasons[_NO_VICTIMS] = len(resolvable)
         return PreemptionResult("", [], +reasons)
     needs_dry_run = not _has_only_resource_constraints(cache, pod)
@@ -93,10 +92,10 @@ def find_best_preemption_candidate(
     dry_runs = next_row = 0
     can_respect_budgets = False
     untried = len(resolvable)
-    for row in resolvable[resolvable >= start_row]:
+    for row in resolvable[bisect_left(resolvable, start_row) :]:
         dry_runs_max = _DRY_RUNS_MAX * (2 if candidates and not can_respect_budgets else 1)
         if dry_runs >= dry_runs_max or (can_respect_budgets and len(candidates) >= _CANDIDATES_MAX):
-            next_row = int(row)
+            next_row = row
             break
         untried -= 1
         node = cache.nodes.names[row]
@@ -122,15 +121,13 @@ def find_best_preemption_candidate(
     return PreemptionResult(best.node, best.victims, Counter())
 
 
-def _candidate_rows(
-    cache: SchedulerCache, pod: PodInfo, diagnosis: FilterDiagnosis
-) -> NDArray[np.intp]:
+def _nodes_to_search(cache: SchedulerCache, pod: PodInfo, diagnosis: FilterDiagnosis) -> NodeMask:
     """Return the nodes to search. A pod that never preempts can only displace nominated pods."""
+    resolvable = diagnosis.nodes_where_preemption_might_help()
     if pod.spec.preemption_policy != "Never":
-        return np.flatnonzero(diagnosis.nodes_where_preemption_might_help())
-    nodes = {other.node for other in cache.nominated_pods.values() if other.priority < pod.priority}
-    rows = np.array(sorted(map(cache.nodes.get_or_add_node_index, nodes)), np.intp)
-    return rows[diagnosis.nodes_where_preemption_might_help()[rows]] if nodes else rows
+        return resolvable
+    names = [other.node for other in cache.nominated_pods.values() if other.priority < pod.priority]
+    return resolvable & cache.nodes.mask_of_matching_nodes(lambda _: True, names)
 
 
 def _has_only_resource_constraints(cache: SchedulerCache, pod: PodInfo) -> bool:
@@ -216,8 +213,8 @@ def _select_victims_by_resource_requests(
     for name, request in pod.requests.items():
         if not request:
             continue
-        column = nodes.get_or_add_resource_column(name)
-        free = int(nodes.allocatable[row, column] - nodes.requested[row, column])
+        resource = nodes.resource(name)
+        free = int(resource.allocatable[row] - resource.requested.values[row])
         releasable = sum(victim.info.requests.get(name, 0) for _, victim in potential)
         spare[name] = free + releasable - request
     if reasons := [

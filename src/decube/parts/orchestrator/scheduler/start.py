@@ -1,4 +1,4 @@
-"""Starts the scheduler lazily, so that a server without nodes and pods saves NumPy's 20 MB."""
+"""Starts the scheduler lazily, so that a server without nodes and pods loads none of it."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ async def run_scheduler_once_node_or_pod_exists(
         await asyncio.wait(waiters, return_when=asyncio.FIRST_COMPLETED)
         for task in waiters:
             task.cancel()
-    # In a thread, because importing NumPy would block the event loop for too long.
+    # In a thread, because the import would block the event loop for too long.
     await asyncio.to_thread(import_module, "decube.parts.orchestrator.scheduler.scheduler")
     from decube.parts.orchestrator.scheduler.scheduler import run_scheduler_with_restarts  # noqa: PLC0415
 

@@ -16,13 +16,14 @@ from msgspec.structs import replace
 
 from decube.parts.orchestrator.model.volumes import SELECTED_NODE
 from decube.parts.orchestrator.scheduler.cache.default_selectors import DefaultSelectorCache
-from decube.parts.orchestrator.scheduler.cache.node_table import NodeTable, NodeValues
+from decube.parts.orchestrator.scheduler.cache.node_table import NodeTable
 from decube.parts.orchestrator.scheduler.cache.pod_counts import MatchingPodCounter
 from decube.parts.orchestrator.scheduler.structs import storage_class_of
 
 if TYPE_CHECKING:
     from collections.abc import Hashable, Iterator, Mapping
 
+    from decube._native import NodeValues
     from decube.parts.orchestrator.model.metadata import ObjectKey
     from decube.parts.orchestrator.scheduler import structs
     from decube.parts.orchestrator.scheduler.pod_info import PodInfo, PodSelector

@@ -1,4 +1,4 @@
-"""All nodes as rows of NumPy arrays, so that a plugin evaluates a pod on all nodes at once.
+"""All nodes as rows of arrays, so that a plugin evaluates a pod on all nodes at once.
 
     row  name    exists  allocatable          requested
                          cpu   memory  pods   cpu   memory  pods
@@ -13,12 +13,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-import numpy as np
-from numpy.typing import NDArray
-
+from decube._native import NodeMask, NodeValues
 from decube.parts.orchestrator.model.resource_lists import (
-    CPU,
-    MEMORY,
     POD_COUNT,
     parse_resources,
     resource_list_to_integers,
@@ -28,21 +24,37 @@ from decube.parts.orchestrator.scheduler.structs import Node
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from decube.parts.orchestrator.model.api import Taint
     from decube.parts.orchestrator.scheduler.pod_info import PodInfo
 
-NodeMask = NDArray[np.bool_]
-"""A boolean for each row of the node table."""
-NodeValues = NDArray[np.int64]
-"""An integer for each row of the node table."""
-CPU_COLUMN: Final = 0
-MEMORY_COLUMN: Final = 1
 _INITIAL_ROWS: Final = 64
 _NO_NODE: Final = Node()
+TaintKey = tuple[str, str, str]
+"""The key, value and effect of a taint."""
+
+
+class RequestTotals:
+    """The sum of the pods' requests for one resource on each node."""
+
+    def __init__(self, length: int) -> None:
+        self.values = NodeValues(length)
+        # In floats, a huge request that comes and goes would round the others away.
+        self._exact: dict[int, int] = {}
+
+    def add(self, row: int, amount: int) -> None:
+        """Add a request to a node's total. A negative amount removes one."""
+        self.values[row] = self._exact[row] = self._exact.get(row, 0) + amount
+
+
+class ResourceColumn:
+    """The allocatable and requested amounts of one resource, such as `cpu`, on each node."""
+
+    def __init__(self, length: int) -> None:
+        self.allocatable = NodeValues(length)
+        self.requested = RequestTotals(length)
 
 
 class NodeTable:
-    """The scheduler's nodes and their resources, as NumPy arrays. `version` counts node changes."""
+    """The scheduler's nodes and their resources, as arrays. `version` counts node changes."""
 
     def __init__(self) -> None:
         self.node_array_length = _INITIAL_ROWS
@@ -51,15 +63,12 @@ class NodeTable:
         self.nodes = [_NO_NODE] * _INITIAL_ROWS
         self.names = [""] * _INITIAL_ROWS
         self._free_rows = list(reversed(range(_INITIAL_ROWS)))
-        self.columns = {CPU: CPU_COLUMN, MEMORY: MEMORY_COLUMN, POD_COUNT: 2}
-        self.exists: NodeMask = np.zeros(_INITIAL_ROWS, np.bool_)
-        self.allocatable: NodeValues = np.zeros((_INITIAL_ROWS, len(self.columns)), np.int64)
-        self.requested: NodeValues = np.zeros_like(self.allocatable)
-        self.non_zero_requested: NodeValues = np.zeros((_INITIAL_ROWS, 2), np.int64)
+        self.exists = NodeMask(_INITIAL_ROWS)
+        self.cordoned = NodeMask(_INITIAL_ROWS)
+        self._resources: dict[str, ResourceColumn] = {}
+        self.non_zero_requested = RequestTotals(_INITIAL_ROWS), RequestTotals(_INITIAL_ROWS)
         """The sums of the pods' `non_zero_requests`: CPU and memory."""
-        self.taint_sets: list[tuple[Taint, ...]] = [()]
-        """The distinct values of `spec.taints`."""
-        self.taint_set_index: NodeValues = np.zeros(_INITIAL_ROWS, np.int64)
+        self.nodes_by_taint: dict[TaintKey, NodeMask] = {}
         self.image_sizes: dict[str, dict[int, int]] = {}
         """For each name of an image, its size by the rows of the nodes that have it."""
         self.version = 0
@@ -69,7 +78,7 @@ class NodeTable:
     @property
     def node_count(self) -> int:
         """The number of nodes."""
-        return int(np.count_nonzero(self.exists))
+        return self.exists.count()
 
     def add_or_update_node(self, node: Node) -> None:
         """Add or update a node, ignoring updates that do not affect scheduling."""
@@ -78,16 +87,11 @@ class NodeTable:
             self.nodes[row]
         ) == _node_fields_affecting_scheduling(node):
             return
-        self._store_node_and_update_image_sizes(row, node)
+        self._store_and_index_node(row, node)
         self.exists[row] = True
         allocatable = resource_list_to_integers(parse_resources(node.status.allocatable))
-        columns = [self.get_or_add_resource_column(name) for name in allocatable]
-        self.allocatable[row] = 0
-        self.allocatable[row, columns] = list(allocatable.values())
-        taints = tuple(map(_taint_without_time_added, node.spec.taints))
-        if taints not in self.taint_sets:
-            self.taint_sets.append(taints)
-        self.taint_set_index[row] = self.taint_sets.index(taints)
+        for name in self._resources.keys() | allocatable:
+            self._get_or_add_resource(name).allocatable[row] = allocatable.get(name, 0)
         self._invalidate_node_label_caches()
 
     def remove(self, name: str) -> None:
@@ -95,18 +99,15 @@ class NodeTable:
         row = self.rows.get(name)
         if row is not None and self.exists[row]:
             self.exists[row] = False
-            self._store_node_and_update_image_sizes(row, _NO_NODE)
+            self._store_and_index_node(row, _NO_NODE)
             self._invalidate_node_label_caches()
 
     def add_or_subtract_pod_requests(self, pod: PodInfo, row: int, delta: int) -> None:
         """Add a pod's requests to those of its node (`delta` 1), or subtract them (-1)."""
         for name, amount in pod.requests.items():
-            if name not in self.columns:
-                self.get_or_add_resource_column(name)
-            self.requested[row, self.columns[name]] += delta * amount
-        cpu, memory = pod.non_zero_requests
-        self.non_zero_requested[row, CPU_COLUMN] += delta * cpu
-        self.non_zero_requested[row, MEMORY_COLUMN] += delta * memory
+            self._get_or_add_resource(name).requested.add(row, delta * amount)
+        for totals, amount in zip(self.non_zero_requested, pod.non_zero_requests, strict=True):
+            totals.add(row, delta * amount)
 
     def get_or_add_node_index(self, name: str) -> int:
         """Return a node's index in the per-node arrays, allocating one if necessary."""
@@ -121,18 +122,17 @@ class NodeTable:
             self.rows[name], self.names[row] = row, name
         return row
 
-    def get_or_add_resource_column(self, resource: str) -> int:
-        """Return the index of a resource, such as `cpu`, in the arrays. Adds it if it is new."""
-        column = self.columns.setdefault(resource, len(self.columns))
-        if column == self.allocatable.shape[1]:
-            one_more_column = ((0, 0), (0, 1))
-            self.allocatable = np.pad(self.allocatable, one_more_column)
-            self.requested = np.pad(self.requested, one_more_column)
-        return column
+    def resource(self, name: str) -> ResourceColumn:
+        """Return the amounts of a resource. They are 0 for one that no node has."""
+        return self._resources.get(name) or ResourceColumn(self.node_array_length)
 
     def new_node_mask(self, *, value: bool) -> NodeMask:
         """Return a boolean array with one element per node, all set to `value`."""
-        return (np.ones if value else np.zeros)(self.node_array_length, np.bool_)
+        return NodeMask(self.node_array_length, value=value)
+
+    def new_node_values(self, value: float = 0) -> NodeValues:
+        """Return an array with one number per node, all set to `value`."""
+        return NodeValues(self.node_array_length, value=value)
 
     def mask_of_matching_nodes(
         self, predicate: Callable[[Node], bool], names: list[str] | None = None
@@ -141,11 +141,10 @@ class NodeTable:
 
         With `names`, only these nodes are tested, like upstream's `PreFilterResult.NodeNames`.
         """
-        mask = self.new_node_mask(value=names is None)
-        mask[[self.rows[name] for name in names or () if name in self.rows]] = True
-        mask &= self.exists
-        for row in np.flatnonzero(mask):
-            mask[row] = predicate(self.nodes[row])
+        mask = self.new_node_mask(value=False)
+        for row in self.rows.values() if names is None else map(self.rows.get, names):
+            if row is not None and self.exists[row] and predicate(self.nodes[row]):
+                mask[row] = True
         return mask
 
     def node_names_with_label(self, key: str, value: str) -> list[str]:
@@ -164,8 +163,8 @@ class NodeTable:
         domains = self._domains.get(topology_key)
         if domains is None:
             ids: dict[str, int] = {}
-            domains = np.zeros(self.node_array_length, np.int64)
-            for row in np.flatnonzero(self.exists):
+            domains = self.new_node_values()
+            for row in self.exists.rows():
                 value = self.nodes[row].metadata.labels.get(topology_key)
                 if value is not None:
                     domains[row] = ids.setdefault(value, len(ids) + 1)
@@ -174,18 +173,27 @@ class NodeTable:
 
     def sum_by_topology_domain(self, topology_key: str, counts: NodeValues) -> NodeValues:
         """Return for each node the sum of `counts` over its topology domain, 0 if it has none."""
-        domains = self.topology_domain_ids(topology_key)
-        sums = np.bincount(domains, counts)
-        sums[0] = 0
-        return sums[domains].astype(np.int64)
+        return counts.sum_by_group(self.topology_domain_ids(topology_key))
 
-    def _store_node_and_update_image_sizes(self, row: int, node: Node) -> None:
+    def _get_or_add_resource(self, name: str) -> ResourceColumn:
+        if name not in self._resources:
+            self._resources[name] = ResourceColumn(self.node_array_length)
+        return self._resources[name]
+
+    def _store_and_index_node(self, row: int, node: Node) -> None:
         for name in _image_sizes_by_name(self.nodes[row]):
             del self.image_sizes[name][row]
             if not self.image_sizes[name]:
                 del self.image_sizes[name]
         for name, size_bytes in _image_sizes_by_name(node).items():
             self.image_sizes.setdefault(name, {})[row] = size_bytes
+        for taint in _taint_keys(self.nodes[row]):
+            self.nodes_by_taint[taint][row] = False
+            if not self.nodes_by_taint[taint]:
+                del self.nodes_by_taint[taint]
+        for taint in _taint_keys(node):
+            self.nodes_by_taint.setdefault(taint, self.new_node_mask(value=False))[row] = True
+        self.cordoned[row] = node.spec.unschedulable
         self.nodes[row] = node
 
     def _invalidate_node_label_caches(self) -> None:
@@ -199,8 +207,8 @@ class NodeTable:
         Frees the slots of deleted nodes that have no pods left. If the arrays are still at least
         half full, doubles their size.
         """
-        has_no_pods = self.requested[:, self.columns[POD_COUNT]] == 0
-        for row in np.flatnonzero(~self.exists & has_no_pods):
+        has_no_pods = self.resource(POD_COUNT).requested.values < 1
+        for row in (~self.exists & has_no_pods).rows():
             del self.rows[self.names[row]]
             self.names[row] = ""
         if len(self.rows) < self.node_array_length // 2:
@@ -209,12 +217,13 @@ class NodeTable:
         self.node_array_length += extra
         self.names += [""] * extra
         self.nodes += [_NO_NODE] * extra
-        self.exists = np.pad(self.exists, (0, extra))
-        self.taint_set_index = np.pad(self.taint_set_index, (0, extra))
-        self.allocatable, self.requested, self.non_zero_requested = (
-            np.pad(table, ((0, extra), (0, 0)))
-            for table in (self.allocatable, self.requested, self.non_zero_requested)
-        )
+        for mask in (self.exists, self.cordoned, *self.nodes_by_taint.values()):
+            mask.resize(self.node_array_length)
+        for totals in self.non_zero_requested:
+            totals.values.resize(self.node_array_length)
+        for resource in self._resources.values():
+            resource.allocatable.resize(self.node_array_length)
+            resource.requested.values.resize(self.node_array_length)
         self._invalidate_node_label_caches()
 
 
@@ -222,12 +231,10 @@ def _image_sizes_by_name(node: Node) -> dict[str, int]:
     return {name: image.size_bytes for image in node.status.images for name in image.names}
 
 
-def _taint_without_time_added(taint: Taint) -> Taint:
-    """Return a taint without `timeAdded`, so that equal taints of two nodes compare equal."""
+def _taint_keys(node: Node) -> set[TaintKey]:
     return {
-        "key": taint.get("key", ""),
-        "value": taint.get("value", ""),
-        "effect": taint.get("effect", ""),
+        (taint.get("key", ""), taint.get("value", ""), taint.get("effect", ""))
+        for taint in node.spec.taints
     }
 
 

@@ -9,12 +9,11 @@ from __future__ import annotations
 from collections import defaultdict
 from typing import TYPE_CHECKING, Final
 
-import numpy as np
-
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from decube.parts.orchestrator.scheduler.cache.node_table import NodeTable, NodeValues
+    from decube._native import NodeValues
+    from decube.parts.orchestrator.scheduler.cache.node_table import NodeTable
     from decube.parts.orchestrator.scheduler.pod_info import (
         ExistingPodAffinityTerm,
         PodInfo,
@@ -69,7 +68,7 @@ class MatchingPodCounter:
                 rarest = self._label_of_term[term] = self._most_selective_required_label(
                     term.term.selector
                 )
-                self._terms_by_label.setdefault(rarest, {})[term] = np.zeros(self._size, np.int64)
+                self._terms_by_label.setdefault(rarest, {})[term] = self._nodes.new_node_values()
             self._terms_by_label[self._label_of_term[term]][term][row] += delta
         if not rows:
             self._drop_cached_selector_matches(pod)
@@ -81,12 +80,12 @@ class MatchingPodCounter:
         if counts is None:
             if len(self._by_selectors) >= _SELECTORS_MAX:
                 self._clear_selector_caches()
-            counts = np.zeros(self._size, np.int64)
+            counts = self._nodes.new_node_values()
             label = self._most_selective_required_label(*selectors)
             for pod in self._rows_by_pod if label is None else self._pods_by_label.get(label, ()):
                 if self.pod_matches_selectors(pod, *selectors):
-                    rows = self._rows_by_pod[pod]
-                    counts[list(rows)] += list(rows.values())
+                    for row, count in self._rows_by_pod[pod].items():
+                        counts[row] += count
             self._by_selectors[selectors] = counts
             self._selectors_by_label.setdefault(label, []).append(selectors)
             self._selector_counts_of.clear()
@@ -143,7 +142,7 @@ class MatchingPodCounter:
         for term in self._label_of_term.keys() & pod.affinity_terms:
             rarest = self._label_of_term[term]
             terms = self._terms_by_label[rarest]
-            if not terms[term].any():
+            if not terms[term] > 0:
                 del terms[term], self._label_of_term[term]
                 if not terms:
                     del self._terms_by_label[rarest]
@@ -158,10 +157,10 @@ class MatchingPodCounter:
         """Grow the arrays of per-node pod counts to the size of the scheduler's node table."""
         if self._size == self._nodes.node_array_length:
             return
-        padding = (0, self._nodes.node_array_length - self._size)
         self._size = self._nodes.node_array_length
         for terms in self._terms_by_label.values():
-            terms.update({term: np.pad(counts, padding) for term, counts in terms.items()})
+            for counts in terms.values():
+                counts.resize(self._size)
         self._clear_selector_caches()
 
 

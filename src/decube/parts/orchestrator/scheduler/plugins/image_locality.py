@@ -4,12 +4,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-import numpy as np
-
 from decube.parts.orchestrator.scheduler.plugins.interface import MAX_NODE_SCORE, PerPodResultCache
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.scheduler.cache.node_table import NodeMask, NodeTable, NodeValues
+    from decube._native import NodeMask, NodeValues
+    from decube.parts.orchestrator.scheduler.cache.node_table import NodeTable
     from decube.parts.orchestrator.scheduler.pod_info import PodInfo
 
 _MIB: Final = 1024 * 1024
@@ -34,20 +33,20 @@ class ImageLocalityPlugin:
 
     def _image_sizes_scaled_by_spread(self, name: str) -> NodeValues:
         """Return an image's size times the share of nodes with it, like `scaledImageScore`."""
-        sizes = np.zeros(self._nodes.node_array_length, np.int64)
-        by_row = self._nodes.image_sizes[name]
-        sizes[list(by_row)] = list(by_row.values())
-        spread = np.count_nonzero(sizes) / self._nodes.node_count
-        return (sizes * spread).astype(np.int64)
+        sizes = self._nodes.new_node_values()
+        for row, size_bytes in self._nodes.image_sizes[name].items():
+            sizes[row] = size_bytes
+        spread = (sizes > 0).count() / self._nodes.node_count
+        return (sizes * spread).floor()
 
     def _compute_image_locality_scores(self, pod: PodInfo) -> NodeValues:
         names = _image_names(pod)
-        total = np.zeros(self._nodes.node_array_length, np.int64)
+        total = self._nodes.new_node_values()
         for name in names:
             if name in self._nodes.image_sizes:
                 total += self._image_sizes_scaled_by_spread(name)
         low, high = _MIN_THRESHOLD, _MAX_THRESHOLD_PER_CONTAINER * len(names)
-        return MAX_NODE_SCORE * (np.clip(total, low, high) - low) // (high - low)
+        return (total.at_least(low).at_most(high) - low) * MAX_NODE_SCORE // (high - low)
 
 
 def _image_names(pod: PodInfo) -> list[str]:

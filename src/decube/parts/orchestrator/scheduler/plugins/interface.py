@@ -14,7 +14,7 @@ from weakref import WeakKeyDictionary
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from decube.parts.orchestrator.scheduler.cache.node_table import NodeMask, NodeValues
+    from decube._native import NodeMask, NodeValues
     from decube.parts.orchestrator.scheduler.pod_info import PodInfo
 
 MAX_NODE_SCORE: Final = 100
@@ -42,8 +42,7 @@ def new_unresolvable_rejection(reason: str, nodes: NodeMask) -> FilterRejection:
 
 def normalize_scores(values: NodeValues, feasible: NodeMask) -> NodeValues:
     """Scale scores so that the best feasible node has 100, like `DefaultNormalizeScore`."""
-    scores: NodeValues = MAX_NODE_SCORE * values // max(1, values[feasible].max())
-    return scores
+    return values * MAX_NODE_SCORE // max(1, values.max(feasible))
 
 
 class PerPodResultCache(Generic[ValueT]):

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-import numpy as np
-
 from decube.parts.orchestrator.model.node_affinity import (
     NodeSelectorTermMatcher,
     RequiredNodeAffinityMatcher,
@@ -17,8 +15,9 @@ from decube.parts.orchestrator.scheduler.plugins.interface import (
 )
 
 if TYPE_CHECKING:
+    from decube._native import NodeMask, NodeValues
     from decube.parts.orchestrator.model.api import PreferredSchedulingTerm
-    from decube.parts.orchestrator.scheduler.cache.node_table import NodeMask, NodeTable, NodeValues
+    from decube.parts.orchestrator.scheduler.cache.node_table import NodeTable
     from decube.parts.orchestrator.scheduler.plugins.interface import Rejections
     from decube.parts.orchestrator.scheduler.pod_info import PodInfo
 
@@ -58,10 +57,11 @@ class NodeAffinityPlugin:
         return self._nodes_matching_selector(required, required.node_names)
 
     def _sum_preferred_affinity_weights(self, pod: PodInfo) -> NodeValues:
-        weights = np.zeros(self._nodes.node_array_length, np.int64)
+        weights = self._nodes.new_node_values()
         for term in _preferred_affinity_terms(pod) or ():
             matcher = NodeSelectorTermMatcher(term.get("preference", {}))
-            weights += term.get("weight", 0) * self._nodes_matching_selector(matcher)
+            weight = self._nodes.new_node_values(term.get("weight", 0))
+            weights += weight.only_on(self._nodes_matching_selector(matcher))
         return weights
 
     def _nodes_matching_selector(

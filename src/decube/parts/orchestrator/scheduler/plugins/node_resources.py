@@ -7,36 +7,33 @@ evaluated again, so pods of a common size cost little, whatever their workload.
 from __future__ import annotations
 
 from dataclasses import dataclass
-from functools import lru_cache
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
-
-import numpy as np
+from operator import methodcaller
+from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
 
 from decube.parts.orchestrator.model.resource_lists import CPU, MEMORY, POD_COUNT
-from decube.parts.orchestrator.scheduler.cache.node_table import CPU_COLUMN, MEMORY_COLUMN
 from decube.parts.orchestrator.scheduler.plugins.interface import MAX_NODE_SCORE, FilterRejection
 
 if TYPE_CHECKING:
-    from collections.abc import Hashable, Sequence
+    from collections.abc import Callable, Hashable, Iterator
 
+    from decube._native import NodeMask, NodeValues
     from decube.parts.orchestrator.scheduler.cache.cache import SchedulerCache
-    from decube.parts.orchestrator.scheduler.cache.node_table import NodeMask, NodeValues
     from decube.parts.orchestrator.scheduler.plugins.interface import Rejections
     from decube.parts.orchestrator.scheduler.pod_info import PodInfo
 
-_Amount: TypeAlias = Any
-"""A number for one node, or an array for many. The scores use only operators that both have."""
 _MEMOIZED_REQUESTS_MAX: Final = 256
-_SINGLE_NODES_MAX: Final = 6
-"""Up to this number of changed nodes, plain numbers are faster than arrays."""
+_RowSelector: TypeAlias = "Callable[[NodeValues], NodeValues]"
+"""Returns the values of the nodes that have to be evaluated."""
 
 
-class _PodRequestsForScoring(NamedTuple):
-    """A pod's CPU and memory requests, as used to score nodes."""
+class _ScoredResource(NamedTuple):
+    """CPU or memory on some nodes, as the scores see it."""
 
-    cpu: int
-    memory: int
-    non_zero: tuple[int, int]
+    exists: NodeMask
+    free_percent: NodeValues
+    """With the new pod, by `non_zero_requests`."""
+    requested_fraction: NodeValues
+    requested_fraction_with_pod: NodeValues
 
 
 @dataclass(slots=True)
@@ -45,10 +42,8 @@ class _CachedFitAndScores:
 
     nodes_version: int
     log_position: int
-    scored_requests: _PodRequestsForScoring
-    fit_checks: list[tuple[int, int, NodeMask]]
-    """For each requested resource: its column, the amount, and the mask of its rejection."""
-    rejections: Rejections
+    rejections: dict[str, FilterRejection]
+    """By the name of each requested resource."""
     scores: NodeValues
 
 
@@ -63,7 +58,7 @@ class NodeResourcesPlugin:
 
     def filter(self, pod: PodInfo) -> Rejections:
         """Reject, for each requested resource, the nodes that have too little of it left."""
-        return self._filter_and_score_with_cache(pod).rejections
+        return tuple(self._filter_and_score_with_cache(pod).rejections.values())
 
     def score(self, pod: PodInfo) -> NodeValues:
         """Return the sum of the least-allocated and the balanced-allocation score of each node."""
@@ -76,12 +71,7 @@ class NodeResourcesPlugin:
         if state is None or state.nodes_version != nodes.version or state.log_position < log.start:
             state = self._filter_and_score_all_nodes(pod)
         elif state.log_position < log.end_position:
-            changed = log.node_indexes_changed_since(state.log_position)
-            if len(changed) > _SINGLE_NODES_MAX:
-                self._filter_and_score_nodes(state, np.array(changed))
-            else:
-                for row in changed:
-                    self._filter_and_score_node(state, row)
+            self._update_nodes(state, pod, log.node_indexes_changed_since(state.log_position))
         state.log_position = log.end_position
         self._states[requests] = state
         if len(self._states) > _MEMOIZED_REQUESTS_MAX:
@@ -89,45 +79,48 @@ class NodeResourcesPlugin:
         return state
 
     def _filter_and_score_all_nodes(self, pod: PodInfo) -> _CachedFitAndScores:
-        nodes, fit_checks, rejections = self._nodes, [], []
-        for name, request in pod.requests.items():
-            if request:
-                column = nodes.get_or_add_resource_column(name)
-                insufficient = nodes.new_node_mask(value=False)
-                exceeds_allocatable = request > nodes.allocatable[:, column]
-                reason = insufficient_resource_reason(name)
-                fit_checks.append((column, request, insufficient))
-                rejections.append(FilterRejection(reason, insufficient, exceeds_allocatable))
-        requests = _PodRequestsForScoring(
-            pod.requests.get(CPU, 0), pod.requests.get(MEMORY, 0), pod.non_zero_requests
-        )
-        scores = np.zeros(nodes.node_array_length, np.int64)
-        state = _CachedFitAndScores(
-            nodes.version, 0, requests, fit_checks, tuple(rejections), scores
-        )
-        self._filter_and_score_nodes(state, slice(None))
-        return state
+        rejections = {
+            name: FilterRejection(
+                insufficient_resource_reason(name),
+                self._free_amount(name, _all_rows) < request,
+                unresolvable=self._nodes.resource(name).allocatable < request,
+            )
+            for name, request in pod.requests.items()
+            if request
+        }
+        return _CachedFitAndScores(self._nodes.version, 0, rejections, self._score(pod, _all_rows))
 
-    def _filter_and_score_nodes(self, state: _CachedFitAndScores, rows: slice | NodeValues) -> None:
-        """Compute whether a pod's requests fit on the given nodes, and these nodes' scores."""
-        nodes = self._nodes
-        allocatable, requested = list(nodes.allocatable[rows].T), list(nodes.requested[rows].T)
-        non_zero = list(nodes.non_zero_requested[rows].T)
-        for column, request, insufficient in state.fit_checks:
-            insufficient[rows] = request > allocatable[column] - requested[column]
-        state.scores[rows] = _least_allocated_plus_balanced_score(
-            state.scored_requests, allocatable, requested, non_zero
-        )
+    def _update_nodes(self, state: _CachedFitAndScores, pod: PodInfo, rows: list[int]) -> None:
+        select = methodcaller("take", rows)
+        for name, rejection in state.rejections.items():
+            rejection.nodes.put(rows, self._free_amount(name, select) < pod.requests[name])
+        state.scores.put(rows, self._score(pod, select))
 
-    def _filter_and_score_node(self, state: _CachedFitAndScores, row: int) -> None:
-        """Compute whether a pod's requests fit on one node, and that node's score."""
-        nodes = self._nodes
-        allocatable = tuple(nodes.allocatable[row].tolist())
-        requested = tuple(nodes.requested[row].tolist())
-        non_zero = tuple(nodes.non_zero_requested[row].tolist())
-        for column, request, insufficient in state.fit_checks:
-            insufficient[row] = request > allocatable[column] - requested[column]
-        state.scores[row] = _memoized_score(state.scored_requests, allocatable, requested, non_zero)
+    def _free_amount(self, name: str, select: _RowSelector) -> NodeValues:
+        resource = self._nodes.resource(name)
+        return select(resource.allocatable) - select(resource.requested.values)
+
+    def _score(self, pod: PodInfo, select: _RowSelector) -> NodeValues:
+        cpu, memory = self._scored_resources(pod, select)
+        scores = _least_allocated_score(cpu, memory)
+        if pod.requests.get(CPU) or pod.requests.get(MEMORY):
+            scores += _balanced_allocation_score(cpu, memory)
+        return scores
+
+    def _scored_resources(self, pod: PodInfo, select: _RowSelector) -> Iterator[_ScoredResource]:
+        for name, non_zero_totals, non_zero_request in zip(
+            (CPU, MEMORY), self._nodes.non_zero_requested, pod.non_zero_requests, strict=True
+        ):
+            resource = self._nodes.resource(name)
+            allocatable, requested = select(resource.allocatable), select(resource.requested.values)
+            free = allocatable - select(non_zero_totals.values) - non_zero_request
+            divisor = allocatable.at_least(1)
+            yield _ScoredResource(
+                allocatable > 0,
+                free.at_least(0) * MAX_NODE_SCORE // divisor,
+                (requested / divisor).at_most(1),
+                ((requested + pod.requests.get(name, 0)) / divisor).at_most(1),
+            )
 
 
 def insufficient_resource_reason(resource: str) -> str:
@@ -135,72 +128,25 @@ def insufficient_resource_reason(resource: str) -> str:
     return "Too many pods" if resource == POD_COUNT else f"Insufficient {resource}"
 
 
-def _least_allocated_plus_balanced_score(
-    pod: _PodRequestsForScoring,
-    allocatable: Sequence[_Amount],
-    requested: Sequence[_Amount],
-    non_zero_requested: Sequence[_Amount],
-) -> _Amount:
-    least_allocated = _least_allocated_score(pod, allocatable, non_zero_requested)
-    return least_allocated + _balanced_allocation_score(pod, allocatable, requested)
+def _all_rows(values: NodeValues) -> NodeValues:
+    return values
 
 
-# Nodes of one size pass through the same states while replicas fill them.
-_memoized_score: Final = lru_cache(256)(_least_allocated_plus_balanced_score)
+def _least_allocated_score(cpu: _ScoredResource, memory: _ScoredResource) -> NodeValues:
+    """Return the mean free percentage of the resources of a node, like `leastResourceScorer`."""
+    total, has_both = cpu.free_percent + memory.free_percent, cpu.exists & memory.exists
+    return (total // 2).only_on(has_both) + total.only_on(~has_both)
 
 
-def _least_allocated_score(
-    pod: _PodRequestsForScoring,
-    allocatable: Sequence[_Amount],
-    non_zero_requested: Sequence[_Amount],
-) -> _Amount:
-    """Return the mean percentage of CPU and memory that stays free, like `leastResourceScorer`."""
-    total = resource_count = 0
-    for column in (CPU_COLUMN, MEMORY_COLUMN):
-        capacity = allocatable[column]
-        free = capacity - non_zero_requested[column] - pod.non_zero[column]
-        total += (
-            _clamp_to_capacity(free, capacity) * MAX_NODE_SCORE // _replace_zero_with_one(capacity)
-        )
-        resource_count += 1 * (capacity > 0)
-    return total // _replace_zero_with_one(resource_count)
-
-
-def _balanced_allocation_score(
-    pod: _PodRequestsForScoring, allocatable: Sequence[_Amount], requested: Sequence[_Amount]
-) -> _Amount:
+def _balanced_allocation_score(cpu: _ScoredResource, memory: _ScoredResource) -> NodeValues:
     """Score nodes by how much the pod improves the balance of their CPU and memory use."""
-    if not (pod.cpu or pod.memory):
-        return 0
-    cpu, memory = requested[CPU_COLUMN], requested[MEMORY_COLUMN]
-    before = _cpu_memory_balance_score(allocatable, cpu, memory)
-    after = _cpu_memory_balance_score(allocatable, cpu + pod.cpu, memory + pod.memory)
-    return MAX_NODE_SCORE // 2 + (MAX_NODE_SCORE // 2 + after - before) // 2
+    before = _balance(cpu.requested_fraction, memory.requested_fraction)
+    after = _balance(cpu.requested_fraction_with_pod, memory.requested_fraction_with_pod)
+    improvement = (after - before).only_on(cpu.exists & memory.exists)
+    return (improvement + MAX_NODE_SCORE // 2) // 2 + MAX_NODE_SCORE // 2
 
 
-def _cpu_memory_balance_score(
-    allocatable: Sequence[_Amount], cpu: _Amount, memory: _Amount
-) -> _Amount:
+def _balance(cpu_fraction: NodeValues, memory_fraction: NodeValues) -> NodeValues:
     """Return 100 if equal fractions of CPU and memory are requested, and less as they differ."""
-    all_cpu, all_memory = allocatable[CPU_COLUMN], allocatable[MEMORY_COLUMN]
-    deviation = (
-        abs(
-            _requested_fraction_of_capacity(cpu, all_cpu)
-            - _requested_fraction_of_capacity(memory, all_memory)
-        )
-        / 2
-    )
-    return (1 - deviation * (all_cpu > 0) * (all_memory > 0)) * MAX_NODE_SCORE // 1
-
-
-def _requested_fraction_of_capacity(requested: _Amount, capacity: _Amount) -> _Amount:
-    return _clamp_to_capacity(requested, capacity) / _replace_zero_with_one(capacity)
-
-
-def _clamp_to_capacity(amount: _Amount, capacity: _Amount) -> _Amount:
-    """Clamp a resource amount between 0 and `capacity`. It can be negative after an overflow."""
-    return amount * ((amount > 0) & (amount <= capacity)) + capacity * (amount > capacity)
-
-
-def _replace_zero_with_one(amount: _Amount) -> _Amount:
-    return amount + (amount == 0)
+    deviation = abs(cpu_fraction - memory_fraction) / 2
+    return ((1 - deviation) * MAX_NODE_SCORE).floor()

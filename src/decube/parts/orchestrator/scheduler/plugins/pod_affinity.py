@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-import numpy as np
-
 from decube.parts.orchestrator.scheduler.plugins.interface import (
     MAX_NODE_SCORE,
     FilterRejection,
@@ -13,8 +11,8 @@ from decube.parts.orchestrator.scheduler.plugins.interface import (
 )
 
 if TYPE_CHECKING:
+    from decube._native import NodeMask, NodeValues
     from decube.parts.orchestrator.scheduler.cache.cache import SchedulerCache
-    from decube.parts.orchestrator.scheduler.cache.node_table import NodeMask, NodeValues
     from decube.parts.orchestrator.scheduler.plugins.interface import Rejections
     from decube.parts.orchestrator.scheduler.pod_info import PodInfo
 
@@ -40,7 +38,7 @@ class InterPodAffinityPlugin:
         selectors = [term.selector for term in pod.required_affinity]
         keys = [term.topology_key for term in pod.required_affinity]
         matching = self._pod_counts.matching_pods_per_node(*selectors)
-        has_match = any(nodes.topology_domain_ids(key)[matching > 0].any() for key in keys)
+        has_match = any((nodes.topology_domain_ids(key) > 0) & (matching > 0) for key in keys)
         is_first = not has_match and self._pod_counts.pod_matches_selectors(pod, *selectors)
         matching = self._cache.matching_pods_without_nominated(*selectors)
         rejected = nodes.new_node_mask(value=False)
@@ -49,7 +47,7 @@ class InterPodAffinityPlugin:
                 nodes.topology_domain_ids(key)
                 if is_first
                 else nodes.sum_by_topology_domain(key, matching)
-            ) == 0
+            ) < 1
         return (new_unresolvable_rejection("node(s) didn't match pod affinity rules", rejected),)
 
     def filter_anti_affinity(self, pod: PodInfo) -> Rejections:
@@ -92,14 +90,13 @@ class InterPodAffinityPlugin:
         ]
         total = None
         for term, counts in terms:
-            if counts.any():
+            if counts > 0:
                 weight = term.weight or _HARD_POD_AFFINITY_WEIGHT
                 weighted = self._nodes.sum_by_topology_domain(term.topology_key, counts) * weight
                 total = weighted if total is None else total + weighted
         if total is None:
             return None
-        low, high = total[feasible].min(), total[feasible].max()
+        low, high = total.min(feasible), total.max(feasible)
         if high == low:
             return None
-        scores: NodeValues = (MAX_NODE_SCORE * ((total - low) / (high - low))).astype(np.int64)
-        return scores
+        return ((total - low) / (high - low) * MAX_NODE_SCORE).floor()

@@ -1,13 +1,11 @@
 """The `TaintToleration` and `NodeUnschedulable` plugins.
 
-Nodes share few distinct sets of taints, so tolerations are matched once for each set.
+Nodes share few distinct taints, so tolerations are matched once for each.
 """
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
-
-import numpy as np
 
 from decube.parts.orchestrator.model.taints import (
     TAINT_UNSCHEDULABLE,
@@ -22,8 +20,11 @@ from decube.parts.orchestrator.scheduler.plugins.interface import (
 )
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from decube._native import NodeMask, NodeValues
     from decube.parts.orchestrator.model.api import Taint
-    from decube.parts.orchestrator.scheduler.cache.node_table import NodeMask, NodeTable, NodeValues
+    from decube.parts.orchestrator.scheduler.cache.node_table import NodeTable
     from decube.parts.orchestrator.scheduler.plugins.interface import Rejections
     from decube.parts.orchestrator.scheduler.pod_info import PodInfo
 
@@ -35,17 +36,12 @@ class NodeUnschedulablePlugin:
 
     def __init__(self, nodes: NodeTable) -> None:
         self._nodes = nodes
-        self._version = -1
-        self._cordoned = nodes.new_node_mask(value=False)
 
     def filter(self, pod: PodInfo) -> Rejections:
         """Reject the nodes with `spec.unschedulable`, unless the pod tolerates that taint."""
         if find_toleration(pod.spec.tolerations, _UNSCHEDULABLE) is not None:
             return ()
-        if self._version != self._nodes.version:
-            self._version = self._nodes.version
-            self._cordoned = np.array([node.spec.unschedulable for node in self._nodes.nodes])
-        return (new_unresolvable_rejection("node(s) were unschedulable", self._cordoned),)
+        return (new_unresolvable_rejection("node(s) were unschedulable", self._nodes.cordoned),)
 
 
 class TaintTolerationPlugin:
@@ -70,7 +66,7 @@ class TaintTolerationPlugin:
 
     def should_score(self, pod: PodInfo) -> bool:
         """Return whether a node has a `PreferNoSchedule` taint that a pod does not tolerate."""
-        return bool(self._soft_taints.get_or_compute(pod, self._nodes.version).any())
+        return bool(self._soft_taints.get_or_compute(pod, self._nodes.version) > 0)
 
     def score(self, pod: PodInfo, feasible: NodeMask) -> NodeValues:
         """Score a node lower for each `PreferNoSchedule` taint that the pod does not tolerate."""
@@ -78,19 +74,20 @@ class TaintTolerationPlugin:
         return MAX_NODE_SCORE - normalize_scores(counts, feasible)
 
     def _count_untolerated_soft_taints(self, pod: PodInfo) -> NodeValues:
-        by_taint_set = [
-            sum(
-                taint["effect"] == "PreferNoSchedule"
-                and find_toleration(pod.spec.tolerations, taint) is None
-                for taint in taints
-            )
-            for taints in self._nodes.taint_sets
-        ]
-        return np.array(by_taint_set, np.int64)[self._nodes.taint_set_index]
+        counts = self._nodes.new_node_values()
+        for taint, tainted in self._taints_with_their_nodes():
+            is_soft = taint["effect"] == "PreferNoSchedule"
+            if is_soft and find_toleration(pod.spec.tolerations, taint) is None:
+                counts += self._nodes.new_node_values(1).only_on(tainted)
+        return counts
 
     def _find_tolerated_nodes(self, pod: PodInfo) -> NodeMask:
-        by_taint_set = [
-            not untolerated_blocking_taints(taints, pod.spec.tolerations)
-            for taints in self._nodes.taint_sets
-        ]
-        return np.array(by_taint_set)[self._nodes.taint_set_index]
+        rejected = self._nodes.new_node_mask(value=False)
+        for taint, tainted in self._taints_with_their_nodes():
+            if untolerated_blocking_taints((taint,), pod.spec.tolerations):
+                rejected |= tainted
+        return ~rejected
+
+    def _taints_with_their_nodes(self) -> Iterator[tuple[Taint, NodeMask]]:
+        for (key, value, effect), tainted in self._nodes.nodes_by_taint.items():
+            yield {"key": key, "value": value, "effect": effect}, tainted

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, SupportsInt
-
-import numpy as np
+import math
+from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.model.nodes import LABEL_HOSTNAME, LABEL_ZONE
 from decube.parts.orchestrator.scheduler.plugins.interface import (
@@ -19,8 +18,8 @@ from decube.parts.orchestrator.scheduler.structs import TopologySpreadConstraint
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
+    from decube._native import NodeMask, NodeValues
     from decube.parts.orchestrator.scheduler.cache.cache import SchedulerCache
-    from decube.parts.orchestrator.scheduler.cache.node_table import NodeMask, NodeValues
     from decube.parts.orchestrator.scheduler.plugins.interface import Rejections
     from decube.parts.orchestrator.scheduler.plugins.node_affinity import NodeAffinityPlugin
     from decube.parts.orchestrator.scheduler.plugins.taint_toleration import TaintTolerationPlugin
@@ -50,27 +49,22 @@ class PodTopologySpreadPlugin:
         """Reject the nodes that lack a topology label, or where `maxSkew` would be exceeded."""
         constraints = pod.hard_spread_constraints
         nodes = self._nodes
-        missing_label, skewed = (
-            nodes.new_node_mask(value=False),
-            nodes.new_node_mask(value=False),
-        )
+        missing_label = skewed = nodes.new_node_mask(value=False)
         labeled = self._nodes_with_topology_labels(constraints, nodes.exists)
         for constraint in constraints:
-            spec, eligible = (
-                constraint.spec,
-                self._apply_node_inclusion_policies(pod, constraint, labeled),
-            )
+            spec = constraint.spec
+            eligible = self._apply_node_inclusion_policies(pod, constraint, labeled)
             domains = nodes.topology_domain_ids(spec.topology_key)
-            missing_label |= (domains == 0) & ~skewed
-            has_enough_domains = len(np.unique(domains[eligible])) >= max(spec.min_domains, 1)
+            missing_label |= (domains < 1) & ~skewed
+            has_enough_domains = domains.count_groups(eligible) >= max(spec.min_domains, 1)
             self_match = self._pod_counts.pod_matches_selectors(pod, constraint.selector)
             counts = [self._pod_counts.matching_pods_per_node(constraint.selector)]
             if self._cache.nominated_pods:  # The limit must hold whether or not they arrive.
                 counts.append(self._cache.matching_pods_without_nominated(constraint.selector))
             for matching in counts:
-                in_domain = nodes.sum_by_topology_domain(spec.topology_key, matching * eligible)
-                global_minimum = int(in_domain[eligible].min()) if has_enough_domains else 0
-                skewed |= (in_domain + self_match - global_minimum > spec.max_skew) & ~missing_label
+                in_domain = matching.only_on(eligible).sum_by_group(domains)
+                global_minimum = in_domain.min(eligible) if has_enough_domains else 0
+                skewed |= (in_domain > global_minimum + spec.max_skew - self_match) & ~missing_label
         return (
             new_unresolvable_rejection(f"{_REASON} (missing required label)", missing_label),
             FilterRejection(_REASON, skewed),
@@ -85,27 +79,27 @@ class PodTopologySpreadPlugin:
         explicit = constraints if pod.spec.topology_spread_constraints else ()
         labeled = self._nodes_with_topology_labels(explicit, self._nodes.exists)
         scored = self._nodes_with_topology_labels(explicit, feasible)
-        total = np.zeros(self._nodes.node_array_length)
+        total = self._nodes.new_node_values()
         for constraint in constraints:
             spec = constraint.spec
             domains = self._nodes.topology_domain_ids(spec.topology_key)
             matching = self._pod_counts.matching_pods_per_node(constraint.selector)
             if spec.topology_key == LABEL_HOSTNAME:
-                weight = _topology_normalizing_weight(np.count_nonzero(scored))
-                total += np.where(domains > 0, matching * weight + (spec.max_skew - 1), 0)
+                domain_count = scored.count()
             else:
-                # Computed for the domains, of which there are few, and then looked up by node.
-                weight = _topology_normalizing_weight(
-                    np.count_nonzero(np.bincount(domains[scored]))
-                )
-                counts = np.bincount(
-                    domains,
-                    matching * self._apply_node_inclusion_policies(pod, constraint, labeled),
-                )
-                by_domain = counts * weight + (spec.max_skew - 1)
-                by_domain[0] = 0
-                total += by_domain[domains]
-        return _normalize_scores_lower_is_better(np.rint(total).astype(np.int64), scored)
+                domain_count = domains.count_groups(scored)
+                eligible = self._apply_node_inclusion_policies(pod, constraint, labeled)
+                matching = matching.only_on(eligible).sum_by_group(domains)
+            weight = math.log(domain_count + 2)  # `topologyNormalizingWeight`
+            total += (matching * weight + (spec.max_skew - 1)).only_on(domains > 0)
+        return self._normalize_scores((total + 0.5).floor(), scored)
+
+    def _normalize_scores(self, values: NodeValues, scored: NodeMask) -> NodeValues:
+        """Scale scores so that the lowest raw value scores highest. Unscored nodes get 0."""
+        low, high = values.min(scored), values.max(scored)
+        if high <= 0:
+            return self._nodes.new_node_values(MAX_NODE_SCORE).only_on(scored)
+        return ((high + low - values) * MAX_NODE_SCORE // high).only_on(scored)
 
     def _soft_or_default_constraints(self, pod: PodInfo) -> tuple[SpreadConstraint, ...]:
         if pod.spec.topology_spread_constraints:
@@ -131,19 +125,3 @@ class PodTopologySpreadPlugin:
         if constraint.spec.node_taints_policy == "Honor":
             nodes = nodes & self._taints.tolerated_nodes(pod)
         return nodes
-
-
-def _topology_normalizing_weight(domain_count: SupportsInt) -> float:
-    """Return a constraint's weight by its number of domains, like `topologyNormalizingWeight`."""
-    return float(np.log(int(domain_count) + 2))
-
-
-def _normalize_scores_lower_is_better(values: NodeValues, scored: NodeMask) -> NodeValues:
-    """Scale node scores so that the lowest raw value scores highest. Unscored nodes get 0."""
-    scored_values = values[scored]
-    if not len(scored_values):
-        return np.zeros_like(values)
-    low, high = scored_values.min(), scored_values.max()
-    if not high:
-        return np.where(scored, MAX_NODE_SCORE, 0)
-    return np.where(scored, MAX_NODE_SCORE * (high + low - values) // high, 0)

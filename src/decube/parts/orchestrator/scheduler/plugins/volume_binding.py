@@ -26,10 +26,10 @@ from decube.parts.orchestrator.scheduler.structs import storage_class_of
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
+    from decube._native import NodeMask
     from decube.model.selector import Selector
     from decube.parts.orchestrator.model.metadata import ObjectKey
     from decube.parts.orchestrator.scheduler.cache.cache import SchedulerCache
-    from decube.parts.orchestrator.scheduler.cache.node_table import NodeMask
     from decube.parts.orchestrator.scheduler.pod_info import PodInfo
     from decube.parts.orchestrator.scheduler.structs import (
         PersistentVolume,
@@ -170,8 +170,7 @@ class VolumeBindingPlugin:
         )
 
     def _compute_filter_rejections(self, pod: PodInfo) -> Rejections:
-        conflict = self._nodes.new_node_mask(value=False)
-        no_volume, no_capacity, other_zone = conflict.copy(), conflict.copy(), conflict.copy()
+        conflict = no_volume = no_capacity = other_zone = self._nodes.new_node_mask(value=False)
         chosen = self._find_matching_volumes_per_node(pod)
         for name in pod.claims:
             claim = self._storage.claims[pod.namespace, name]

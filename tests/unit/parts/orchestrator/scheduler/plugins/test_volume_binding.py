@@ -154,7 +154,7 @@ def test_a_node_needs_a_volume_for_each_claim(cache: SchedulerCache) -> None:
     add_claim(cache, "local")
     copy_claim(cache, "logs")
     framework, pod = Framework(cache), pod_info("data", "logs")
-    assert framework.run_filters(pod).feasible[:3].tolist() == [False, True, False]
+    assert framework.run_filters(pod).feasible.rows() == [1]
     assert framework.volume_binding.choose_claim_bindings(pod, "node-1") == [
         ("data", "b"),
         ("logs", "c"),
