@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, TypeVar
 
@@ -159,8 +160,8 @@ class SchedulerEventHandler:
             self._remove_pod(key)
             return
         info, metadata = self._pod_infos.get_or_create(pod), pod.metadata
-        start_time = pod.status.start_time or metadata.creation_timestamp
-        if node := pod.spec.node_name:
+        start_time = sys.intern(pod.status.start_time or metadata.creation_timestamp)
+        if node := sys.intern(pod.spec.node_name):
             self._assumed.pop(key, None)
             self._queue.remove(key)
             is_preempted = info.is_terminating and _has_preemption_condition(row)

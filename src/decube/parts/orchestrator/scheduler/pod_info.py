@@ -139,11 +139,21 @@ class PodInfo:
         return int(size) if size.isdecimal() and size.isascii() else 1
 
 
+class _ParsedSpec(NamedTuple):
+    """The fields of a `PodInfo` that are expensive and do not depend on the pod's metadata."""
+
+    spec: PodSpec
+    requests: Mapping[str, int]
+    non_zero_requests: tuple[int, int]
+
+
 class PodInfoCache:
     """Interns `PodInfo`s, so that pods with equal scheduling constraints share one."""
 
     def __init__(self) -> None:
         self._infos: WeakValueDictionary[bytes, PodInfo] = WeakValueDictionary()
+        self._latest_by_spec: WeakValueDictionary[bytes, PodInfo] = WeakValueDictionary()
+        """Pods of StatefulSets and indexed Jobs, or in other zones, differ only in their labels."""
         self._encoder = msgspec.json.Encoder(order="deterministic")
 
     def get_or_create(self, pod: Pod) -> PodInfo:
@@ -164,7 +174,9 @@ class PodInfoCache:
         )
         info = self._infos.get(signature)
         if info is None:
-            info = self._infos[signature] = _new_pod_info(pod, spec)
+            spec_json = self._encoder.encode(spec)
+            info = _new_pod_info(pod, self._latest_by_spec.get(spec_json) or _parse_spec(spec))
+            self._infos[signature] = self._latest_by_spec[spec_json] = info
         if not may_pod_have_been_resized(metadata.generation):
             return info
         # A pod that shrinks frees nothing until its node has resized it.
@@ -186,9 +198,15 @@ def _effective_requests_during_resize(
     return requests
 
 
-def _new_pod_info(pod: Pod, spec: PodSpec) -> PodInfo:
+def _parse_spec(spec: PodSpec) -> _ParsedSpec:
     api_spec: api.PodSpec = msgspec.to_builtins(spec)
+    requests = resource_list_to_integers(pod_requests(api_spec))
     non_zero = resource_list_to_integers(pod_requests(api_spec, non_missing=_NON_ZERO_REQUESTS))
+    return _ParsedSpec(spec, {**requests, POD_COUNT: 1}, (non_zero[CPU], non_zero[MEMORY]))
+
+
+def _new_pod_info(pod: Pod, shared: _ParsedSpec | PodInfo) -> PodInfo:
+    spec = shared.spec
     affinity, anti_affinity = spec.affinity.pod_affinity, spec.affinity.pod_anti_affinity
     required = tuple(_parse_affinity_term(term, pod) for term in affinity.required)
     required_anti = tuple(_parse_affinity_term(term, pod) for term in anti_affinity.required)
@@ -207,8 +225,8 @@ def _new_pod_info(pod: Pod, spec: PodSpec) -> PodInfo:
         pod_group_name=pod.metadata.labels.get(GROUP_LABEL, ""),
         is_terminating=bool(pod.metadata.deletion_timestamp),
         workload=_replicated_workload_of(pod),
-        requests={**resource_list_to_integers(pod_requests(api_spec)), POD_COUNT: 1},
-        non_zero_requests=(non_zero[CPU], non_zero[MEMORY]),
+        requests=shared.requests,
+        non_zero_requests=shared.non_zero_requests,
         host_ports=_pod_host_ports(spec),
         claims=tuple(claims),
         ephemeral_claims=tuple(ephemeral_claims),
