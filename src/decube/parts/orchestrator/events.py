@@ -95,7 +95,8 @@ class EventRecorder:
         self._clock = clock
         self._queue: deque[tuple[PendingEvent, datetime]] = deque()
         self._has_events = asyncio.Event()
-        self._written: OrderedDict[PendingEvent, _EventAggregationEntry] = OrderedDict()
+        self._written: OrderedDict[int, _EventAggregationEntry] = OrderedDict()
+        """By the hash of the `PendingEvent`, whose texts would double the size."""
 
     def record(self, record: PendingEvent) -> None:
         """Enqueue an event, or drop it if the queue is full."""
@@ -140,13 +141,13 @@ class EventRecorder:
         now_s = self._clock.monotonic_s()
         for (record, event), name in zip(new.items(), names, strict=True):
             key = (event["metadata"]["namespace"], name)
-            self._written[record] = _EventAggregationEntry(key, event["count"], now_s)
+            self._written[hash(record)] = _EventAggregationEntry(key, event["count"], now_s)
             if len(self._written) > _WRITTEN_MAX:
                 self._written.popitem(last=False)
 
     async def _try_bump_event_count(self, record: PendingEvent, count: int, timestamp: str) -> bool:
         """Increase the `count` of an existing Event. Return False if a new Event is needed."""
-        written = self._written.get(record)
+        written = self._written.get(hash(record))
         if written is None:
             return False
         if self._clock.monotonic_s() - written.created_s > self._sink.aggregation_s:
@@ -154,7 +155,7 @@ class EventRecorder:
         total = written.total + count
         if not await self._sink.update_count(written.key, total, timestamp):
             return False
-        self._written[record] = written._replace(total=total)
+        self._written[hash(record)] = written._replace(total=total)
         return True
 
 
