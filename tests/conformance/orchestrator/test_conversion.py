@@ -138,7 +138,7 @@ async def test_large_conversions_share_schemas_and_leave_the_event_loop(
         assert created.status == 201
         for kind in own.watch_caches.catalogue.custom_kinds():
             assert kind.custom
-            assert set(kind.custom.conversion_targets.values()) == schemas
+            assert set(kind.custom.all_versions.values()) == schemas
     assert threading.current_thread() not in threads
 
 

@@ -55,7 +55,7 @@ class CustomResourceVersion(msgspec.Struct, frozen=True, eq=False, dict=True, we
     is_terminating: bool = False
     conversion: ConversionWebhookConfig | None = None
     """None for the conversion strategy `None`, which only changes `apiVersion`."""
-    conversion_targets: dict[str, CustomResourceVersion] = {}
+    all_versions: dict[str, CustomResourceVersion] = {}
     """The schemas of all versions of the CRD, by `apiVersion`."""
     deprecation_warning: str = ""
     storage_version: str = ""

@@ -57,7 +57,7 @@ class ConvertingKindSchema(ServerSideApplyKindSchema):
         super().__init__(schema.shape, schema.empty)
         self._kind = kind
         self._name = name
-        self._versions = kind.custom.conversion_targets if kind.custom else {}
+        self._versions = kind.custom.all_versions if kind.custom else {}
         self._converter = converter
         self._results: dict[tuple[bytes, str], Object | StatusError] = {}
 

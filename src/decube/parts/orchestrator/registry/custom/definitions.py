@@ -194,7 +194,7 @@ def _served_kinds_of_crd(row: KeyValue) -> Iterator[ResourceKind]:
     if conditions.get("Established") != "True" or not names.plural:
         return
     # All served versions share these, so that each schema is compiled once for conversions.
-    conversion_targets = {
+    all_versions = {
         f"{definition.spec.group}/{version.name}": CustomResourceVersion(
             definition.metadata.name, version.schema.schema
         )
@@ -216,7 +216,7 @@ def _served_kinds_of_crd(row: KeyValue) -> Iterator[ResourceKind]:
                 subresources=dict(_subresources_of_crd_version(version, names.kind, api_version)),
                 singular=names.singular,
                 list_kind=names.list_kind,
-                custom=_parse_crd_version(definition, version, api_version, conversion_targets),
+                custom=_parse_crd_version(definition, version, api_version, all_versions),
             )
 
 
@@ -244,7 +244,7 @@ def _parse_crd_version(
     definition: _PartialCrd,
     version: _CrdVersion,
     api_version: str,
-    conversion_targets: dict[str, CustomResourceVersion],
+    all_versions: dict[str, CustomResourceVersion],
 ) -> CustomResourceVersion:
     warning = ""
     if version.deprecated:
@@ -270,7 +270,7 @@ def _parse_crd_version(
         ),
         is_terminating=is_terminating,
         conversion=None if webhook is None else ConversionWebhookConfig(storage_version, webhook),
-        conversion_targets=conversion_targets,
+        all_versions=all_versions,
         deprecation_warning=warning,
         storage_version=storage_version,
         # A deletion increments the generation too.

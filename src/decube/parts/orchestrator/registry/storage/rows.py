@@ -183,7 +183,7 @@ def _schema_for_reads(custom: CustomResourceVersion, stored_api_version: str) ->
 
     With a conversion webhook, the fields of two versions do not correspond.
     """
-    stored = custom.conversion_targets.get(stored_api_version, custom)
+    stored = custom.all_versions.get(stored_api_version, custom)
     if custom.conversion is not None or stored.schema_digest == custom.schema_digest:
         return _schema_of(custom)
     return get_compiled_schema(custom).with_defaults_of_version(stored)

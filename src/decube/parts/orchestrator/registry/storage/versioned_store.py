@@ -94,7 +94,7 @@ def _decode_with_defaults(custom: CustomResourceVersion, rows: list[KeyValue]) -
     """Decode stored objects, each with the current defaults of the version that it is stored in."""
     items = [msgspec.json.decode(row.value) for row in rows]
     for index, item in enumerate(items):
-        if version := custom.conversion_targets.get(item["apiVersion"]):
+        if version := custom.all_versions.get(item["apiVersion"]):
             schema = get_compiled_schema(version).structural_schema
             if schema.has_defaults:
                 items[index] = prune_and_default_stored_object(item, schema)

@@ -126,7 +126,7 @@ def _decode_converted_objects(body: bytes, uid: str | None, count: int) -> list[
 def _prune_and_default_converted_object(kind: ResourceKind | None, converted: Object) -> Object:
     """Prune and default a converted object by its version's schema. Raises `WebhookFailed`."""
     custom = None if kind is None else kind.custom
-    target = custom and custom.conversion_targets.get(converted["apiVersion"])
+    target = custom and custom.all_versions.get(converted["apiVersion"])
     if target is None:
         return converted
     try:
