@@ -66,10 +66,9 @@ async def _buffer_protobuf_list_items(
 ) -> list[bytes]:
     """Buffer a list's items up to a size limit, because a protobuf list cannot be streamed."""
     parts, size = [first], len(first)
-    while not listing.is_complete and size < _PROTOBUF_LIST_BYTES_MAX:
-        if items := await encoder.encode_items(await listing.next_chunk()):
-            parts += [b",", items]
-            size += len(items)
+    while size < _PROTOBUF_LIST_BYTES_MAX and (items := await encoder.encode_next_items(listing)):
+        parts += [b",", items]
+        size += len(items)
     return parts
 
 
@@ -87,9 +86,8 @@ async def _encode_list_in_chunks(
 ) -> AsyncGenerator[bytes]:
     """Yield a list in chunks. `metadata` comes last, since `continue` is only known at the end."""
     yield encoder.encode_list_header(head) + items
-    while not listing.is_complete:
-        if items := await encoder.encode_items(await listing.next_chunk()):
-            yield b"," + items
+    while items := await encoder.encode_next_items(listing):
+        yield b"," + items
     yield b'],"metadata":%b}' % msgspec.json.encode(encoder.list_metadata(listing))
 
 
@@ -99,9 +97,8 @@ async def _indent_list_in_chunks(
     """Like `_encode_list_in_chunks`, but indented."""
     empty_list = indent_json(encoder.encode_list_header(head) + b"]}")
     yield empty_list.rpartition(b"]")[0] + _indent_items(items)
-    while not listing.is_complete:
-        if items := await encoder.encode_items(await listing.next_chunk()):
-            yield b"," + _indent_items(items)
+    while items := await encoder.encode_next_items(listing):
+        yield b"," + _indent_items(items)
     ending = indent_json(msgspec.json.encode({"metadata": encoder.list_metadata(listing)}))
     yield b"\n  ]," + ending.removeprefix(b"{")
 
@@ -147,6 +144,13 @@ class _ListEncoder:
         if listing.token and listing.remaining:
             metadata["remainingItemCount"] = listing.remaining
         return metadata
+
+    async def encode_next_items(self, listing: ListIterator) -> bytes:
+        """Read and encode the next chunk that has items. Returns b"" at the end of the list."""
+        while not listing.is_complete:
+            if items := await self.encode_items(await listing.next_chunk()):
+                return items
+        return b""
 
     async def encode_items(self, rows: list[KeyValue]) -> bytes:
         """Encode stored objects as the comma-separated JSON items of a list response."""
