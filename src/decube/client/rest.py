@@ -10,7 +10,6 @@ from __future__ import annotations
 import contextlib
 import copy
 import json
-import ssl
 from http import HTTPStatus
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
@@ -32,6 +31,7 @@ from decube.kit.text import expand_home
 
 if TYPE_CHECKING:
     import socket
+    import ssl
     from collections.abc import Callable, Iterable, Iterator, Mapping
 
 
@@ -93,9 +93,8 @@ class RestClient:
             )
         self.address = f"{url.scheme}://{url.netloc.rpartition('@')[2]}"  # without a password
         if url.scheme == "https":
-            self._context = (
-                tls if isinstance(tls, ssl.SSLContext) else (tls or ClientTls()).context()
-            )
+            tls = tls or ClientTls()
+            self._context = tls.context() if isinstance(tls, ClientTls) else tls
         self._host, self._port, self._base = url.hostname or "", url.port, url.path
         if others:
             self.failover = FailoverList(map(_server_of, (url, *others)))
@@ -290,10 +289,9 @@ class RestClient:
         with contextlib.closing(self._connect_to_any_server()) as connection:
             try:
                 response = self._send_request(connection, method, target, body)
-            except ssl.SSLError as error:
-                # In TLS 1.3 a server rejects a client certificate after the handshake.
-                raise handshake_error(self.address, error) from error
             except (OSError, EOFError) as error:
+                # In TLS 1.3 a server rejects a client certificate after the handshake.
+                self._raise_if_tls_failed(self.address, error)
                 unavailable = self._no_response_error(method, error)
                 self.skip_current_server()
                 raise unavailable from error
@@ -325,10 +323,17 @@ class RestClient:
                 self.peer = sock.getpeername()[:2]
         except OSError as error:
             connection.close()
-            if isinstance(error, ssl.SSLError):
-                raise handshake_error(self.urls[0], error) from error
+            self._raise_if_tls_failed(self.urls[0], error)
             raise self._unreachable_error(error) from error
         return connection
+
+    def _raise_if_tls_failed(self, address: str, error: Exception) -> None:
+        if self._context is None:
+            return
+        import ssl  # noqa: PLC0415 - only with TLS
+
+        if isinstance(error, ssl.SSLError):
+            raise handshake_error(address, error) from error
 
     def _unreachable_error(self, error: OSError) -> Unavailable:
         unreachable = Unavailable(f"cannot reach {' or '.join(self.urls)}: {failure_reason(error)}")

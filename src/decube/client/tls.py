@@ -1,10 +1,13 @@
 """The TLS settings of clients, and the errors of failed handshakes."""
 
-import ssl
 from dataclasses import dataclass
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from decube.kit.errors import DecubeError, Invalid, Unavailable, system_reason
+
+if TYPE_CHECKING:
+    import ssl
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -20,7 +23,7 @@ class ClientTls:
         """Whether a certificate was given, which selects TLS."""
         return bool(self.cacert or self.cert or self.key_file)
 
-    def context(self) -> ssl.SSLContext:
+    def context(self) -> "ssl.SSLContext":
         """Return the TLS context for connections. Raises `Invalid`."""
         from decube.kit.crypto.pem import (  # noqa: PLC0415 - only with TLS
             client_context_from_file,
@@ -38,25 +41,29 @@ class ClientTls:
                 _validate_pem_file(field, path)
         try:
             context = client_context_from_file(self.cacert)
-        except (OSError, ssl.SSLError) as error:
+        except OSError as error:
             raise _unusable_file_error("cacert", self.cacert, error) from error
         if self.cert and self.key_file:
             try:
                 load_key_pair(context, self.cert, self.key_file)
-            except (OSError, ssl.SSLError) as error:
+            except OSError as error:
                 raise _unusable_file_error("cert", self.cert, error) from error
         return context
 
 
-def insecure_tls_context() -> ssl.SSLContext:
+def insecure_tls_context() -> "ssl.SSLContext":
     """Return a context that accepts any server certificate, like Go's `InsecureSkipVerify`."""
+    import ssl  # noqa: PLC0415 - only with TLS
+
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     return context
 
 
-def handshake_error(address: str, error: ssl.SSLError) -> DecubeError:
+def handshake_error(address: str, error: "ssl.SSLError") -> DecubeError:
     """Return the error for a failed TLS handshake, with a hint."""
+    import ssl  # noqa: PLC0415 - only with TLS
+
     if isinstance(error, ssl.SSLCertVerificationError):
         return Unavailable(
             f"{address} is not trusted: {error.verify_message}",
@@ -96,6 +103,8 @@ def _validate_pem_file(field: str, path: Path) -> None:
 
 
 def _unusable_file_error(field: str, path: Path | None, error: OSError) -> Invalid:
+    import ssl  # noqa: PLC0415 - only with TLS
+
     if isinstance(error, ssl.SSLError):
         reason = (error.reason or str(error)).lower().replace("_", " ")
     else:

@@ -1,14 +1,13 @@
 """Blocking HTTP/1.1 connections to DeCube's servers and to etcd members, never through a proxy.
 
 They share their parser with the asyncio client. Importing asyncio, or `http.client` with its
-`email` package, would delay every command.
+`email` package, would delay every command. So would `ssl`, which only TLS connections import.
 """
 
 from __future__ import annotations
 
 import re
 import socket
-import ssl
 from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, TypeVar, cast
@@ -28,6 +27,7 @@ from decube.kit.http.messages import (
 from decube.kit.net.unix_sockets import short_socket_path
 
 if TYPE_CHECKING:
+    import ssl
     from collections.abc import Awaitable, Iterable, Iterator, Mapping
 
 Result = TypeVar("Result")
@@ -89,7 +89,7 @@ class BlockingConnection:
         sock = self.connect()
         sock.sendall(encode_request_head(method, target, fields.items()))
         # A server that rejects the body can close early; its response has the reason.
-        with suppress(BrokenPipeError, ConnectionResetError, ssl.SSLEOFError):
+        with suppress(*self._closed_by_peer_errors()):
             for piece in filter(None, [body] if isinstance(body, bytes) else body):
                 sock.sendall(piece)
         self._reader = _Reader(sock)
@@ -107,6 +107,13 @@ class BlockingConnection:
             self._reader.file.close()
         if self._socket is not None:
             self._socket.close()
+
+    def _closed_by_peer_errors(self) -> tuple[type[OSError], ...]:
+        if self._tls is None:
+            return BrokenPipeError, ConnectionResetError
+        import ssl  # noqa: PLC0415 - only with TLS
+
+        return BrokenPipeError, ConnectionResetError, ssl.SSLEOFError
 
     def _authority(self) -> str:
         name = self.host if self.host.isascii() else self.host.encode("idna").decode()
