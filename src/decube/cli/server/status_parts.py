@@ -6,9 +6,9 @@ An error makes only its own line "unknown", since a user may lack the permission
 
 import copy
 from collections.abc import Callable, Mapping
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from datetime import datetime
+from threading import Thread
 from typing import Any, Final, NamedTuple
 
 from decube.cli.terminal.output import format_size
@@ -182,9 +182,29 @@ def read_parts(client: RestClient, node: NodeInfo) -> dict[str, PartState]:
         except DecubeError as error:
             return _unknown(error.message)
 
-    with ThreadPoolExecutor(len(_PARTS)) as pool:
-        states = zip(_PARTS, pool.map(read, _PARTS.values()), strict=True)
-        return {title: state for title, state in states if state is not None}
+    states = _read_in_threads(read)
+    return {title: state for title in _PARTS if (state := states[title]) is not None}
+
+
+def _read_in_threads(read: Callable[[_ReadPart], PartState | None]) -> dict[str, PartState | None]:
+    """Read each part in a thread. Importing `concurrent.futures` costs more than all requests."""
+    states: dict[str, PartState | None] = {}
+    errors: list[Exception] = []
+
+    def run(title: str) -> None:
+        try:
+            states[title] = read(_PARTS[title])
+        except Exception as error:  # noqa: BLE001 - raised in the caller's thread
+            errors.append(error)
+
+    threads = [Thread(target=run, args=(title,), name=title) for title in _PARTS]
+    for thread in threads:
+        thread.start()
+    for thread in threads:
+        thread.join()
+    if errors:
+        raise errors[0]
+    return states
 
 
 def _unknown(reason: str) -> PartState:
