@@ -4,12 +4,14 @@ import math
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Annotated, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Annotated, Any, Final, NamedTuple
 
 from decube.cli.parsing.declarations import Parameter
-from decube.cli.resources import Object
 from decube.cli.terminal.inputs import read_documents
 from decube.kit.errors import AlreadyExists, Conflict, Invalid, NotFound
+
+if TYPE_CHECKING:
+    from decube.cli.resources import Object
 
 _EMPTY_FIELD_HINTS: Final = {
     "fan_out": "write `fan_out: {}` to run on all matching machines, or remove it to run on one",
@@ -29,7 +31,7 @@ JobFile = Annotated[
 class JobFromFile(NamedTuple):
     """A job definition from a file, and its location there for error messages."""
 
-    job: Object
+    job: "Object"
     location: str
 
     @property
@@ -115,7 +117,7 @@ def _validate_steps(steps: object) -> None:
                 raise Invalid(message, field=field, hint=hint)
 
 
-def _validate_command(task: Object, field: str) -> None:
+def _validate_command(task: "Object", field: str) -> None:
     if isinstance(task.get("command"), str):
         raise Invalid(
             f"{field}: expected a list, got text",

@@ -3,7 +3,6 @@
 from collections.abc import Sequence
 from typing import Annotated, Any, Final, Literal
 
-from decube.cli.jobs.definitions import warn_about_users_of_deleted_jobs
 from decube.cli.options import Output
 from decube.cli.orchestrator.job_definitions import BoundJob, bind_jobs
 from decube.cli.orchestrator.manifests import (
@@ -148,6 +147,8 @@ class _Deletion:
                 self._record_success(job.reference)
                 deleted.append(job.source.name)
         if deleted:
+            from decube.cli.jobs.definitions import warn_about_users_of_deleted_jobs
+
             warn_about_users_of_deleted_jobs(jobs[0].client, deleted)
         if self._output in ("json", "yaml"):
             print_object({"deleted": self._deleted}, self._output)

@@ -1,21 +1,23 @@
 """The job files among the inputs of `apply`, `diff` and `delete`.
 
 Jobs are not Kubernetes objects. They go to the REST API, so they need no orchestrator.
+Most inputs have no jobs, so their client is imported only when one is found.
 """
 
-from typing import Final, NamedTuple
+from __future__ import annotations
 
-from decube.cli.jobs.client import job_client
-from decube.cli.jobs.definitions import stored_job_of
-from decube.cli.jobs.job_files import JobFromFile
-from decube.cli.jobs.output import JOB
+from typing import TYPE_CHECKING, Final, NamedTuple
+
 from decube.cli.orchestrator.connection import has_ca_in_first, kubeconfigs_from_environment
-from decube.cli.orchestrator.manifests import Definitions
-from decube.cli.orchestrator.options import Cluster, WaitingCluster
-from decube.cli.resources import Object
 from decube.client.rest import DEFAULT_ADDRESS, RestClient
 from decube.client.routes import JOBS, KUBERNETES
 from decube.kit.errors import Invalid, NotFound, Unimplemented
+
+if TYPE_CHECKING:
+    from decube.cli.jobs.job_files import JobFromFile
+    from decube.cli.orchestrator.manifests import Definitions
+    from decube.cli.orchestrator.options import Cluster, WaitingCluster
+    from decube.cli.resources import Object
 
 _SERVER_FIELDS: Final = ("created_at", "updated_at", "resource_version", "uid", "generation")
 
@@ -33,6 +35,9 @@ class BoundJob(NamedTuple):
 
     def apply(self, *, dry_run: bool) -> tuple[Object | None, Object]:
         """Create or replace the job; return it as it was and as it is. Raises `DecubeError`."""
+        from decube.cli.jobs.definitions import stored_job_of
+        from decube.cli.jobs.output import JOB
+
         query, job = {"dry_run": "true"} if dry_run else {}, self.source.job
         with self.source.prefix_errors_with_source():
             path = JOB.path(self.source.name)
@@ -45,6 +50,8 @@ class BoundJob(NamedTuple):
 
     def delete(self) -> None:
         """Delete the job with its secrets. Raises `DecubeError`."""
+        from decube.cli.jobs.output import JOB
+
         if not JOB.delete(self.client, self.source.name):
             raise NotFound(f"no such job: {self.source.name}")
 
@@ -56,6 +63,8 @@ def bind_jobs(definitions: Definitions, cluster: Cluster | WaitingCluster) -> li
     """
     if not definitions.jobs:
         return []
+    from decube.cli.jobs.client import job_client
+
     server = cluster.server()
     client = job_client(server)
     inherited = kubeconfigs_from_environment(server) if definitions.objects else ""
