@@ -11,26 +11,28 @@ from typing import TYPE_CHECKING
 from decube.cli.command_list import app
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
     from pathlib import Path
 
 SERVER = ("decube.daemon", "decube.serving", "decube.parts", "decube.objects", "decube._native")
 NEVER = (*SERVER, "cyclopts", "rich", "litestar", "uvloop", "structlog", "httpx2")
 LARGE = ("grpc", "google.protobuf", "cryptography", "yaml", "http.client")
 NOT_FOR_HTTP = (*NEVER, *LARGE, "decube.config")
-NOT_FOR_REST = (*NOT_FOR_HTTP, "asyncio", "msgspec")
+NOT_FOR_REST = (*NOT_FOR_HTTP, "asyncio", "msgspec", "logging")
 NOWHERE = "--address 127.0.0.1:1"
 STAGES = [
     ((*NOT_FOR_REST, "ssl", "decube.cli.options"), ["", "--help"]),
     (
-        NOT_FOR_REST,
+        (*NOT_FOR_REST, "ssl"),
         [
-            *("version", "up --help", "jobs --help", "access --help", f"health {NOWHERE}"),
+            *("version", "up --help", "jobs --help", f"health {NOWHERE}"),
             *(f"status {NOWHERE}", "get --help"),
             *(f"pods get a {NOWHERE}", f"jobs list {NOWHERE}"),
             *(f"jobs run a {NOWHERE}", f"leases list {NOWHERE}"),
             f"__complete words {NOWHERE} jobs describe a",
         ],
     ),
+    (NOT_FOR_REST, ["access --help"]),
     (
         NOT_FOR_HTTP,
         [
@@ -67,8 +69,8 @@ print("\\n" + json.dumps(imported))
 """
 
 
-def test_commands_import_only_what_they_need(tmp_path: Path) -> None:
-    cases = [(line, forbidden) for forbidden, lines in STAGES for line in lines]
+def check(stages: Sequence[tuple[Sequence[str], Sequence[str]]], directory: Path) -> None:
+    cases = [(line, forbidden) for forbidden, lines in stages for line in lines]
     done = subprocess.run(
         [sys.executable, "-c", PROGRAM, json.dumps([shlex.split(line) for line, _ in cases])],
         capture_output=True,
@@ -76,7 +78,7 @@ def test_commands_import_only_what_they_need(tmp_path: Path) -> None:
         check=True,
         timeout=120,
         stdin=subprocess.DEVNULL,
-        cwd=tmp_path,
+        cwd=directory,
     )
     imported = json.loads(done.stdout.splitlines()[-1])
     assert "decube.cli.main" in imported[0]
@@ -86,6 +88,17 @@ def test_commands_import_only_what_they_need(tmp_path: Path) -> None:
         for name in forbidden
         if name in names
     ]
+
+
+def test_commands_import_only_what_they_need(tmp_path: Path) -> None:
+    check(STAGES, tmp_path)
+
+
+def test_commands_on_manifests_do_not_import_the_client_of_jobs(tmp_path: Path) -> None:
+    (tmp_path / "a.yaml").write_text("{apiVersion: v1, kind: ConfigMap, metadata: {name: a}}")
+    forbidden = (*NEVER, "decube.cli.jobs.client", "decube.cli.resources")
+    lines = [f"{command} -f a.yaml {NOWHERE}" for command in ("apply", "delete", "diff")]
+    check([(forbidden, lines)], tmp_path)
 
 
 def test_the_client_library_imports_neither_the_command_line_nor_a_large_library() -> None:
