@@ -330,9 +330,11 @@ class AccessControl:
         return self.authenticator.authenticate(credentials)
 
     async def require_serving(self) -> None:
-        """Wait for the roles after a start. Raises `Unavailable` during a restore."""
+        """Wait for the roles after a start or on a standby. Raises `Unavailable` in a restore."""
         if not self._initial_sync_ended.is_set():
             await self.wait_for_initial_sync()
+        if self.is_standby() and self.authorizer is not None:
+            await self.authorizer.compare()
         if self._watcher.is_paused:
             raise Unavailable(_RESTORING)
 

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import asynccontextmanager
+from typing import TYPE_CHECKING, NamedTuple, Self
 
 import pytest
 from tests.support.orchestrator.api_servers import OwnApi, Request
@@ -20,15 +22,51 @@ from decube.parts.orchestrator.apiserver.http.request import ApiRequest
 from decube.parts.orchestrator.identity.account_tokens import ServiceAccountAuthenticator
 from decube.parts.orchestrator.identity.revocations import TokenRevocationCache
 from decube.parts.orchestrator.registry.cache.listers import ObjectLister
+from decube.store.wrappers import DelegatingStore
 
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator, Awaitable, Callable
+
+    from decube.store.protocol import Watch
+    from decube.store.types import WatchBatch, WatchRequest
+
+CLUSTER_ROLES = "/apis/rbac.authorization.k8s.io/v1/clusterroles"
 ACCOUNTS = "/api/v1/namespaces/default/serviceaccounts"
 
 
-async def test_a_service_account_waits_for_the_roles_and_for_a_restore(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    """After each restart, operators got 503 until the roles were loaded, and dropped Events."""
-    monkeypatch.setattr(f"{AccessControl.__module__}._INITIAL_SYNC_S_MAX", None)
+class LaggingStore(DelegatingStore):
+    """A store whose watches can fall silent, like those of a standby without replication."""
+
+    is_lagging = False
+
+    @asynccontextmanager
+    async def watch(self, request: WatchRequest) -> AsyncIterator[Watch]:
+        async with self._store.watch(request) as watch:
+            yield _LaggingWatch(watch, self)
+
+
+class _LaggingWatch:
+    def __init__(self, watch: Watch, store: LaggingStore) -> None:
+        self.request_progress = watch.request_progress
+        self._watch, self._store = watch, store
+
+    def __aiter__(self) -> Self:
+        return self
+
+    async def __anext__(self) -> WatchBatch:
+        batch = await anext(self._watch)
+        return await asyncio.Future() if self._store.is_lagging else batch
+
+
+class Scene(NamedTuple):
+    api: OwnApi
+    control: AccessControl
+    copy: LaggingStore
+    request_as_service_account: Callable[[], Awaitable[None]]
+
+
+@asynccontextmanager
+async def starting_server() -> AsyncIterator[Scene]:
     async with embedded() as store:
         api = OwnApi(store)
         await api.start()
@@ -40,7 +78,8 @@ async def test_a_service_account_waits_for_the_roles_and_for_a_restore(
             TokenRevocationCache(store, api.clock),
             api.clock,
         )
-        control = AccessControl(store, store, UnreadableRows(), AccessSettings(), pytest.fail)
+        copy = LaggingStore(store)
+        control = AccessControl(copy, copy, UnreadableRows(), AccessSettings(), pytest.fail)
         access = ApiServerAccessControl(
             AlwaysOnGuard(control), accounts, NodeAuthorizer(api.watch_caches)
         )
@@ -53,11 +92,38 @@ async def test_a_service_account_waits_for_the_roles_and_for_a_restore(
         }
         request = ApiRequest(scope, pytest.fail)
 
+        async def send() -> None:
+            access.authorize_non_resource_url(await access.authenticate_request(request), request)
+
         running = asyncio.create_task(control.run())
         try:
-            access.authorize_non_resource_url(await access.authenticate_request(request), request)
-            control.pause()
-            with pytest.raises(Unavailable, match="being restored"):
-                await access.authenticate_request(request)
+            yield Scene(api, control, copy, send)
         finally:
             await cancel_and_wait(running)
+
+
+@pytest.fixture(autouse=True)
+def _no_time_limits(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("decube.access.control._INITIAL_SYNC_S_MAX", None)
+    monkeypatch.setattr("decube.access.freshness._RESPONSE_S_MAX", None)
+
+
+async def test_a_service_account_waits_for_the_roles_and_for_a_restore() -> None:
+    """After each restart, operators got 503 until the roles were loaded, and dropped Events."""
+    async with starting_server() as scene:
+        await scene.request_as_service_account()
+        scene.control.pause()
+        with pytest.raises(Unavailable, match="being restored"):
+            await scene.request_as_service_account()
+
+
+async def test_a_standby_does_not_authorize_a_service_account_by_old_roles() -> None:
+    """Unlike other users, it kept a revoked permission until the next periodic comparison."""
+    async with starting_server() as scene:
+        await scene.request_as_service_account()
+        scene.control.is_standby = lambda: True
+        await scene.request_as_service_account()
+        scene.copy.is_lagging = True
+        await scene.api.send(Request("POST", CLUSTER_ROLES, {"metadata": {"name": "new"}}))
+        with pytest.raises(Unavailable, match="copy of tokens and roles is old"):
+            await scene.request_as_service_account()
