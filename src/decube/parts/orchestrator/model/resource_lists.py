@@ -41,7 +41,7 @@ def format_resources(resources: ResourceList) -> dict[str, str]:
 def resource_list_to_integers(resources: ResourceList) -> dict[str, int]:
     """Return the quantities as integers: CPU in millicores, all others in whole units.
 
-    As in Go, they have at most 64 bits, although `1e999` is a valid quantity.
+    They are capped at the largest `int64`, because `1e999` is a valid quantity.
     """
     return {
         name: min(quantity.milli_value if name == CPU else quantity.value, 2**63 - 1)

@@ -5,5 +5,5 @@
                           v                       v
                         cache   <-   plugins <- framework, preemption
 
-`scheduler.py` runs this loop. Other components import only `start.py`: the rest needs NumPy.
+`scheduler.py` runs this loop. Other components import only `start.py`, which loads the rest.
 """

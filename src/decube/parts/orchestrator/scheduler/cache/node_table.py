@@ -68,7 +68,7 @@ class NodeTable:
         self._resources: dict[str, ResourceColumn] = {}
         self.non_zero_requested = RequestTotals(_INITIAL_ROWS), RequestTotals(_INITIAL_ROWS)
         """The sums of the pods' `non_zero_requests`: CPU and memory."""
-        self.nodes_by_taint: dict[TaintKey, NodeMask] = {}
+        self.rows_by_taint: dict[TaintKey, set[int]] = {}
         self.image_sizes: dict[str, dict[int, int]] = {}
         """For each name of an image, its size by the rows of the nodes that have it."""
         self.version = 0
@@ -188,11 +188,11 @@ class NodeTable:
         for name, size_bytes in _image_sizes_by_name(node).items():
             self.image_sizes.setdefault(name, {})[row] = size_bytes
         for taint in _taint_keys(self.nodes[row]):
-            self.nodes_by_taint[taint][row] = False
-            if not self.nodes_by_taint[taint]:
-                del self.nodes_by_taint[taint]
+            self.rows_by_taint[taint].remove(row)
+            if not self.rows_by_taint[taint]:
+                del self.rows_by_taint[taint]
         for taint in _taint_keys(node):
-            self.nodes_by_taint.setdefault(taint, self.new_node_mask(value=False))[row] = True
+            self.rows_by_taint.setdefault(taint, set()).add(row)
         self.cordoned[row] = node.spec.unschedulable
         self.nodes[row] = node
 
@@ -217,7 +217,7 @@ class NodeTable:
         self.node_array_length += extra
         self.names += [""] * extra
         self.nodes += [_NO_NODE] * extra
-        for mask in (self.exists, self.cordoned, *self.nodes_by_taint.values()):
+        for mask in (self.exists, self.cordoned):
             mask.resize(self.node_array_length)
         for totals in self.non_zero_requested:
             totals.values.resize(self.node_array_length)

@@ -20,7 +20,7 @@ from decube.parts.orchestrator.scheduler.plugins.interface import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Callable
 
     from decube._native import NodeMask, NodeValues
     from decube.parts.orchestrator.model.api import Taint
@@ -74,20 +74,24 @@ class TaintTolerationPlugin:
         return MAX_NODE_SCORE - normalize_scores(counts, feasible)
 
     def _count_untolerated_soft_taints(self, pod: PodInfo) -> NodeValues:
-        counts = self._nodes.new_node_values()
-        for taint, tainted in self._taints_with_their_nodes():
-            is_soft = taint["effect"] == "PreferNoSchedule"
-            if is_soft and find_toleration(pod.spec.tolerations, taint) is None:
-                counts += self._nodes.new_node_values(1).only_on(tainted)
-        return counts
+        return self._count_taints(
+            lambda taint: (
+                taint["effect"] == "PreferNoSchedule"
+                and find_toleration(pod.spec.tolerations, taint) is None
+            )
+        )
 
     def _find_tolerated_nodes(self, pod: PodInfo) -> NodeMask:
-        rejected = self._nodes.new_node_mask(value=False)
-        for taint, tainted in self._taints_with_their_nodes():
-            if untolerated_blocking_taints((taint,), pod.spec.tolerations):
-                rejected |= tainted
-        return ~rejected
+        blocking = self._count_taints(
+            lambda taint: bool(untolerated_blocking_taints((taint,), pod.spec.tolerations))
+        )
+        return blocking < 1
 
-    def _taints_with_their_nodes(self) -> Iterator[tuple[Taint, NodeMask]]:
-        for (key, value, effect), tainted in self._nodes.nodes_by_taint.items():
-            yield {"key": key, "value": value, "effect": effect}, tainted
+    def _count_taints(self, predicate: Callable[[Taint], bool]) -> NodeValues:
+        """Return how many taints of each node satisfy a predicate."""
+        counts = self._nodes.new_node_values()
+        for (key, value, effect), tainted in self._nodes.rows_by_taint.items():
+            if predicate({"key": key, "value": value, "effect": effect}):
+                rows = list(tainted)
+                counts.put(rows, counts.take(rows) + 1)
+        return counts
