@@ -92,7 +92,8 @@ class Part:
     def grpc_methods(self) -> Mapping[str, GrpcCall]:
         """Return the gRPC methods by name, such as `CreatePod`, or `Jobs/Get` in another service.
 
-        Called once, in a thread, as it may import modules.
+        Called at the port's first call, in a thread, as it may import modules. `method_names.py`
+        in `serving/grpc` lists the same names.
         """
         return {}
 
