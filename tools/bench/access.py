@@ -13,9 +13,10 @@ from decube.access.authentication.bearer_tokens.service import BearerTokens
 from decube.access.authentication.bearer_tokens.types import TokenSpec
 from decube.access.authorization.kinds import CLUSTER_ROLE_BINDINGS
 from decube.access.authorization.types import GROUP, ClusterRoleBinding, RoleRef, Subject
-from decube.access.state import AccessState, write_state
+from decube.access.state import write_state
 from decube.kit.clock import SystemClock
 from decube.kit.ids import RandomIds
+from decube.model.access_state import AccessState
 from decube.model.metadata import ObjectMeta
 from decube.model.names import Name
 from decube.objects.codec import UnreadableRows

@@ -17,16 +17,7 @@ import structlog
 
 from decube.access.permissions import PUBLIC
 from decube.access.server_secrets import wait_for_secret
-from decube.access.state import (
-    DAMAGE,
-    DAMAGED,
-    KEY,
-    REQUIRED,
-    AccessState,
-    new_secrets,
-    read_state,
-    write_state,
-)
+from decube.access.state import DAMAGE, REQUIRED, new_secrets, read_state, write_state
 from decube.access.users import UNAUTHENTICATED, User
 from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.clock import SystemClock
@@ -40,6 +31,7 @@ from decube.kit.errors import (
     Unavailable,
 )
 from decube.kit.tasks import cancel_and_wait, wait_at_most
+from decube.model.access_state import DAMAGED, KEY, AccessState
 from decube.model.timestamps import rfc3339
 from decube.store.types import KeyRange, Revision, WatchRequest
 

@@ -13,7 +13,7 @@ import msgspec
 
 from decube.access.authentication.bearer_tokens.types import TOKENS
 from decube.access.authorization.types import GROUP, ClusterRole, ClusterRoleBinding
-from decube.access.state import KEY, decode_state
+from decube.model.access_state import KEY, decode_state
 from decube.model.recovery import decode_object, key_suffix, rows_with_prefix
 from decube.model.reserved_keys import SIGNING_KEYS_PREFIX
 from decube.objects.kind import ROOT

@@ -21,10 +21,11 @@ import structlog
 
 from decube.access.authorization.types import GROUP
 from decube.access.server_secrets import has_key
-from decube.access.state import KEPT_FILE, KEY, decode_state, new_secrets
+from decube.access.state import KEPT_FILE, new_secrets
 from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.errors import Closed, Corrupt, DecubeError, Unavailable, system_reason
 from decube.kit.files import replace_file_durably
+from decube.model.access_state import KEY, decode_state
 from decube.model.reserved_keys import JOBS_SECRET_KEY, KUBERNETES_SECRET_KEY, SERVER_SECRETS
 from decube.objects.kind import ROOT
 from decube.store.types import Delete, KeyRange, Put, RangeRequest, Txn

@@ -13,9 +13,10 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from decube.access.state import KEY, new_secret, new_secrets, read_state
+from decube.access.state import new_secret, new_secrets, read_state
 from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.errors import Closed, DecubeError
+from decube.model.access_state import KEY
 from decube.model.reserved_keys import (
     JOB_PREFIXES,
     JOB_REMNANT_PREFIXES,

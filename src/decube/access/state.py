@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from decube.kit.ids import RandomIds
+from decube.model.access_state import KEY, AccessState, decode_state
 from decube.model.reserved_keys import (
     JOBS_SECRET_KEY,
     KUBERNETES_SECRET_KEY,
@@ -29,7 +30,6 @@ if TYPE_CHECKING:
     from decube.store.protocol import Store
     from decube.store.types import Operation, Revision
 
-KEY: Final = b"/decube/access/control"
 READ: Final = RangeRequest(range=KeyRange(KEY), serializable=True)
 KEPT_FILE: Final = "access.kept"
 """In the data directory: the rows of access control while restored data replaces them."""
@@ -38,32 +38,12 @@ _READ_SECRETS: Final = tuple(
     RangeRequest(range=KeyRange(key), serializable=True) for key in SECRETS_BY_STRENGTH
 )
 _IDS: Final = RandomIds()
-
-
-class AccessState(msgspec.Struct, frozen=True, kw_only=True):
-    """Whether access control is on, and who changed that when."""
-
-    is_on: bool = False
-    since: str = ""
-    by: str = ""
-
-
-DAMAGED: Final = AccessState(is_on=True, by="a damaged row")
-"""The state for a row that cannot be read: it must neither open the server nor stop it."""
 REQUIRED: Final = AccessState(is_on=True, by="access.required")
 """The state of a server with that setting, while the stored state is still off."""
 DAMAGE: Final = (
     f"the row {KEY.decode()} is damaged, so access control is on: run `decube store repair`, or "
     "`decube access off` as an administrator"
 )
-
-
-def decode_state(value: bytes | None) -> AccessState:
-    """Decode whether access control is on. A missing key means off, and a corrupt value on."""
-    try:
-        return AccessState() if value is None else msgspec.json.decode(value, type=AccessState)
-    except (msgspec.DecodeError, RecursionError):
-        return DAMAGED
 
 
 async def read_state(store: Store) -> tuple[AccessState, Revision]:

@@ -21,6 +21,7 @@ from decube.migration.record import (
 )
 from decube.migration.source import PageReader
 from decube.migration.users import check_target_supports_users, read_users_to_migrate
+from decube.model import access_state
 from decube.model.reserved_keys import JOB_PREFIXES, JOBS_PAUSED_KEY
 from decube.store.pages import has_rows
 from decube.store.remote.member import version_orders_watch_progress
@@ -36,8 +37,6 @@ if TYPE_CHECKING:
 REVISION_GAP_MAX: Final = 500_000_000
 """A restore or a promotion adds at least twice as much."""
 _REVISIONS_PER_MINUTE: Final = 1_000_000
-_ACCESS_STATE_KEY: Final = b"/decube/access/control"
-_ACCESS_IS_OFF: Final = b'"is_on":false'
 
 
 class MigrationPlan(msgspec.Struct, frozen=True):
@@ -135,9 +134,10 @@ async def _find_content_for_administrators(context: MigrationContext) -> str:
     )
     if await has_rows(context.source, *jobs, serializable=False):
         return "jobs"
-    if _ACCESS_STATE_KEY.startswith(prefixes.to_prefix):
-        state = RangeRequest(range=KeyRange(prefixes.to_source_key(_ACCESS_STATE_KEY)))
-        if any(_ACCESS_IS_OFF not in kv.value for kv in (await context.source.range(state)).kvs):
+    if access_state.KEY.startswith(prefixes.to_prefix):
+        state = RangeRequest(range=KeyRange(prefixes.to_source_key(access_state.KEY)))
+        rows = (await context.source.range(state)).kvs
+        if rows and access_state.decode_state(rows[0].value).is_on:
             return "access control"
     return ""
 

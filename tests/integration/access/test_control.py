@@ -16,10 +16,11 @@ from tests.support.waiting import wait_until
 
 from decube.access.authentication.bearer_tokens.service import BearerTokens
 from decube.access.authentication.bearer_tokens.types import TokenSpec
-from decube.access.state import AccessState, write_state
+from decube.access.state import write_state
 from decube.access.users import ADMINISTRATORS
 from decube.kit.clock import SystemClock
 from decube.kit.ids import RandomIds
+from decube.model.access_state import AccessState
 from decube.objects.codec import UnreadableRows
 from decube.pb.decube import decube_pb2 as pb
 from decube.pb.decube.decube_pb2_grpc import DeCubeServiceStub

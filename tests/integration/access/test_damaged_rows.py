@@ -15,9 +15,10 @@ from tests.support.orchestrator.server import Orchestrator
 from tests.support.store.backends import remote
 
 from decube.access.server_secrets import has_key
-from decube.access.state import KEY, read_state
+from decube.access.state import read_state
 from decube.config.settings import Settings
 from decube.daemon.backends.stores import open_embedded
+from decube.model.access_state import KEY
 from decube.store.pages import read_all
 from decube.store.types import KeyRange, Put, Txn
 

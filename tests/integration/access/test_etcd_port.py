@@ -12,7 +12,8 @@ from tests.support.access.tls_node import TlsNode
 from tests.support.peers import etcdctl_of
 from tests.support.waiting import wait_until
 
-from decube.access.state import AccessState, write_state
+from decube.access.state import write_state
+from decube.model.access_state import AccessState
 from decube.store.remote import RemoteOptions, RemoteStore, TlsOptions
 
 if TYPE_CHECKING:

@@ -11,11 +11,12 @@ from typing import TYPE_CHECKING, Any
 import pytest
 from tests.support.replication.replicas import Replicas
 
-from decube.access.state import KEY, AccessState, write_state
+from decube.access.state import write_state
 from decube.client.routes import ACCESS
 from decube.config.settings import Settings
 from decube.daemon.backends.stores import open_embedded
 from decube.kit.errors import Denied
+from decube.model.access_state import KEY, AccessState
 from decube.model.reserved_keys import KUBERNETES_SECRET_KEY, SERVER_SECRETS
 from decube.store.remote import RemoteOptions, RemoteStore
 from decube.store.types import KeyRange, Put, RangeRequest, Txn

@@ -14,12 +14,13 @@ from tests.support.waiting import wait_until_rejected
 
 from decube.access.authentication.bearer_tokens.service import BearerTokens
 from decube.access.authentication.bearer_tokens.types import TokenSpec
-from decube.access.state import READ, AccessState, write_state
+from decube.access.state import READ, write_state
 from decube.access.users import ADMINISTRATORS
 from decube.client.routes import TOKENS
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Denied
 from decube.kit.ids import RandomIds
+from decube.model.access_state import AccessState
 from decube.objects.codec import UnreadableRows
 
 if TYPE_CHECKING:

@@ -14,7 +14,7 @@ from tests.support.node import NodeProcess
 from tests.support.store.backends import embedded, remote, serving
 from tests.support.waiting import WAIT_S_MAX
 
-from decube.access.state import KEY, AccessState, write_state
+from decube.access.state import write_state
 from decube.client.local_token import local_token, with_local_token
 from decube.client.rest import RestClient
 from decube.client.routes import PROBLEMS
@@ -26,6 +26,7 @@ from decube.kit.ids import RandomIds
 from decube.migration.migration import Migration
 from decube.migration.options import MigrationOptions
 from decube.migration.source import PrefixMapping
+from decube.model.access_state import KEY, AccessState
 from decube.model.metadata import ObjectMeta
 from decube.model.reserved_keys import JOBS_PAUSED_KEY
 from decube.objects.codec import UnreadableRows

@@ -15,9 +15,9 @@ from tests.support.store.tikv import TikvNode, TikvStandIn
 from tests.support.waiting import wait_until
 from tools.migration_command import Migrating
 
-from decube.access.state import KEY as STATE_KEY
 from decube.kit.errors import Denied, Exhausted
 from decube.kit.exit_codes import ExitCode
+from decube.model.access_state import KEY as STATE_KEY
 from decube.store.types import KeyRange, Put, RangeRequest, Txn
 
 if TYPE_CHECKING:

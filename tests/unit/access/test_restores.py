@@ -12,9 +12,10 @@ from decube.access.guard import RequestCredentials
 from decube.access.restores import AccessPreserver, finish_restore
 from decube.access.server_secrets import has_key
 from decube.access.state import KEPT_FILE as FILE
-from decube.access.state import KEY, AccessState, new_secrets, read_state, write_state
+from decube.access.state import new_secrets, read_state, write_state
 from decube.config.sections.access import AccessSettings
 from decube.kit.errors import Corrupt, Damaged, Unavailable
+from decube.model.access_state import KEY, AccessState
 from decube.model.reserved_keys import KUBERNETES_SECRET_KEY, SECRET_KEY
 from decube.objects.codec import UnreadableRows
 from decube.store.types import KeyRange, Put, RangeRequest, Revision, Txn

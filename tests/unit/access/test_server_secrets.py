@@ -10,8 +10,9 @@ from tests.support.store.backends import embedded, remote, serving
 from tests.support.waiting import WAIT_S_MAX
 
 from decube.access.server_secrets import ServerSecrets, has_key, wait_for_secret
-from decube.access.state import KEY, AccessState, write_state
+from decube.access.state import write_state
 from decube.kit.errors import Denied
+from decube.model.access_state import KEY, AccessState
 from decube.model.reserved_keys import KUBERNETES_SECRET_KEY, SECRET_KEY, SERVER_SECRETS
 from decube.store.types import KeyRange, Put, RangeRequest, Txn
 

@@ -56,7 +56,7 @@ async def restore_to_etcd(
     options: OfflineOptions, report: ProgressCallback, server: Server
 ) -> dict[str, Any]:
     """Restore a snapshot into an empty etcd."""
-    from decube.access.state import KEY
+    from decube.model.access_state import KEY
     from decube.store.remote.restore import RemoteRestore, check_largest_key_fits
     from decube.store.types import Put
 

@@ -169,8 +169,8 @@ async def _repair_directory(
 async def _repair_store(
     store: "Store", write: "Write", directory: Path, options: _RepairOptions
 ) -> dict[str, Any]:
-    from decube.access.state import KEY
     from decube.cli.store.repair import find_damaged_rows, repair_rows, save_rows
+    from decube.model.access_state import KEY
 
     damaged = await find_damaged_rows(store)
     rows = [damage.view() for damage in damaged]

@@ -10,12 +10,12 @@ import msgspec
 from decube.access.authentication.bearer_tokens.types import TOKENS
 from decube.access.authentication.signed_tokens.keys import SIGNING_KEYS
 from decube.access.authorization.kinds import RBAC_KINDS
-from decube.access.state import KEY, AccessState
 from decube.keyring import row as keyring
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Conflict, Unavailable, system_reason
 from decube.kit.files import replace_file, sync_directory
 from decube.kit.text import escape_bytes
+from decube.model.access_state import KEY, AccessState
 from decube.model.recovery import TIMELINE_KEY, Timeline
 from decube.model.reserved_keys import SERVER_SECRETS
 from decube.model.timestamps import rfc3339
