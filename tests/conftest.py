@@ -5,6 +5,7 @@ from __future__ import annotations
 import functools
 import gc
 import os
+import signal
 
 # gRPC reads this at its import. Its handlers abort some of the processes that tests start.
 os.environ["GRPC_ENABLE_FORK_SUPPORT"] = "false"
@@ -34,6 +35,8 @@ pytest_plugins = (
 
 # Processes that tests start inherit these variables.
 os.environ.update(NO_METADATA)
+# They inherit blocked signals too. Under `perf`, which blocks SIGWINCH, no terminal would resize.
+signal.pthread_sigmask(signal.SIG_SETMASK, ())
 # Fewer garbage collections save CPU time, in this process and in kubectl and etcd.
 os.environ.setdefault("GOGC", "400")
 gc.set_threshold(20_000, 20, 20)
