@@ -26,6 +26,7 @@ BRIDGES = (
     "parts/etcd_clusters/peers/gossip.py",
     "parts/orchestrator/model/schema/",
     "parts/orchestrator/registry/patches/managed/typed_values.py",
+    "parts/orchestrator/scheduler/cache/node_arrays.py",
     "serving/certificate.py",
     "serving/rest/transport/",
 )

@@ -33,8 +33,8 @@ from decube.parts.orchestrator.scheduler.plugins.volume_limits import (
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from decube._native import NodeMask, NodeValues
     from decube.parts.orchestrator.scheduler.cache.cache import SchedulerCache
+    from decube.parts.orchestrator.scheduler.cache.node_arrays import NodeMask, NodeValues
     from decube.parts.orchestrator.scheduler.plugins.interface import Filter, Rejections, Scorer
     from decube.parts.orchestrator.scheduler.pod_info import PodInfo
 

@@ -16,8 +16,8 @@ from decube.parts.orchestrator.scheduler.framework import (
 from decube.parts.orchestrator.scheduler.plugins.node_resources import insufficient_resource_reason
 
 if TYPE_CHECKING:
-    from decube._native import NodeMask
     from decube.model.selector import Selector
+    from decube.parts.orchestrator.scheduler.cache.node_arrays import NodeMask
     from decube.parts.orchestrator.scheduler.pod_info import PodInfo
 
 PREEMPTION_REASON: Final = "PreemptionByScheduler"

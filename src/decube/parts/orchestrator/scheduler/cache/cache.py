@@ -23,9 +23,9 @@ from decube.parts.orchestrator.scheduler.structs import storage_class_of
 if TYPE_CHECKING:
     from collections.abc import Hashable, Iterator, Mapping
 
-    from decube._native import NodeValues
     from decube.parts.orchestrator.model.metadata import ObjectKey
     from decube.parts.orchestrator.scheduler import structs
+    from decube.parts.orchestrator.scheduler.cache.node_arrays import NodeValues
     from decube.parts.orchestrator.scheduler.pod_info import PodInfo, PodSelector
 
 _DIRTY_ROWS_MAX: Final = 1000

@@ -13,12 +13,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from decube._native import NodeMask, NodeValues
 from decube.parts.orchestrator.model.resource_lists import (
     POD_COUNT,
     parse_resources,
     resource_list_to_integers,
 )
+from decube.parts.orchestrator.scheduler.cache.node_arrays import NodeMask, NodeValues
 from decube.parts.orchestrator.scheduler.structs import Node
 
 if TYPE_CHECKING:

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from decube._native import NodeValues
+    from decube.parts.orchestrator.scheduler.cache.node_arrays import NodeValues
     from decube.parts.orchestrator.scheduler.cache.node_table import NodeTable
     from decube.parts.orchestrator.scheduler.pod_info import (
         ExistingPodAffinityTerm,

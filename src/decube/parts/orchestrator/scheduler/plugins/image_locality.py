@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 from decube.parts.orchestrator.scheduler.plugins.interface import MAX_NODE_SCORE, PerPodResultCache
 
 if TYPE_CHECKING:
-    from decube._native import NodeMask, NodeValues
+    from decube.parts.orchestrator.scheduler.cache.node_arrays import NodeMask, NodeValues
     from decube.parts.orchestrator.scheduler.cache.node_table import NodeTable
     from decube.parts.orchestrator.scheduler.pod_info import PodInfo
 

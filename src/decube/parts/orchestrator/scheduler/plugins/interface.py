@@ -14,7 +14,7 @@ from weakref import WeakKeyDictionary
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from decube._native import NodeMask, NodeValues
+    from decube.parts.orchestrator.scheduler.cache.node_arrays import NodeMask, NodeValues
     from decube.parts.orchestrator.scheduler.pod_info import PodInfo
 
 MAX_NODE_SCORE: Final = 100

@@ -15,8 +15,8 @@ from decube.parts.orchestrator.scheduler.plugins.interface import (
 )
 
 if TYPE_CHECKING:
-    from decube._native import NodeMask, NodeValues
     from decube.parts.orchestrator.model.api import PreferredSchedulingTerm
+    from decube.parts.orchestrator.scheduler.cache.node_arrays import NodeMask, NodeValues
     from decube.parts.orchestrator.scheduler.cache.node_table import NodeTable
     from decube.parts.orchestrator.scheduler.plugins.interface import Rejections
     from decube.parts.orchestrator.scheduler.pod_info import PodInfo

@@ -16,8 +16,8 @@ from decube.parts.orchestrator.scheduler.plugins.interface import MAX_NODE_SCORE
 if TYPE_CHECKING:
     from collections.abc import Callable, Hashable, Iterator
 
-    from decube._native import NodeMask, NodeValues
     from decube.parts.orchestrator.scheduler.cache.cache import SchedulerCache
+    from decube.parts.orchestrator.scheduler.cache.node_arrays import NodeMask, NodeValues
     from decube.parts.orchestrator.scheduler.plugins.interface import Rejections
     from decube.parts.orchestrator.scheduler.pod_info import PodInfo
 

@@ -22,8 +22,8 @@ from decube.parts.orchestrator.scheduler.plugins.interface import (
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from decube._native import NodeMask, NodeValues
     from decube.parts.orchestrator.model.api import Taint
+    from decube.parts.orchestrator.scheduler.cache.node_arrays import NodeMask, NodeValues
     from decube.parts.orchestrator.scheduler.cache.node_table import NodeTable
     from decube.parts.orchestrator.scheduler.plugins.interface import Rejections
     from decube.parts.orchestrator.scheduler.pod_info import PodInfo

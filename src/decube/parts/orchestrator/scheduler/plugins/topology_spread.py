@@ -18,8 +18,8 @@ from decube.parts.orchestrator.scheduler.structs import TopologySpreadConstraint
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from decube._native import NodeMask, NodeValues
     from decube.parts.orchestrator.scheduler.cache.cache import SchedulerCache
+    from decube.parts.orchestrator.scheduler.cache.node_arrays import NodeMask, NodeValues
     from decube.parts.orchestrator.scheduler.plugins.interface import Rejections
     from decube.parts.orchestrator.scheduler.plugins.node_affinity import NodeAffinityPlugin
     from decube.parts.orchestrator.scheduler.plugins.taint_toleration import TaintTolerationPlugin

@@ -26,10 +26,10 @@ from decube.parts.orchestrator.scheduler.structs import storage_class_of
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
-    from decube._native import NodeMask
     from decube.model.selector import Selector
     from decube.parts.orchestrator.model.metadata import ObjectKey
     from decube.parts.orchestrator.scheduler.cache.cache import SchedulerCache
+    from decube.parts.orchestrator.scheduler.cache.node_arrays import NodeMask
     from decube.parts.orchestrator.scheduler.pod_info import PodInfo
     from decube.parts.orchestrator.scheduler.structs import (
         PersistentVolume,

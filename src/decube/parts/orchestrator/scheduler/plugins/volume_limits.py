@@ -11,8 +11,8 @@ from decube.parts.orchestrator.scheduler.structs import storage_class_of
 if TYPE_CHECKING:
     from collections.abc import Container
 
-    from decube._native import NodeMask
     from decube.parts.orchestrator.scheduler.cache.cache import SchedulerCache
+    from decube.parts.orchestrator.scheduler.cache.node_arrays import NodeMask
     from decube.parts.orchestrator.scheduler.pod_info import PodInfo
 
 _READ_WRITE_ONCE_POD_CONFLICT: Final = (
