@@ -22,7 +22,7 @@ import os
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, Self
 
-from decube.kit.errors import system_reason
+from decube.kit.errors import DISK_FULL_ERRNOS, system_reason
 from decube.kit.exit_codes import ExitCode, StartFailure
 
 if TYPE_CHECKING:
@@ -35,7 +35,6 @@ NODE_FILE: Final = "node.json"
 UNFINISHED_RESTORE_MARKER: Final = "unfinished-restore"
 
 _PRIVATE: Final = 0o700
-_DISK_FULL: Final = (errno.ENOSPC, errno.EDQUOT)
 _NO_LOCKS: Final = (errno.ENOLCK, errno.ENOSYS, errno.EOPNOTSUPP, errno.EINVAL)
 _HINT_LOCKS: Final = (
     "use a local disk or NFS 4; for NFS 3, run rpc.statd on this machine, or mount with "
@@ -188,7 +187,7 @@ def directory_failure(path: Path | str, error: OSError) -> StartFailure:
             ExitCode.DATA_DIRECTORY_NOT_WRITABLE,
             hint="--data-dir or node.data_dir must name a directory; a missing one is created",
         )
-    if error.errno in _DISK_FULL:
+    if error.errno in DISK_FULL_ERRNOS:
         return disk_full_failure(f"{path}: {reason}")
     return not_writable_failure(f"{path}: {reason}")
 

@@ -7,6 +7,7 @@ the operation and the object, and do not repeat their cause (`raise ... from cau
 
 from __future__ import annotations
 
+import errno
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, ClassVar
 
@@ -15,6 +16,10 @@ if TYPE_CHECKING:
 
 NOT_SENT = "not_sent"
 """The `reason` of an `Unavailable` or `Closed` whose call was not sent: nothing was executed."""
+DISK_FULL_ERRNOS = (errno.ENOSPC, errno.EDQUOT)
+NO_SPACE_ERRNOS = (*DISK_FULL_ERRNOS, errno.EFBIG)
+"""The disk is full, or a file has reached its size limit."""
+NOT_PERMITTED_ERRNOS = (errno.EACCES, errno.EPERM, errno.EROFS)
 
 
 class DecubeError(Exception):

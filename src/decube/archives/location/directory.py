@@ -20,7 +20,16 @@ from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO, Final, TypeVar
 
 from decube.archives.location.protocol import StoredObject
-from decube.kit.errors import DecubeError, Denied, Exhausted, NotFound, Unavailable, system_reason
+from decube.kit.errors import (
+    NO_SPACE_ERRNOS,
+    NOT_PERMITTED_ERRNOS,
+    DecubeError,
+    Denied,
+    Exhausted,
+    NotFound,
+    Unavailable,
+    system_reason,
+)
 from decube.kit.files import sync_directory
 from decube.kit.ids import RandomIds
 
@@ -39,8 +48,6 @@ SMALL_BYTES_MAX: Final = 64 << 10
 
 _PRIVATE_DIRECTORY: Final = 0o700
 _PRIVATE_FILE: Final = 0o600
-_NO_SPACE: Final = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
-_NOT_ALLOWED: Final = (errno.EACCES, errno.EPERM, errno.EROFS)
 _NO_DIRECTORY_SYNC: Final = (errno.EINVAL, errno.EBADF)
 _RANDOM_IDS: Final = RandomIds()
 
@@ -296,9 +303,9 @@ def translate_os_error(verb: str, path: Path, error: OSError) -> DecubeError:
     text = f"cannot {verb} {path}: {reason}"
     if verb == "read" and error.errno in (errno.ENOENT, errno.ENOTDIR):
         return NotFound(f"{path} does not exist")
-    if error.errno in _NO_SPACE:
+    if error.errno in NO_SPACE_ERRNOS:
         return Exhausted(text, reason="no_room", hint="free some space, or set another location")
-    if error.errno in _NOT_ALLOWED:
+    if error.errno in NOT_PERMITTED_ERRNOS:
         if verb in ("read", "list"):
             return Denied(text, hint="allow this user to read it")
         return Denied(text, hint="allow this user to write there, or set another location")

@@ -12,6 +12,7 @@ from typing import Final
 
 from decube.client.hints import HINTS_BY_REASON
 from decube.kit.errors import (
+    NO_SPACE_ERRNOS,
     Damaged,
     DecubeError,
     Denied,
@@ -60,7 +61,7 @@ def exit_code_for_error(error: DecubeError) -> int:
 def translate_file_error(action: str, file: object, error: OSError) -> DecubeError:
     """Return the error for a file on this machine that a command cannot read or write."""
     message = f"cannot {action} {file}: {system_reason(error)}"
-    if error.errno in (errno.ENOSPC, errno.EDQUOT, errno.EFBIG):
+    if error.errno in NO_SPACE_ERRNOS:
         return Exhausted(message)
     return Denied(message) if error.errno == errno.EACCES else Invalid(message)
 

@@ -6,6 +6,8 @@ import errno
 from typing import TYPE_CHECKING, Any
 
 from decube.kit.errors import (
+    DISK_FULL_ERRNOS,
+    NOT_PERMITTED_ERRNOS,
     AlreadyExists,
     Closed,
     Compacted,
@@ -32,9 +34,6 @@ if TYPE_CHECKING:
     Attributes = Mapping[str, Any]
     ErrorFactory = Callable[[str, Attributes], DecubeError]
 
-_NOT_PERMITTED = {errno.EACCES, errno.EPERM, errno.EROFS}
-_NO_SPACE = {errno.ENOSPC, errno.EDQUOT, errno.EMFILE}
-
 
 def translate(error: StoreError) -> DecubeError:
     """Convert a `_native.StoreError` to the matching `DecubeError`."""
@@ -59,9 +58,9 @@ def _closed_error(message: str, attributes: Attributes) -> DecubeError:
 
 def _io_error(message: str, attributes: Attributes) -> DecubeError:
     code = attributes.get("errno")
-    if code in _NOT_PERMITTED:
+    if code in NOT_PERMITTED_ERRNOS:
         return Denied(message, reason="not_permitted", **attributes)
-    if code in _NO_SPACE:
+    if code in DISK_FULL_ERRNOS or code == errno.EMFILE:
         return Exhausted(message, reason="no_room", **attributes)
     return Unavailable(message, reason="io", **attributes)
 
