@@ -45,6 +45,7 @@ from decube.parts.orchestrator.model.conditions import (
     find_condition,
     pod_condition_with_timestamps,
     with_condition,
+    with_observed_generation,
 )
 from decube.parts.orchestrator.model.kinds import (
     DEPLOYMENTS,
@@ -216,7 +217,7 @@ class StalePodDisruptionController(Controller[Pod]):
         reset = pod_condition_with_timestamps(
             {"type": "DisruptionTarget", "status": "False"}, snapshot.timestamp
         )
-        reset["observedGeneration"] = pod["metadata"].get("generation", 0)
+        reset = with_observed_generation(reset, pod)
         status = {**status, "conditions": with_condition(status["conditions"], reset)}
         return ReconcilePlan([plan_status_update_unless_stale(pod, status)])
 

@@ -22,7 +22,7 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
     send_api_writes,
 )
 from decube.parts.orchestrator.controllers.runtime.snapshot import new_partial_object_decoder
-from decube.parts.orchestrator.model.conditions import with_condition
+from decube.parts.orchestrator.model.conditions import with_condition, with_observed_generation
 from decube.parts.orchestrator.model.kinds import PODS
 from decube.parts.orchestrator.model.pods import TERMINAL_PHASES, is_terminal
 
@@ -132,9 +132,9 @@ def plan_marking_pod_failed(pod: Pod, condition: PodCondition | None = None) -> 
         if is_terminal(current):
             return current
         status: PodStatus = {**current.get("status", {}), "phase": "Failed"}
-        status["observedGeneration"] = generation = pod["metadata"].get("generation", 0)
+        status["observedGeneration"] = pod["metadata"].get("generation", 0)
         if condition is not None:
-            observed: PodCondition = {**condition, "observedGeneration": generation}
+            observed = with_observed_generation(condition, pod)
             status["conditions"] = with_condition(status.get("conditions"), observed)
         return {**current, "status": status}
 

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.api import PodCondition
+    from decube.parts.orchestrator.model.api import Pod, PodCondition
 
 ConditionT = TypeVar("ConditionT", bound=Mapping[str, Any])
 _COMPARED_FIELDS: Final = ("status", "reason", "message", "observedGeneration")
@@ -44,6 +44,17 @@ def with_condition(conditions: list[ConditionT] | None, new: ConditionT) -> list
     if current.get("status") == new["status"] and "lastTransitionTime" in current:
         new = cast(ConditionT, {**new, "lastTransitionTime": current["lastTransitionTime"]})
     return [new if condition is current else condition for condition in conditions or ()]
+
+
+def disruption_target_condition(reason: str, message: str) -> PodCondition:
+    """Return the condition of a pod that ends through no fault of its own, which Jobs can match."""
+    return {"type": "DisruptionTarget", "status": "True", "reason": reason, "message": message}
+
+
+def with_observed_generation(condition: PodCondition, pod: Pod) -> PodCondition:
+    """Add a pod's generation to a condition, like `CalculatePodConditionObservedGeneration`."""
+    generation = pod["metadata"].get("generation")
+    return {**condition, "observedGeneration": generation} if generation else condition
 
 
 def pod_condition_with_timestamps(new: PodCondition, now: str) -> PodCondition:

@@ -5,7 +5,11 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from decube.model.timestamps import rfc3339
-from decube.parts.orchestrator.model.conditions import find_condition, with_condition
+from decube.parts.orchestrator.model.conditions import (
+    find_condition,
+    with_condition,
+    with_observed_generation,
+)
 from decube.parts.orchestrator.model.kinds import PODS
 from decube.parts.orchestrator.model.metadata import key_of, uid_of
 from decube.parts.orchestrator.model.pods import TERMINAL_PHASES, is_sidecar
@@ -77,9 +81,7 @@ def apply_condition_updates(
             "status": str(is_true),
             "lastTransitionTime": rfc3339(now),
         }
-        if generation := pod["metadata"].get("generation"):
-            condition["observedGeneration"] = generation
-        conditions = with_condition(conditions, condition | details)
+        conditions = with_condition(conditions, with_observed_generation(condition, pod) | details)
     return conditions
 
 

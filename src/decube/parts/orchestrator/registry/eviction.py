@@ -29,18 +29,14 @@ from decube.parts.orchestrator.registry.storage.unreadable import unreadable_obj
 
 if TYPE_CHECKING:
     from decube.kit.clock import Clock
-    from decube.parts.orchestrator.model.api import Pod, PodCondition, PodDisruptionBudget
+    from decube.parts.orchestrator.model.api import Pod, PodDisruptionBudget
     from decube.parts.orchestrator.registry.service import Registry
     from decube.store.protocol import Store
 
 _NOT_RUNNING: Final = ("Pending", *TERMINAL_PHASES)
-_DISRUPTION_TARGET: Final[PodCondition] = {
-    "type": "DisruptionTarget",
-    "status": "True",
-    "reason": "EvictionByEvictionAPI",
-    "message": "Eviction API: evicting",
-}
-"""A Job's `podFailurePolicy` can match this condition to ignore the failure."""
+_DISRUPTION_TARGET: Final = conditions.disruption_target_condition(
+    "EvictionByEvictionAPI", "Eviction API: evicting"
+)
 
 
 async def evict(

@@ -9,7 +9,12 @@ import structlog
 from decube.kit.errors import DecubeError
 from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.events import EventRecorder, InvolvedObject, PendingEvent
-from decube.parts.orchestrator.model.conditions import pod_condition_with_timestamps, with_condition
+from decube.parts.orchestrator.model.conditions import (
+    disruption_target_condition,
+    pod_condition_with_timestamps,
+    with_condition,
+    with_observed_generation,
+)
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES, PODS
 from decube.parts.orchestrator.model.metadata import ObjectKey, with_annotations
@@ -149,12 +154,8 @@ class Binder:
     ) -> bool:
         """Give a pod the `DisruptionTarget` condition and delete it. Return False if rejected."""
         now = rfc3339(self._clock.now())
-        condition: PodCondition = {
-            "type": "DisruptionTarget",
-            "status": "True",
-            "reason": PREEMPTION_REASON,
-            "message": f"{DEFAULT_SCHEDULER}: preempting to accommodate a higher priority pod",
-        }
+        message = f"{DEFAULT_SCHEDULER}: preempting to accommodate a higher priority pod"
+        condition = disruption_target_condition(PREEMPTION_REASON, message)
 
         def add_disruption_condition(pod: Pod) -> Pod:
             return {**pod, "status": _status_with_condition(pod, condition, now)}
@@ -213,12 +214,8 @@ def _new_unschedulable_status_update(failure: SchedulingFailure, now: str) -> Ba
 def _status_with_condition(pod: Pod, condition: PodCondition, now: str) -> PodStatus:
     """Return a copy of a pod's status with a condition added or replaced."""
     status = pod.get("status", {})
-    if generation := pod["metadata"].get("generation"):
-        condition = {**condition, "observedGeneration": generation}
-    conditions = with_condition(
-        status.get("conditions"), pod_condition_with_timestamps(condition, now)
-    )
-    return {**status, "conditions": conditions}
+    condition = pod_condition_with_timestamps(with_observed_generation(condition, pod), now)
+    return {**status, "conditions": with_condition(status.get("conditions"), condition)}
 
 
 def _pod_event_reference(key: ObjectKey, uid: str) -> InvolvedObject:

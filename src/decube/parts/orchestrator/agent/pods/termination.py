@@ -9,7 +9,11 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from decube.containers.cgroups import PodCgroup
 from decube.kit.tasks import cancel_and_wait
 from decube.parts.orchestrator.agent.runtime.state import containers_in_termination_order
-from decube.parts.orchestrator.model.conditions import with_condition
+from decube.parts.orchestrator.model.conditions import (
+    disruption_target_condition,
+    with_condition,
+    with_observed_generation,
+)
 from decube.parts.orchestrator.model.metadata import uid_of
 from decube.parts.orchestrator.model.pods import (
     init_and_regular_containers,
@@ -19,7 +23,7 @@ from decube.parts.orchestrator.model.pods import (
 if TYPE_CHECKING:
     from decube.parts.orchestrator.agent.pods.context import PodWorkerDependencies
     from decube.parts.orchestrator.agent.runtime.state import PodRuntimeState
-    from decube.parts.orchestrator.model.api import Pod, PodCondition, PodStatus
+    from decube.parts.orchestrator.model.api import Pod, PodStatus
 
 _GRACE_AFTER_WAIT_S_MIN: Final = 2.0
 """A container gets this long to exit if its hook or earlier containers used up the grace period."""
@@ -51,13 +55,8 @@ class PodKillRequest(NamedTuple):
             "message": self.message,
         }
         if self.is_disruption:
-            condition: PodCondition = {
-                "type": "DisruptionTarget",
-                "status": "True",
-                "lastTransitionTime": now,
-                "reason": "TerminationByKubelet",
-                "message": self.message,
-            }
+            condition = disruption_target_condition("TerminationByKubelet", self.message)
+            condition = with_observed_generation({**condition, "lastTransitionTime": now}, pod)
             status["conditions"] = with_condition(status.get("conditions"), condition)
         return {**pod, "status": status}
 

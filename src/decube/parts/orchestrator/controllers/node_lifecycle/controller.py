@@ -28,7 +28,11 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
 )
 from decube.parts.orchestrator.controllers.runtime.watches import Watch
 from decube.parts.orchestrator.model.api import Node, Pod, PodCondition, Taint
-from decube.parts.orchestrator.model.conditions import with_condition
+from decube.parts.orchestrator.model.conditions import (
+    disruption_target_condition,
+    with_condition,
+    with_observed_generation,
+)
 from decube.parts.orchestrator.model.kinds import NODES, PODS
 from decube.parts.orchestrator.model.metadata import (
     ObjectKey,
@@ -161,14 +165,10 @@ def _min_toleration_s(pod: Pod, taints: list[Taint]) -> float | None:
 
 
 def _plan_pod_delete_for_taint(pod: Pod, now: str) -> Step:
-    disruption: PodCondition = {
-        "type": "DisruptionTarget",
-        "status": "True",
-        "reason": "DeletionByTaintManager",
-        "message": "Taint manager: deleting due to NoExecute taint",
-        "observedGeneration": pod["metadata"].get("generation", 0),
-        "lastTransitionTime": now,
-    }
+    disruption = disruption_target_condition(
+        "DeletionByTaintManager", "Taint manager: deleting due to NoExecute taint"
+    )
+    disruption = with_observed_generation({**disruption, "lastTransitionTime": now}, pod)
     updates = [] if is_terminal(pod) else [_plan_pod_condition_update(pod, disruption)]
     message = f"Marking for deletion Pod {namespace_of(pod)}/{name_of(pod)}"
     evicted = EventToRecord("TaintManagerEviction", message, involved_object=pod)

@@ -22,6 +22,7 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
     plan_delete,
     send_api_writes,
 )
+from decube.parts.orchestrator.model.conditions import disruption_target_condition
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import LEASES, NODES, PODS
 from decube.parts.orchestrator.model.metadata import name_of
@@ -147,10 +148,5 @@ class OrphanedPodCollector:
 
 
 def _orphaned_pod_disruption_condition(now: str) -> PodCondition:
-    return {
-        "type": "DisruptionTarget",
-        "status": "True",
-        "lastTransitionTime": now,
-        "reason": "DeletionByPodGC",
-        "message": "PodGC: node no longer exists",
-    }
+    condition = disruption_target_condition("DeletionByPodGC", "PodGC: node no longer exists")
+    return {**condition, "lastTransitionTime": now}

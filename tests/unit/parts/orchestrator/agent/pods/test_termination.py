@@ -1,4 +1,4 @@
-"""Deleted pods get their whole grace period, whatever the clocks say."""
+"""The grace period of deleted pods, and the status of those that the node stops."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 from unittest.mock import Mock, patch
 
 from decube.parts.orchestrator.agent.pods.manager import PodManager
-from decube.parts.orchestrator.agent.pods.termination import deletion_grace_period_s
+from decube.parts.orchestrator.agent.pods.termination import PodKillRequest, deletion_grace_period_s
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import ObjectMeta, PodSpec
@@ -29,3 +29,10 @@ def test_an_orphaned_pod_gets_its_stop_signal() -> None:
     with patch.object(manager, "_start_pod_worker") as start:
         manager._remove_orphaned_pod("u")
     assert deletion_grace_period_s(start.call_args.args[0]) == 2
+
+
+def test_the_condition_of_a_disrupted_pod_has_its_generation() -> None:
+    request = PodKillRequest("Evicted", "low on memory", is_disruption=True)
+    pod = request.pod_with_failed_status({"metadata": {"generation": 3}}, "2026-01-01T00:00:00Z")
+    [condition] = pod["status"]["conditions"]
+    assert (condition["reason"], condition["observedGeneration"]) == ("TerminationByKubelet", 3)
