@@ -95,21 +95,26 @@ class _ClusterOptions(Credentials):
     ] = None
     address: Address = DEFAULT_ADDRESS
 
+    def request_timeout(self) -> Timeout:
+        """Return the time limit of each request."""
+        return TIMEOUT_DEFAULT
+
     def server(self) -> Server:
         """Return the options of the DeCube server."""
         credentials = {field.name: getattr(self, field.name) for field in fields(Credentials)}
-        return Server(**credentials, address=self.address)
+        return Server(**credentials, address=self.address, timeout=self.request_timeout())
 
-    def call(self, work: Callable[[Session], Awaitable[T]], request_timeout_s: float) -> T:
+    def run(self, work: Callable[[Session], Awaitable[T]]) -> T:
         """Run a coroutine with a session, and return its result."""
         import asyncio
 
         from decube.client.kubernetes.client import KubernetesClient
 
         config = find_client_config(self.server(), self.kubeconfig)
+        timeout_s = self.request_timeout().seconds
 
         async def main() -> T:
-            api = KubernetesClient(config, timeout_s=request_timeout_s, repeats_writes=False)
+            api = KubernetesClient(config, timeout_s=timeout_s, repeats_writes=False)
             try:
                 await api.select_ready_server()
                 return await work(Session(api, self.namespace or config.namespace))
@@ -129,9 +134,9 @@ class Cluster(_ClusterOptions):
 
     timeout: Annotated[Timeout, Parameter(group="Connection")] = TIMEOUT_DEFAULT
 
-    def run(self, work: Callable[[Session], Awaitable[T]]) -> T:
-        """Run a coroutine with a session, and return its result."""
-        return self.call(work, self.timeout.seconds)
+    def request_timeout(self) -> Timeout:
+        """Return `--timeout`."""
+        return self.timeout
 
 
 @Parameter(name="*")
@@ -140,10 +145,6 @@ class WaitingCluster(_ClusterOptions):
     """Cluster options whose `--timeout` limits the whole wait."""
 
     timeout: Annotated[Timeout | None, Parameter(help="The maximum time to wait.")] = None
-
-    def run(self, work: Callable[[Session], Awaitable[T]]) -> T:
-        """Run a coroutine with a session, and return its result."""
-        return self.call(work, TIMEOUT_DEFAULT.seconds)
 
     def timeout_s(self, default_s: float) -> float:
         """Return `--timeout` in seconds, or the command's default."""

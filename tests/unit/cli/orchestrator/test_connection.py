@@ -11,6 +11,7 @@ import pytest
 from tests.support.network.http_server import responding, send
 
 from decube.cli.main import run
+from decube.cli.options import TIMEOUT_DEFAULT
 from decube.cli.orchestrator.options import Cluster, Session
 from decube.client.kubernetes.kubeconfig_file import kubeconfig_of
 from decube.kit.errors import Unavailable
@@ -33,6 +34,19 @@ def test_a_user_without_a_token_is_asked_to_log_in(
     with responding(from_afar) as address:
         assert run([*typed.split(), "--address", address]) == 10
     assert "decube login" in capsys.readouterr().err
+
+
+def test_the_timeout_also_limits_the_search_for_the_api(capsys: pytest.CaptureFixture[str]) -> None:
+    has_given_up = threading.Event()
+
+    def respond_late(request: BaseHTTPRequestHandler) -> None:
+        if not has_given_up.wait(TIMEOUT_DEFAULT.seconds / 2):
+            from_afar(request)
+
+    with responding(respond_late) as address:
+        run(["get", "pods", "--address", address, "--timeout", "100ms"])
+        has_given_up.set()
+    assert "did not respond in time" in capsys.readouterr().err
 
 
 def test_a_write_is_not_repeated_after_its_connection_broke(tmp_path: Path) -> None:
