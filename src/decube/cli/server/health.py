@@ -83,7 +83,8 @@ def _check_local_health(
     except NoServer:
         if is_selected:
             raise
-        address = os.environ.get("DECUBE_ADDRESS") or f"http://{DEFAULT_ADDRESS}"
+        scheme = "https" if credentials.is_given else "http"
+        address = os.environ.get("DECUBE_ADDRESS") or f"{scheme}://{DEFAULT_ADDRESS}"
         with suppress(DecubeError):
             # A healthy server on another machine must not hide that this one is down.
             client = Server(**vars(credentials), address=address).client()
