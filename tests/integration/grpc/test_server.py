@@ -188,9 +188,9 @@ async def test_a_stop_notifies_health_watchers_and_rejects_new_calls(api: GrpcAp
     async with asyncio.timeout(WAIT_S_MAX):
         first = await watch.read()
         assert first.status == health_pb2.HealthCheckResponse.SERVING
-        stopping = asyncio.create_task(api.server.stop(timeout_s=1.0))
+        stopping = asyncio.create_task(api.server.stop(timeout_s=2 * WAIT_S_MAX))
         second = await watch.read()
         assert second.status == health_pb2.HealthCheckResponse.NOT_SERVING
-        watch.cancel()
+        await failure(watch.read(), grpc.StatusCode.UNAVAILABLE)
         await stopping
     await failure(api.calls.GetPod(pb.GetPodRequest(name="a")), grpc.StatusCode.UNAVAILABLE)

@@ -42,6 +42,7 @@ class ServingHealth:
         self._polling: asyncio.Task[None] | None = None
         self._status: int = HealthCheckResponse.NOT_SERVING
         self._changed = asyncio.Event()
+        self._is_stopped = False
 
     def handlers(self) -> dict[str, Handler]:
         """Return the handlers by path."""
@@ -53,10 +54,11 @@ class ServingHealth:
         self._polling = asyncio.create_task(self._poll_health(), name="grpc-health")
 
     async def stop(self) -> None:
-        """Stop polling the server's health, and report NOT_SERVING."""
+        """Stop polling the server's health, report NOT_SERVING, and end the watches."""
         if self._polling is not None:
             await cancel_and_wait(self._polling)
-        self._publish(is_serving=False)
+        self._status, self._is_stopped = HealthCheckResponse.NOT_SERVING, True
+        self._changed.set()
 
     async def _poll_health(self) -> None:
         while True:
@@ -81,8 +83,10 @@ class ServingHealth:
         is_known, sent = request.service in self._services, None
         while True:
             status = self._status if is_known else HealthCheckResponse.SERVICE_UNKNOWN
-            if status == sent:
-                await self._changed.wait()
-            else:
+            if status != sent:
                 await context.send(HealthCheckResponse(status=status))
                 sent = status
+            elif self._is_stopped:
+                raise CallError(StatusCode.UNAVAILABLE, "the server is stopping")
+            else:
+                await self._changed.wait()

@@ -104,7 +104,9 @@ class GrpcServer:
         except Exception:  # noqa: BLE001 - the root of a task
             _log.exception("cannot load the gRPC API")
             return
-        if not self._stopping.is_set():
+        if self._stopping.is_set():
+            await self._router.health.stop()
+        else:
             self._router.health.start()
 
     def _create_router(self) -> GrpcRouter:
