@@ -196,6 +196,7 @@ BOMBS = {
         {"template": {"spec": {"containers": [{"name": "c", "env": [n]} for n in named(2000)]}}},
         413,
     ),
+    "a canonical quantity": (JSON, template(resources={"limits": {"cpu": "1000e999"}}), 400),
     "a quantity": (JSON, template(resources={"limits": {"cpu": "1e9999"}}), 400),
 }
 

@@ -33,6 +33,8 @@ _QUANTITY_PATTERN: Final = re.compile(
     r"(?P<sign>[+-]?)(?P<whole>[0-9]*)(?:\.(?P<fraction>[0-9]*))?"
     r"(?:(?P<suffix>[numkMGTPE]|[KMGTPE]i)|[eE](?P<exponent>[+-]?[0-9]{1,4}))?"
 )
+_FORMER_CANONICAL_FORM: Final = re.compile(r"-?[1-9][0-9]*e18")
+"""How a9347073 stored larger exponents. Rewriting it would change immutable fields."""
 Family = Literal["decimal", "binary", "exponent"]
 
 
@@ -62,7 +64,7 @@ class Quantity(NamedTuple):
                 number, power = number // 1024, power + 1
             return f"{number}{_BINARY[power]}"
         number, exponent = self.nano, -9
-        while exponent < _DECIMAL["E"] and not number % 1000:
+        while not number % 1000 and (self.family == "exponent" or exponent < _DECIMAL["E"]):
             number, exponent = number // 1000, exponent + 3
         if self.family == "exponent":
             return f"{number}e{exponent}" if exponent else str(number)
@@ -97,4 +99,4 @@ def parse_quantity(quantity: str) -> Quantity:
 @lru_cache(maxsize=4096)
 def canonical_quantity(quantity: str) -> str:
     """Return the canonical form of a quantity. Raises `ValueError`."""
-    return str(parse_quantity(quantity))
+    return quantity if _FORMER_CANONICAL_FORM.fullmatch(quantity) else str(parse_quantity(quantity))

@@ -19,6 +19,10 @@ from decube.parts.orchestrator.model.quantities import canonical_quantity, parse
         ("100Ki", "100Ki"),
         ("0.5Ki", "512"),
         ("2e3", "2e3"),
+        ("1e30", "1e30"),
+        ("1.5e30", "1500e27"),
+        ("1e999", "1e999"),
+        ("1000e18", "1000e18"),  # as a9347073 stored it
         ("12E", "12E"),
         ("-0", "0"),
         ("+1", "1"),

@@ -78,15 +78,17 @@ def _integer_normalizer(type_name: str) -> Callable[[Any], Any]:
 def _normalize_quantity(value: Any) -> str:  # noqa: ANN401 - any JSON
     if type(value) not in (str, int, float):
         raise_wrong_type(value, "Quantity")
-    text = str(value)
-    if len(text) > _LENGTH_MAX or _HUGE_EXPONENT.search(text):
-        raise JsonUnmarshalError(
-            f"the quantity {shorten_for_message(text)} has too many digits", ""
-        )
     try:
-        return canonical_quantity(text)
+        # Controllers copy the canonical form, so it has to be valid too.
+        return _require_few_digits(canonical_quantity(_require_few_digits(str(value))))
     except ValueError as error:
         raise JsonUnmarshalError(str(error), "") from error
+
+
+def _require_few_digits(quantity: str) -> str:
+    if len(quantity) > _LENGTH_MAX or _HUGE_EXPONENT.search(quantity):
+        raise ValueError(f"the quantity {shorten_for_message(quantity)} has too many digits")
+    return quantity
 
 
 def _timestamp_normalizer(precision: str) -> Callable[[Any], Any]:
