@@ -150,3 +150,10 @@ async def test_definitions_alone_do_not_pause_the_target(
         options = MigrationOptions(prefixes=PrefixMapping(prefix, prefix), switches=False)
         await migrate(source, target, options)
         assert await has_rows(moved, KeyRange(JOBS_PAUSED_KEY), serializable=False) == is_paused
+
+
+async def test_a_damaged_state_of_access_control_counts_as_on() -> None:
+    async with embedded() as old, embedded() as new, serving(old) as source, serving(new) as target:
+        await old.txn(Txn(success=(Put(KEY, b'{"is_on":false'),)))
+        with pytest.raises(Denied, match="access control"):
+            await migrate(source, target)
