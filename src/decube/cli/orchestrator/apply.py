@@ -52,7 +52,8 @@ def apply(
 
     Files contain Kubernetes manifests, jobs as for `decube jobs create`, or both.
     In an object, fields that the files never had stay as they are; a job is
-    replaced as a whole. A failure does not stop the other objects and jobs.
+    replaced as a whole. A rejected object or job does not stop the others.
+    If there are objects but no Kubernetes API, the jobs are not applied either.
 
     For example:
 
