@@ -10,11 +10,11 @@ from collections.abc import Sequence
 from typing import Final, NoReturn
 
 from decube.cli.terminal.errors import INTERRUPTED, PIPE_CLOSED, report_error
-from decube.kit.errors import DecubeError, Exhausted
+from decube.kit.errors import NO_SPACE_ERRNOS, DecubeError, Exhausted
 from decube.kit.imports import block_import
 from decube.kit.text import escape_unencodable_output
 
-_OUTPUT_FULL: Final = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EIO)
+_OUTPUT_FULL: Final = (*NO_SPACE_ERRNOS, errno.EIO)
 _GC_THRESHOLD: Final = 50_000
 """Allocations between collections: a command's imports make up to 40,000, and little garbage."""
 
