@@ -79,8 +79,10 @@ def _normalize_quantity(value: Any) -> str:  # noqa: ANN401 - any JSON
     if type(value) not in (str, int, float):
         raise_wrong_type(value, "Quantity")
     try:
+        text = _require_few_digits(str(value))
+        canonical = canonical_quantity(text)
         # Controllers copy the canonical form, so it has to be valid too.
-        return _require_few_digits(canonical_quantity(_require_few_digits(str(value))))
+        return canonical if canonical == text else _require_few_digits(canonical)
     except ValueError as error:
         raise JsonUnmarshalError(str(error), "") from error
 
