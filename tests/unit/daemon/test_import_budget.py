@@ -102,4 +102,4 @@ def test_an_agent_does_not_import_what_it_rarely_needs() -> None:
     package = "decube.parts.orchestrator.agent"
     imports = f"{package}.process, {package}.node_name, decube.parts.orchestrator.dns.server"
     modules = modules_of(f"import sys, {imports}; print(*sys.modules)")
-    assert not modules & {"cryptography", "dns", "grpc", "litestar"}
+    assert not modules & {"cryptography", "dns", "grpc", "litestar", "numpy"}
