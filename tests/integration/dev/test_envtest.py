@@ -170,4 +170,4 @@ def test_the_api_server_does_not_import_what_it_does_not_need() -> None:
     program = "import sys, decube.daemon.envtest.api_server; print(*sys.modules)"
     modules = set(subprocess.check_output([sys.executable, "-c", program], text=True).split())
     controllers = "decube.parts.orchestrator.controllers.manager"
-    assert not modules & {"grpc", "litestar", "yaml", controllers}
+    assert not modules & {"grpc", "litestar", "numpy", "yaml", controllers}
