@@ -12,9 +12,7 @@ from functools import lru_cache
 from typing import Final, Literal, NamedTuple
 
 _NANO: Final = 10**9
-_EXACT_DIGITS: Final = 18
-"""Longer numbers are limited to 64 bits."""
-_MAX: Final = (2**63 - 1) * _NANO
+_BINARY_MAX: Final = (2**63 - 1) * _NANO
 _DECIMAL: Final = {
     "n": -9,
     "u": -6,
@@ -91,8 +89,8 @@ def parse_quantity(quantity: str) -> Quantity:
         exponent += _DECIMAL[suffix]
     number = int(f"{match['whole']}{fraction}") * scale
     nano = number * 10**exponent if exponent >= 0 else -(-number // 10**-exponent)
-    if len(f"{number}") > _EXACT_DIGITS:
-        nano = min(nano, _MAX)
+    if family == "binary":
+        nano = min(nano, _BINARY_MAX)
     return Quantity(-nano if match["sign"] == "-" else nano, family)
 
 

@@ -28,7 +28,8 @@ from decube.parts.orchestrator.model.quantities import canonical_quantity, parse
         ("+1", "1"),
         (".5", "500m"),
         ("0.0000000001", "1n"),
-        ("99999999999999999999", "9223372036854775807"),
+        ("99999999999999999999", "99999999999999999999"),
+        ("9Ei", "9223372036854775807"),
     ],
 )
 def test_a_quantity_has_one_form(text: str, expected: str) -> None:
