@@ -109,6 +109,7 @@ async def test_claims_describe_the_user(issuer: OidcIssuer) -> None:
         ({"aud": {"decube": 1}}, "aud is not a list"),
         ({"iss": "https://other.example.com"}, "not configured"),
         ({"iss": None}, "not configured"),
+        ({"iss": "https://kubernetes.default.svc", "kubernetes.io": {}}, "for the Kubernetes API"),
         ({"tenant": "two"}, "tenant has not the required value"),
         ({"tenant": None}, "tenant has not the required value"),
         ({"sub": None}, "sub is missing"),

@@ -87,6 +87,11 @@ class Issuers:
     def _find_token_issuer(self, token: Jwt) -> _TrustedIssuer:
         trusted = self._issuers.get(token.string_claim("iss"))
         if trusted is None:
+            if any(claim.startswith("kubernetes.io") for claim in token.claims):
+                raise token_error(
+                    "its issuer (iss) is not configured; a service account's token is for the "
+                    "Kubernetes API of its own cluster"
+                )
             raise token_error("its issuer (iss) is not configured")
         return trusted
 
