@@ -96,6 +96,15 @@ def test_a_standby_without_a_primary_suggests_commands_that_work(tmp_path: Path)
             assert cli(*command).returncode == 0, command
 
 
+def test_the_status_of_a_standby_blames_its_missing_primary(tmp_path: Path) -> None:
+    """It said that the standby itself did not respond."""
+    with lone_standby(
+        tmp_path, DECUBE_ORCHESTRATOR_ENABLED="true", DECUBE_ORCHESTRATOR_ADDRESS="127.0.0.1:0"
+    ) as standby:
+        done = InnerCli({"DECUBE_ADDRESS": f"http://{standby.rest_address}"})("status")
+    assert re.search("nodes +unknown: the primary is not connected", done.stdout), done.stdout
+
+
 def test_a_snapshots_name_is_accepted_instead_of_its_id(tmp_path: Path) -> None:
     """`snapshots restore NAME` did not accept the name that the list shows."""
     with NodeProcess(tmp_path) as node:

@@ -113,7 +113,7 @@ class Replica(NodeProcess):
 
 
 @contextmanager
-def lone_standby(directory: Path) -> Iterator[Replica]:
+def lone_standby(directory: Path, **settings: str) -> Iterator[Replica]:
     """Run a standby that has data, but no primary."""
     with Replica(directory, "alone", "standby", free_port()) as standby:
         role = standby.environment
@@ -121,7 +121,7 @@ def lone_standby(directory: Path) -> Iterator[Replica]:
         standby.ensure_started()
         standby.put("kept")
         standby.stop()
-        standby.environment = role
+        standby.environment = {**role, **settings}
         standby.set_peers(f"127.0.0.1:{free_port()}")
         standby.ensure_started()
         yield standby

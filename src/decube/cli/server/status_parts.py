@@ -86,6 +86,9 @@ def _read_unreplicated_writes(client: RestClient, node: NodeInfo) -> PartState |
 def _read_nodes(client: RestClient, node: NodeInfo) -> PartState | None:
     if "kubernetes" not in node.get("apis", ()):
         return None
+    with suppress(Denied, Unauthenticated):
+        if (primary := _read_primary(client, node)) and not primary.fields["connected"]:
+            return _unknown("the primary is not connected")
     nodes = _read_node_states(client)
     not_ready = [name for name, state in nodes.items() if not state.startswith("Ready")]
     ready = len(nodes) - len(not_ready)
