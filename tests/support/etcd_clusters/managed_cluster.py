@@ -39,6 +39,7 @@ class ManagedMachine:
         self.host = "127.0.0.1"
         self.directory = directory
         self.log = directory.with_suffix(".log")
+        self._log_size_at_start = 0
         self.config = directory.with_suffix(".yaml")
         self.client_port, self.peer_port, self.gossip_port = free_port(), free_port(), free_port()
         self.settings: dict[str, Any] = {
@@ -62,6 +63,7 @@ class ManagedMachine:
         """Start the manager."""
         self.config.write_text(yaml.safe_dump(self.settings))
         with self.log.open("ab") as log:
+            self._log_size_at_start = log.tell()
             command = [str(DECUBE), "cluster", "run", "--verbose", "--config", str(self.config)]
             if self.unit is not None:
                 command = command_under(self.unit, command)
@@ -235,6 +237,10 @@ class ManagedMachine:
         """Whether the manager has logged a text."""
         return text in self.log.read_text(errors="replace")
 
+    def logged_since_start(self, text: str) -> bool:
+        """Whether the manager has logged a text since its last start."""
+        return text.encode() in self.log.read_bytes()[self._log_size_at_start :]
+
     def logged_errors(self) -> list[str]:
         """Return the lines that the manager has logged as errors."""
         lines = self.log.read_text(errors="replace").splitlines()
@@ -288,7 +294,7 @@ class ManagedCluster:
         self.start()
         self.wait_until_complete()
         wait_until(
-            lambda: all(machine.logged('"etcd runs"') for machine in self.machines),
+            lambda: all(machine.logged_since_start('"etcd runs"') for machine in self.machines),
             "the managers know their members",
         )
 
