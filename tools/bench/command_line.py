@@ -6,6 +6,7 @@ import os
 import resource
 import statistics
 import subprocess
+import sys
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING
@@ -20,6 +21,8 @@ if TYPE_CHECKING:
 ETCDCTL = PEERS / "etcdctl"
 RUNS = 3
 TARGET_S = 0.15
+FLOOR = "import asyncio, gc, msgspec, pathlib; gc.freeze()"
+"""Python with the libraries of the asynchronous clients, and with the same fast exit."""
 MANIFEST = "{apiVersion: v1, kind: ConfigMap, metadata: {name: bench}, data: {a: b}}"
 
 
@@ -60,6 +63,8 @@ def _compare(server: NodeProcess, runs: int) -> list[str]:
             words = command.removeprefix("kv ").split()
             line += f"; {peer.name}: {_cpu_s([peer, *words], theirs, server.directory, runs):.2f} s"
         lines.append(line)
+    floor_s = _cpu_s([sys.executable, "-c", FLOOR], {}, server.directory, runs)
+    lines.append(f"- the floor of `get`, `apply`, `kv` and `nodes`, `{FLOOR}`: {floor_s:.2f} s")
     return lines
 
 
