@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.cel.kubernetes.parsing import (
     declare_string_parsing_functions,
-    quote_like_go,
 )
 from decube.parts.orchestrator.cel.language.costs import (
     TRAVERSAL_FACTOR,
@@ -28,6 +27,7 @@ from decube.parts.orchestrator.cel.language.values import (
     OpaqueValue,
 )
 from decube.parts.orchestrator.cel.libraries.conversions import PARSING_STEPS
+from decube.parts.orchestrator.model.field_errors import format_value
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -71,7 +71,7 @@ def _parse_ip_address(text: str) -> IPv4Address | IPv6Address:
     except ValueError:
         has_family = "." in text or ":" in text
         problem = "invalid IP address" if has_family else "unable to parse IP"
-        raise ValueError(f"ParseAddr({quote_like_go(text)}): {problem}") from None
+        raise ValueError(f"ParseAddr({format_value(text)}): {problem}") from None
 
 
 def _parse_ip_value(text: str) -> IpValue:
@@ -79,11 +79,11 @@ def _parse_ip_value(text: str) -> IpValue:
         address = _parse_ip_address(text)
     except ValueError as error:
         problem = f"parse error during conversion from string: {error}"
-        raise EvaluationError(f"IP Address {quote_like_go(text)} {problem}") from None
+        raise EvaluationError(f"IP Address {format_value(text)} {problem}") from None
     if "%" in text:
-        raise EvaluationError(f"IP address {quote_like_go(text)} with zone value is not allowed")
+        raise EvaluationError(f"IP address {format_value(text)} with zone value is not allowed")
     if isinstance(address, IPv6Address) and address.ipv4_mapped:
-        raise EvaluationError(f"IPv4-mapped IPv6 address {quote_like_go(text)} is not allowed")
+        raise EvaluationError(f"IPv4-mapped IPv6 address {format_value(text)} is not allowed")
     return IpValue(address)
 
 
@@ -91,10 +91,10 @@ def _parse_cidr_value(text: str) -> CidrValue:
     try:
         cidr = _parse_cidr(text)
     except ValueError as error:
-        problem = f"netip.ParsePrefix({quote_like_go(text)}): {error}"
+        problem = f"netip.ParsePrefix({format_value(text)}): {error}"
         raise EvaluationError(f"{_CIDR_ERROR}: {_CIDR_ERROR}: {problem}") from None
     if isinstance(cidr.address, IPv6Address) and cidr.address.ipv4_mapped:
-        problem = f"IPv4-mapped IPv6 address {quote_like_go(text)} is not allowed"
+        problem = f"IPv4-mapped IPv6 address {format_value(text)} is not allowed"
         raise EvaluationError(f"{_CIDR_ERROR}: {problem}")
     return cidr
 
@@ -108,7 +108,7 @@ def _parse_cidr(text: str) -> CidrValue:
     if "%" in address_text:
         raise ValueError("IPv6 zones cannot be present in a prefix")
     if not _PREFIX_LENGTH.fullmatch(length):
-        raise ValueError(f"bad bits after slash: {quote_like_go(length)}")
+        raise ValueError(f"bad bits after slash: {format_value(length)}")
     if int(length) > address.max_prefixlen:
         raise ValueError("prefix length out of range")
     return CidrValue(address, int(length))

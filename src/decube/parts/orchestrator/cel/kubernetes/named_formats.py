@@ -6,7 +6,6 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.cel.kubernetes.urls import url_validation_error
 from decube.parts.orchestrator.cel.language.costs import (
     CallCostEstimate,
     regex_match_cost,
@@ -22,6 +21,7 @@ from decube.parts.orchestrator.cel.language.types import (
 from decube.parts.orchestrator.cel.language.values import NONE, OpaqueValue, OptionalValue
 from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.string_formats import FORMAT_CHECKS
+from decube.parts.orchestrator.validation.urls import url_validation_error
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from typing import TYPE_CHECKING
 
 from decube.parts.orchestrator.cel.language.costs import (
@@ -19,11 +18,6 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
     from decube.parts.orchestrator.cel.language.values import Value
-
-
-def quote_like_go(text: str) -> str:
-    """Quote a string for an error message, like Go's `%q`."""
-    return json.dumps(text, ensure_ascii=False)
 
 
 def declare_string_parsing_functions(

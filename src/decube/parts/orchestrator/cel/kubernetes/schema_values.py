@@ -7,7 +7,6 @@ null counts as absent.
 
 from __future__ import annotations
 
-import re
 from typing import TYPE_CHECKING, Final
 
 from decube.kit.documents.go_base64 import decode_base64
@@ -31,11 +30,10 @@ from decube.parts.orchestrator.cel.language.values import (
     list_contains,
 )
 from decube.parts.orchestrator.cel.libraries.times import (
-    SECOND,
-    UNITS,
     parse_duration,
     parse_timestamp,
 )
+from decube.parts.orchestrator.validation.durations import parse_strfmt_duration_ns
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
@@ -55,13 +53,6 @@ _CLASSES: Final[Mapping[str, tuple[tuple[type, ...], str]]] = {
 _GO_TYPES: Final = {
     str: "string", int: "int64", float: "float64", bool: "bool", list: "[]interface {}",
     dict: "map[string]interface {}",
-}  # fmt: skip
-_WORDY_TERM: Final = re.compile(r"(?<!\d)(\d{1,18})\s*+([A-Za-zµ]++)")
-_DAY: Final = 24 * 3600 * SECOND
-_SHORT_UNITS: Final = {**UNITS, "hr": UNITS["h"], "d": _DAY, "w": 7 * _DAY, "wk": 7 * _DAY}
-_UNIT_PREFIXES: Final = {
-    "nano": "ns", "micro": "us", "milli": "ms", "sec": "s", "min": "m", "hour": "h", "day": "d",
-    "week": "w",
 }  # fmt: skip
 
 
@@ -114,22 +105,12 @@ def _parse_string_by_schema_format(text: str, format_name: str) -> Value:
 
 
 def _parse_strfmt_duration(text: str) -> Duration:
-    """Parse a Go duration, or one such as `1d` or `3 weeks`, like `strfmt.ParseDuration`."""
     try:
         return parse_duration(text)
     except EvaluationError:
-        terms = [
-            (int(count), _duration_unit_in_nanoseconds(unit.lower()))
-            for count, unit in _WORDY_TERM.findall(text)
-        ]
-        if not any(unit for _, unit in terms):
+        if (nanoseconds := parse_strfmt_duration_ns(text)) is None:
             raise
-        return Duration(sum(count * unit for count, unit in terms))
-
-
-def _duration_unit_in_nanoseconds(unit: str) -> int:
-    short = next((short for word, short in _UNIT_PREFIXES.items() if unit.startswith(word)), unit)
-    return _SHORT_UNITS.get(short, 0)
+        return Duration(nanoseconds)
 
 
 def _decode_base64_bytes(text: str) -> bytes:

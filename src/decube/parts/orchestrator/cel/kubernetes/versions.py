@@ -9,12 +9,12 @@ from typing import Final
 from decube.parts.orchestrator.cel.kubernetes.parsing import (
     declare_comparison_functions,
     declare_string_parsing_functions,
-    quote_like_go,
 )
 from decube.parts.orchestrator.cel.language.declarations import MemberOverload
 from decube.parts.orchestrator.cel.language.meter import charge_cpu_budget
 from decube.parts.orchestrator.cel.language.types import BOOL, INT, struct_type
 from decube.parts.orchestrator.cel.language.values import INT_MAX, EvaluationError, OpaqueValue
+from decube.parts.orchestrator.model.field_errors import format_value
 
 SEMVER: Final = struct_type("kubernetes.Semver")
 _NUMBER_NAMES: Final = ("major", "minor", "patch")
@@ -47,7 +47,7 @@ def _parse_semver(text: str, should_normalize: bool = False) -> SemverValue:  # 
     identifiers = tuple(map(_parse_prerelease_identifier, prerelease.split(".") if dash else ()))
     for part in build.split(".") if plus else ():
         if not _IDENTIFIER.fullmatch(part):
-            problem = f"Invalid character(s) found in build meta data {quote_like_go(part)}"
+            problem = f"Invalid character(s) found in build meta data {format_value(part)}"
             raise EvaluationError(problem if part else "Build meta data is empty")
     return SemverValue(numbers, identifiers)
 
@@ -69,26 +69,26 @@ def _trim_leading_zeros(part: str) -> str:
 
 def _parse_version_number(name: str, text: str) -> int:
     if not _DIGITS.fullmatch(text):
-        raise EvaluationError(f"Invalid character(s) found in {name} number {quote_like_go(text)}")
+        raise EvaluationError(f"Invalid character(s) found in {name} number {format_value(text)}")
     if _LEADING_ZEROS.match(text):
         raise EvaluationError(
-            f"{name.title()} number must not contain leading zeroes {quote_like_go(text)}"
+            f"{name.title()} number must not contain leading zeroes {format_value(text)}"
         )
     if not text or len(text) > len(str(INT_MAX)) or int(text) > INT_MAX:
         problem = "value out of range" if text else "invalid syntax"
-        raise EvaluationError(f"strconv.ParseUint: parsing {quote_like_go(text)}: {problem}")
+        raise EvaluationError(f"strconv.ParseUint: parsing {format_value(text)}: {problem}")
     return int(text)
 
 
 def _parse_prerelease_identifier(text: str) -> tuple[int, int, str]:
     if not _IDENTIFIER.fullmatch(text):
-        problem = f"Invalid character(s) found in prerelease {quote_like_go(text)}"
+        problem = f"Invalid character(s) found in prerelease {format_value(text)}"
         raise EvaluationError(problem if text else "Prerelease is empty")
     if not text.isdigit():
         return 1, 0, text
     if _LEADING_ZEROS.match(text):
         raise EvaluationError(
-            f"Numeric PreRelease version must not contain leading zeroes {quote_like_go(text)}"
+            f"Numeric PreRelease version must not contain leading zeroes {format_value(text)}"
         )
     return 0, _parse_version_number("prerelease", text), ""
 

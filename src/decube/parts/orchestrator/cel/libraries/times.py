@@ -15,8 +15,6 @@ from decube.parts.orchestrator.cel.language.meter import charge_cpu_budget
 from decube.parts.orchestrator.cel.language.syntax import Call, CompileIssue, Constant
 from decube.parts.orchestrator.cel.language.types import DURATION, INT, STRING, TIMESTAMP
 from decube.parts.orchestrator.cel.language.values import (
-    INT_MAX,
-    INT_MIN,
     Duration,
     EvaluationError,
     Timestamp,
@@ -27,21 +25,13 @@ from decube.parts.orchestrator.cel.libraries.conversions import (
     conversion_from_string_error,
 )
 from decube.parts.orchestrator.cel.libraries.standard import check_int_overflow, declare_operator
+from decube.parts.orchestrator.validation.durations import SECOND, UNITS, parse_go_duration_ns
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
 
     from decube.parts.orchestrator.cel.language.values import Value
 
-SECOND: Final = 10**9
-UNITS: Final = {
-    "ns": 1, "us": 10**3, "µs": 10**3, "μs": 10**3, "ms": 10**6, "s": SECOND, "m": 60 * SECOND,
-    "h": 3600 * SECOND,
-}  # fmt: skip
-"""The nanoseconds of each unit of a duration."""
-_TERM: Final = rf"(?=\.?\d)0*+(\d{{0,19}})(?:\.(\d{{0,30}})\d*+)?({'|'.join(UNITS)})"
-_DURATION_TERM: Final = re.compile(_TERM, re.ASCII)
-_DURATION: Final = re.compile(rf"[+-]?(?:(?:{_TERM})++|0)", re.ASCII)
 _TIMESTAMP: Final = re.compile(
     r"(\d{4})-(\d\d)-(\d\d)T(\d\d?):(\d\d):(\d\d)(?:[.,](\d{1,9})\d*+)?(Z|[+-]\d\d:[0-5]\d)",
     re.ASCII,
@@ -74,14 +64,9 @@ _DURATION_PARTS: Final = {
 def parse_duration(text: str) -> Duration:
     """Parse a duration such as `1h30m`, like `time.ParseDuration`. Raises `EvaluationError`."""
     charge_cpu_budget(PARSING_STEPS + 5 * len(text))
-    if _DURATION.fullmatch(text):
-        total = sum(
-            int(f"0{whole}{fraction}") * UNITS[unit] // 10 ** len(fraction)
-            for whole, fraction, unit in _DURATION_TERM.findall(text)
-        )
-        if INT_MIN <= (nanoseconds := -total if text[0] == "-" else total) <= INT_MAX:
-            return Duration(nanoseconds)
-    raise conversion_from_string_error(DURATION)
+    if (nanoseconds := parse_go_duration_ns(text)) is None:
+        raise conversion_from_string_error(DURATION)
+    return Duration(nanoseconds)
 
 
 def parse_timestamp(text: str) -> Timestamp:
