@@ -168,16 +168,3 @@ def domain_prefixed_path_error(value: str) -> str:
     if not domain or not path:
         return 'must be a domain-prefixed path (such as "acme.io/foo")'
     return subdomain(domain)
-
-
-def make_is_valid_check_from_parser(parse: Callable[[str], object]) -> Callable[[str], bool]:
-    """Turn a parser that raises `ValueError` into a function that says if a string is valid."""
-
-    def check(text: str) -> bool:
-        try:
-            parse(text)
-        except ValueError:
-            return False
-        return True
-
-    return check

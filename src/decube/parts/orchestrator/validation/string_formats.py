@@ -3,16 +3,16 @@
 from __future__ import annotations
 
 import re
-from datetime import date, datetime
+from datetime import date
 from email.utils import parseaddr
-from ipaddress import IPv4Address, IPv6Address, ip_interface
+from ipaddress import ip_address, ip_interface
 from typing import TYPE_CHECKING, Final
-from urllib.parse import urlsplit
 
 from decube.kit.documents.go_base64 import decode_base64
 from decube.kit.patterns import compile_pattern
 from decube.parts.orchestrator.validation import formats
-from decube.parts.orchestrator.validation.formats import make_is_valid_check_from_parser
+from decube.parts.orchestrator.validation.durations import parse_strfmt_duration_ns
+from decube.parts.orchestrator.validation.urls import url_validation_error
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -25,15 +25,14 @@ _DURATION_MAX: Final = 1024
 _ISBN_10_LENGTH: Final = 10
 _EMAIL_MAX: Final = 400
 """An address has at most 254 characters. The parser recurses for each parenthesis."""
-_DATE_TIME: Final = re.compile(
-    r"\d{4}-\d\d-\d\d[Tt]\d\d:\d\d:\d\d(?:\.\d+)?(?:[Zz]|[+-]\d\d:\d\d)", re.ASCII
+_DATE: Final = re.compile(r"\d{4}-\d\d-\d\d", re.ASCII)
+_TIME: Final = re.compile(
+    r"(?:[01]\d|2[0-3])(?::[0-5]\d){2}(?:[.,]\d++)?(?:Z|[+-]\d\d:\d\d)", re.ASCII
 )
-_UNITS: Final = "ns|us|µs|μs|ms|s|m|h"
-_LONG_UNITS: Final = "nano|micro|milli|sec|min|hr|hour|day|week|wk|d|w"
-_DURATION: Final = re.compile(
-    rf"[+-]?(?:0|(?:(?:\d++\.?\d*+|\.\d++)(?:{_UNITS}))+)"
-    rf"|(?:\d++\s*+(?:{_UNITS}|(?:{_LONG_UNITS})(?:second)?s?)\s*)+"
-)
+_LEADING_ZEROS: Final = re.compile(r"\b0+(?=\w)", re.ASCII)
+_CIDR: Final = re.compile(r"[0-9A-Fa-f:.]++/[0-9]{1,3}")
+_MAC_SEPARATORS: Final = ((":", 2), ("-", 2), (".", 4))
+"""Each separator, with the number of digits between two of them."""
 _COLOR_CHANNEL: Final = r"\s*(?:[1-9]?\d|1\d\d|2[0-4]\d|25[0-5])\s*"
 _CARD_NUMBER: Final = re.compile(
     r"4\d{12}(?:\d{3})?|(?:5[1-5]\d\d|6011|65\d\d|35\d\d)\d{12}|3[47]\d{13}"
@@ -51,10 +50,45 @@ def _uuid_matcher(version: str = "[0-9a-f]", variant: str = "[0-9a-f]") -> Forma
     return _regex_matcher(f"[0-9a-f]{{8}}-?{four}-?{rest}-?[0-9a-f]{{12}}")
 
 
+def _mac_matcher() -> FormatCheck:
+    """Match addresses of 6, 8 or 20 bytes, like `net.ParseMAC`."""
+    notations = (
+        re.escape(separator).join([f"[0-9a-f]{{{digits}}}"] * (2 * size // digits))
+        for separator, digits in _MAC_SEPARATORS
+        for size in (6, 8, 20)
+    )
+    return _regex_matcher("|".join(notations))
+
+
+def _can_parse(parse: Callable[[str], object], text: str) -> bool:
+    try:
+        parse(text)
+    except ValueError:
+        return False
+    return True
+
+
+def _is_date(text: str) -> bool:
+    return bool(_DATE.fullmatch(text)) and _can_parse(date.fromisoformat, text)
+
+
 def _is_date_time(text: str) -> bool:
-    return bool(_DATE_TIME.fullmatch(text)) and make_is_valid_check_from_parser(
-        datetime.fromisoformat
-    )(text.upper())
+    day, _, time = text.upper().partition("T")
+    return _is_date(day) and bool(_TIME.fullmatch(time))
+
+
+def _is_duration(text: str) -> bool:
+    return len(text) <= _DURATION_MAX and parse_strfmt_duration_ns(text) is not None
+
+
+def _is_ip(text: str) -> bool:
+    return "%" not in text and _can_parse(ip_address, text)
+
+
+def _is_cidr(text: str) -> bool:
+    """Allow host bits and leading zeros, like `ParseCIDRSloppy`."""
+    text = _LEADING_ZEROS.sub("", text)
+    return bool(_CIDR.fullmatch(text)) and _can_parse(ip_interface, text)
 
 
 def _is_hostname(text: str) -> bool:
@@ -68,13 +102,9 @@ def _is_hostname(text: str) -> bool:
     )
 
 
-def _is_uri(text: str) -> bool:
-    parts = urlsplit(text)
-    return text.startswith("/") or bool(parts.scheme and (parts.netloc or parts.path))
-
-
 def _is_base64(text: str) -> bool:
-    return bool(text) and bool(decode_base64(text))
+    """Unlike Go's decoder, reject line breaks and the empty string."""
+    return bool(text) and text.isprintable() and _can_parse(decode_base64, text)
 
 
 def _is_isbn(text: str, lengths: tuple[int, ...] = (10, 13)) -> bool:
@@ -98,29 +128,27 @@ def _is_credit_card(text: str) -> bool:
 
 FORMAT_CHECKS: Final[dict[str, FormatCheck]] = {
     "bsonobjectid": _regex_matcher(r"[0-9a-f]{24}"),
-    "byte": make_is_valid_check_from_parser(_is_base64),
-    "cidr": lambda text: "/" in text and make_is_valid_check_from_parser(ip_interface)(text),
+    "byte": _is_base64,
+    "cidr": _is_cidr,
     "creditcard": _is_credit_card,
-    "date": make_is_valid_check_from_parser(date.fromisoformat),
+    "date": _is_date,
     "datetime": _is_date_time,
-    "duration": lambda text: len(text) <= _DURATION_MAX and _DURATION.fullmatch(text),
+    "duration": _is_duration,
     "email": lambda text: len(text) <= _EMAIL_MAX and "@" in parseaddr(text)[1],
     "hexcolor": _regex_matcher(r"#?(?:[0-9a-f]{3}|[0-9a-f]{6})"),
     "hostname": _is_hostname,
-    "ipv4": make_is_valid_check_from_parser(IPv4Address),
-    "ipv6": make_is_valid_check_from_parser(IPv6Address),
+    "ipv4": lambda text: "." in text and _is_ip(_LEADING_ZEROS.sub("", text)),
+    "ipv6": lambda text: ":" in text and _is_ip(text),
     "isbn": _is_isbn,
     "isbn10": lambda text: _is_isbn(text, (10,)),
     "isbn13": lambda text: _is_isbn(text, (13,)),
     "k8slongname": lambda text: not formats.subdomain(text),
     "k8sshortname": lambda text: not formats.dns_label_error(text),
-    "mac": _regex_matcher(
-        r"[0-9a-f]{2}(?:([:-])[0-9a-f]{2}(?:\1[0-9a-f]{2}){4}(?:(?:\1[0-9a-f]{2}){2})?)"
-    ),
+    "mac": _mac_matcher(),
     "password": lambda _: True,
     "rgbcolor": re.compile(rf"rgb\({','.join([_COLOR_CHANNEL] * 3)}\)", re.ASCII).fullmatch,
     "ssn": _regex_matcher(r"\d{3}[- ]\d{2}[- ]\d{4}"),
-    "uri": make_is_valid_check_from_parser(_is_uri),
+    "uri": lambda text: not url_validation_error(text),
     "uuid": _uuid_matcher(),
     "uuid3": _uuid_matcher("3"),
     "uuid4": _uuid_matcher("4", "[89ab]"),
