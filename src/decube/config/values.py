@@ -17,12 +17,11 @@ from decube.config.keys import closest_valid_name
 from decube.config.parsers import unquote
 from decube.kit.durations import Duration, parse_duration
 from decube.kit.net.addresses import Address, parse_address
+from decube.kit.text import FALSE_SPELLINGS, TRUE_SPELLINGS
 
 if TYPE_CHECKING:
     from decube.config.keys import Key
 
-_TRUE: Final = frozenset({"true", "1", "yes", "on", "y", "t"})
-_FALSE: Final = frozenset({"false", "0", "no", "off", "n", "f"})
 _SIZES: Final = {
     **{unit: 1 << 10 * power for power, unit in enumerate(("b", "kib", "mib", "gib", "tib"))},
     **{unit: 1 << 10 * power for power, unit in enumerate(("ki", "mi", "gi", "ti"), 1)},
@@ -102,9 +101,9 @@ def _convert_choice(text: str, choices: list[str]) -> str:
 
 def _convert_boolean(text: str) -> bool:
     lowered = text.lower()
-    if lowered not in _TRUE | _FALSE:
+    if lowered not in TRUE_SPELLINGS + FALSE_SPELLINGS:
         raise ValueError(f'"{text}" is neither true nor false')
-    return lowered in _TRUE
+    return lowered in TRUE_SPELLINGS
 
 
 def _convert_integer(text: str, *, in_bytes: bool, in_file: bool) -> int:

@@ -13,6 +13,7 @@ import msgspec
 
 from decube.kit.clock import SystemClock
 from decube.kit.errors import DecubeError, system_reason
+from decube.kit.text import join_abbreviated
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -83,8 +84,7 @@ def ok_unless(problems: Iterable[Result], message: str) -> Iterator[Result]:
 
 def join_names(names: Sequence[str]) -> str:
     """Return the first few names, and the number of the others."""
-    more = len(names) - _NAMES_MAX
-    return ", ".join(names[:_NAMES_MAX]) + (f" and {more} more" if more > 0 else "")
+    return join_abbreviated(names, _NAMES_MAX)
 
 
 class _RunningCheck:

@@ -13,6 +13,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from decube.containers.containerd_config import CNI_CONFIG_DIRECTORY
 from decube.containers.managed_containerd import ROOT_DIRECTORY, listener_pid
 from decube.containers.types import CONTAINERD_SOCKET
 from decube.installation import systemd
@@ -34,7 +35,6 @@ if TYPE_CHECKING:
     from decube.installation.layout import Layout
 
 _POD_LOGS: Final = Path("/var/log/pods")
-_CNI_CONFIGURATION: Final = Path("/etc/cni/net.d")
 _RUNTIME_START_S_MAX: Final = 30.0
 
 
@@ -134,7 +134,7 @@ def _reset_node(layout: Layout) -> None:
         with suppress(Unavailable):
             systemd.start(CONTAINERD_UNIT)
             wait_until_working(CONTAINERD_UNIT, timeout_s=_RUNTIME_START_S_MAX)
-    paths = NodeResetPaths(CONTAINERD_SOCKET, layout.agent_data, _POD_LOGS, _CNI_CONFIGURATION)
+    paths = NodeResetPaths(CONTAINERD_SOCKET, layout.agent_data, _POD_LOGS, CNI_CONFIG_DIRECTORY)
     try:
         asyncio.run(reset_node(paths))
     except Unavailable:

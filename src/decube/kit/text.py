@@ -13,9 +13,11 @@ from typing import TYPE_CHECKING, Final
 from decube.kit.errors import Invalid
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Iterable, Sequence
     from pathlib import Path
 
+TRUE_SPELLINGS: Final = ("true", "1", "yes", "on", "y", "t")
+FALSE_SPELLINGS: Final = ("false", "0", "no", "off", "n", "f")
 GO_TRUE_SPELLINGS: Final = ("1", "t", "T", "true", "True", "TRUE")
 """The strings that Go's `strconv.ParseBool` reads as true."""
 _NAME: Final = "decube-output"
@@ -97,3 +99,9 @@ def _unescape_byte(match: re.Match[bytes]) -> bytes:
 def count_of(number: int, noun: str) -> str:
     """Return `1 node` or `2 nodes`."""
     return f"{number} {noun}{'' if number == 1 else 's'}"
+
+
+def join_abbreviated(names: Sequence[str], count_max: int, separator: str = ", ") -> str:
+    """Join the first names, and count the others: `a, b and 3 more`."""
+    more = len(names) - count_max
+    return separator.join(names[:count_max]) + (f" and {more} more" if more > 0 else "")

@@ -24,6 +24,7 @@ from decube.access.authorization.types import (
 from decube.access.permissions import Attributes, Permission
 from decube.access.users import ADMINISTRATORS
 from decube.kit.errors import Denied, Invalid, NotFound
+from decube.kit.text import join_abbreviated
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
@@ -91,10 +92,9 @@ def _check_binding_escalation(
 def _check_rules_held(held: RuleSet, rules: Iterable[Rule], user: User, action: str) -> None:
     missing = [str(action) for action in missing_actions(held, rules)]
     if missing:
-        more = f" and {len(missing) - NAMED_MAX} more" if len(missing) > NAMED_MAX else ""
         raise Denied(
             f"{display_name(user)} may not {action}, because it allows more than the user may do: "
-            f"{', '.join(missing[:NAMED_MAX])}{more}",
+            f"{join_abbreviated(missing, NAMED_MAX)}",
             user=user.name,
         )
 

@@ -19,6 +19,7 @@ from decube.client.rest import RestClient
 from decube.client.routes import ACCESS, EXECUTORS, TOKENS, USER
 from decube.kit.errors import Conflict, Denied, Unauthenticated, Unavailable, Unimplemented
 from decube.kit.net.unix_sockets import OWNER_SOCKET
+from decube.kit.text import join_abbreviated
 
 ADMINISTRATORS: Final = "system:masters"
 User = Annotated[str, Parameter(help="The name of the administrator.")]
@@ -231,8 +232,7 @@ def _executor_names(client: RestClient) -> list[str]:
 
 
 def _abbreviate_names(names: Sequence[str]) -> str:
-    more = f" and {len(names) - _NAMED_MAX} more" if len(names) > _NAMED_MAX else ""
-    return "; ".join(names[:_NAMED_MAX]) + more
+    return join_abbreviated(names, _NAMED_MAX, "; ")
 
 
 def _describe_grants(client: RestClient) -> Iterator[str]:

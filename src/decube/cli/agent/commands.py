@@ -14,6 +14,7 @@ from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.confirmation import Yes, confirm
 from decube.cli.terminal.output import log_to_stderr, print_line, print_object
 from decube.cli.terminal.table import print_table
+from decube.containers.containerd_config import CNI_CONFIG_DIRECTORY
 from decube.containers.types import CONTAINERD_SOCKET, REGISTRIES_FILE
 from decube.kit.clock import SystemClock
 from decube.kit.durations import parse_duration
@@ -93,7 +94,6 @@ ShutdownGracePeriod = Annotated[
     ),
 ]
 _DATA_DIRECTORY, _LOG_DIRECTORY = Path("/var/lib/decube/agent"), Path("/var/log/pods")
-_CNI_DIRECTORY = Path("/etc/cni/net.d")
 app = App(name="agent", help="Run pods as containers on this machine.")
 
 
@@ -108,7 +108,7 @@ def agent(
     containerd: Socket = CONTAINERD_SOCKET,
     data_dir: DataDirectory = _DATA_DIRECTORY,
     log_dir: LogDirectory = _LOG_DIRECTORY,
-    cni_dir: NetworkDirectory = _CNI_DIRECTORY,
+    cni_dir: NetworkDirectory = CNI_CONFIG_DIRECTORY,
     kubelet_dir: KubeletDirectory = Path("/var/lib/kubelet"),
     static_pods: StaticDirectory = Path("/etc/decube/static-pods"),
     registries: RegistriesFile = REGISTRIES_FILE,
@@ -273,7 +273,7 @@ def reset(
     containerd: Socket = CONTAINERD_SOCKET,
     data_dir: DataDirectory = _DATA_DIRECTORY,
     log_dir: LogDirectory = _LOG_DIRECTORY,
-    cni_dir: NetworkDirectory = _CNI_DIRECTORY,
+    cni_dir: NetworkDirectory = CNI_CONFIG_DIRECTORY,
     yes: Yes = False,
     output: Output = "table",
 ) -> None:

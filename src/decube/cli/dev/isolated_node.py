@@ -22,7 +22,6 @@ from typing import Final, NamedTuple
 from decube.cli.dev.directory import try_lock_directory
 from decube.cli.dev.processes import Child, Interrupted, Signals, block_signals
 from decube.cli.dev.real_node import (
-    CNI_DIRECTORY,
     NODE_NAME,
     NODE_SOCKET,
     RUNTIME_DIRECTORY,
@@ -30,6 +29,7 @@ from decube.cli.dev.real_node import (
 )
 from decube.cli.terminal.output import log_to_stderr
 from decube.containers.cgroups import remove_container_cgroups
+from decube.containers.containerd_config import CNI_CONFIG_DIRECTORY
 from decube.containers.managed_containerd import ManagedContainerd
 from decube.containers.types import CONTAINERD_SOCKET
 from decube.kit.errors import Conflict, DecubeError, Unavailable, system_reason
@@ -70,7 +70,7 @@ class NodeDirectory(NamedTuple):
             Path("/var/lib/cni"): self.path / "cni-cache",
             Path("/var/lib/kubelet"): self.path / "kubelet",
             Path("/opt/containerd"): self.path / "containerd-plugins",
-            CNI_DIRECTORY: self.agent.cni,
+            CNI_CONFIG_DIRECTORY: self.agent.cni,
             _REGISTRIES: self.path / "registries",
         }
 

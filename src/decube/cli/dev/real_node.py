@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from decube.cli.dev.directory import try_lock_directory
+from decube.containers.containerd_config import CNI_CONFIG_DIRECTORY
 from decube.installation.layout import UNITS, Layout
 from decube.kit.banner import own_command
 
@@ -19,7 +20,6 @@ NODE_NAME: Final = "dev"
 RUNTIME_DIRECTORY: Final = Path("/run/decube-dev")
 NODE_SOCKET: Final = RUNTIME_DIRECTORY / "containerd" / "containerd.sock"
 """Where other processes reach the containerd of the node."""
-CNI_DIRECTORY: Final = Path("/etc/cni/net.d")
 _KUBELET_PORT: Final = 10250
 _PROGRAMS: Final = ("containerd", "ctr", "runc", "ip", "nft")
 _PACKAGES: Final = "containerd containernetworking-plugins iproute2 nftables conntrack"
@@ -69,7 +69,7 @@ def find_other_node() -> str:
 
     layout = Layout()
     # A stopped agent still has its pods.
-    for file in (layout.units / UNITS["node"], CNI_DIRECTORY / CNI_CONFIG_FILE):
+    for file in (layout.units / UNITS["node"], CNI_CONFIG_DIRECTORY / CNI_CONFIG_FILE):
         if file.exists():
             return f"it has {file}"
     with socket.socket() as probe:

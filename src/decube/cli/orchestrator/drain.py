@@ -25,7 +25,7 @@ from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import print_line, print_object
 from decube.kit.errors import Conflict, Exhausted, Internal, Invalid, NotFound, Unavailable
-from decube.kit.text import count_of
+from decube.kit.text import count_of, join_abbreviated
 
 if TYPE_CHECKING:
     from decube.client.kubernetes.discovery import ApiResource
@@ -219,5 +219,4 @@ def plan_drain(pods: Sequence["Pod"], options: DrainOptions) -> list["Pod"]:
 
 
 def _abbreviate_name_list(names: Sequence[str]) -> str:
-    more = f" and {len(names) - _NAMES_MAX} more" if len(names) > _NAMES_MAX else ""
-    return ", ".join(names[:_NAMES_MAX]) + more
+    return join_abbreviated(names, _NAMES_MAX)

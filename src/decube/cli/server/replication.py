@@ -9,6 +9,7 @@ from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.confirmation import Yes, confirm
 from decube.cli.terminal.output import OutputFormat, print_line, print_object
 from decube.cli.terminal.table import Columns, print_table
+from decube.model.timestamps import rfc3339
 
 app = App(name="replication", help="Show and change which server is the primary.")
 
@@ -100,7 +101,7 @@ def _describe_replica_state(state: Mapping[str, Any]) -> str:
     if not state.get("has_copy", True):
         return f"no: {state['missing']}"
     copied_at = state.get("copied_at")
-    return f"of {datetime.fromtimestamp(copied_at, UTC):%Y-%m-%dT%H:%M:%SZ}" if copied_at else "yes"
+    return f"of {rfc3339(datetime.fromtimestamp(copied_at, UTC))}" if copied_at else "yes"
 
 
 def _peer_table_row(peer: Mapping[str, Any]) -> tuple[str, ...]:

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from decube.cli.kv.output import key_value_to_json
 from decube.cli.terminal.output import as_json
+from decube.model.timestamps import rfc3339_micro
 from decube.store.embedded import wal
 from decube.store.types import format_lease_id
 
@@ -79,4 +80,4 @@ def _format_change(change: dict[str, Any]) -> str:
 
 
 def _format_timestamp(time_s: float) -> str:
-    return f"{datetime.fromtimestamp(time_s, UTC):%Y-%m-%dT%H:%M:%S.%fZ}"
+    return rfc3339_micro(datetime.fromtimestamp(time_s, UTC))

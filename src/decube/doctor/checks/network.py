@@ -8,12 +8,12 @@ import socket
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from ipaddress import ip_address, ip_network
-from pathlib import Path
 from typing import TYPE_CHECKING, Final
 from urllib.parse import urlsplit
 
 from decube.client.responses import failure_reason
 from decube.config.clusters import GOSSIP_PORT_OFFSET, PEER_PORT
+from decube.containers.containerd_config import CNI_CONFIG_DIRECTORY
 from decube.doctor.findings import Check, Result, join_names, ok_unless
 from decube.installation.checks import check_networks
 from decube.installation.components import load_failover_config
@@ -42,7 +42,6 @@ if TYPE_CHECKING:
 
 _CONNECT_TIMEOUT_S: Final = 3.0
 _CONNECTIONS_MAX: Final = 32
-_CNI_DIRECTORY: Final = Path("/etc/cni/net.d")
 
 
 def server_urls(target: Target) -> dict[str, str]:
@@ -122,7 +121,7 @@ def _connection_failure(address: Address) -> str:
 
 def check_overlaps(target: Target) -> Iterator[Result]:
     """Find networks of this machine that the pod or the Service network would hide."""
-    if not has_no_third_party_cni_config(_CNI_DIRECTORY):
+    if not has_no_third_party_cni_config(CNI_CONFIG_DIRECTORY):
         yield Result("skipped", "a third-party CNI plugin provides the pod network")
         return
     networks = _networks_of(target)
@@ -144,7 +143,7 @@ def check_forwarding(target: Target) -> Iterator[Result]:
         "the agent turns it on: start the agent, and remove any line in /etc/sysctl.d that turns "
         "it off; `decube agent check` sends real traffic"
     )
-    is_own_network = has_no_third_party_cni_config(_CNI_DIRECTORY)
+    is_own_network = has_no_third_party_cni_config(CNI_CONFIG_DIRECTORY)
     disabled = (
         find_disabled_required_sysctls(_networks_of(target).families) if is_own_network else []
     )
@@ -157,7 +156,7 @@ def check_firewall(target: Target) -> Iterator[Result]:
     if os.geteuid() != 0:
         yield Result("skipped", "only root can inspect the firewall")
         return
-    if not has_no_third_party_cni_config(_CNI_DIRECTORY):
+    if not has_no_third_party_cni_config(CNI_CONFIG_DIRECTORY):
         yield Result("skipped", "a third-party CNI plugin provides the pod network")
         return
     traffic = AllowedPodTraffic(_networks_of(target).pod_cidrs)

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final, NamedTuple
 from urllib.parse import parse_qsl
 
 from decube.kit.errors import Invalid
-from decube.kit.text import closest_match
+from decube.kit.text import FALSE_SPELLINGS, TRUE_SPELLINGS, closest_match
 from decube.model.names import quoted
 from decube.objects.pagination import PAGE_LIMIT_DEFAULT, PAGE_LIMIT_MAX
 
@@ -30,8 +30,8 @@ Schema = dict[str, Any]
 
 _PARAMETERS_MAX: Final = 32
 _BOOLEANS: Final = {
-    **dict.fromkeys(("true", "1", "yes", "on", "t", "y"), True),
-    **dict.fromkeys(("false", "0", "no", "off", "f", "n"), False),
+    **dict.fromkeys(TRUE_SPELLINGS, True),
+    **dict.fromkeys(FALSE_SPELLINGS, False),
 }
 
 

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from decube.containers.client import ContainerRuntime
 from decube.containers.containerd_config import (
+    CNI_CONFIG_DIRECTORY,
     CNI_PLUGIN_DIRECTORIES,
     can_lower_oom_score,
     parse_version,
@@ -156,7 +157,7 @@ class _ContainerRuntimeConfig(NamedTuple):
     @property
     def cni_config_directory(self) -> Path:
         """The directory of the CNI configuration."""
-        return Path((self.values.get("cni") or {}).get("confDir") or "/etc/cni/net.d")
+        return Path((self.values.get("cni") or {}).get("confDir") or CNI_CONFIG_DIRECTORY)
 
     def cri_config_section_name(self, subtable: str = "") -> str:
         """Return the name of the CRI section in containerd's `config.toml`, for error messages."""

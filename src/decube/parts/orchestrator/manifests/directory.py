@@ -15,6 +15,7 @@ import structlog
 from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.documents.manifests import MANIFEST_SUFFIXES
 from decube.kit.errors import DecubeError, Invalid, system_reason
+from decube.kit.text import join_abbreviated
 from decube.kit.watched_directory import WatchedDirectory
 from decube.parts.orchestrator.events import EventRecorder, EventType, InvolvedObject, PendingEvent
 from decube.parts.orchestrator.manifests.applying import (
@@ -80,9 +81,8 @@ class ManifestDirectoryApplier:
         failed = [file for file, pending in self._pending.items() if pending.reported]
         if self._directory_problem or not failed:
             return self._directory_problem
-        names = ", ".join(map(self._directory.name_of, sorted(failed)[:_NAMED_MAX]))
-        more = f" and {len(failed) - _NAMED_MAX} more" if len(failed) > _NAMED_MAX else ""
-        return f"manifests are not applied: {names}{more} (`decube events -n kube-system` says why)"
+        names = join_abbreviated(list(map(self._directory.name_of, sorted(failed))), _NAMED_MAX)
+        return f"manifests are not applied: {names} (`decube events -n kube-system` says why)"
 
     async def run(self) -> None:
         """Apply new and changed files, and retry failures, until cancelled."""

@@ -11,6 +11,7 @@ from decube.kit.documents.manifests import KUBECTL, objects_in_documents
 from decube.kit.documents.yaml_reader import YamlError, parse_documents
 from decube.kit.errors import Invalid, system_reason
 from decube.kit.text import read_text
+from decube.model.timestamps import rfc3339_micro
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -90,7 +91,7 @@ def read_manifest_file(file: Path, name: str, server: str) -> list[Manifest]:
         raise Invalid(f"cannot read {name}: {system_reason(error)}") from error
     except ValueError as error:
         raise Invalid(f"{name} is not valid YAML or JSON: {error}") from error
-    modified = datetime.fromtimestamp(status.st_mtime, UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
+    modified = rfc3339_micro(datetime.fromtimestamp(status.st_mtime, UTC))
     return [
         Manifest(item, ManifestSourceFileInfo(f"{server}:{name}", modified, _hash_manifest(item)))
         for _, item in objects_in_documents(documents, name)

@@ -91,6 +91,11 @@ def init_and_regular_containers(spec: PodSpec) -> list[Container]:
     return [*spec.get("initContainers", ()), *(spec.get("containers") or ())]
 
 
+def regular_and_sidecar_containers(spec: PodSpec) -> list[Container]:
+    """Return the containers that keep running once a pod has started, sidecars last."""
+    return [*spec["containers"], *filter(is_sidecar, spec.get("initContainers", ()))]
+
+
 def all_containers(spec: PodSpec) -> list[Container | EphemeralContainer]:
     """Return the init, regular and ephemeral containers of a pod, in this order."""
     return [

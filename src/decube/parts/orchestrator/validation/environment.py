@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Any, Final
 
+from decube.parts.orchestrator.model.resource_lists import HUGE_PAGES_PREFIX
 from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.values import (
     validate_path_has_no_backsteps,
@@ -195,7 +196,7 @@ def validate_resource_field_ref(
         errors.required(f"{path}.containerName")
     elif not name:
         errors.required(f"{path}.resource")
-    elif name not in _RESOURCE_FIELDS and not resource.startswith("hugepages-"):
+    elif name not in _RESOURCE_FIELDS and not resource.startswith(HUGE_PAGES_PREFIX):
         errors.unsupported(f"{path}.resource", name, _RESOURCE_FIELDS)
     divisor, allowed = reference.get("divisor", "0"), _DIVISORS.get(resource, _DIVISORS["memory"])
     if name and divisor != "0" and divisor not in allowed:

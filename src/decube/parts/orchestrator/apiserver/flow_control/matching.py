@@ -7,6 +7,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
+from decube.parts.orchestrator.registry.service_account_users import service_account_user_name
+
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
@@ -57,7 +59,7 @@ def _matches_subject(request: RequestDigest, subject: FlowcontrolV1Subject) -> b
         case {"kind": "Group", "group": {"name": name}}:
             return name == "*" or name in request.groups
         case {"kind": "ServiceAccount", "serviceAccount": {"namespace": namespace, "name": name}}:
-            prefix = f"system:serviceaccount:{namespace}:"
+            prefix = service_account_user_name(namespace, "")
             return request.user.startswith(prefix) and name in ("*", request.user[len(prefix) :])
     return False
 

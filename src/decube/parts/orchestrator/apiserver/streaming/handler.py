@@ -41,6 +41,7 @@ from decube.parts.orchestrator.model.kinds import NODES
 from decube.parts.orchestrator.model.metadata import Object, name_of
 from decube.parts.orchestrator.model.node_users import node_name_of_user
 from decube.parts.orchestrator.model.nodes import is_simulated
+from decube.parts.orchestrator.model.pods import all_containers
 from decube.parts.orchestrator.registry.options import WriteOptions
 
 if TYPE_CHECKING:
@@ -215,12 +216,11 @@ def _resolve_container_name(pod: Pod, target: ResourceRequest, request: ApiReque
         return ""
     spec = pod["spec"]
     names = [container["name"] for container in spec.get("containers") or ()]
-    other_containers = (*spec.get("initContainers", ()), *spec.get("ephemeralContainers", ()))
     name = request.query.get("container", "")
     if not name and len(names) > 1:
         message = f"a container name must be specified for pod {target.name}, choose one of: "
         raise bad_request(f"{message}[{' '.join(names)}]")
-    if name and name not in (*names, *(container["name"] for container in other_containers)):
+    if name and name not in (container["name"] for container in all_containers(spec)):
         raise bad_request(f"container {name} is not valid for pod {target.name}")
     return name or next(iter(names), "")
 

@@ -11,7 +11,10 @@ from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.parts.orchestrator.model.metadata import is_terminating, name_of
-from decube.parts.orchestrator.model.pods import is_sidecar, ready_condition
+from decube.parts.orchestrator.model.pods import (
+    ready_condition,
+    regular_and_sidecar_containers,
+)
 from decube.parts.orchestrator.model.resource_lists import parse_resource_requests, pod_requests
 
 if TYPE_CHECKING:
@@ -168,7 +171,7 @@ def _pod_resource_request_milli_value(pod: Pod, target: ParsedMetricTarget) -> i
         return pod_level[resource].milli_value
     containers = [
         container
-        for container in (*spec["containers"], *filter(is_sidecar, spec.get("initContainers", ())))
+        for container in regular_and_sidecar_containers(spec)
         if target.container in ("", container["name"])
     ]
     if not containers:

@@ -17,7 +17,12 @@ from decube.parts.orchestrator.model.metadata import (
     namespace_of,
     object_reference,
 )
-from decube.parts.orchestrator.model.pods import is_ready, is_sidecar, is_terminal, ready_condition
+from decube.parts.orchestrator.model.pods import (
+    is_ready,
+    is_terminal,
+    ready_condition,
+    regular_and_sidecar_containers,
+)
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, CacheSnapshot
@@ -162,7 +167,7 @@ def _resolve_target_ports(service: Service, pod: Pod) -> list[EndpointPort]:
 def _find_named_port(pod: Pod, name: str, protocol: str) -> int | None:
     """Return the `containerPort` with this name in a container or sidecar, like `FindPort`."""
     spec = pod["spec"]
-    for container in (*spec["containers"], *filter(is_sidecar, spec.get("initContainers", ()))):
+    for container in regular_and_sidecar_containers(spec):
         for port in container.get("ports", ()):
             if (port.get("name"), port.get("protocol", "TCP")) == (name, protocol):
                 return port["containerPort"]

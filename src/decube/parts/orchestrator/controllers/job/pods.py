@@ -29,6 +29,7 @@ from decube.parts.orchestrator.controllers.workloads.pods import (
     pod_from_template,
 )
 from decube.parts.orchestrator.model.metadata import name_of, uid_of
+from decube.parts.orchestrator.model.pods import init_and_regular_containers
 from decube.parts.orchestrator.model.workloads import TRACKING_FINALIZER
 
 if TYPE_CHECKING:
@@ -160,7 +161,7 @@ def _new_indexed_pod(job: Job, index: int) -> Pod:
     metadata["labels"][COMPLETION_INDEX] = f"{index}"
     metadata["annotations"][COMPLETION_INDEX] = f"{index}"
     spec["hostname"] = f"{job_name}-{index}"
-    for container in (*spec.get("initContainers", ()), *spec.get("containers", ())):
+    for container in init_and_regular_containers(spec):
         _add_completion_index_env(container)
     return pod
 

@@ -20,6 +20,7 @@ from decube.parts.orchestrator.model.pods import has_no_containers, is_terminal
 from decube.parts.orchestrator.model.quantities import Quantity, parse_quantity
 from decube.parts.orchestrator.model.resize import resize_aware_requests_and_limits
 from decube.parts.orchestrator.model.resource_lists import (
+    HUGE_PAGES_PREFIX,
     ResourceList,
     parse_resources,
     qos_class,
@@ -113,7 +114,7 @@ def quota_resource_names_for_kind(
         name
         for name in hard
         if name in _POD_RESOURCES
-        or name.startswith("hugepages-")
+        or name.startswith(HUGE_PAGES_PREFIX)
         or (name.startswith("requests.") and name != "requests.storage")
     )
 
@@ -177,7 +178,7 @@ def _pod_quota_usage(pod: Pod, now: datetime) -> ResourceList:
     requests, limits = resize_aware_requests_and_limits(pod)
     for name, amount in requests.items():
         usage[f"requests.{name}"] = amount
-        if name in _COMPUTE_RESOURCES or name.startswith("hugepages-"):
+        if name in _COMPUTE_RESOURCES or name.startswith(HUGE_PAGES_PREFIX):
             usage[name] = amount
     for name, amount in limits.items():
         if name in _COMPUTE_RESOURCES:

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Final, Literal, TypeAlias
 from decube.parts.orchestrator.model.api import LimitRange, ResourceQuota
 from decube.parts.orchestrator.model.field_errors import IMMUTABLE, FieldErrorList
 from decube.parts.orchestrator.model.quantities import parse_quantity
+from decube.parts.orchestrator.model.resource_lists import HUGE_PAGES_PREFIX
 from decube.parts.orchestrator.registry.strategies.base import (
     CoreV1BaseStrategy,
     StatuslessStrategy,
@@ -143,7 +144,7 @@ def _validate_quota_resources(
 
 
 def _is_standard_quota_resource(name: str) -> bool:
-    return name in QUOTA_RESOURCES or name.removeprefix("requests.").startswith("hugepages-")
+    return name in QUOTA_RESOURCES or name.removeprefix("requests.").startswith(HUGE_PAGES_PREFIX)
 
 
 def _validate_quota_scope(
