@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import AsyncExitStack
 from typing import TYPE_CHECKING
 
 import msgspec
 import pytest
+from tests.support.cost import calls_on_loop
 from tests.support.store.backends import embedded
 
+from decube.kit.tasks import cancel_and_wait
 from decube.parts.orchestrator.apiserver.policy_addresses.publisher import (
     NetworkPolicyPeerIpPublisher,
 )
@@ -139,3 +142,29 @@ async def test_a_named_port_can_have_other_numbers(cluster: Cluster) -> None:
     """Each pod says which number it has."""
     (group,) = await cluster.policy("p", {"ports": [{"port": "http", "protocol": "TCP"}]})
     assert (await cluster.next()).added == {group: ["10.240.1.2 . 6 . 8080"]}
+
+
+async def test_a_policy_costs_work_in_proportion_to_the_pods() -> None:
+    """Each one made all nodes match all their pods against all policies."""
+
+    async def calls(size: int) -> int:
+        async with embedded() as store, AsyncExitStack() as stack:
+            caches = WatchCacheManager(store)
+            publisher = NetworkPolicyPeerIpPublisher(caches)
+            for component in (caches, publisher):
+                stack.push_async_callback(cancel_and_wait, asyncio.create_task(component.run()))
+            for name in map(str, range(size)):
+                lines = publisher.stream_peer_ip_updates(name)
+                stack.push_async_callback(lines.aclose)
+                cluster, selector = Cluster(store, lines), {"matchLabels": {"app": name}}
+                await cluster.pod(name, f"10.240.{name}.2", node=name)
+                await cluster.policy(name, podSelector=selector)
+                await cluster.next()
+
+            async def add_policy() -> None:
+                await cluster.policy("new", {"from": [WEB]}, podSelector=selector)
+                await cluster.next()
+
+            return await calls_on_loop(add_policy)
+
+    assert await calls(100) < 4 * await calls(25)

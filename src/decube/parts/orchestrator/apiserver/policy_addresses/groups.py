@@ -20,7 +20,7 @@ from decube.parts.orchestrator.model.protocols import PROTOCOLS
 from decube.parts.orchestrator.policies.protocol import PeerPodIpUpdate, PeerPodSelector
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
+    from collections.abc import Iterable, Iterator, Mapping
 
     from decube.parts.orchestrator.model.metadata import ObjectKey
 
@@ -43,8 +43,6 @@ class NetworkPolicyPeerIpSubscription:
     def __init__(self, node: str) -> None:
         self.node = node
         self.groups: frozenset[PeerPodSelector] = frozenset()
-        self.namespaces: frozenset[str] = frozenset()
-        """The namespaces of the node's pods."""
         self.has_update = asyncio.Event()
         self.is_closed = False
         self._dropped: set[str] = set()
@@ -103,6 +101,10 @@ class NetworkPolicyPeerIpIndex:
                 self._members[group].set_pod(key, pod, labels)
         return old
 
+    def pods_in_namespace(self, namespace: str) -> Iterable[NetworkPolicyPeerPod]:
+        """Return the indexed pods of a namespace."""
+        return self._pods.get(namespace, {}).values()
+
     def set_namespace_labels(self, namespace: str, labels: Mapping[str, str] | None) -> None:
         """Update a namespace's labels in the index; None removes the namespace."""
         if self._namespace_labels.get(namespace) == labels:
@@ -126,6 +128,8 @@ class NetworkPolicyPeerIpIndex:
             if not members.subscribers:
                 del self._members[group]
                 self._groups_by_namespace[group.namespace].discard(group)
+                if not self._groups_by_namespace[group.namespace]:
+                    del self._groups_by_namespace[group.namespace]
         for group in groups - subscriber.groups:
             if group not in self._members:
                 self._start_tracking_peer(group)
@@ -140,8 +144,9 @@ class NetworkPolicyPeerIpIndex:
         self._groups_by_namespace[group.namespace].add(group)
         for namespace in [group.namespace] if group.namespace else list(self._pods):
             labels = self._namespace_labels.get(namespace, {})
-            for name, pod in self._pods.get(namespace, {}).items():
-                members.set_pod((namespace, name), pod, labels)
+            if members.selects_namespace(labels):
+                for name, pod in self._pods.get(namespace, {}).items():
+                    members.set_pod((namespace, name), pod, labels)
 
 
 class _PolicyPeerIpSet:
@@ -158,6 +163,10 @@ class _PolicyPeerIpSet:
         )
         self._elements_by_pod: dict[ObjectKey, tuple[str, ...]] = {}
         self._counts: Counter[str] = Counter()
+
+    def selects_namespace(self, labels: Mapping[str, str]) -> bool:
+        """Return whether the peer's `namespaceSelector`, if it has one, matches a namespace."""
+        return self._namespace_selector is None or self._namespace_selector.matches(labels)
 
     def initial_ips_for_subscriber(self) -> dict[str, bool]:
         """Return all selected pod IPs, marked as added, for an agent that has just subscribed."""
@@ -195,8 +204,7 @@ class _PolicyPeerIpSet:
     ) -> Iterator[str]:
         if not self._pod_selector.matches(pod.labels):
             return
-        namespaces = self._namespace_selector
-        if namespaces is not None and not namespaces.matches(namespace_labels):
+        if not self.selects_namespace(namespace_labels):
             return
         if not self._group.port:
             yield from pod.ips

@@ -34,8 +34,9 @@ if TYPE_CHECKING:
     from decube.store.types import Revision
 
 _HEARTBEAT_S: Final = 15.0
-_BATCH_SIZE: Final = 200
-"""The number of objects to process before yielding to other requests."""
+_POD_BATCH_SIZE: Final = 200
+"""The pods to index before yielding. A single policy or namespace can affect more than that."""
+_NODE_BATCH_SIZE: Final = 10
 
 
 class _ContainerPort(msgspec.Struct, rename="camel"):
@@ -154,33 +155,36 @@ class NetworkPolicyPeerIpPublisher:
     async def _index_cached_objects(self, kind: ResourceKind, store_keys: Iterable[bytes]) -> None:
         """Update the NetworkPolicy peer index with the cached versions of the given objects."""
         cache = self._caches.for_kind(kind).cache
-        async for batch in cooperative_batches(dict.fromkeys(store_keys), _BATCH_SIZE):
+        nodes: set[str] = set()
+        async for batch in cooperative_batches(
+            dict.fromkeys(store_keys), _POD_BATCH_SIZE if kind is PODS else 1
+        ):
             for key in batch:
-                self._index_object(kind, kind.parse_key(key), cache.get(key))
+                nodes |= self._index_object(kind, kind.parse_key(key), cache.get(key))
+        if nodes:
+            await self._update_subscriptions_of_nodes(nodes)
 
     def _index_object(
         self, kind: ResourceKind, key: ObjectKey, entry: Entry[IndexedObjectFields] | None
-    ) -> None:
+    ) -> set[str]:
+        """Index a changed object, and return the nodes that may need other peers now."""
         if kind is PODS:
-            self._index_pod(key, entry)
-        elif kind is NETWORK_POLICIES:
-            self._index_network_policy(key, entry)
-        else:
-            self._index.set_namespace_labels(key[1], None if entry is None else entry.view.labels)
+            return self._index_pod(key, entry)
+        if kind is NETWORK_POLICIES:
+            return self._index_network_policy(key, entry)
+        self._index.set_namespace_labels(key[1], None if entry is None else entry.view.labels)
+        return set()
 
-    def _index_pod(self, key: ObjectKey, entry: Entry[IndexedObjectFields] | None) -> None:
+    def _index_pod(self, key: ObjectKey, entry: Entry[IndexedObjectFields] | None) -> set[str]:
         new = None if entry is None else _decode_policy_peer_pod(entry)
         old = self._index.set_pod(key, new)
         if old and new and (old.node, old.labels) == (new.node, new.labels):
-            return
-        nodes = {pod.node for pod in (old, new) if pod is not None}
-        for subscriber in self._subscribers:
-            if subscriber.node in nodes:
-                self._subscribe_node_to_policy_peers(subscriber)
+            return set()
+        return {pod.node for pod in (old, new) if pod is not None}
 
     def _index_network_policy(
         self, key: ObjectKey, entry: Entry[IndexedObjectFields] | None
-    ) -> None:
+    ) -> set[str]:
         namespace, name = key
         policies = self._policies.setdefault(namespace, {})
         old = policies.pop(name, None)
@@ -188,22 +192,29 @@ class NetworkPolicyPeerIpPublisher:
             policies[name] = _decode_network_policy_selectors(entry)
         elif not policies:
             del self._policies[namespace]
-        if policies.get(name) != old:
-            for subscriber in self._subscribers:
-                if namespace in subscriber.namespaces:
-                    self._subscribe_node_to_policy_peers(subscriber)
+        if (new := policies.get(name)) == old:
+            return set()
+        return {
+            pod.node
+            for selector, _ in filter(None, (old, new))
+            for pod in self._index.pods_in_namespace(namespace)
+            if selector.matches(pod.labels)
+        }
+
+    async def _update_subscriptions_of_nodes(self, nodes: set[str]) -> None:
+        affected = [subscriber for subscriber in self._subscribers if subscriber.node in nodes]
+        async for batch in cooperative_batches(affected, _NODE_BATCH_SIZE):
+            for subscriber in self._subscribers.intersection(batch):  # Some may have disconnected.
+                self._subscribe_node_to_policy_peers(subscriber)
 
     def _subscribe_node_to_policy_peers(self, subscriber: NetworkPolicyPeerIpSubscription) -> None:
         """Subscribe an agent to the peers of all NetworkPolicies that select a pod on its node."""
         needed: set[PeerPodSelector] = set()
-        namespaces = set()
         for entry in self._caches.for_kind(PODS).cache.select("node", subscriber.node):
             namespace = entry.view.metadata.namespace
-            namespaces.add(namespace)
             for selector, groups in self._policies.get(namespace, {}).values():
                 if selector.matches(entry.view.labels):
                     needed |= groups
-        subscriber.namespaces = frozenset(namespaces)
         self._index.subscribe(subscriber, frozenset(needed))
 
 
