@@ -6,7 +6,7 @@ checks the content of their writes.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final, Literal, TypeAlias
+from typing import TYPE_CHECKING, Any, Final, Literal, TypeAlias, cast
 
 import msgspec
 
@@ -28,12 +28,16 @@ from decube.parts.orchestrator.model.volumes import is_volume_bound_to_claim
 from decube.parts.orchestrator.usage.kinds import NODE_REPORTS
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
+    from collections.abc import Collection, Iterator, Mapping
 
     from decube.access.users import User
-    from decube.parts.orchestrator.model.api import PersistentVolume, Pod
+    from decube.objects.cache_storage import Entry
+    from decube.parts.orchestrator.model.api import PersistentVolume
     from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
+    from decube.parts.orchestrator.registry.storage.selection import IndexedObjectFields
 
+_Reference: TypeAlias = tuple[str, str, str]
+"""The resource, namespace and name of an object that a pod uses."""
 _READ_VERBS: Final = ("get", "list", "watch")
 _READABLE: Final = frozenset(
     {
@@ -184,15 +188,19 @@ class NodeAuthorizer:
         ):
             return False
         reference = (resource, target.namespace, name)
-        return reference == ("configmaps", *TUNNEL_CONFIG_MAP) or any(
-            reference in objects_referenced_by_pod(pod)
-            or (resource == "secrets" and reference in self._csi_secret_references_of_pod(pod))
-            for pod in self._pods_possibly_referencing_object(node, resource, name)
+        pods = self._watch_caches.for_kind(PODS).cache
+        index = pods.lazy_index(_references_of_cached_pod, ("node", node))
+        index.refresh()
+        references = cast("Collection[_Reference]", index.values())
+        return (
+            reference in references
+            or reference == ("configmaps", *TUNNEL_CONFIG_MAP)
+            or (resource == "secrets" and reference in self._csi_secrets_of_claims(references))
         )
 
-    def _csi_secret_references_of_pod(self, pod: Pod) -> Iterator[tuple[str, str, str]]:
-        """Yield the Secrets that CSI drivers need to mount a pod's PersistentVolumes."""
-        for resource, namespace, name in objects_referenced_by_pod(pod):
+    def _csi_secrets_of_claims(self, references: Collection[_Reference]) -> Iterator[_Reference]:
+        """Yield the Secrets that CSI drivers need to mount the referenced claims."""
+        for resource, namespace, name in references:
             if resource != "persistentvolumeclaims":
                 continue
             entry = self._watch_caches.for_kind(PERSISTENT_VOLUME_CLAIMS).cache.get(
@@ -214,21 +222,10 @@ class NodeAuthorizer:
                     if reference := source.get(field):
                         yield "secrets", reference.get("namespace", ""), reference["name"]
 
-    def _pods_possibly_referencing_object(
-        self, node: str, resource: str, name: str
-    ) -> Iterator[Pod]:
-        """Yield the node's pods that may reference an object, as a cheap prefilter.
 
-        Searching the stored JSON for the name avoids decoding most pods. That matters because every
-        pod change reauthorizes all of the node's watches, one per ConfigMap and Secret.
-        """
-        words = [name.encode()] if resource in ("configmaps", "secrets") else [b""]
-        if resource == "secrets":  # The volume of a claim can name them.
-            words += (b'"persistentVolumeClaim"', b'"ephemeral"')
-        for entry in self._watch_caches.for_kind(PODS).cache.select("node", node):
-            value = entry.row.value
-            if any(word in value for word in words):
-                yield msgspec.json.decode(value)
+def _references_of_cached_pod(entry: Entry[IndexedObjectFields]) -> tuple[_Reference, ...]:
+    """Index a pod, because a changed role reauthorizes the watch of each ConfigMap and Secret."""
+    return tuple(objects_referenced_by_pod(msgspec.json.decode(entry.row.value)))
 
 
 def _is_node_scoped_list_or_watch(

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from tests.support.cost import calls_on_loop
 from tests.support.orchestrator.controllers import cluster
 
 from decube.access.users import User
@@ -75,3 +76,29 @@ async def test_secrets_and_attachments_of_drivers_are_for_the_node_of_the_pod() 
             f"get volumeattachments {attachment}",
         ]
         assert allowed("b") == []
+
+
+async def test_other_pods_of_the_node_add_no_work() -> None:
+    """A changed role reauthorizes each watch of a Secret, and each check read all pods."""
+    async with cluster() as running:
+        await running.create(NODES, {"metadata": {"name": "a", "namespace": ""}})
+        access = NodeAuthorizer(running.caches)
+
+        async def calls_after(numbers: range) -> int:
+            for name in map(str, numbers):
+                spec = {
+                    "nodeName": "a",
+                    "containers": [{"name": "main", "image": "any"}],
+                    "imagePullSecrets": [{"name": name}],
+                }
+                await running.create(PODS, {"metadata": {"name": name}, "spec": spec})
+            target = ResourceRequest(SECRETS, "get", "default", name)
+            await running.until(lambda: access.allows(agent("a"), target, {}), "it is allowed")
+
+            async def authorize() -> None:
+                access.allows(agent("a"), target, {})
+
+            return await calls_on_loop(authorize)
+
+        few = await calls_after(range(2))
+        assert await calls_after(range(2, 40)) < 1.1 * few
