@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from contextlib import asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager
 from typing import TYPE_CHECKING, Any
 
 import pytest
@@ -11,8 +11,9 @@ from tests.support.cost import calls_on_loop
 from tests.support.orchestrator.controllers import NAMESPACES, cluster, new_aggregator
 from tests.support.store.backends import embedded
 
-from decube.kit.clock import ManualClock
+from decube.kit.clock import ManualClock, SystemClock
 from decube.kit.ids import SequentialIds
+from decube.kit.tasks import cancel_and_wait
 from decube.parts.orchestrator.controllers.garbage_collector.controller import (
     GarbageCollectorController,
 )
@@ -22,6 +23,7 @@ from decube.parts.orchestrator.controllers.garbage_collector.dependents import (
 )
 from decube.parts.orchestrator.controllers.runtime.controller import ControllerContext
 from decube.parts.orchestrator.controllers.runtime.plan import DeleteStep, Step, UpdateStep
+from decube.parts.orchestrator.controllers.runtime.runner import run_controller
 from decube.parts.orchestrator.model.kinds import built_in_kind
 from decube.parts.orchestrator.registry.cache.owner_graph import OwnerGraph
 from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
@@ -247,3 +249,18 @@ async def test_missing_owners_share_one_search() -> None:
             return await calls_on_loop(search)
 
     assert await calls(100) < 5 * await calls(25)
+
+
+async def test_deleted_objects_leave_no_state_behind() -> None:
+    """Each of them leaked the revision of its deletion."""
+    async with embedded() as store, AsyncExitStack() as stack:
+        await store.txn(Txn(success=(Put(key("a"), encode_for_storage(MAPS, item("a", "gone"))),)))
+        caches, clock = WatchCacheManager(store), SystemClock()
+        graph, registry = caches.owner_graph, Registry(store, clock, SequentialIds())
+        collector = GarbageCollectorController(graph, new_aggregator(caches))
+        for work in (caches.run(), graph.run(), run_controller(collector, registry, caches, clock)):
+            stack.push_async_callback(cancel_and_wait, asyncio.create_task(work))
+        await graph.wait_for_revision(Revision(3))  # the deletion
+        await graph.wait_for_revision((await store.txn(Txn(success=(Put(b"x", b""),)))).revision)
+        assert graph.get(key("a")) is None
+        assert not collector._written_revisions

@@ -68,8 +68,10 @@ class GarbageCollectorController(CustomQueueController[bytes]):
     async def feed_work_queue(self, context: ControllerContext, queue: WorkQueue[bytes]) -> None:
         def enqueue(changes: Iterable[EntryChange[GraphNode]]) -> None:
             for old, new in changes:
-                if old is not None and new is None and any(self._graph.dependents(old.view.uid)):
-                    self._graph.record_owner_deletion(old)
+                if old is not None and new is None:
+                    self._written_revisions.pop(old.row.key, None)
+                    if any(self._graph.dependents(old.view.uid)):
+                        self._graph.record_owner_deletion(old)
                 for key in self._keys_to_reconcile_after_change(old, new):
                     queue.add(key)
                     if new is not None and key == new.row.key and not new.view.is_terminating:
@@ -139,7 +141,7 @@ class GarbageCollectorController(CustomQueueController[bytes]):
             result = await send_api_writes(context.registry, steps)
         else:
             result = await _send_garbage_collection_writes(self._aggregated, entry, steps, context)
-        if result.revisions:
+        if result.revisions and self._graph.get(key) is not None:
             self._written_revisions[key] = max(result.revisions.values())
         result.raise_if_any_write_failed()
         # A conflicting write that leaves owners and finalizers unchanged does not enqueue the key.
