@@ -27,8 +27,10 @@ if TYPE_CHECKING:
 
 ZONE_FILE: Final = "dns-zone.jsonl"
 """The name of the file in the agent's data directory."""
-_APPENDED_LINES_MIN: Final = 1000
-"""The file is rewritten after this many lines, or as many as there are Services."""
+_APPENDED_BYTES_MIN: Final = 256 * 1024
+"""The file is rewritten once it has grown by this much, and has doubled."""
+_APPENDED_LINES_MAX: Final = 1000
+"""A larger change rewrites the file too, because that does not block the event loop."""
 
 
 class DnsRecordsFile:
@@ -40,7 +42,7 @@ class DnsRecordsFile:
     def __init__(self, file: Path, zone: ClusterDnsZone) -> None:
         self._file = file
         self._zone = zone
-        self._lines_until_rewrite = 0
+        self._bytes_until_rewrite = 0
 
     def load(self) -> None:
         """Load the saved DNS records from the file, if it exists, up to the first corrupt line."""
@@ -52,22 +54,22 @@ class DnsRecordsFile:
     async def save(self, changed: Collection[ObjectKey]) -> None:
         """Save changed Services' DNS records; the first call saves all. Raises `OSError`."""
         # After an error the count stays 0, so that the next call rewrites the file.
-        remaining, self._lines_until_rewrite = self._lines_until_rewrite - len(changed), 0
+        remaining, self._bytes_until_rewrite = self._bytes_until_rewrite, 0
         records = self._zone.records_by_service
-        if remaining > 0 and self._file.exists():
+        if remaining > 0 and len(changed) < _APPENDED_LINES_MAX and self._file.exists():
             with self._file.open("ab") as file:
-                file.writelines(
-                    _encode_service_records(key, records.get(key, {})) for key in changed
-                )
+                for key in changed:
+                    remaining -= file.write(_encode_service_records(key, records.get(key, {})))
         else:
-            await asyncio.to_thread(self._rewrite_journal_file, dict(records))
-            remaining = max(_APPENDED_LINES_MIN, len(records))
-        self._lines_until_rewrite = remaining
+            size = await asyncio.to_thread(self._rewrite_journal_file, dict(records))
+            remaining = max(_APPENDED_BYTES_MIN, size)
+        self._bytes_until_rewrite = remaining
 
-    def _rewrite_journal_file(self, records: Mapping[ObjectKey, RecordsByName]) -> None:
-        replace_file(
-            self._file, b"".join(_encode_service_records(*entry) for entry in records.items())
-        )
+    def _rewrite_journal_file(self, records: Mapping[ObjectKey, RecordsByName]) -> int:
+        """Replace the file, and return its size."""
+        content = b"".join(_encode_service_records(*entry) for entry in records.items())
+        replace_file(self._file, content)
+        return len(content)
 
 
 def _encode_service_records(service: ObjectKey, records_by_name: RecordsByName) -> bytes:
