@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final, NotRequired, TypedDict, cast
 from typing_extensions import override
 
 from decube.parts.orchestrator.controllers.garbage_collector.dependents import (
+    deletion_poll_interval_s,
     plan_delete_as_part_of_cascade,
 )
 from decube.parts.orchestrator.controllers.runtime.controller import Controller
@@ -157,9 +158,8 @@ class CustomResourceDefinitionController(Controller[CustomResourceDefinition]):
             plan_delete_as_part_of_cascade(entry, self._graph)
             for entry in islice(live, _DELETIONS_PER_PLAN_MAX)
         ]
-        return ReconcilePlan(
-            [*_plan_crd_status_update(definition, status), *deletions], _DELETION_POLL_S
-        )
+        poll_s = _DELETION_POLL_S if deletions else deletion_poll_interval_s(len(instances))
+        return ReconcilePlan([*_plan_crd_status_update(definition, status), *deletions], poll_s)
 
 
 def _plan_crd_status_update(
@@ -194,7 +194,7 @@ def _status_with_accepted_names(
         accepted["categories"] = requested["categories"]
 
     status = definition["status"].copy()
-    status["acceptedNames"] = cast(CustomResourceDefinitionNames, accepted)
+    status["acceptedNames"] = cast("CustomResourceDefinitionNames", accepted)
     if reason:
         _set_crd_condition(status, ("NamesAccepted", "False"), reason, message, snapshot)
         if not find_condition(status["conditions"], "Established"):

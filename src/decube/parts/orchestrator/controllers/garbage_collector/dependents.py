@@ -14,7 +14,7 @@ from __future__ import annotations
 
 from functools import partial
 from itertools import chain
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 
@@ -39,6 +39,9 @@ if TYPE_CHECKING:
         OwnerEdge,
         OwnerGraph,
     )
+_POLL_S_MIN: Final = 0.2
+_POLL_S_MAX: Final = 5.0
+_POLL_S_PER_OBJECT: Final = 0.0005
 
 
 class OwnerClassification(NamedTuple):
@@ -196,3 +199,8 @@ def _without_block_owner_deletion(obj: Object) -> Object:
         for reference in metadata_of(obj).get("ownerReferences", ())
     ]
     return with_metadata(obj, {"ownerReferences": references})
+
+
+def deletion_poll_interval_s(remaining_count: int) -> float:
+    """Return when to scan terminating objects again. Finalizers can keep them for days."""
+    return min(max(_POLL_S_MIN, remaining_count * _POLL_S_PER_OBJECT), _POLL_S_MAX)

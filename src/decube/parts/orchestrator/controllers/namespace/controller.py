@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final
 from typing_extensions import override
 
 from decube.parts.orchestrator.controllers.garbage_collector.dependents import (
+    deletion_poll_interval_s,
     plan_delete_as_part_of_cascade,
 )
 from decube.parts.orchestrator.controllers.namespace.conditions import (
@@ -96,7 +97,7 @@ class NamespaceController(ObjectController[Namespace]):
             update = _plan_conditions_update(namespace, remaining, snapshot)
             if steps:  # They were rejected, and are retried with backoff.
                 return ReconcilePlan(steps + update, debounce_s=_REJECTED_DEBOUNCE_S)
-            return ReconcilePlan(update, poll_s)
+            return ReconcilePlan(update, max(poll_s, deletion_poll_interval_s(len(content))))
         deleted = datetime.fromisoformat(namespace["metadata"]["deletionTimestamp"])
         if aggregated is not None and abs(snapshot.now - deleted) < _AGGREGATED_GRACE:
             return ReconcilePlan(requeue_after_s=poll_s)
