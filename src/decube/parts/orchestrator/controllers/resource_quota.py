@@ -32,7 +32,7 @@ from decube.parts.orchestrator.model.kinds import (
     RESOURCE_QUOTAS,
     ResourceKind,
 )
-from decube.parts.orchestrator.model.metadata import AnyObject, is_terminating, key_of, namespace_of
+from decube.parts.orchestrator.model.metadata import AnyObject, key_of, namespace_of
 from decube.parts.orchestrator.model.quantities import Quantity
 from decube.parts.orchestrator.model.resource_lists import (
     ResourceList,
@@ -45,6 +45,7 @@ from decube.parts.orchestrator.registry.quotas.evaluator import (
     is_quota_resource_evaluated,
     matches_scopes,
     object_count_usage,
+    quota_release_time,
     quota_scopes_of_object,
     quota_usage_of_object,
 )
@@ -62,7 +63,8 @@ if TYPE_CHECKING:
 _RECOUNT_S: Final = 5.0
 _INTERVAL_TO_PAUSE: Final = 10
 """After a pause, a namespace has no other one for this many times its duration."""
-_ANY_TIME: Final = datetime.fromtimestamp(0, UTC)
+_FAR_PAST: Final = datetime.min.replace(tzinfo=UTC)
+_FAR_FUTURE: Final = datetime.max.replace(tzinfo=UTC)
 
 
 class _QuotaUsageAndScopes(NamedTuple):
@@ -81,10 +83,15 @@ def _quota_usage_and_scopes(
     )
 
 
-def _index_by_quota_usage(cached: CachedObject) -> list[_QuotaUsageAndScopes | None]:
-    """Index an object by quota usage, or by None if terminating: its usage then depends on time."""
+def _index_by_quota_usage(
+    cached: CachedObject,
+) -> list[tuple[_QuotaUsageAndScopes, datetime, _QuotaUsageAndScopes]]:
+    """Index an object by its usage, the time at which that ends, and its usage afterwards."""
     obj = cached.decode()
-    return [None if is_terminating(obj) else _quota_usage_and_scopes(cached.kind, obj, _ANY_TIME)]
+    charge = _quota_usage_and_scopes(cached.kind, obj, _FAR_PAST)
+    if (release := quota_release_time(obj)) is None:
+        return [(charge, _FAR_FUTURE, charge)]
+    return [(charge, release, _quota_usage_and_scopes(cached.kind, obj, _FAR_FUTURE))]
 
 
 _OBJECTS_BY_CHARGE: Final = [ObjectIndex(kind, _index_by_quota_usage) for kind in EVALUATED_KINDS]
@@ -95,12 +102,8 @@ def _count_objects_by_quota_usage(
 ) -> Counter[_QuotaUsageAndScopes]:
     charges: Counter[_QuotaUsageAndScopes] = Counter()
     for index in _OBJECTS_BY_CHARGE:
-        counts = index.count_by_value(snapshot, namespace)
-        charges.update({charge: count for charge, count in counts.items() if charge is not None})
-        terminating = map(snapshot.decode_full_object, index.find(snapshot, None, namespace))
-        charges.update(
-            _quota_usage_and_scopes(index.kind, obj, snapshot.now) for obj in terminating
-        )
+        for (before, release, after), count in index.count_by_value(snapshot, namespace).items():
+            charges[after if snapshot.now > release else before] += count
     return charges
 
 

@@ -166,14 +166,18 @@ def _service_quota_usage(spec: ServiceSpec) -> ResourceList:
     }
 
 
+def quota_release_time(obj: AnyObject) -> datetime | None:
+    """Return when a terminating pod stops using compute quota, like `QuotaV1Pod`."""
+    metadata = obj["metadata"]
+    if not (deleted := metadata.get("deletionTimestamp")):
+        return None
+    grace = timedelta(seconds=metadata.get("deletionGracePeriodSeconds", 0))
+    return datetime.fromisoformat(deleted) + grace
+
+
 def _pod_quota_usage(pod: Pod, now: datetime) -> ResourceList:
-    metadata = pod["metadata"]
-    if is_terminal(pod):
+    if is_terminal(pod) or now > (quota_release_time(pod) or now):
         return {}
-    if deadline := metadata.get("deletionTimestamp"):
-        grace = timedelta(seconds=metadata.get("deletionGracePeriodSeconds", 0))
-        if now > datetime.fromisoformat(deadline) + grace:
-            return {}
     usage: ResourceList = {"pods": _ONE}
     requests, limits = resize_aware_requests_and_limits(pod)
     for name, amount in requests.items():
