@@ -106,6 +106,16 @@ def _map_pod_to_volumes(pod: CachedObject[Pod], snapshot: CacheSnapshot) -> Iter
     return _pv_keys_bound_to_claims(((pod.namespace, name) for name in claim_names), snapshot)
 
 
+def _has_pod_volume_use_changed(
+    old: CachedObject[Pod] | None, new: CachedObject[Pod] | None
+) -> bool:
+    if old is None or new is None or old.node_name != new.node_name:
+        return True
+    return bool(claim_names_of_pod(new)) and (
+        _has_pod_stopped(old.decode()) != _has_pod_stopped(new.decode())
+    )
+
+
 def _map_node_to_attached_volumes(
     node: CachedObject[Node], snapshot: CacheSnapshot
 ) -> Iterator[ObjectKey]:
@@ -168,7 +178,7 @@ class AttachDetachController(Controller[PersistentVolume]):
         Watch(PERSISTENT_VOLUMES, _map_volume_to_oldest_alias),
         _watch_for_oldest_aliases(VOLUME_ATTACHMENTS, _map_attachment_to_volume),
         _watch_for_oldest_aliases(PERSISTENT_VOLUME_CLAIMS, _map_claim_to_volume),
-        _watch_for_oldest_aliases(PODS, _map_pod_to_volumes),
+        _watch_for_oldest_aliases(PODS, _map_pod_to_volumes, _has_pod_volume_use_changed),
         _watch_for_oldest_aliases(NODES, _map_node_to_attached_volumes),
         _watch_for_oldest_aliases(NODES, _map_node_to_volumes_of_pods, lambda old, _: old is None),
         Watch(CSI_DRIVERS, _map_csi_driver_to_volumes),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from datetime import UTC, datetime
+from itertools import pairwise
 from typing import TYPE_CHECKING
 
 import pytest
@@ -258,3 +259,18 @@ def test_a_claim_enqueues_the_stateful_sets_that_its_name_can_mean() -> None:
     sets = [build(STATEFUL_SETS, name) for name in ("db", "main-db", "main", "log-data-main-db")]
     claim = build(PERSISTENT_VOLUME_CLAIMS, "log-data-main-db-0")
     assert enqueued(StatefulSetController(), claim, *sets) == {"db", "main-db"}
+
+
+def test_a_pod_enqueues_its_volume_only_when_it_starts_or_stops_needing_it() -> None:
+    """Each status of a pod made the controller decode all pods of a shared volume."""
+    claim = build(PERSISTENT_VOLUME_CLAIMS, "data", spec={"volumeName": "disk"})
+    volume = build(PERSISTENT_VOLUMES, "disk", spec={})
+    volumes = [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]
+    versions = [
+        build(PODS, "a", spec={"nodeName": node, "volumes": volumes}, status={"phase": phase})
+        for node, phase in [("", "Pending"), ("n", "Pending"), ("n", "Running"), ("n", "Failed")]
+    ]
+    assert [
+        enqueued(AttachDetachController(), new, claim, volume, old=old)
+        for old, new in pairwise(versions)
+    ] == [{"disk"}, set(), {"disk"}]
