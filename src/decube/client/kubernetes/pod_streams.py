@@ -65,7 +65,7 @@ async def follow_log(
     api: KubernetesClient, pod: ObjectKey, query: Mapping[str, str], reconnector: Reconnector
 ) -> AsyncGenerator[bytes]:
     """Like `read_log`, but continue after the last byte if the connection breaks."""
-    cursor, start = _LogCursor(keeps_timestamps="timestamps" in query), SystemClock().now()
+    cursor, start = LogCursor(keeps_timestamps="timestamps" in query), SystemClock().now()
     options = {**query, "timestamps": "true"}
     for attempt in itertools.count():
         if attempt:
@@ -102,7 +102,7 @@ async def _has_restarted(
     return match is not None and datetime.fromisoformat(match[0].decode().strip()) >= since
 
 
-class _LogCursor:
+class LogCursor:
     """A position in a log: a timestamp, and the received bytes of the lines that have it."""
 
     def __init__(self, *, keeps_timestamps: bool) -> None:

@@ -13,10 +13,11 @@ from typing import TYPE_CHECKING
 
 import pytest
 from tests.support.access.certificates import TestCa
+from tests.support.network.http_server import responding, send
 
 from decube.kit.errors import Denied, Unavailable
 from decube.kit.http.messages import encode_response_head, read_request_head
-from decube.parts.jobs.executor.runtimes.kubernetes_api import NamespaceClient
+from decube.parts.jobs.executor.runtimes.kubernetes_api import NamespaceClient, PodLogFollower
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -147,3 +148,14 @@ async def test_a_token_does_not_leave_the_machine_without_tls(
         for server in ("http://cluster.example", local):
             with pytest.raises(Denied):
                 await network.cluster(server, token="first").request("GET", "/a")
+
+
+async def test_a_log_resumes_between_lines_with_the_same_timestamp(network: Network) -> None:
+    """The later ones were dropped."""
+    lines = [b"2026-01-01T00:00:00.000000000Z a\n"]
+    with responding(lambda request: send(request, b"".join(lines))) as address:
+        cluster = network.cluster(f"http://{address}", token="first")
+        log = PodLogFollower(cluster, "/pod", "main")
+        assert [data async for data in log.read()] == [b"a\n"]
+        lines.append(b"2026-01-01T00:00:00.000000000Z b\n")
+        assert [data async for data in log.read()] == [b"b\n"]

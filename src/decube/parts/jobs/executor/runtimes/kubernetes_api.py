@@ -22,6 +22,7 @@ from decube.client.destination import Destination
 from decube.client.http_client import Request, Response
 from decube.client.kubernetes.client import KubernetesClient
 from decube.client.kubernetes.kubeconfig import ClientConfig, may_send_credentials
+from decube.client.kubernetes.pod_streams import LogCursor
 from decube.kit.crypto.trust import verifying_like_go
 from decube.kit.errors import Conflict, DecubeError, Denied, Invalid, NotFound, Unavailable
 
@@ -169,42 +170,26 @@ def _raise_for_status(response: Response) -> None:
 class PodLogFollower:
     """Follows a container's log, and resumes by timestamp after a lost connection.
 
-    The timestamps have a fixed width, so they compare as bytes. `problem` says why the last `read`
-    ended early; it is "" if the end of the log was reached.
+    `problem` says why the last `read` ended early; it is "" if the end of the log was reached.
     """
 
     def __init__(self, cluster: NamespaceClient, path: str, container: str) -> None:
         self._cluster = cluster
         self._path = f"{path}/log"
         self._query = {"container": container, "follow": "true", "timestamps": "true"}
-        self._last_timestamp = b""
+        self._cursor = LogCursor(keeps_timestamps=False)
         self.problem = ""
 
     async def read(self) -> AsyncIterator[bytes]:
         """Yield new output until the container has exited or the connection is lost."""
         self.problem = ""
-        since = {"sinceTime": self._last_timestamp.decode()} if self._last_timestamp else {}
-        resume_after, partial_line = self._last_timestamp, b""
+        since = {"sinceTime": self._cursor.timestamp.decode()} if self._cursor.timestamp else {}
         try:
             async with self._cluster.stream(self._path, **self._query, **since) as chunks:
-                async for chunk in chunks:
-                    *lines, partial_line = (partial_line + chunk).split(b"\n")
-                    if text := b"".join(self._log_lines_after(lines, resume_after)):
-                        yield text
-        except Unavailable as error:  # a partial line is read again
+                async for chunk in self._cursor.skip_delivered(chunks):
+                    if chunk:
+                        yield chunk
+        except Unavailable as error:
             self.problem = error.message
-            return
         except (NotFound, Invalid):  # the pod was deleted, or its container did not start
             return
-        if partial_line:
-            yield b"".join(self._log_lines_after([partial_line], resume_after))[:-1]
-
-    def _log_lines_after(self, lines: list[bytes], resume_after: bytes) -> list[bytes]:
-        """Return the log lines after a timestamp, without their timestamp prefixes."""
-        contents = []
-        for line in lines:
-            timestamp, _, text = line.partition(b" ")
-            if timestamp > resume_after:
-                contents.append(text + b"\n")
-                self._last_timestamp = timestamp
-        return contents
