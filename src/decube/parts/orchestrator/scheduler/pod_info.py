@@ -34,7 +34,6 @@ from decube.parts.orchestrator.model.volumes import ephemeral_claim_name
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from decube.model.selector import LabelSelector
     from decube.parts.orchestrator.model import api
     from decube.parts.orchestrator.scheduler.structs import (
         ContainerPort,
@@ -276,9 +275,8 @@ def _replicated_workload_of(pod: Pod) -> tuple[str, str]:
 
 
 def _parse_affinity_term(term: PodAffinityTerm, pod: Pod, weight: int = 0) -> AffinityTerm:
-    labels = _parse_selector_with_label_keys(
-        term.label_selector, pod, term.match_label_keys, term.mismatch_label_keys
-    )
+    # The API server has merged `matchLabelKeys`, with the labels that the pod had at its creation.
+    labels = _MATCHES_NOTHING if term.label_selector is None else term.label_selector.selector()
     if term.namespace_selector is None:
         selector = PodSelector(labels, frozenset(term.namespaces or (pod.metadata.namespace,)))
     else:
@@ -288,7 +286,7 @@ def _parse_affinity_term(term: PodAffinityTerm, pod: Pod, weight: int = 0) -> Af
 
 
 def _parse_spread_constraint(spec: TopologySpreadConstraint, pod: Pod) -> SpreadConstraint:
-    labels = _parse_selector_with_label_keys(spec.label_selector, pod, spec.match_label_keys)
+    labels = _parse_spread_selector(spec, pod)
     return new_spread_constraint(spec, labels, pod.metadata.namespace)
 
 
@@ -306,20 +304,14 @@ def _is_hard_spread_constraint(constraint: SpreadConstraint) -> bool:
     return constraint.spec.when_unsatisfiable == "DoNotSchedule"
 
 
-def _parse_selector_with_label_keys(
-    selector: LabelSelector | None,
-    pod: Pod,
-    match_keys: tuple[str, ...],
-    mismatch_keys: tuple[str, ...] = (),
-) -> Selector:
-    """Parse a `labelSelector`, and merge `matchLabelKeys` and `mismatchLabelKeys` into it."""
-    if selector is None:
+def _parse_spread_selector(spec: TopologySpreadConstraint, pod: Pod) -> Selector:
+    """Parse a constraint's `labelSelector`, and merge its `matchLabelKeys` into it."""
+    if spec.label_selector is None:
         return _MATCHES_NOTHING
     labels = pod.metadata.labels
     from_pod = [
-        Requirement(key, operator, (labels[key],))
-        for keys, operator in ((match_keys, Operator.IN), (mismatch_keys, Operator.NOT_IN))
-        for key in keys
+        Requirement(key, Operator.IN, (labels[key],))
+        for key in spec.match_label_keys
         if key in labels
     ]
-    return Selector((*selector.selector().requirements, *from_pod))
+    return Selector((*spec.label_selector.selector().requirements, *from_pod))

@@ -59,8 +59,6 @@ class PodAffinityTerm(_PartialObjectBase, frozen=True):
     namespaces: tuple[str, ...] = ()
     namespace_selector: LabelSelector | None = None
     topology_key: str = ""
-    match_label_keys: tuple[str, ...] = ()
-    mismatch_label_keys: tuple[str, ...] = ()
 
 
 class WeightedPodAffinityTerm(_PartialObjectBase, frozen=True):
