@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.model.metadata import (
     annotations_of,
+    controller_of,
     is_terminating,
     metadata_of,
     name_of,
@@ -24,6 +25,7 @@ if TYPE_CHECKING:
         PersistentVolume,
         PersistentVolumeClaim,
         PersistentVolumeSpec,
+        Pod,
         StorageClass,
     )
     from decube.parts.orchestrator.model.metadata import KubernetesObject
@@ -167,3 +169,9 @@ def volume_attachment_name(source: CSIPersistentVolumeSource, node: str) -> str:
 def csi_volume_name_in_node_status(handle: str, driver: str) -> str:
     """Return the name of a CSI volume in a node's `volumesInUse` and `volumesAttached`."""
     return f"kubernetes.io/csi/{driver}^{handle}"
+
+
+def is_claim_owned_by_pod(claim: PersistentVolumeClaim, pod: Pod) -> bool:
+    """Return whether a claim was created for a pod, like `ephemeral.VolumeIsForPod`."""
+    owner = controller_of(claim)
+    return owner is not None and owner["uid"] == uid_of(pod)

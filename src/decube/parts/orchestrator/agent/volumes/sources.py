@@ -16,11 +16,9 @@ from decube.parts.orchestrator.agent.volumes.projected import is_atomic_writer_v
 from decube.parts.orchestrator.model.local_volumes import is_local_path_volume
 from decube.parts.orchestrator.model.metadata import (
     annotations_of,
-    controller_of,
     labels_of,
     name_of,
     namespace_of,
-    uid_of,
 )
 from decube.parts.orchestrator.model.node_affinity import NodeSelectorMatcher
 from decube.parts.orchestrator.model.pods import (
@@ -33,7 +31,7 @@ from decube.parts.orchestrator.model.resource_lists import (
     huge_page_bytes_by_page_size,
     pod_requests,
 )
-from decube.parts.orchestrator.model.volumes import BETA_MOUNT_OPTIONS
+from decube.parts.orchestrator.model.volumes import BETA_MOUNT_OPTIONS, is_claim_owned_by_pod
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
@@ -98,8 +96,8 @@ def pod_volumes_using_pvc(pod: Pod, claim: str | None) -> list[Volume]:
 
 def verify_claim_owner(pod: Pod, volume: Volume, claim: PersistentVolumeClaim) -> None:
     """Raise `PodConfigError` unless a pod owns its `ephemeral` PVC, like `VolumeIsForPod`."""
-    owner, namespace = controller_of(claim), namespace_of(pod)
-    if "ephemeral" in volume and (owner is None or owner["uid"] != uid_of(pod)):
+    namespace = namespace_of(pod)
+    if "ephemeral" in volume and not is_claim_owned_by_pod(claim, pod):
         raise PodConfigError(
             f"PVC {namespace}/{name_of(claim)} was not created for pod "
             f"{namespace}/{name_of(pod)} (pod is not owner)"

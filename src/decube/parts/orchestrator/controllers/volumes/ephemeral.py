@@ -16,7 +16,6 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
 from decube.parts.orchestrator.controllers.runtime.watches import Watch
 from decube.parts.orchestrator.controllers.volumes.references import (
     has_ephemeral_volume,
-    is_claim_owned_by_pod,
 )
 from decube.parts.orchestrator.controllers.workloads.counts import omit_empty_fields
 from decube.parts.orchestrator.model.api import ObjectMeta, PersistentVolumeClaim, Pod, Volume
@@ -28,7 +27,7 @@ from decube.parts.orchestrator.model.metadata import (
     new_controller_reference,
 )
 from decube.parts.orchestrator.model.pods import is_active
-from decube.parts.orchestrator.model.volumes import ephemeral_claim_name
+from decube.parts.orchestrator.model.volumes import ephemeral_claim_name, is_claim_owned_by_pod
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

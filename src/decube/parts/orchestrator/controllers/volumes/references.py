@@ -17,8 +17,7 @@ from decube.parts.orchestrator.model.kinds import (
     PODS,
     VOLUME_ATTACHMENTS,
 )
-from decube.parts.orchestrator.model.metadata import ObjectKey, uid_of
-from decube.parts.orchestrator.model.volumes import ephemeral_claim_name
+from decube.parts.orchestrator.model.volumes import ephemeral_claim_name, is_claim_owned_by_pod
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -26,10 +25,10 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, CacheSnapshot
     from decube.parts.orchestrator.model.api import (
         PersistentVolume,
-        PersistentVolumeClaim,
         Pod,
         VolumeAttachment,
     )
+    from decube.parts.orchestrator.model.metadata import ObjectKey
 
 
 class _PartialObjectBase(msgspec.Struct, frozen=True, rename="camel"):
@@ -127,12 +126,6 @@ def does_pod_name_claim(pod: Pod, name: str) -> bool:
     """Return whether a pod has a claim in a `claimName`, not only as an ephemeral volume."""
     sources = (volume.get("persistentVolumeClaim", {}) for volume in pod["spec"]["volumes"])
     return any(source.get("claimName") == name for source in sources)
-
-
-def is_claim_owned_by_pod(claim: PersistentVolumeClaim, pod: Pod) -> bool:
-    """Return whether a claim was created for a pod, like `ephemeral.VolumeIsForPod`."""
-    owners = claim["metadata"].get("ownerReferences", ())
-    return any(owner["uid"] == uid_of(pod) for owner in owners)
 
 
 def claim_ref_namespace_and_name(volume: CachedObject[PersistentVolume]) -> ObjectKey:

@@ -75,7 +75,7 @@ class VolumeBindingPlugin:
                 return f'persistentvolumeclaim "{name}" bound to non-existent {volume}'
             if claim.metadata.deletion_timestamp:
                 return f'persistentvolumeclaim "{name}" is being deleted'
-            owners = [owner.uid for owner in claim.metadata.owner_references]
+            owners = [owner.uid for owner in claim.metadata.owner_references if owner.controller]
             if any(own == name and uid not in owners for own, uid in pod.ephemeral_claims):
                 return f'persistentvolumeclaim "{name}" was not created for this pod'
             if not _is_claim_bound(claim) and not self._is_binding_delayed(claim):
