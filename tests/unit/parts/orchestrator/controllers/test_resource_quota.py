@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from datetime import UTC, datetime
 
+import pytest
 from tests.support.orchestrator.controllers import Cluster, Json, cluster, snapshot_of
 
 from decube.parts.orchestrator.controllers.resource_quota import ResourceQuotaController
@@ -64,3 +65,23 @@ async def test_a_quota_without_limits_settles() -> None:
         quota: Json = await running.create(RESOURCE_QUOTAS, {"metadata": {"name": "a"}})
         snapshot = snapshot_of(datetime(2026, 1, 1, tzinfo=UTC))
         assert ResourceQuotaController(running.caches).plan(quota, snapshot) == ReconcilePlan()
+
+
+@pytest.mark.parametrize(("second", "memory"), [(30, "1Gi"), (31, "0")])
+async def test_a_stuck_pod_releases_its_quota_after_the_grace_period(
+    second: int, memory: str
+) -> None:
+    stuck = {"apiVersion": "v1", "kind": "Pod", **pod("a", "1Gi")}
+    stuck["metadata"] |= {
+        "namespace": "default",
+        "deletionTimestamp": "2026-01-01T00:00:00Z",
+        "deletionGracePeriodSeconds": 30,
+    }
+    hard = {"memory": "9Gi", "count/pods": "9"}
+    async with cluster() as running:
+        quota: Json = await running.create(
+            RESOURCE_QUOTAS, {"metadata": {"name": "a"}, "spec": {"hard": hard}}
+        )
+        quota["status"] = {"hard": hard, "used": {"memory": memory, "count/pods": "1"}}
+        snapshot = snapshot_of(datetime(2026, 1, 1, second=second, tzinfo=UTC), stuck)
+        assert not ResourceQuotaController(running.caches).plan(quota, snapshot).steps

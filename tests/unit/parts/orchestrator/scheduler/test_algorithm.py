@@ -368,7 +368,7 @@ def test_a_relabeled_pod_keeps_its_anti_affinity() -> None:
     """`matchLabelKeys` was merged again with the new labels, so that the term matched nothing."""
     merged = {"matchExpressions": [{"key": "release", "operator": "In", "values": ["1"]}]}
     term = {"topologyKey": "host", "labelSelector": merged, "matchLabelKeys": ["release"]}
-    spec = {"affinity": {"podAntiAffinity": {REQUIRED: [term]}}}
+    spec = {"containers": [{}], "affinity": {"podAntiAffinity": {REQUIRED: [term]}}}
     pod = msgspec.convert({"metadata": {"labels": {"release": "2"}}, "spec": spec}, Pod)
     cluster = Cluster(1)
     cluster.run("node-0", QueuedPod(("", "a"), "a", PodInfoCache().get_or_create(pod), ROW))
