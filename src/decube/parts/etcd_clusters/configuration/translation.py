@@ -74,7 +74,7 @@ def translate(file: ClusterFile) -> ManagerConfig:
         binary=expand_home(Path(file.etcd.binary)) if file.etcd.binary else None,
         binaries=(file.etcd.binaries,) if file.etcd.binaries else (),
         restore=_restore_policy(file),
-        dead_after_s=file.health_check_timeout.seconds,
+        dead_after_s=_health_check_timeout_s(file),
         keep_running=file.keep_etcd_running,
         has_peers=_has_peers(file, _public_addr(file.gossip_addr, own_host)),
         api_address=str(_public_addr(file.api_addr, own_host)) if file.api_addr else "",
@@ -155,6 +155,13 @@ def _metrics_url(file: ClusterFile) -> str:
         return ""
     scheme = "https" if file.ca_cert and not file.metrics.disable_auth else "http"
     return f"{scheme}://{file.metrics.addr}"
+
+
+def _health_check_timeout_s(file: ClusterFile) -> float:
+    """Return the default for 0, with which one missed check would remove a member."""
+    if file.health_check_timeout.seconds < 0:
+        raise Invalid("healthCheckTimeout must not be negative", field="healthCheckTimeout")
+    return file.health_check_timeout.seconds or ClusterFile().health_check_timeout.seconds
 
 
 def _restore_policy(file: ClusterFile) -> RestorePolicy:

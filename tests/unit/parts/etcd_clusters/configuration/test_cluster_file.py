@@ -6,6 +6,7 @@ import pytest
 
 from decube.kit.errors import Invalid
 from decube.parts.etcd_clusters.configuration.file import read_cluster_file
+from decube.parts.etcd_clusters.configuration.translation import translate
 
 
 @pytest.mark.parametrize(
@@ -20,3 +21,10 @@ def test_a_repeated_key_is_rejected(text: str, reason: str) -> None:
     """The last one counted, so that a manager could use another directory than the file names."""
     with pytest.raises(Invalid, match=f"cluster.yaml.*{reason}"):
         read_cluster_file(text, "cluster.yaml")
+
+
+def test_no_health_check_timeout_removes_a_member_at_once() -> None:
+    options = translate(read_cluster_file("healthCheckTimeout: 0", "cluster.yaml")).options
+    assert options.dead_after_s == 300
+    with pytest.raises(Invalid, match="must not be negative"):
+        translate(read_cluster_file("healthCheckTimeout: -5m", "cluster.yaml"))
