@@ -123,6 +123,7 @@ class JobsPart(Part):
         dispatcher.reconciler.limits_of = runs.limits_of
 
         logs = open_logs(settings, needs.data_directory, StoredRunLookup(storage), needs.peers)
+        dispatcher.assigner.log_bytes_max = settings.jobs.log_max_bytes
         files = FileStorage(logs.storage.location, settings.jobs.file_max_bytes)
         artifacts = ArtifactService(files, storage, environment)
         runs.inputs_of, dispatcher.assigner.result_bytes_max = artifacts.inputs_of, files.bytes_max

@@ -49,6 +49,7 @@ if TYPE_CHECKING:
     from decube.parts.jobs.protocol import Assignment
     from decube.parts.jobs.types import Task
 LOG_BYTES_MAX_DEFAULT: Final = 100 << 20
+"""For the assignments of older servers, which do not send their limit."""
 _CONNECT_ATTEMPTS: Final = 5
 _CLOSE_S_MAX: Final = 2.0
 _STDERR: Final = 2

@@ -6,6 +6,8 @@ from datetime import timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
+from msgspec.structs import replace
+
 from decube.kit.errors import DecubeError, NotFound
 from decube.parts.jobs.protocol import Assignment, Stop
 from decube.parts.jobs.runs.dispatch.queue import cached_row, run_id_of, run_key
@@ -36,7 +38,7 @@ class RunAssigner:
     """Assigns pending runs to executors in the store, and builds their start and stop messages.
 
     `environment` builds a run's environment variables. `server` is this server's `node.id`.
-    `result_bytes_max` is the limit of result files that executors are told.
+    Executors are told `result_bytes_max`, and `log_bytes_max` unless a job has its own limit.
     """
 
     def __init__(
@@ -53,7 +55,7 @@ class RunAssigner:
         self._environment = environment
         self._clock = clock
         self._server = server
-        self.result_bytes_max = 0
+        self.result_bytes_max = self.log_bytes_max = 0
         self._sent_at: dict[str, float] = {}
 
     async def assign(self, executor: Executor, claims: Sequence[RunClaim]) -> list[Assignment]:
@@ -112,15 +114,16 @@ class RunAssigner:
 
     def _build_assignment(self, run: Run, environment: dict[str, str]) -> Assignment:
         self._sent_at[run.metadata.name] = self._clock.monotonic_s()
+        task = run.spec.task
         return Assignment(
             run=run.metadata.name,
             attempt=run.status.attempt,
             job=run.spec.job,
-            task=run.spec.task,
+            task=replace(task, log_bytes_max=task.log_bytes_max or self.log_bytes_max),
             environment=environment,
             secret_names=run.spec.secret_names,
             inputs=run.spec.inputs,
-            result_bytes_max=self.result_bytes_max if run.spec.task.results else 0,
+            result_bytes_max=self.result_bytes_max if task.results else 0,
             is_urgent=bool(run.spec.parent),
         )
 
