@@ -129,7 +129,8 @@ class KubernetesJob:
             "resources": {"limits": {name: str(limit) for name, limit in limits.items() if limit}},
         }
         if request["command"]:
-            container["command"] = request["command"]
+            # The kubelet would expand `$(NAME)`, and so make an argument part of a script.
+            container["command"] = [word.replace("$", "$$") for word in request["command"]]
         if self._message_path:
             container["terminationMessagePath"] = self._message_path
         pod: Json = {
@@ -202,9 +203,10 @@ class KubernetesJob:
 
     def _state(self) -> Json:
         """Return the state of the container: `waiting`, `running` or `terminated`."""
-        containers = self._pod.get("status", {}).get("containerStatuses") or [{}]
-        state: Json = containers[0].get("state", {})
-        return state
+        containers = self._pod.get("status", {}).get("containerStatuses") or ()
+        # A webhook can inject other containers.
+        own = (container for container in containers if container["name"] == _CONTAINER)
+        return next((container.get("state", {}) for container in own), {})
 
     def _has_pod_ended(self) -> bool:
         is_failed = self._pod.get("status", {}).get("phase") == "Failed"
