@@ -28,6 +28,7 @@ if TYPE_CHECKING:
     from decube.model.metadata import ResourceVersion
     from decube.objects.cache_storage import Entry
     from decube.objects.objects import Companions
+    from decube.parts.jobs.definitions.arguments import RunArguments
     from decube.parts.jobs.definitions.catalog import JobCatalog, UnsetSecret
     from decube.parts.jobs.runs.dispatch.dispatcher import Dispatcher
     from decube.parts.jobs.runs.dispatch.summary import RunSummary
@@ -133,7 +134,7 @@ class QueueSubmitter:
                     f"a schedule cannot have the file parameter {parameter.name}: uploads expire",
                     field=parameter.name,
                 )
-        secret = (await self._catalog.admit(definition, user, given)).secret
+        secret = (await _admit_run(self._catalog, definition, user, given)).secret
         # Defaults are not stored: each run gets the job's defaults at its launch.
         plain = {name: value for name, value in given.items() if name not in secret}
         secret_values = {name: value for name, value in given.items() if name in secret}
@@ -173,9 +174,7 @@ class QueueSubmitter:
         job, arguments = jobs[schedule.job], schedule.arguments
         try:
             given = {**arguments.plain, **catalog.open(arguments.secret)}
-            admitted = await catalog.admit(job, schedule.owner, given)
-            if job.spec.steps:
-                await catalog.admit_steps(job, schedule.owner, admitted)
+            await _admit_run(catalog, job, schedule.owner, given)
             unset = await catalog.unset_secrets(schedule.job)
         except (Invalid, Denied, Corrupt) as error:
             return error.message
@@ -254,3 +253,13 @@ class QueueSubmitter:
         for entry in self._dispatcher.runs.select("parent", workflow):
             yield entry
             yield from self._runs_below(run_id_of(entry))
+
+
+async def _admit_run(
+    catalog: JobCatalog, job: Job, user: User, given: Mapping[str, str]
+) -> RunArguments:
+    """Authorize a run and validate its arguments, also for the jobs of a workflow's steps."""
+    arguments = await catalog.admit(job, user, given)
+    if job.spec.steps:
+        await catalog.admit_steps(job, user, arguments)
+    return arguments

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import base64
-from contextlib import suppress
 from datetime import timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple
@@ -23,7 +22,6 @@ from decube.model.names import quoted, validate_name
 from decube.model.timestamps import rfc3339
 from decube.objects.objects import Companions
 from decube.objects.pagination import ListQuery
-from decube.parts.jobs.definitions.step_jobs import read_step_jobs
 from decube.parts.jobs.triggers.types import (
     TRIGGERS,
     PayloadCondition,
@@ -249,9 +247,10 @@ class TriggerService:
                 hint = f"give {missing}=VALUE, or `--from-payload {missing}=PATH` for each delivery"
                 error.details = {**error.details, "hint": hint}
             raise
-        await read_step_jobs(spec.job, job.spec, catalog.get)
-        with suppress(Invalid):  # whether the arguments of steps are valid depends on the payload
-            await catalog.admit_steps(job, spec.owner, arguments)
+        for name in spec.from_payload:  # A delivery replaces their defaults.
+            arguments.plain.pop(name, None)
+            arguments.secret.pop(name, None)
+        await catalog.admit_steps(job, spec.owner, arguments)
         for name in (*spec.arguments, *spec.from_payload):
             if name not in parameters:
                 raise Invalid(

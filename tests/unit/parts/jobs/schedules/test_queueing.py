@@ -303,3 +303,14 @@ async def test_the_reason_of_a_stalled_workflow_ignores_other_runs(product: Prod
     await product.dispatcher.runs.wait_until((await store.status()).revision)
     assert "is still waiting" in await runs.stall_reason(workflow)
     assert await calls_on_loop(lambda: runs.stall_reason(workflow)) < 1000
+
+
+async def test_an_argument_that_a_step_rejects_is_rejected_at_once(product: Product) -> None:
+    """The schedule was created, and never started a run."""
+    strict = EnvVars(args=(Parameter("stage", choices=("prod",)),))
+    await product.jobs.create("inner", JobSpec(command=("true",), env_vars=strict), {})
+    spec = JobSpec(steps=(Step("a", job="inner"),), env_vars=EnvVars(args=(Parameter("stage"),)))
+    await product.jobs.create("outer", spec, {})
+    change = ScheduleChange(job="outer", at="2026-01-01T13:00:00Z", arguments={"stage": "prd"})
+    with pytest.raises(Invalid, match="step a: parameter stage of job inner"):
+        await product.schedules.create("hourly", change, ADA)

@@ -312,3 +312,14 @@ async def test_a_change_of_a_step_warns_about_the_trigger_of_its_workflow(server
     (warning,) = await server.triggers.warnings_for(dry_run)
     assert warning.startswith("trigger ci cannot start job deploy: ")
     assert "parameter target of job save is required" in warning
+
+
+async def test_an_argument_that_a_step_rejects_is_rejected_at_once(server: Server) -> None:
+    """The trigger was created, and rejected every delivery."""
+    strict = EnvVars(args=(Parameter("stage", choices=("prod",)),))
+    await server.jobs.create("inner", JobSpec(command=("true",), env_vars=strict), {})
+    lax = EnvVars(args=(Parameter("stage", default="none"),))
+    await server.jobs.update("deploy", JobSpec(steps=(Step("a", job="inner"),), env_vars=lax), {})
+    with pytest.raises(Invalid, match="step a: parameter stage of job inner"):
+        await server.create(arguments={"stage": "prd"}, from_payload={})
+    await server.create(arguments={}, from_payload={"stage": "stage"})
