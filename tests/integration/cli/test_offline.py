@@ -97,6 +97,8 @@ def test_config_check_reports_errors_with_file_and_line(cli: InnerCli, tmp_path:
     assert done.returncode == 2
     assert f"node.ide: no such setting ({file}:2); did you mean node.id?" in done.stderr
     assert f'api.rest.enabled: "maybe" is neither true nor false ({file}:4)' in done.stderr
+    done = cli("config", "check", "--set", "jobs.log_location=file:///logs")
+    assert (done.returncode, "jobs.log_location" in done.stderr) == (2, True)
     done = cli("config", "check", "--set", "node.id")
     assert (done.returncode, "KEY=VALUE" in done.stderr) == (2, True)
 

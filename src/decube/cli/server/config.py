@@ -10,6 +10,7 @@ from decube.cli.server.start import StartupOptions
 from decube.cli.terminal.output import print_object
 from decube.cli.terminal.table import print_table
 from decube.config import describe
+from decube.config.sections.jobs import JobsSettings
 from decube.config.sections.snapshot import SnapshotSettings
 from decube.config.warnings import collect_config_warnings
 
@@ -61,6 +62,7 @@ def check(
     """
     loaded = StartupOptions(config, assignments=assignments).load()
     _validate_snapshot_settings(loaded.settings.snapshot)
+    _validate_log_location(loaded.settings.jobs)
     warnings = [str(warning) for warning in collect_config_warnings(loaded)]
     if output != "table":
         print_object({"valid": True, "warnings": warnings}, output)
@@ -68,6 +70,15 @@ def check(
     print("the configuration is fine")
     for warning in warnings:
         print(f"warning: {warning}")
+
+
+def _validate_log_location(settings: JobsSettings) -> None:
+    if settings.enabled and settings.log_location:
+        from decube.archives.location.factory import validate_location
+        from decube.archives.settings import prefix_errors_with_setting
+
+        with prefix_errors_with_setting("jobs.log_location"):
+            validate_location(settings.log_location)
 
 
 def _validate_snapshot_settings(settings: SnapshotSettings) -> None:
