@@ -6,6 +6,7 @@ of them gets it from another machine.
 
 from __future__ import annotations
 
+import re
 from fnmatch import fnmatchcase
 from typing import TYPE_CHECKING, Final
 
@@ -15,6 +16,7 @@ if TYPE_CHECKING:
 NAME_BYTES_MAX: Final = 255
 PATH_BYTES_MAX: Final = 1024
 """The limit for a name below the directories of its step and its machine."""
+_WILDCARDS: Final = re.compile(r"[*?[\]]")
 
 
 def file_name_error(name: str, bytes_max: int = NAME_BYTES_MAX) -> str:
@@ -38,4 +40,14 @@ def selects(pattern: str, name: str) -> bool:
 
 def is_declared(pattern: str, results: Sequence[str]) -> bool:
     """Return whether a pattern can select a file of a task with these `results`."""
-    return any(selects(result, pattern) or selects(pattern, result) for result in results)
+    globs = pattern.split("/")
+    return any(all(map(_may_overlap, globs, result.split("/"))) for result in results)
+
+
+def _may_overlap(first: str, second: str) -> bool:
+    """Return whether a name can match two globs. Between their wildcards, assume that it can."""
+    one, other = _WILDCARDS.split(first), _WILDCARDS.split(second)
+    if len(one) == 1 or len(other) == 1:
+        return selects(first, second) or selects(second, first)
+    starts_alike = one[0].startswith(other[0]) or other[0].startswith(one[0])
+    return starts_alike and (one[-1].endswith(other[-1]) or other[-1].endswith(one[-1]))

@@ -10,6 +10,7 @@ from functools import lru_cache
 from typing import TYPE_CHECKING, Final
 
 import msgspec
+from msgspec.structs import replace
 
 from decube.kit.errors import Invalid, NotFound
 from decube.kit.offload import estimate_json_cost, offload
@@ -90,14 +91,17 @@ def _validate_definition(definition: bytes) -> None:
     _validate_uses(spec, jobs, set())
 
 
-def _validate_uses(spec: JobSpec, jobs: Mapping[str, StepJob], validated: set[str]) -> None:
+def _validate_uses(
+    spec: JobSpec, jobs: Mapping[str, StepJob], validated: set[tuple[str, str | None]]
+) -> None:
     """Validate how steps use jobs and each other, also in nested workflows not yet `validated`."""
     for step in spec.steps:
         with errors_of_step(step.name):
             if step.job:
-                if step.job not in validated:
-                    validated.add(step.job)
-                    _validate_uses(jobs[step.job].spec, jobs, validated)
+                requires = task_of_step(step, spec, jobs).requires
+                if (use := (step.job, requires.get("runtime"))) not in validated:
+                    validated.add(use)
+                    _validate_uses(replace(jobs[step.job].spec, requires=requires), jobs, validated)
                 _validate_call(step, spec, jobs)
             _validate_products(step, spec, jobs)
             _validate_runtime_of(step, spec, jobs)

@@ -37,6 +37,7 @@ TEXT_BYTES_MAX: Final = 64 << 10
 EXIT_CODE_MAX: Final = 255
 IMAGE_LENGTH_MAX: Final = 512
 SECONDS_MAX: Final = 10 * 365 * 24 * 3600
+_NUMBERS_MAX: Final = {"priority": PRIORITY_MAX, "memory_bytes": 2**63 - 1, "cpus": 1_000_000}
 LABEL_LIMITS_MAX: Final = 10
 """Bounds the size of the transaction that finishes a run, together with `RECEIVERS_MAX`."""
 VARIABLE_LENGTH_MAX: Final = 128
@@ -167,8 +168,9 @@ def _validate_numeric_fields(spec: JobSpec) -> None:
     for field, seconds in durations.items():
         if seconds > SECONDS_MAX:
             raise Invalid(f"{field} {seconds} is longer than 10 years", field=field)
-    if spec.priority > PRIORITY_MAX:
-        raise Invalid(f"priority must be at most {PRIORITY_MAX}", field="priority")
+    for field, limit in _NUMBERS_MAX.items():
+        if numbers[field] > limit:
+            raise Invalid(f"{field} must be at most {limit}", field=field)
     for code in retries.exit_codes:
         if not 0 < code <= EXIT_CODE_MAX:
             raise Invalid(

@@ -9,7 +9,7 @@ import pytest
 
 from decube.kit.errors import Invalid
 from decube.parts.jobs.definitions.validation import validate_job
-from decube.parts.jobs.file_names import selects
+from decube.parts.jobs.file_names import is_declared, selects
 from decube.parts.jobs.types import Job
 
 ON_KUBERNETES = {"runtime": "kubernetes"}
@@ -51,3 +51,9 @@ def test_a_script_may_fall_back_without_the_variable() -> None:
 )
 def test_a_pattern_selects_files_and_directories(pattern: str, *, is_selected: bool) -> None:
     assert selects(pattern, "out/[1].xml") is is_selected
+
+
+def test_an_input_is_declared_if_its_pattern_overlaps_a_result() -> None:
+    """Two patterns with wildcards only counted if one matched the text of the other."""
+    assert all(is_declared(pattern, ["a/*.xml"]) for pattern in ("a/unit-*", "*/b.xml", "a"))
+    assert not any(is_declared(pattern, ["a/*.xml"]) for pattern in ("a/*.txt", "a/b", "b*/*"))

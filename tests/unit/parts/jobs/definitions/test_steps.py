@@ -24,6 +24,7 @@ JOBS = {
     "print": {"command": ["a"], "env_vars": {"args": [{"name": "key"}]}},
     "login": {"command": ["a"], "env_vars": {"secrets": [{"name": "key"}]}},
     "inner": {"steps": [step("a")]},
+    "build": {"steps": [step("b", results=["app"])]},
     "back": {"steps": [step("a", job="flow")]},
 }
 APPROVAL = {"groups": ["release"]}
@@ -94,6 +95,7 @@ async def test_a_step_on_kubernetes_takes_values_but_no_files() -> None:
     for spec, subject in (
         (workflow(build, requires={"runtime": "kubernetes"}), "step a: the result"),
         (workflow(build, pod | {"inputs": [{"step": "a", "file": "app"}]}), "step b: the input"),
+        (workflow(step("a", job="build"), requires=pod["requires"]), "step b: the result"),
         (workflow(build, pod, env_vars=upload), "step b: the file parameter data"),
     ):
         with pytest.raises(Invalid, match=f"{subject} .*on the runtime kubernetes"):

@@ -46,6 +46,8 @@ def test_names_need_no_quotes(name: str) -> None:
         ("image_name", {"image_name": "--privileged"}),
         ("command", {"command": ["a\0"]}),
         ("priority", {"priority": 101}),
+        ("memory_bytes", {"memory_bytes": 2**63}),
+        ("cpus", {"cpus": 1e14}),
         ("timeout_seconds", {"timeout_seconds": -1}),
         ("cpus", {"cpus": float("inf")}),
         ("retries.delay_seconds", {"retries": {"delay_seconds": 10**12}}),

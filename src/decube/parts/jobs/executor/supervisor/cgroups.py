@@ -17,6 +17,8 @@ _PARENT: Final = "decube-executor"
 _LEAF: Final = "executor"
 _CONTROLLERS: Final = frozenset({"cpu", "memory"})
 _PERIOD_US: Final = 100_000
+_QUOTA_US_MIN: Final = 1000
+"""The kernel rejects less."""
 
 
 class JobCgroup:
@@ -33,7 +35,8 @@ class JobCgroup:
             with contextlib.suppress(OSError):  # not all systems count swap
                 (path / "memory.swap.max").write_text("0")
         if cpus:
-            (path / "cpu.max").write_text(f"{int(cpus * _PERIOD_US)} {_PERIOD_US}")
+            quota_us = max(_QUOTA_US_MIN, int(cpus * _PERIOD_US))
+            (path / "cpu.max").write_text(f"{quota_us} {_PERIOD_US}")
 
     def oom_reason(self) -> str:
         """Return the failure reason if the job was OOM-killed, or ""."""
