@@ -150,6 +150,23 @@ class NftablesChangeSet:
                     self.added_slots.append((address, index, new_endpoint))
 
 
+def keep_endpoint_slots(old: ServiceFrontend, new: ServiceFrontend) -> ServiceFrontend:
+    """Reorder the new endpoints so that as few as possible move to another slot."""
+    external = new.external_endpoints
+    return new._replace(
+        endpoints=_keep_positions(old.endpoints, new.endpoints),
+        external_endpoints=external and _keep_positions(old.external_endpoints or (), external),
+    )
+
+
+def _keep_positions(old: tuple[str, ...], new: tuple[str, ...]) -> tuple[str, ...]:
+    """Permute distinct endpoints: each one that can keep its old index does."""
+    kept = set(old[: len(new)]).intersection(new)
+    others = (endpoint for endpoint in new if endpoint not in kept)
+    head = [endpoint if endpoint in kept else next(others) for endpoint in old[: len(new)]]
+    return (*head, *others)
+
+
 def _nft_elements_for_endpoints(
     address: str, first_index: int, frontend: ServiceFrontend
 ) -> tuple[set[Slot], list[str]]:

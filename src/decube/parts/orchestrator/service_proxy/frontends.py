@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import re
 from ipaddress import ip_address, ip_network
+from operator import attrgetter
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.kit.net.ip_families import IPV4, IPV6, first_of_family, ip_family_of
@@ -27,6 +28,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import EndpointSlice, Service, ServicePort, ServiceSpec
 
 _AFFINITY_TIMEOUT_S_DEFAULT: Final = 10_800
+_ENDPOINTS: Final = attrgetter("endpoints", "external_endpoints")
 _OCTET: Final = r"(?:25[0-5]|2[0-4]\d|1\d\d|[1-9]?\d)"
 _PORT: Final = r"(?:[1-9]\d{0,3}|[1-5]\d{4}|6[0-4]\d{3}|65[0-4]\d\d|655[0-2]\d|6553[0-5])"
 _ADDRESS: Final = {
@@ -110,11 +112,14 @@ def validate_frontend_ips_and_ports(
 ) -> None:
     """Raise `ValueError` for an IP or port that would be invalid in an nftables rule."""
     is_valid = _ADDRESS[family].fullmatch
-    for address, frontend in frontends.items():
-        for target in (address, *frontend.endpoints, *(frontend.external_endpoints or ())):
-            if not is_valid(target):
-                host, *_, port = target.split(" . ")
-                raise ValueError(f"{host} with port {port} is not a valid {family} address")
+    targets = list(frontends)
+    # Most addresses of a load balancer have the same endpoints.
+    for endpoints, external in dict.fromkeys(map(_ENDPOINTS, frontends.values())):
+        targets += (*endpoints, *(external or ()))
+    for target in targets:
+        if not is_valid(target):
+            host, *_, port = target.split(" . ")
+            raise ValueError(f"{host} with port {port} is not a valid {family} address")
 
 
 def load_balancer_source_ranges_error(service: Service) -> str:

@@ -11,11 +11,15 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import suppress
+from functools import cache
 from itertools import islice
 from typing import TYPE_CHECKING, Final
 
 from decube.kit.errors import Unavailable
-from decube.parts.orchestrator.service_proxy.change_set import NftablesChangeSet
+from decube.parts.orchestrator.service_proxy.change_set import (
+    NftablesChangeSet,
+    keep_endpoint_slots,
+)
 from decube.parts.orchestrator.service_proxy.conntrack import (
     clean_stale_conntrack_entries,
     set_conntrack_sysctls,
@@ -204,12 +208,15 @@ class NftablesProxier:
         Also records their new state as synced.
         """
         delta = NftablesChangeSet(desired.family, self._chains)
+        keep_slots = cache(keep_endpoint_slots)  # A load balancer has the address of each node.
         for address in addresses:
             old, new = self._frontends.get(address), desired.frontends.get(address)
             if address in self._rejected:
                 new = None
             elif self._missing_features and new is not None:
                 new = strip_features_unsupported_by_kernel(new, self._missing_features)
+            if old is not None and new is not None:
+                new = keep_slots(old, new)
             delta.update_service_frontend(address, old, new)
             # A new frontend can have stale entries too, from packets sent before it had a rule.
             if _UDP in address and (

@@ -3,10 +3,14 @@
 from __future__ import annotations
 
 import re
+from itertools import combinations, product
 
 from decube.kit.net.ip_families import IPV4
 from decube.parts.orchestrator.policies.rules import build_nftables_allow_rules
-from decube.parts.orchestrator.service_proxy.change_set import NftablesChangeSet
+from decube.parts.orchestrator.service_proxy.change_set import (
+    NftablesChangeSet,
+    keep_endpoint_slots,
+)
 from decube.parts.orchestrator.service_proxy.frontends import ServiceFrontend
 from decube.parts.orchestrator.service_proxy.table import (
     INITIAL_CHAINS,
@@ -94,3 +98,16 @@ def test_rules_avoid_what_some_versions_of_nft_reject() -> None:
         ]
     )
     assert not re.search(r"typeof|l4proto|\. (numgen|jhash)|\b(\d+)-\2\b", text)
+
+
+def test_a_changed_endpoint_moves_at_most_one_other() -> None:
+    """All later ones moved, in the copy for each address of a load balancer."""
+    endpoints = [f"10.0.0.{host} . 80" for host in range(5)]
+    subsets = [subset for size in range(6) for subset in combinations(endpoints, size)]
+    for before, after in product(subsets, repeat=2):
+        old = ServiceFrontend(before)
+        new = keep_endpoint_slots(old, ServiceFrontend(after))
+        assert sorted(new.endpoints) == list(after)
+        changes = NftablesChangeSet(IPV4, set(INITIAL_CHAINS))
+        changes.update_service_frontend("10.96.0.1 . 6 . 80", old, new)
+        assert len(changes.added_slots) <= len(set(before) ^ set(after))
