@@ -18,12 +18,13 @@ from decube.kit.backoff import BackoffPolicy
 from decube.kit.errors import Conflict, DecubeError, Invalid, NotFound, Unavailable
 from decube.kit.offload import offload
 from decube.kit.tasks import run_all
-from decube.parts.jobs.runs.dispatch.limits import job_name_of
+from decube.parts.jobs.runs.dispatch.limits import job_name_of, limit_of_slot
 from decube.parts.jobs.runs.dispatch.matching import required_labels
 from decube.parts.jobs.runs.dispatch.queue import RunClaim, cached_row, run_id_of, run_key
 from decube.parts.jobs.runs.states import cancel, give_up_pending, is_finished
 from decube.parts.jobs.runs.storage import RunUpdate
 from decube.parts.jobs.runs.types import Run
+from decube.parts.jobs.workflows.backlog import WorkflowBacklog
 from decube.parts.jobs.workflows.plan import Plan, Snapshot, active_children, plan, plan_weight
 from decube.reconcile.informer import list_and_watch
 from decube.reconcile.loop import ReconcileLoop
@@ -72,7 +73,7 @@ class WorkflowEngine:
             "workflows", self._reconcile, workers=_WORKERS, retries=_RETRIES, clock=clock
         )
         # The workflows that wait for room under a concurrency limit, and for the leadership.
-        self._limited: dict[str, Entry[RunSummary]] = {}
+        self._backlog = WorkflowBacklog(self._loop.add)
         self._deferred: set[str] = set()
 
     async def run(self) -> None:
@@ -100,25 +101,15 @@ class WorkflowEngine:
             if old is not None and new is None and old.view.spec.parent:
                 self._loop.add(old.view.spec.parent)
             if old is not None and new is None and old.view.spec.is_workflow:
-                self._limited.pop(run_id_of(old), None)
+                self._backlog.remove(run_id_of(old))
                 self._deferred.discard(run_id_of(old))
             if old is not None and (new is None or new.view.status.state == "PENDING"):
                 freed.update(self._queue.limits.held_by(old))
         if freed:
-            self._enqueue_limited(freed)
+            self._backlog.wake_heads(freed)
 
     def _enqueue_for_jobs(self, changes: Iterable[EntryChange[int]]) -> None:
-        self._enqueue_limited({f"job/{job_name_of(new)}" for _, new in changes if new})
-
-    def _enqueue_limited(self, freed: set[str]) -> None:
-        """Wake the workflows that wait for one of these limits, by priority and then by age."""
-        waiting = (
-            (-entry.view.spec.priority, run_id)
-            for run_id, entry in self._limited.items()
-            if f"job/{entry.view.spec.job}" in freed or not freed.isdisjoint(entry.view.spec.limits)
-        )
-        for _, run_id in sorted(waiting):
-            self._loop.add(run_id)
+        self._backlog.wake_heads({f"job/{job_name_of(new)}" for _, new in changes if new})
 
     async def _enqueue_deferred(self) -> None:
         """Wake the workflows that had news while another server was the leader."""
@@ -130,24 +121,27 @@ class WorkflowEngine:
                     self._loop.add(run_id)
 
     async def _reconcile(self, run_id: str) -> float | None:
-        self._limited.pop(run_id, None)
-        entry = self._runs.get(run_key(run_id))
+        entry, is_leader = self._runs.get(run_key(run_id)), self._is_leader()
+        if entry is not None and is_leader and _may_start(entry.view):
+            return await self._start_or_wait(run_id, entry)
+        self._backlog.remove(run_id)
         if entry is None:
             return None
-        if not self._is_leader():
+        if not is_leader:
             self._deferred.add(run_id)
             return None
-        status, limits = entry.view.status, self._queue.limits.of(entry)
-        if status.state != "PENDING":
-            return await self._advance(run_id, None)
-        if status.is_in_doubt:
-            return None
+        return None if entry.view.status.state == "PENDING" else await self._advance(run_id, None)
+
+    async def _start_or_wait(self, run_id: str, entry: Entry[RunSummary]) -> float | None:
+        limits = self._queue.limits.of(entry)
         # Reserving before the first await keeps the order in which workflows were woken.
         claim = RunClaim(run_id, self._queue.reserve(run_id, limits))
         try:
-            if len(claim.slots) < len(limits):
-                self._limited[run_id] = entry
-                return _LIMIT_POLL_S
+            reserved = set(map(limit_of_slot, claim.slots))
+            if full := [(name, size) for name, size in limits.items() if name not in reserved]:
+                is_head = self._backlog.add(run_id, entry.view.spec.priority, full)
+                return _LIMIT_POLL_S if is_head else None
+            self._backlog.remove(run_id)
             return await self._advance(run_id, claim.slots)
         finally:
             self._queue.release(claim)
@@ -244,3 +238,7 @@ class WorkflowEngine:
 
         with suppress(DecubeError):
             await self._storage.update(RunUpdate(run_id, apply))
+
+
+def _may_start(run: RunSummary) -> bool:
+    return run.status.state == "PENDING" and not run.status.is_in_doubt

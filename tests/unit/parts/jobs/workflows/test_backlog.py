@@ -1,0 +1,31 @@
+"""Room under a limit wakes one waiting workflow at a time, instead of all."""
+
+from __future__ import annotations
+
+from decube.parts.jobs.workflows.backlog import WorkflowBacklog
+
+JOB, LABEL = ("job/a", 1), ("label/b", 1)
+
+
+def test_each_workflow_that_leaves_wakes_the_next_by_priority_and_age() -> None:
+    woken: list[str] = []
+    backlog = WorkflowBacklog(woken.append)
+    runs = [("1", 0), ("2", 0), ("3", 9)]
+    assert [backlog.add(*run, [JOB]) for run in runs] == [True, False, True]
+    backlog.wake_heads({"job/a"})
+    assert woken == ["3"]
+    for run_id in "312":
+        backlog.remove(run_id)
+    backlog.wake_heads({"job/a"})
+    assert woken == ["3", "1", "2"]
+
+
+def test_a_head_that_another_limit_blocks_does_not_hold_up_its_queue() -> None:
+    woken: list[str] = []
+    backlog = WorkflowBacklog(woken.append)
+    backlog.add("1", 0, [LABEL])
+    backlog.add("2", 0, [LABEL])
+    backlog.add("1", 0, [JOB, LABEL])
+    assert woken == []
+    backlog.add("1", 0, [JOB])
+    assert woken == ["2"]
