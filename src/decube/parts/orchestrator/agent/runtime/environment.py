@@ -8,7 +8,11 @@ from collections import ChainMap
 from typing import TYPE_CHECKING, Final
 
 from decube.kit.net.addresses import Address
-from decube.parts.orchestrator.agent.references import PodConfigError, PodReferencedObjectReader
+from decube.parts.orchestrator.agent.references import (
+    ConfigMapOrSecretReference,
+    PodConfigError,
+    PodReferencedObjectReader,
+)
 from decube.parts.orchestrator.agent.runtime.env_files import read_env_file_value
 from decube.parts.orchestrator.model.metadata import (
     annotations_of,
@@ -25,7 +29,6 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from decube.parts.orchestrator.model.api import (
-        ConfigMap,
         Container,
         EnvFromSource,
         EnvVarSource,
@@ -67,8 +70,9 @@ async def container_env_vars(
     other `DecubeError`s.
     """
     variables: dict[str, str] = {}
+    reader = _EnvSourceReader(references, namespace_of(pod))
     for source in container.get("envFrom", ()):
-        values = await _resolve_env_from(source, namespace_of(pod), references)
+        values = await reader.values_of_env_from(source)
         prefix = source.get("prefix", "")
         variables |= {f"{prefix}{name}": value for name, value in values.items()}
     for variable in container.get("env", ()):
@@ -79,8 +83,12 @@ async def container_env_vars(
             continue
         if file := value_from.get("fileKeyRef"):
             value = read_env_file_value(volume_directory(pod, file["volumeName"]), file)
+        elif field := value_from.get("fieldRef"):
+            value = resolve_pod_field_ref(pod, field["fieldPath"])
+        elif resource := value_from.get("resourceFieldRef"):
+            value = resolve_resource_field_ref(pod, container, resource, references.allocatable)
         else:
-            value = await _resolve_env_value_from(value_from, pod, container, references)
+            value = await reader.value_of_key_ref(value_from)
         if value is not None:
             variables[name] = value
     return variables
@@ -105,42 +113,45 @@ def expand_variables(template: str, variables: Mapping[str, str]) -> str:
     return "".join(parts) + template[position:]
 
 
-async def _resolve_env_from(
-    source: EnvFromSource, namespace: str, references: PodReferencedObjectReader
-) -> dict[str, str]:
-    """Return all values of the ConfigMap or Secret in an `envFrom` entry."""
-    if config_map := source.get("configMapRef"):
-        return _config_map_values(await references.get_config_map(namespace, config_map))
-    if secret := source.get("secretRef"):
-        return _decode_secret_data(await references.get_secret(namespace, secret))
-    return {}
+class _EnvSourceReader:
+    """Reads each ConfigMap and Secret of a container once, so that its keys are of one version."""
 
+    def __init__(self, references: PodReferencedObjectReader, namespace: str) -> None:
+        self._references = references
+        self._namespace = namespace
+        self._values: dict[tuple[str, str], dict[str, str]] = {}
 
-async def _resolve_env_value_from(
-    source: EnvVarSource, pod: Pod, container: Container, references: PodReferencedObjectReader
-) -> str | None:
-    """Return the value of an env var's `valueFrom`, None if its key is optional and missing."""
-    if field := source.get("fieldRef"):
-        return resolve_pod_field_ref(pod, field["fieldPath"])
-    if resource := source.get("resourceFieldRef"):
-        return resolve_resource_field_ref(pod, container, resource, references.allocatable)
-    namespace = namespace_of(pod)
-    if selector := source.get("configMapKeyRef"):
-        kind = "ConfigMap"
-        values = _config_map_values(await references.get_config_map(namespace, selector))
-    elif selector := source.get("secretKeyRef"):
-        kind = "Secret"
-        values = _decode_secret_data(await references.get_secret(namespace, selector))
-    else:
-        return None
-    key = selector["key"]
-    if key not in values and not selector.get("optional"):
-        raise PodConfigError(f"couldn't find key {key} in {kind} {namespace}/{selector['name']}")
-    return values.get(key)
+    async def values_of_env_from(self, source: EnvFromSource) -> dict[str, str]:
+        """Return all values of the ConfigMap or Secret in an `envFrom` entry."""
+        if config_map := source.get("configMapRef"):
+            return await self._read("ConfigMap", config_map)
+        if secret := source.get("secretRef"):
+            return await self._read("Secret", secret)
+        return {}
 
+    async def value_of_key_ref(self, source: EnvVarSource) -> str | None:
+        """Return a key of a ConfigMap or Secret, None if it is optional and missing."""
+        selector = source.get("configMapKeyRef") or source.get("secretKeyRef")
+        if not selector:
+            return None
+        kind, key = "ConfigMap" if source.get("configMapKeyRef") else "Secret", selector["key"]
+        values = await self._read(kind, selector)
+        if key not in values and not selector.get("optional"):
+            name = f"{self._namespace}/{selector['name']}"
+            raise PodConfigError(f"couldn't find key {key} in {kind} {name}")
+        return values.get(key)
 
-def _config_map_values(config_map: ConfigMap) -> dict[str, str]:
-    return config_map.get("data") or {}
+    async def _read(self, kind: str, reference: ConfigMapOrSecretReference) -> dict[str, str]:
+        key = kind, reference.get("name", "")
+        # An empty result can be a missing object, which this reference may require.
+        if not self._values.get(key):
+            if kind == "Secret":
+                secret = await self._references.get_secret(self._namespace, reference)
+                self._values[key] = _decode_secret_data(secret)
+            else:
+                config_map = await self._references.get_config_map(self._namespace, reference)
+                self._values[key] = config_map.get("data") or {}
+        return self._values[key]
 
 
 def _decode_secret_data(secret: Secret) -> dict[str, str]:
