@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
+from decube.kit.tasks import cooperative_batches
 from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.apiserver.http.content import (
     decode_body,
@@ -57,6 +58,7 @@ if TYPE_CHECKING:
 _CREATED: Final = 201
 _NANO: Final = 10**9
 _MI: Final = 2**20
+_BATCH_SIZE: Final = 200
 _DECODER: Final = msgspec.json.Decoder(UsageReportList)
 
 
@@ -82,7 +84,7 @@ class ResourceMetricsHandler:
         representation = negotiate_object_table_or_metadata(request.header(b"accept"))
         items = await self._list_node_or_pod_metrics(target, request.query)
         if representation == "Table":
-            return json_response(_metrics_table(items, self._clock.now(), request.query))
+            return json_response(await _metrics_table(items, self._clock.now(), request.query))
         head = {"kind": target.kind.list_kind, "apiVersion": target.kind.api_version}
         if representation == "PartialObjectMetadata":
             items = [partial_object_metadata(metrics) for metrics in items]
@@ -109,9 +111,11 @@ class ResourceMetricsHandler:
         )
         namespace = target.namespace
         entries = cache.select("namespace", namespace) if namespace else cache.entries()
+        in_order = sorted(entries, key=lambda entry: entry.row.key)
         items = [
             self._build_node_or_pod_metrics(target, entry)
-            for entry in sorted(entries, key=lambda entry: entry.row.key)
+            async for batch in cooperative_batches(in_order, _BATCH_SIZE)
+            for entry in batch
             if selection.matches(entry.row, entry.view)
         ]
         return [metrics for metrics in items if metrics is not None]
@@ -183,14 +187,17 @@ _COLUMNS: Final = (
 )
 
 
-def _metrics_table(items: list[Object], now: datetime, query: QueryParameters) -> dict[str, Any]:
+async def _metrics_table(
+    items: list[Object], now: datetime, query: QueryParameters
+) -> dict[str, Any]:
     is_complete = query.get("includeObject") == "Object"
     rows = [
         {
             "cells": [column.cell(metrics, now) for column in _COLUMNS],
             "object": metrics if is_complete else partial_object_metadata(metrics),
         }
-        for metrics in items
+        async for batch in cooperative_batches(items, _BATCH_SIZE)
+        for metrics in batch
     ]
     return build_table_object(_COLUMNS, rows)
 
