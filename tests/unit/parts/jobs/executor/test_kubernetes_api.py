@@ -17,6 +17,7 @@ from tests.support.network.http_server import responding, send
 
 from decube.kit.errors import Denied, Unavailable
 from decube.kit.http.messages import encode_response_head, read_request_head
+from decube.parts.jobs.executor.runtimes.kubernetes import KubernetesBackend, KubernetesSettings
 from decube.parts.jobs.executor.runtimes.kubernetes_api import NamespaceClient, PodLogFollower
 
 if TYPE_CHECKING:
@@ -159,3 +160,28 @@ async def test_a_log_resumes_between_lines_with_the_same_timestamp(network: Netw
         assert [data async for data in log.read()] == [b"a\n"]
         lines.append(b"2026-01-01T00:00:00.000000000Z b\n")
         assert [data async for data in log.read()] == [b"b\n"]
+
+
+async def test_a_run_ends_with_its_own_container(network: Network) -> None:
+    """It had the exit code of an injected container whose name sorts first."""
+    statuses = [
+        {"name": name, "state": {"terminated": {"exitCode": code}}}
+        for name, code in (("istio-proxy", 0), ("job", 3))
+    ]
+    pods = {"items": [{"metadata": {"name": "a"}, "status": {"containerStatuses": statuses}}]}
+    with responding(
+        lambda request: send(request, b"" if "/log" in request.path else json.dumps(pods).encode())
+    ) as address:
+        network.cluster(f"http://{address}", token="first")
+        settings = KubernetesSettings(
+            kubeconfig=str(network.directory / "config"),
+            context="",
+            namespace="default",
+            service_account="",
+            annotations={},
+        )
+        job = KubernetesBackend(settings, "a").create(
+            {"id": "a", "environment": {}}, network.directory
+        )
+        assert [data async for data in job.output()] == []
+        assert await job.result() == (3, "")

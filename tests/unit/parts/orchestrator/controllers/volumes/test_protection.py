@@ -105,12 +105,15 @@ async def test_a_lost_finalizer_comes_back(kind: str, finalizer: str) -> None:
             assert not controller.plan(settled, snapshot_of(NOW, settled)).steps
 
 
-@pytest.mark.parametrize(("owner", "is_foreign"), [("this", False), ("earlier", True)])
-async def test_a_pod_keeps_only_its_own_ephemeral_claim(owner: str, *, is_foreign: bool) -> None:
+@pytest.mark.parametrize(
+    ("owner", "is_foreign"),
+    [({}, False), ({"uid": "earlier"}, True), ({"controller": False}, True)],
+)
+async def test_a_pod_keeps_only_its_own_ephemeral_claim(owner: Json, *, is_foreign: bool) -> None:
     """A recreated pod with a `nodeName` and the claim of the old pod waited for each other."""
     claim = deleted("PersistentVolumeClaim", "pvc-protection")
-    reference = {"apiVersion": "v1", "kind": "Pod", "name": "a", "uid": owner, "controller": True}
-    claim["metadata"] |= {"name": "a-x", "ownerReferences": [reference]}
+    reference = {"apiVersion": "v1", "kind": "Pod", "name": "a", "uid": "this", "controller": True}
+    claim["metadata"] |= {"name": "a-x", "ownerReferences": [reference | owner]}
     volume = {"name": "x", "ephemeral": {"volumeClaimTemplate": {"spec": {}}}}
     pod: Json = {
         "apiVersion": "v1",
