@@ -14,7 +14,8 @@ from typing_extensions import TypeVar
 
 from decube.client.kubernetes.list_watch import ListWatch
 from decube.client.kubernetes.resource import field_query
-from decube.kit.errors import Compacted, DecubeError, Unauthenticated
+from decube.kit.backoff import Backoff, BackoffPolicy
+from decube.kit.errors import Compacted, DecubeError, Exhausted, Unauthenticated
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, Mapping
@@ -25,6 +26,7 @@ if TYPE_CHECKING:
 
 ObjectT = TypeVar("ObjectT", bound="Mapping[str, Any]", default=Any)
 _RETRY_S: Final = 1.0
+_OVERLOAD_RETRIES: Final = BackoffPolicy(initial_s=_RETRY_S, max_s=30.0)
 _log = structlog.get_logger("decube.client")
 
 
@@ -66,6 +68,7 @@ class Informer(Generic[ObjectT]):
         are passed to `on_error`, like client-go's `WatchErrorHandler`, and retried.
         """
         version, is_interrupted, selection = "", False, (self._resource, self._query)
+        backoff = Backoff(_OVERLOAD_RETRIES)
         while True:
             try:
                 if not version:
@@ -73,6 +76,7 @@ class Informer(Generic[ObjectT]):
                     yield self._replace({_key_of(item): self._transform(item) for item in items})
                     items.clear()  # They would stay in memory after their objects have changed.
                 async for events in self._api.watch(*selection, version, self._namespace):
+                    backoff.reset()
                     if events:
                         is_interrupted = False
                         yield self._apply_watch_event(events)
@@ -87,7 +91,7 @@ class Informer(Generic[ObjectT]):
                     _log.warning("watch is interrupted", resource=resource, error=str(error))
                 is_interrupted = True
                 on_error(error)
-                await asyncio.sleep(_RETRY_S)
+                await (backoff.pause() if isinstance(error, Exhausted) else asyncio.sleep(_RETRY_S))
 
     def _replace(self, listed: dict[ObjectKey, ObjectT]) -> list[Change[ObjectT]]:
         """Replace the cache after a relist, and return the changes that the watch missed."""

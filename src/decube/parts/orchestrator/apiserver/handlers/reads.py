@@ -11,7 +11,11 @@ from decube.parts.orchestrator.apiserver.handlers.lists import list_response
 from decube.parts.orchestrator.apiserver.http.content import (
     negotiate_object_table_or_metadata,
 )
-from decube.parts.orchestrator.apiserver.http.limits import InFlightLimiter, InFlightLimits
+from decube.parts.orchestrator.apiserver.http.limits import (
+    InFlightLimiter,
+    InFlightLimits,
+    user_charged_for_watch,
+)
 from decube.parts.orchestrator.apiserver.http.options import validate_list_options
 from decube.parts.orchestrator.apiserver.http.responses import (
     ChunkedResponse,
@@ -166,7 +170,7 @@ class ReadHandler:
         """
         validate_list_options(request.query, is_watch=True)
         request.cleanup_callbacks.enter_context(
-            self._watches.hold_in_flight_slot(request.user_name)
+            self._watches.hold_in_flight_slot(user_charged_for_watch(request.user_name, target))
         )
         query, allows_bookmarks = request.query, request.query.get_bool("allowWatchBookmarks")
         deadline_s = self._clock.monotonic_s() + (

@@ -7,10 +7,14 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.parts.orchestrator.model.errors import StatusError
+from decube.parts.orchestrator.model.kinds import CONFIG_MAPS, SECRETS
+from decube.parts.orchestrator.model.node_users import NODE_USER_PREFIX, NODES_GROUP
 from decube.serving.rest.transport.listener import ConnectionLimits
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
+
+    from decube.parts.orchestrator.apiserver.http.request_info import ResourceRequest
 
 _RETRY_S: Final = 1
 
@@ -62,6 +66,16 @@ class InFlightLimiter:
     def _too_many_requests_error(state: str) -> StatusError:
         message = f"too many requests: {state}, which is the limit; try again later"
         return StatusError("TooManyRequests", message, retryAfterSeconds=_RETRY_S)
+
+
+def user_charged_for_watch(user: str, target: ResourceRequest) -> str:
+    """Return whose limit a watch counts towards.
+
+    Agents watch each mounted ConfigMap and Secret, but can poll instead. All those watches share
+    one limit, which leaves room for others, including the pod network's in `kube-system`.
+    """
+    is_volume_source = target.kind in (CONFIG_MAPS, SECRETS) and target.namespace != "kube-system"
+    return NODES_GROUP if is_volume_source and user.startswith(NODE_USER_PREFIX) else user
 
 
 CONNECTION_LIMITS: Final = ConnectionLimits(

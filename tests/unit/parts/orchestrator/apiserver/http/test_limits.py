@@ -8,8 +8,14 @@ import pytest
 from tests.support.orchestrator.api_servers import OwnApi, Request
 from tests.support.store.backends import embedded
 
-from decube.parts.orchestrator.apiserver.http.limits import InFlightLimiter, InFlightLimits
+from decube.parts.orchestrator.apiserver.http.limits import (
+    InFlightLimiter,
+    InFlightLimits,
+    user_charged_for_watch,
+)
+from decube.parts.orchestrator.apiserver.http.request_info import ResourceRequest
 from decube.parts.orchestrator.apiserver.http.responses import error_response
+from decube.parts.orchestrator.model import kinds
 from decube.parts.orchestrator.model.errors import StatusError
 
 PODS = "/api/v1/pods"
@@ -53,3 +59,12 @@ async def test_lists_and_watches_above_their_limits_are_rejected() -> None:
         assert (rejected.status, rejected.item["reason"]) == (429, "TooManyRequests")
         assert rejected.item["details"] == {"retryAfterSeconds": 1}
         running.cancel()
+
+
+def test_the_volume_watches_of_all_nodes_share_one_limit() -> None:
+    """They could use up the total, so that no agent could watch its pods."""
+    node, volume = "system:node:a", ResourceRequest(kinds.SECRETS, "watch", "shop")
+    assert user_charged_for_watch(node, volume) == user_charged_for_watch("system:node:b", volume)
+    assert user_charged_for_watch("ada", volume) == "ada"
+    for essential in (volume._replace(kind=kinds.PODS), volume._replace(namespace="kube-system")):
+        assert user_charged_for_watch(node, essential) == node
