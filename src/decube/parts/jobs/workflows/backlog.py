@@ -1,7 +1,8 @@
 """The workflows that wait for room under a concurrency limit.
 
-Each waits in the queue of one full limit, by priority and then by age. Room wakes only the head of
-a queue, which wakes its successor when it leaves. So a start costs the same with any backlog.
+Each waits in the queue of one full limit, by priority and then by age. Of the queues that may have
+room, only the first head is woken; the next follows once it has started or is blocked again. So a
+start costs the same with any backlog.
 """
 
 from __future__ import annotations
@@ -25,31 +26,44 @@ class WorkflowBacklog:
         self._wake = wake
         self._queues: dict[_Limit, list[_Rank]] = {}
         self._positions: dict[str, tuple[_Limit, _Rank]] = {}
+        self._may_have_room: set[_Limit] = set()
 
     def add(self, run_id: str, priority: int, full: Sequence[_Limit]) -> bool:
         """Let a workflow wait for one of its full limits. Return whether it heads that queue."""
         position = self._positions.get(run_id)
         if position is None or position[0] not in full:
-            self.remove(run_id)
+            self._leave_queue(run_id)
             position = self._positions[run_id] = full[0], (-priority, run_id)
             insort(self._queues.setdefault(full[0], []), position[1])
         limit, rank = position
-        return self._queues[limit][0] == rank
+        if is_head := self._queues[limit][0] == rank:
+            self._may_have_room.discard(limit)
+        self._wake_first_head()
+        return is_head
 
     def remove(self, run_id: str) -> None:
-        """Take a workflow out of its queue, if it is in one, and wake the head."""
+        """Take a workflow out of its queue, if it is in one."""
+        self._leave_queue(run_id)
+        self._wake_first_head()
+
+    def wake_heads(self, freed: Container[str]) -> None:
+        """Let the workflows that wait for one of these limits try again."""
+        self._may_have_room.update(limit for limit in self._queues if limit[0] in freed)
+        self._wake_first_head()
+
+    def _leave_queue(self, run_id: str) -> None:
         if run_id not in self._positions:
             return
         limit, rank = self._positions.pop(run_id)
         queue = self._queues[limit]
         del queue[bisect_left(queue, rank)]
         if queue:
-            self._wake(queue[0][1])
+            self._may_have_room.add(limit)
         else:
             del self._queues[limit]
+            self._may_have_room.discard(limit)
 
-    def wake_heads(self, freed: Container[str]) -> None:
-        """Wake the first workflow that waits for each of these limits."""
-        heads = (queue[0] for (name, _), queue in self._queues.items() if name in freed)
-        for _, run_id in sorted(heads):
+    def _wake_first_head(self) -> None:
+        if self._may_have_room:
+            _, run_id = min(self._queues[limit][0] for limit in self._may_have_room)
             self._wake(run_id)

@@ -29,3 +29,14 @@ def test_a_head_that_another_limit_blocks_does_not_hold_up_its_queue() -> None:
     assert woken == []
     backlog.add("1", 0, [JOB])
     assert woken == ["2"]
+
+
+def test_the_head_of_another_queue_does_not_overtake_a_successor() -> None:
+    woken: list[str] = []
+    backlog = WorkflowBacklog(woken.append)
+    for run in (("1", 9, [LABEL]), ("2", 9, [LABEL]), ("3", 0, [JOB])):
+        backlog.add(*run)
+    backlog.wake_heads({"job/a", "label/b"})
+    backlog.add("1", 9, [("label/c", 1)])
+    backlog.remove("2")
+    assert woken == ["1", "2", "3"]
