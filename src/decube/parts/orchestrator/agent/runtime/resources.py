@@ -25,6 +25,8 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.resource_lists import ResourceList
 
 _CPU_SHARES_MIN, _CPU_SHARES_MAX = 2, 262_144
+_MEMORY_BYTES_MAX, _MILLI_CPUS_MAX = 2**63 - 1, 10**9
+"""Limits can exceed the node, and even the integers of the CRI."""
 _OOM_BEST_EFFORT, _OOM_GUARANTEED = 1000, -997
 """The `oom_score_adj` of these QoS classes. The kernel kills the highest score first."""
 _ZERO: Final = Quantity(0)
@@ -66,8 +68,8 @@ def _to_cgroup_resources(requests: ResourceList, limits: ResourceList) -> Resour
     shares = requests.get(CPU, _ZERO).milli_value * 1024 // 1000
     huge_page_limits = huge_page_bytes_by_page_size(limits)
     return Resources(
-        memory_bytes=limits.get(MEMORY, _ZERO).value,
-        cpus=limits.get(CPU, _ZERO).milli_value / 1000,
+        memory_bytes=min(limits.get(MEMORY, _ZERO).value, _MEMORY_BYTES_MAX),
+        cpus=min(limits.get(CPU, _ZERO).milli_value, _MILLI_CPUS_MAX) / 1000,
         cpu_shares=min(max(_CPU_SHARES_MIN, shares), _CPU_SHARES_MAX),
         # Huge pages cannot be overcommitted, so a container gets none that it has not asked for.
         huge_page_bytes={size: huge_page_limits.get(size, 0) for size in huge_page_sizes()},

@@ -53,6 +53,11 @@ def test_a_pod_is_limited_by_itself_or_by_all_its_containers(
     assert (found.memory_bytes, found.cpus, found.cpu_shares) == (memory_mib * MIB, cpus, shares)
 
 
+def test_huge_limits_fit_the_integers_of_the_runtime() -> None:
+    found = pod_cgroup_resources(pod({"limits": {"memory": "1e30", "cpu": "1e999"}}))
+    assert (found.memory_bytes, found.cpus) == (2**63 - 1, 10**6)
+
+
 def test_a_cpu_limit_gives_shares_beside_a_request_for_memory() -> None:
     target = pod({"requests": {"memory": "1Mi"}}, resources={"limits": {"cpu": "2"}})
     assert container_cgroup_resources(target, target["spec"]["containers"][0]).cpu_shares == 2048
