@@ -124,7 +124,7 @@ class QueryExecution(Generic[Row]):
         table, access = self.table, self._access
         is_descending = any(descending for _, descending in self._query.order)
         if access.rank == ONE_ROW_EACH:
-            source = self._point_lookups()
+            source = self._point_lookups(is_descending=is_descending and not self._sorts)
         elif is_descending and not self._sorts:
             source = self._descending()
         elif access.field is not table.definition.key:
@@ -143,9 +143,9 @@ class QueryExecution(Generic[Row]):
                 # A filter rejects some, so that more are needed.
                 size = min(4 * size, RANGES_PER_READ)
 
-    async def _point_lookups(self) -> AsyncGenerator[list[bytes], None]:
+    async def _point_lookups(self, *, is_descending: bool) -> AsyncGenerator[list[bytes], None]:
         """Yield the row keys of a primary key lookup."""
-        yield [keys.key for keys in self._access.ranges]
+        yield sorted((keys.key for keys in self._access.ranges), reverse=is_descending)
 
     async def _index_scan(self) -> AsyncGenerator[list[bytes], None]:
         """Yield the row keys of an index scan."""

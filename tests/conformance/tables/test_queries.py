@@ -205,3 +205,15 @@ async def test_a_large_table_is_read_at_one_revision_in_few_requests(scene: Scen
         assert city.country == "DE"
     assert seen == 500
     assert store.requests <= 10
+
+
+async def test_a_lookup_of_keys_follows_a_descending_order(cities: Select[City]) -> None:
+    """It was always ascending, so a limited delete removed the wrong row."""
+    name = field(City.name)
+    found = (
+        await cities.where(name.in_(["Bonn", "Paris", "Lyon"]))
+        .order_by(name.descending())
+        .limit(2)
+        .all()
+    )
+    assert [city.name for city in found] == ["Paris", "Lyon"]
