@@ -116,6 +116,8 @@ def delete(
 ) -> None:
     """Delete a role or binding. Exit code 3 if it does not exist. Built-in ones come back.
 
+    One with finalizers stays in effect until they are removed.
+
     For example:
 
         decube access delete clusterroles release-manager

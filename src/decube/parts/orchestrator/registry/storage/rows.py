@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, Final, cast
 import msgspec
 
 from decube.parts.orchestrator.model.errors import StatusError, not_found
-from decube.parts.orchestrator.model.kinds import EVENTS, HORIZONTAL_POD_AUTOSCALERS
+from decube.parts.orchestrator.model.kinds import CLUSTER_ROLES, EVENTS, HORIZONTAL_POD_AUTOSCALERS
 from decube.parts.orchestrator.model.pods import has_no_containers
 from decube.parts.orchestrator.registry.custom.compiled_schema import get_compiled_schema
 from decube.parts.orchestrator.registry.custom.schema.structural import (
@@ -150,7 +150,16 @@ def decode_stored_object(
     item["metadata"]["resourceVersion"] = str(revision)
     if kind.key_prefix == containerless_pods.POD_KEY_PREFIX:
         containerless_pods.fill_containerless_pod_defaults(item)
+    elif kind.group == CLUSTER_ROLES.group:
+        _convert_rest_api_metadata(item["metadata"])
     return cast("ObjectT", item)
+
+
+def _convert_rest_api_metadata(metadata: Object) -> None:
+    """Give Kubernetes' fields to a role or binding that DeCube's REST API may have written."""
+    metadata.pop("updateTimestamp", None)  # of a9347073
+    if "deletionTimestamp" in metadata:
+        metadata.setdefault("deletionGracePeriodSeconds", 0)
 
 
 def without_dropped_fields(kind: ResourceKind, item: Object) -> Object:

@@ -17,7 +17,7 @@ import msgspec
 from decube.kit.errors import Corrupt
 from decube.kit.text import escape_bytes
 from decube.parts.orchestrator.model.errors import StatusError
-from decube.parts.orchestrator.model.kinds import ResourceKind, built_in_kinds
+from decube.parts.orchestrator.model.kinds import CLUSTER_ROLES, ResourceKind, built_in_kinds
 from decube.parts.orchestrator.model.schema.stored_types import msgspec_type_for_struct
 from decube.parts.orchestrator.model.schema.types import META, go_struct_name_of_kind
 from decube.parts.orchestrator.registry.storage import containerless_pods
@@ -111,15 +111,16 @@ def _malformed_object_reason(row: KeyValue) -> str:
         record = _RECORD_DECODER.decode(row.value)
         if not record.spec.containers:
             return _name_and_storage_key_mismatch_reason(record.metadata, path)
-    item = _type_checking_decoder_for_kind(
-        _built_in_kinds_by_storage_prefix().get(b"/".join(prefix_segments))
-    ).decode(row.value)
+    kind = _built_in_kinds_by_storage_prefix().get(b"/".join(prefix_segments))
+    item = _type_checking_decoder_for_kind(kind).decode(row.value)
     metadata = item.metadata
     if metadata is None:
         return "it has no metadata"
     if is_pod and not item.spec.containers:
         return "it has no containers"
-    if metadata.deletionTimestamp and metadata.deletionGracePeriodSeconds is None:
+    lacks_grace_period = metadata.deletionTimestamp and metadata.deletionGracePeriodSeconds is None
+    # The REST API deletes roles and bindings without one.
+    if lacks_grace_period and (kind is None or kind.group != CLUSTER_ROLES.group):
         return "it has a deletionTimestamp without deletionGracePeriodSeconds"
     return _name_and_storage_key_mismatch_reason(metadata, path) or (
         "" if metadata.uid else "it has no uid"
