@@ -23,7 +23,7 @@ from decube.parts.snapshots.problems import (
     find_failed_backup,
     find_old_backup,
 )
-from decube.parts.snapshots.service import Snapshots
+from decube.parts.snapshots.service import PAGE_LIMIT_MAX, Snapshots
 from decube.parts.snapshots.tasks.schedule import SchedulePlan, SnapshotSchedule
 from decube.serving.part import GrpcCall, Part, Task
 from decube.serving.problem_source import ProblemSource
@@ -37,6 +37,7 @@ if TYPE_CHECKING:
 
     from decube.config.sections.snapshot import SnapshotSettings
     from decube.model.problems import Problem
+    from decube.parts.snapshots.types import SnapshotView
     from decube.serving.part import Call
     from decube.store.protocol import Store
 
@@ -147,7 +148,7 @@ class SnapshotsPart(Part):
         return (source,)
 
     async def _find_problems(self) -> list[Problem]:
-        snapshots = (await self._service.list(RECENT_COUNT)).snapshots
+        snapshots = await self._recent_own_snapshots()
         uptime_s = self._clock.monotonic_s() - self._started_s
         state = BackupState(snapshots, None, uptime_s, self._clock.now())
         problems = [*find_failed_backup(state)]
@@ -156,6 +157,14 @@ class SnapshotsPart(Part):
             state = state._replace(revision=(await self._store.status()).revision)
             problems += find_old_backup(state, self._settings)
         return problems
+
+    async def _recent_own_snapshots(self) -> list[SnapshotView]:
+        """Leave out other stores that share the location. A failed attempt has no cluster id."""
+        own = ("", f"{(await self._store.status()).cluster_id:016x}")
+        page = await self._service.list(RECENT_COUNT)
+        if page.continue_token and any(view.cluster_id not in own for view in page.snapshots):
+            page = await self._service.list(PAGE_LIMIT_MAX)
+        return [view for view in page.snapshots if view.cluster_id in own][:RECENT_COUNT]
 
     async def close(self) -> None:
         """Cancel the snapshot that is being created, and fail the requests that wait for it."""
