@@ -85,15 +85,15 @@ def drain(
         evicted: list[str] = []
         if not undo:
             # A rejection must leave the node as it was.
-            query = {"fieldSelector": f"spec.nodeName={name}"}
-            on_node, _ = await session.api.list(pods.resource, query)
-            to_evict = plan_drain(cast("list[Pod]", on_node), options)
+            plan_drain(await _list_pods_on_node(session, pods, name), options)
         patch = {"spec": {"unschedulable": None if undo else True}}
         await session.api.call("PATCH", path, patch, media_type=STRATEGIC_MERGE_PATCH)
         if output == "table":
             print_line(f"node/{name} accepts " + ("pods again" if undo else "no new pods"))
         if not undo:
             timeout_s = cluster.timeout_s(_TIMEOUT_S)
+            # The scheduler could bind more pods until the patch.
+            to_evict = plan_drain(await _list_pods_on_node(session, pods, name), options)
             waits = await _evict_pods(session, pods, to_evict, grace_period, timeout_s)
             async for ref in wait_for_conditions(session, waits, "gone", timeout_s):
                 evicted.append(f"{ref.namespace}/{ref.name}")
@@ -107,6 +107,11 @@ def drain(
             print_line(f"node/{name} is drained; `decube drain {name} --undo` lets pods return")
 
     cluster.run(work)
+
+
+async def _list_pods_on_node(session: Session, kind: "ApiResource", node: str) -> list["Pod"]:
+    pods, _ = await session.api.list(kind.resource, {"fieldSelector": f"spec.nodeName={node}"})
+    return cast("list[Pod]", pods)
 
 
 async def _evict_pods(
