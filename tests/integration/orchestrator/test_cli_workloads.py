@@ -228,3 +228,24 @@ def test_a_negative_grace_period_is_that_of_the_pod(cli: InnerCli, command: str)
     deleted = json.loads(cli("get", "pod", name, "-o", "json").stdout)
     printed(cli, "delete", f"pod/{name}", f"node/{name}", "--grace-period=0")
     assert deleted["metadata"]["deletionGracePeriodSeconds"] == 300
+
+
+def test_an_undo_restores_the_change_cause(cli: InnerCli) -> None:
+    """The good revision got the cause of the bad one."""
+    for cause in ("good", "bad"):
+        labels, pod = {"app": "cause"}, {"containers": [{"name": "a", "image": cause}]}
+        deployment = {
+            "apiVersion": "apps/v1",
+            "kind": "Deployment",
+            "metadata": {"name": "cause", "annotations": {"kubernetes.io/change-cause": cause}},
+            "spec": {
+                "replicas": 0,
+                "selector": {"matchLabels": labels},
+                "template": {"metadata": {"labels": labels}, "spec": pod},
+            },
+        }
+        assert cli("apply", "-f", "-", typed=json.dumps(deployment)).returncode == 0
+        printed(cli, "rollout", "status", "deploy/cause")
+    printed(cli, "rollout", "undo", "deploy/cause")
+    printed(cli, "rollout", "status", "deploy/cause")
+    assert printed(cli, "rollout", "history", "deploy/cause").split() == ["3", "good", "good"]

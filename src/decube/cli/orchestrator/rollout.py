@@ -1,6 +1,7 @@
 """`decube rollout`: watches and changes rollouts of Deployments, DaemonSets and StatefulSets."""
 
 from collections.abc import AsyncIterator, Sequence
+from functools import partial
 from typing import TYPE_CHECKING, Annotated, Any, Final, NamedTuple
 
 from decube.cli.options import Output
@@ -256,6 +257,8 @@ def rollout_status(kind: str, obj: dict[str, Any]) -> tuple[bool, str]:
     updated = status.get(updated_field, 0)
     if updated < desired - partition:
         pause = "; paused until `decube rollout resume`" if spec.get("paused") else ""
+        if spec.get("updateStrategy", {}).get("type") == "OnDelete":
+            pause = "; the strategy OnDelete waits until you delete the others"
         return False, f"{updated} of {desired - partition} pods are updated{pause}"
     if kind == "Deployment" and (old := status.get("replicas", 0) - updated) > 0:
         return False, f"{old} old pods still exist"
@@ -283,7 +286,11 @@ async def read_revisions(session: Session, obj: "Object") -> list[Revision]:
     is_deployment = obj["kind"] == "Deployment"
     resource = Resource("apps/v1", "replicasets" if is_deployment else "controllerrevisions")
     candidates, _ = await session.api.list(resource, {}, obj["metadata"]["namespace"])
-    read = _revision_from_replica_set if is_deployment else _revision_from_controller_revision
+    read = (
+        partial(_revision_from_replica_set, obj)
+        if is_deployment
+        else _revision_from_controller_revision
+    )
     revisions = (
         read(child)
         for child in candidates
@@ -305,15 +312,25 @@ def _find_revision(revisions: list[Revision], number: int) -> Revision:
     )
 
 
-def _revision_from_replica_set(obj: "Object") -> Revision | None:
-    from decube.parts.orchestrator.model.workloads import REVISION_ANNOTATION, TEMPLATE_HASH_LABEL
+def _revision_from_replica_set(deployment: "Object", obj: "Object") -> Revision | None:
+    from decube.parts.orchestrator.model.workloads import (
+        REVISION_ANNOTATION,
+        TEMPLATE_HASH_LABEL,
+        UNVERSIONED_ANNOTATIONS,
+    )
 
     annotations = obj["metadata"].get("annotations") or {}
     if not (number := annotations.get(REVISION_ANNOTATION, "")).isdecimal():
         return None
     template = obj["spec"]["template"]
     template["metadata"]["labels"].pop(TEMPLATE_HASH_LABEL, None)
-    patch = [{"op": "replace", "path": "/spec/template", "value": template}]
+    current = deployment["metadata"].get("annotations") or {}
+    restored = {key: annotations[key] for key in annotations if key not in UNVERSIONED_ANNOTATIONS}
+    restored |= {key: current[key] for key in UNVERSIONED_ANNOTATIONS if key in current}
+    patch = [
+        {"op": "replace", "path": "/spec/template", "value": template},
+        {"op": "add", "path": "/metadata/annotations", "value": restored},
+    ]
     return Revision(
         int(number), annotations.get(_CHANGE_CAUSE, ""), _format_container_images(template), patch
     )

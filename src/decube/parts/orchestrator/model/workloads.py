@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from decube.parts.orchestrator.model.metadata import LAST_APPLIED_ANNOTATION
+
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import Job, JobCondition, JobStatus
 
@@ -12,6 +14,18 @@ TRACKING_FINALIZER: Final = "batch.kubernetes.io/job-tracking"
 DAEMON_SET_GENERATION: Final = "deprecated.daemonset.template.generation"
 """The annotation that counts the changes of a DaemonSet's pod template."""
 REVISION_ANNOTATION: Final = "deployment.kubernetes.io/revision"
+REVISION_HISTORY_ANNOTATION: Final = "deployment.kubernetes.io/revision-history"
+DESIRED_REPLICAS_ANNOTATION: Final = "deployment.kubernetes.io/desired-replicas"
+MAX_REPLICAS_ANNOTATION: Final = "deployment.kubernetes.io/max-replicas"
+UNVERSIONED_ANNOTATIONS: Final = (
+    LAST_APPLIED_ANNOTATION,
+    "deprecated.deployment.rollback.to",
+    REVISION_ANNOTATION,
+    REVISION_HISTORY_ANNOTATION,
+    DESIRED_REPLICAS_ANNOTATION,
+    MAX_REPLICAS_ANNOTATION,
+)
+"""Never copied between a Deployment and its ReplicaSets, like `annotationsToSkip`."""
 TEMPLATE_HASH_LABEL: Final = "pod-template-hash"
 REVISION_HASH_LABEL: Final = "controller-revision-hash"
 POD_NAME_LABEL: Final = "statefulset.kubernetes.io/pod-name"

@@ -14,31 +14,26 @@ from decube.parts.orchestrator.controllers.workloads.counts import (
 )
 from decube.parts.orchestrator.controllers.workloads.history import pod_template_hash
 from decube.parts.orchestrator.model.metadata import (
-    LAST_APPLIED_ANNOTATION,
     annotations_of,
     is_terminating,
     name_of,
     namespace_of,
     new_controller_reference,
 )
-from decube.parts.orchestrator.model.workloads import REVISION_ANNOTATION, TEMPLATE_HASH_LABEL
+from decube.parts.orchestrator.model.workloads import (
+    DESIRED_REPLICAS_ANNOTATION,
+    MAX_REPLICAS_ANNOTATION,
+    REVISION_ANNOTATION,
+    REVISION_HISTORY_ANNOTATION,
+    TEMPLATE_HASH_LABEL,
+    UNVERSIONED_ANNOTATIONS,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from decube.parts.orchestrator.model.api import Deployment, PodTemplateSpec, ReplicaSet
 
-REVISION_HISTORY_ANNOTATION: Final = "deployment.kubernetes.io/revision-history"
-DESIRED_REPLICAS_ANNOTATION: Final = "deployment.kubernetes.io/desired-replicas"
-MAX_REPLICAS_ANNOTATION: Final = "deployment.kubernetes.io/max-replicas"
-_ANNOTATIONS_TO_SKIP: Final = (
-    LAST_APPLIED_ANNOTATION,
-    "deprecated.deployment.rollback.to",
-    REVISION_ANNOTATION,
-    REVISION_HISTORY_ANNOTATION,
-    DESIRED_REPLICAS_ANNOTATION,
-    MAX_REPLICAS_ANNOTATION,
-)
 _REVISION_HISTORY_LENGTH_MAX: Final = 2000
 _NAME_LENGTH_MAX: Final = 253
 
@@ -156,7 +151,7 @@ def set_new_replica_set_annotations(
     """
     new.min_ready_s = deployment["spec"].get("minReadySeconds", 0)
     for name, value in annotations_of(deployment).items():
-        if name not in _ANNOTATIONS_TO_SKIP:
+        if name not in UNVERSIONED_ANNOTATIONS:
             new.annotations[name] = value
     revision = max(map(_replica_set_revision, old), default=0) + 1
     if _replica_set_revision(new) >= revision:

@@ -10,13 +10,15 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from decube.parts.orchestrator.controllers.deployment.replica_sets import (
-    DESIRED_REPLICAS_ANNOTATION,
-    MAX_REPLICAS_ANNOTATION,
     PlannedReplicaSet,
     creation_time_sort_key,
     is_scaled_to_zero,
     max_surge,
     max_unavailable,
+)
+from decube.parts.orchestrator.model.workloads import (
+    DESIRED_REPLICAS_ANNOTATION,
+    MAX_REPLICAS_ANNOTATION,
 )
 
 if TYPE_CHECKING:
