@@ -33,8 +33,11 @@ def deployment(path: str, container: Json | None = None, replicas: int = 1, **po
     return item("apps/v1", "Deployment", path, spec={**spec, "replicas": replicas})
 
 
-def service(path: str, app: str, target: int | str = 80) -> Json:
-    spec = {"selector": {"app": app}, "ports": [{"port": 80, "targetPort": target}]}
+def service(path: str, app: str, target: int | str = 80, protocol: str = "TCP") -> Json:
+    spec = {
+        "selector": {"app": app},
+        "ports": [{"port": 80, "targetPort": target, "protocol": protocol}],
+    }
     return item("v1", "Service", path, spec=spec)
 
 
@@ -80,12 +83,13 @@ OBJECTS = [
     | {"webhooks": [WEBHOOK]},
     claim("classless", ""),
     claim("misnamed", "fast"),
-    deployment("fine", {"ports": [{"containerPort": 80}]}),
+    deployment("fine", {"ports": [{"containerPort": 80}, {"containerPort": 82, "name": "web"}]}),
     service("fine", "fine"),
     deployment("idle", replicas=0),
     service("idle", "idle"),
     service("selector", "typo"),
     service("port-name", "fine", "http"),
+    service("port-protocol", "fine", "web", "UDP"),
     service("port-number", "fine", 8080),
     ingress("backend", "absent", 80),
     ingress("port", "fine", 81),
@@ -109,6 +113,7 @@ OBJECTS = [
 ROOT_CAUSES = {
     "svc/selector": "no pod has the labels app=typo",
     "svc/port-name": "targets the port http",
+    "svc/port-protocol": "targets the port web/UDP",
     "svc/port-number": "targets the port 8080, but its pods declare 80",
     "ingress/backend": "Service absent does not exist",
     "ingress/port": "Service fine has no port 81",

@@ -75,22 +75,41 @@ def _diagnose_target_ports(service: api.Service, pod: api.Pod) -> Finding | None
 
     A port number is only a warning, because a container can listen on an undeclared port.
     """
-    containers = pods.init_and_regular_containers(pod["spec"])
+    containers = pods.regular_and_sidecar_containers(pod["spec"])
     ports = [port for container in containers for port in container.get("ports", ())]
-    declared = {value for port in ports for value in (port["containerPort"], port.get("name"))}
-    targets = [port.get("targetPort", port["port"]) for port in service["spec"].get("ports", ())]
+    declared = {
+        (value, port.get("protocol", "TCP"))
+        for port in ports
+        for value in (port["containerPort"], port.get("name"))
+    }
+    targets = [
+        (port.get("targetPort", port["port"]), port.get("protocol", "TCP"))
+        for port in service["spec"].get("ports", ())
+    ]
     unknown = [target for target in targets if target not in declared]
-    names = [target for target in unknown if isinstance(target, str)]
+    names = [
+        (target, protocol)
+        for target, protocol in targets
+        if isinstance(target, str) and pods.find_named_port(pod, target, protocol) is None
+    ]
     if not names and not (ports and unknown and unknown == targets):
         return None
-    offered = ", ".join(str(port.get("name", port["containerPort"])) for port in ports) or "none"
+    offered = ", ".join(
+        _format_port(port.get("name", port["containerPort"]), port.get("protocol", "TCP"))
+        for port in ports
+    )
     return Finding(
         DiagnosedObjectRef.from_object(kinds.SERVICES, service),
         "WrongTargetPort",
-        f"targets the port {(names or unknown)[0]}, but its pods declare {offered}",
+        f"targets the port {_format_port(*(names or unknown)[0])}, "
+        f"but its pods declare {offered or 'none'}",
         "correct its `targetPort`, or declare that port in the container",
         "error" if names else "warning",
     )
+
+
+def _format_port(port: int | str, protocol: str) -> str:
+    return str(port) if protocol == "TCP" else f"{port}/{protocol}"
 
 
 def diagnose_ingress(view: UserScopedLister, ingress: api.Ingress) -> Finding | None:

@@ -105,6 +105,15 @@ def all_containers(spec: PodSpec) -> list[Container | EphemeralContainer]:
     ]
 
 
+def find_named_port(pod: Pod, name: str, protocol: str) -> int | None:
+    """Return the `containerPort` with this name in a container or sidecar, like `FindPort`."""
+    for container in regular_and_sidecar_containers(pod["spec"]):
+        for port in container.get("ports", ()):
+            if (port.get("name"), port.get("protocol", "TCP")) == (name, protocol):
+                return port["containerPort"]
+    return None
+
+
 def host_ports_of(spec: PodSpec) -> list[ContainerPort]:
     """Return the ports with a `hostPort`, of a pod's sidecars and regular containers."""
     containers = (*filter(is_sidecar, spec.get("initContainers", ())), *spec["containers"])

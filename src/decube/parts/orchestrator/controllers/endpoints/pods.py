@@ -18,10 +18,10 @@ from decube.parts.orchestrator.model.metadata import (
     object_reference,
 )
 from decube.parts.orchestrator.model.pods import (
+    find_named_port,
     is_ready,
     is_terminal,
     ready_condition,
-    regular_and_sidecar_containers,
 )
 
 if TYPE_CHECKING:
@@ -154,7 +154,7 @@ def _resolve_target_ports(service: Service, pod: Pod) -> list[EndpointPort]:
     ports: list[EndpointPort] = []
     for service_port in service["spec"].get("ports", ()):
         target, protocol = service_port["targetPort"], service_port["protocol"]
-        number = target if isinstance(target, int) else _find_named_port(pod, target, protocol)
+        number = target if isinstance(target, int) else find_named_port(pod, target, protocol)
         if number is not None:
             ports.append(
                 {"name": service_port.get("name", ""), "port": number, "protocol": protocol}
@@ -162,13 +162,3 @@ def _resolve_target_ports(service: Service, pod: Pod) -> list[EndpointPort]:
             if "appProtocol" in service_port:
                 ports[-1]["appProtocol"] = service_port["appProtocol"]
     return ports
-
-
-def _find_named_port(pod: Pod, name: str, protocol: str) -> int | None:
-    """Return the `containerPort` with this name in a container or sidecar, like `FindPort`."""
-    spec = pod["spec"]
-    for container in regular_and_sidecar_containers(spec):
-        for port in container.get("ports", ()):
-            if (port.get("name"), port.get("protocol", "TCP")) == (name, protocol):
-                return port["containerPort"]
-    return None
