@@ -10,7 +10,7 @@ use std::ops::Bound;
 use std::time::Duration;
 
 use crate::state::Index;
-use crate::types::{LeaseId, Revision};
+use crate::types::{KeyRange, LeaseId, Revision};
 
 #[derive(Clone, Debug)]
 pub(crate) struct Lease {
@@ -129,6 +129,13 @@ impl LeaseTable {
         let Some(lease) = self.leases.get(&id) else { return Vec::new() };
         let attached = |key: &&[u8]| has_lease(index, key, revision, id);
         lease.keys.iter().map(AsRef::as_ref).filter(attached).map(<[u8]>::to_vec).collect()
+    }
+
+    /// A range that contains all keys of a lease, if it has any.
+    pub(crate) fn key_span(&self, id: LeaseId) -> Option<KeyRange> {
+        let keys = &self.leases.get(&id)?.keys;
+        let (first, last): (&[u8], &[u8]) = (keys.first()?.as_ref(), keys.last()?.as_ref());
+        Some(KeyRange { key: first.to_vec().into(), end: [last, b"\0"].concat().into() })
     }
 
     /// The keys with this prefix that a lease has at `revision`.
