@@ -125,9 +125,32 @@ impl Index {
         from: &[u8],
         end: Option<&'a [u8]>,
     ) -> impl Iterator<Item = &'a KeyHistory> {
+        self.range_in_leaves(from, end, |_| true)
+    }
+
+    /// Like [`Index::range`], but skips leaves in which no key existed at `revision`. Queues and
+    /// locks leave many of those behind until the next compaction.
+    pub(crate) fn range_at<'a>(
+        &'a self,
+        from: &[u8],
+        end: Option<&'a [u8]>,
+        revision: Revision,
+    ) -> impl Iterator<Item = &'a KeyHistory> {
+        self.range_in_leaves(from, end, move |leaf| leaf.count_at(revision) != Some(0))
+    }
+
+    fn range_in_leaves<'a>(
+        &'a self,
+        from: &[u8],
+        end: Option<&'a [u8]>,
+        is_needed: impl Fn(&Leaf) -> bool,
+    ) -> impl Iterator<Item = &'a KeyHistory> {
         let start = self.find(from);
         let (Ok(slot) | Err(slot)) = start.slot;
-        let mut leaves = self.leaves_from(start).map(|leaf| leaf.entries().as_slice());
+        let mut leaves = self
+            .leaves_from(start)
+            .take_while(move |leaf| end.is_none_or(|end| leaf.key() < end))
+            .map(move |leaf| if is_needed(leaf) { leaf.entries().as_slice() } else { &[] });
         let first = leaves.next().and_then(|entries| entries.get(slot..)).unwrap_or_default();
         let entries = first.iter().chain(leaves.flatten());
         entries.take_while(move |entry| end.is_none_or(|end| entry.key() < end))

@@ -102,10 +102,30 @@ fn assert_same(
         prop_assert_eq!(found, expected);
         for revision in [Revision(i64::MAX), Revision(40), Revision(2)] {
             let existed = index.range(from, Some(end)).filter(|key| key.at(revision).is_some());
-            prop_assert_eq!(count(index, from, end, revision), existed.count());
+            let existed: Vec<&[u8]> = existed.map(KeyHistory::key).collect();
+            prop_assert_eq!(count(index, from, end, revision), existed.len());
+            let read =
+                index.range_at(from, Some(end), revision).filter(|key| key.at(revision).is_some());
+            prop_assert_eq!(read.map(KeyHistory::key).collect::<Vec<_>>(), existed);
         }
     }
     Ok(())
+}
+
+#[test]
+fn a_read_skips_leaves_of_tombstones_unless_it_is_older() {
+    let mut index = Index::default();
+    for number in 0..10_000 {
+        let key = format!("queue/{number:05}").into_bytes();
+        index.push_at(index.find(&key), record(&key, 2).into());
+        if number != 5_000 {
+            index.push_at(index.find(&key), Record::tombstone(&key, Revision(3), 0).into());
+        }
+    }
+    let read = |revision| index.range_at(b"queue/00001", Some(b"queue0"), Revision(revision));
+    assert_eq!(read(2).count(), 9_999);
+    assert!(read(3).count() < 500);
+    assert_eq!(read(3).filter(|key| key.live().is_some()).count(), 1);
 }
 
 /// Counts keys in several steps.

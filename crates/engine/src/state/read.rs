@@ -72,7 +72,8 @@ impl<'a> Scan<'a> {
             Span::Interval(from, end) => (from, end),
         };
         let resume = self.resume.take();
-        let mut entries = state.index.range(resume.as_deref().unwrap_or(from), end);
+        let from = resume.as_deref().unwrap_or(from);
+        let mut entries = state.index.range_at(from, end, self.revision);
         for _ in 0..keys_max {
             if self.records.len() >= self.records_max {
                 break;
