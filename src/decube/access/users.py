@@ -17,6 +17,7 @@ AUTHENTICATED: Final = "system:authenticated"
 UNAUTHENTICATED: Final = "system:unauthenticated"
 ADMINISTRATORS: Final = "system:masters"
 """The group that may do everything, as in Kubernetes. No binding can take that away."""
+SERVICE_ACCOUNT_PREFIX: Final = "system:serviceaccount:"
 EXECUTORS: Final = "system:executors"
 EXECUTOR_PREFIX: Final = "system:executor:"
 """The prefix of an executor's user name."""
@@ -61,3 +62,29 @@ def user_name_error(text: str) -> str:
 def groups_of_user(groups: Iterable[str]) -> tuple[str, ...]:
     """Return the groups without duplicates, plus `system:authenticated`."""
     return tuple(dict.fromkeys((*groups, AUTHENTICATED)))
+
+
+def service_account_user_name(namespace: str, name: str) -> str:
+    """Return the user name of a service account."""
+    return f"{SERVICE_ACCOUNT_PREFIX}{namespace}:{name}"
+
+
+def split_service_account_user_name(user: str) -> tuple[str, str] | None:
+    """Return a service account's namespace and name, like `SplitUsername`; None for other users."""
+    namespace, _, name = user.removeprefix(SERVICE_ACCOUNT_PREFIX).partition(":")
+    is_account = user.startswith(SERVICE_ACCOUNT_PREFIX) and namespace and name and ":" not in name
+    return (namespace, name) if is_account else None
+
+
+def service_account_groups(namespace: str) -> tuple[str, ...]:
+    """Return the groups of the service accounts of a namespace."""
+    return groups_of_user(("system:serviceaccounts", f"system:serviceaccounts:{namespace}"))
+
+
+def impersonated_groups(user: str, groups: tuple[str, ...]) -> tuple[str, ...]:
+    """Return all groups that `--as` and `--as-group` stand for, like `WithImpersonation`."""
+    if not groups and (account := split_service_account_user_name(user)):
+        return service_account_groups(account[0])
+    if user == ANONYMOUS.name or UNAUTHENTICATED in groups:
+        return tuple(dict.fromkeys((*groups, UNAUTHENTICATED)))
+    return groups_of_user(groups)

@@ -209,3 +209,36 @@ def test_another_identity_in_kubeconfig_is_named(server: Orchestrator, tmp_path:
     assert "replaces the saved token of ada" in warnings
     assert "KUBECONFIG names no file" in warnings
     assert "DECUBE_TOKEN" in InnerCli({**variables, "DECUBE_TOKEN": ada})("login", typed=bob).stderr
+
+
+def test_both_apis_can_change_and_delete_one_binding(cli: InnerCli, server: Orchestrator) -> None:
+    """After `revoke`, `apply` found an unknown field; after `delete`, it was unreadable."""
+    binding = {
+        "apiVersion": "rbac.authorization.k8s.io/v1",
+        "kind": "ClusterRoleBinding",
+        "metadata": {"name": "shared", "finalizers": ["example.com/keep"]},
+        "roleRef": {"kind": "ClusterRole", "name": "view"},
+        "subjects": [
+            {"kind": "User", "name": "bob"},
+            {"kind": "ServiceAccount", "name": "default", "namespace": "PLACEHOLDER"},
+        ],
+    }
+    apply = "apply -f - --force-conflicts"
+    for command in (
+        apply,
+        "access revoke view --user bob",
+        apply,
+        "access delete clusterrolebindings shared",
+    ):
+        done = cli(*command.split(), typed=json.dumps(binding))
+        assert done.returncode == 0, (command, done.stderr)
+    server.kubectl("patch", "clusterrolebinding/shared", '-p={"metadata": {"finalizers": null}}')
+    assert cli("get", "clusterrolebinding/shared").returncode == 3
+
+
+def test_can_i_agrees_with_the_authorization_of_requests(cli: InnerCli) -> None:
+    """It left out the groups of service accounts, and applied `-n` to snapshots."""
+    cli("access", "grant", "admin", "--group", "system:serviceaccounts:shop", "-n", "default")
+    question = ("access", "can-i", "--as", "system:serviceaccount:shop:web", "-n", "default")
+    assert cli(*question, "list", "pods").stdout.startswith("yes")
+    assert cli(*question, "create", "snapshots").stdout.startswith("no")

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from msgspec.structs import replace
 
+from decube.access.authorization.built_in_roles import AUTO_UPDATE, BUILT_IN_BINDINGS
 from decube.access.authorization.kinds import (
     CLUSTER_ROLE_BINDINGS,
     ROLE_BINDINGS,
@@ -21,7 +22,7 @@ from decube.access.authorization.kinds import (
 )
 from decube.access.authorization.types import ClusterRoleBinding, RoleBinding, RoleRef, Subject
 from decube.kit.clock import SystemClock
-from decube.kit.errors import AlreadyExists, NotFound
+from decube.kit.errors import AlreadyExists, Conflict, NotFound
 from decube.kit.ids import RandomIds
 from decube.model.metadata import ObjectMeta
 from decube.model.names import Name, Namespace
@@ -35,6 +36,10 @@ if TYPE_CHECKING:
     from decube.store.protocol import Store
 
 PREFIX: Final = "granted:"
+_BUILT_IN_SUBJECTS: Final[dict[str, set[object]]] = {
+    binding.metadata.name: {subject.key() for subject in binding.subjects or ()}
+    for binding in BUILT_IN_BINDINGS
+}
 _STANDARD_ROLES: Final = "view, edit, admin and cluster-admin"
 
 
@@ -92,6 +97,7 @@ class Grants:
         key, removed = subject.key(namespace), 0
 
         def remove(stored: AnyBinding) -> AnyBinding:
+            _reject_revoking_built_in_subject(stored, subject)
             remaining = tuple(
                 member for member in stored.subjects or () if member.key(namespace) != key
             )
@@ -99,6 +105,8 @@ class Grants:
 
         role_ref = RoleRef("ClusterRole", role)
         bindings = list(self._authorizer.policies.bindings_of(key, namespace))
+        # Built-in ones come first, so that their rejection changes nothing.
+        bindings.sort(key=lambda binding: binding.name not in _BUILT_IN_SUBJECTS)
         for binding in bindings:
             if binding.role == role_ref and binding.namespace == namespace:
                 try:
@@ -111,3 +119,14 @@ class Grants:
 
     def _objects(self, namespace: str) -> Objects[Any]:
         return self._role_bindings if namespace else self._cluster_bindings
+
+
+def _reject_revoking_built_in_subject(binding: AnyBinding, subject: Subject) -> None:
+    """Raise `Conflict` if the server would add a subject to a binding again."""
+    metadata = binding.metadata
+    is_reconciled = not metadata.namespace and metadata.annotations.get(AUTO_UPDATE) != "false"
+    if is_reconciled and subject.key() in _BUILT_IN_SUBJECTS.get(metadata.name, ()):
+        raise Conflict(
+            f"the built-in binding {metadata.name} would get {subject.name} back at once",
+            hint=f'first set its annotation {AUTO_UPDATE} to "false"',
+        )

@@ -101,8 +101,8 @@ def _validate_subject(subject: Subject, field: str, *, is_cluster_wide: bool) ->
         raise _invalid(f"{field}.name", "is empty")
     if subject.kind == "ServiceAccount":
         validate_name(subject.name, f"{field}.name")
-        if subject.namespace or is_cluster_wide:
-            validate_namespace(subject.namespace, f"{field}.namespace")
+        if is_cluster_wide and not subject.namespace:  # Kubernetes accepts any other.
+            raise _invalid(f"{field}.namespace", "is empty")
         groups: tuple[str, ...] = ("",)
     elif subject.kind in ("User", "Group"):
         groups = ("", GROUP)

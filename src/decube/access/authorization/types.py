@@ -12,11 +12,11 @@ from typing import Final
 import msgspec
 
 from decube.access.authorization.rules import Rule  # noqa: TC001 - msgspec reads the annotations
+from decube.access.users import SERVICE_ACCOUNT_PREFIX
 from decube.model.metadata import Resource
 from decube.model.selector import LabelSelector
 
 GROUP: Final = "rbac.authorization.k8s.io"
-SERVICE_ACCOUNT_PREFIX: Final = "system:serviceaccount:"
 
 
 class AggregationRule(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):

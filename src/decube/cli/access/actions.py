@@ -50,7 +50,8 @@ def access_review_query(
     kind, _, before_group = kind.partition("/")
     group, _, after_group = group.partition("/")
     resolved = _resolve(kind, group, server)
-    if namespace is None:
+    # The REST API authorizes its own resources cluster-wide, whatever `-n` says.
+    if namespace is None or resolved.group == "decube":
         namespace = "default" if resolved.is_namespaced else ""
     return {
         "verb": verb,

@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Final
 
 from decube.access.permissions import Attributes, Permission
-from decube.access.users import ADMINISTRATORS, ANONYMOUS, User, groups_of_user
+from decube.access.users import ADMINISTRATORS, ANONYMOUS, User, impersonated_groups
 from decube.kit.errors import Denied
 from decube.model.timestamps import rfc3339
 from decube.parts.access.types import Allowed, Decision, Identity
@@ -53,7 +53,9 @@ class AccessReviews:
         if not name and not groups:
             return requester
         self._control.check_always(requester, _REVIEW_OTHERS)
-        return User(name=name or ANONYMOUS.name, groups=groups_of_user(groups), method="token")
+        return User(
+            name=name or ANONYMOUS.name, groups=impersonated_groups(name, groups), method="token"
+        )
 
     async def can(self, user: User, attributes: Attributes) -> Decision:
         """Return whether a user is authorized for an action."""

@@ -11,7 +11,7 @@ from tests.support.store.backends import embedded
 from decube.access.authorization.grants import Grants
 from decube.access.authorization.types import Subject
 from decube.access.users import ADMINISTRATORS
-from decube.kit.errors import Denied, Invalid, NotFound
+from decube.kit.errors import Conflict, Denied, Invalid, NotFound
 from decube.objects.codec import UnreadableRows
 
 if TYPE_CHECKING:
@@ -74,3 +74,11 @@ async def test_a_wrong_grant_is_rejected(access: Access) -> None:
         await grants.grant(ROOT, "edit", JANE, "Team")
     with pytest.raises(NotFound, match="cluster role edti not found"):
         await grants.grant(ROOT, "edti", JANE, "team")
+
+
+async def test_a_built_in_subject_is_not_revoked_in_vain(access: Access) -> None:
+    """The command succeeded, and the server added the subject again."""
+    with pytest.raises(Conflict, match="back at once"):
+        await grants_of(access).revoke(
+            "system:basic-user", Subject("Group", "system:authenticated")
+        )

@@ -19,12 +19,12 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 import msgspec
 
 from decube.access.authentication.jwt import TOKEN_LENGTH_MAX, Jwt, parse_jwt, token_error
-from decube.access.users import User
-from decube.parts.orchestrator.model.kinds import NODES, PODS, SECRETS, SERVICE_ACCOUNTS
-from decube.parts.orchestrator.registry.service_account_users import (
+from decube.access.users import (
+    User,
     service_account_groups,
     service_account_user_name,
 )
+from decube.parts.orchestrator.model.kinds import NODES, PODS, SECRETS, SERVICE_ACCOUNTS
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence

@@ -5,12 +5,14 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 from urllib.parse import unquote
 
-from decube.access.authorization.types import SERVICE_ACCOUNT_PREFIX
 from decube.access.permissions import Attributes, Permission, denial_message
-from decube.access.users import ANONYMOUS, UNAUTHENTICATED, User, groups_of_user
+from decube.access.users import (
+    User,
+    impersonated_groups,
+    split_service_account_user_name,
+)
 from decube.kit.errors import Denied, Unauthenticated
 from decube.parts.orchestrator.model.errors import StatusError, bad_request
-from decube.parts.orchestrator.registry.service_account_users import service_account_groups
 
 if TYPE_CHECKING:
     from decube.access.guard import Guard
@@ -46,20 +48,16 @@ def authorize_impersonation_headers(guard: Guard, user: User, request: ApiReques
         for key in extra
         for value in extra[key]
     ]
-    namespace, _, account = name.removeprefix(SERVICE_ACCOUNT_PREFIX).partition(":")
-    if name.startswith(SERVICE_ACCOUNT_PREFIX) and namespace and account and ":" not in account:
+    if service_account := split_service_account_user_name(name):
+        namespace, account = service_account
         actions.insert(
             0, _impersonation_attributes("serviceaccounts", account, namespace=namespace)
         )
-        groups = groups or service_account_groups(namespace)
     else:
         actions.insert(0, _impersonation_attributes("users", name))
     for action in actions:
         _authorize_impersonation(guard, user, action)
-    if name == ANONYMOUS.name or UNAUTHENTICATED in groups:
-        groups = tuple(dict.fromkeys((*groups, UNAUTHENTICATED)))
-    else:
-        groups = groups_of_user(groups)
+    groups = impersonated_groups(name, groups)
     return User(name=name, groups=groups, uid=uid, method=user.method, extra=tuple(extra.items()))
 
 

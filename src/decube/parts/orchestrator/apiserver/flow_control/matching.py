@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
-from decube.parts.orchestrator.registry.service_account_users import service_account_user_name
+from decube.access.users import service_account_user_name
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

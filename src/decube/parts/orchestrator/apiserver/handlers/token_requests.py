@@ -5,6 +5,7 @@ from __future__ import annotations
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Final
 
+from decube.access.users import service_account_user_name
 from decube.kit.offload import offload
 from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.identity.account_tokens import (
@@ -25,7 +26,6 @@ from decube.parts.orchestrator.registry.admission.plugins.node_restriction impor
 )
 from decube.parts.orchestrator.registry.cpu_cost import estimate_validation_cpu_cost
 from decube.parts.orchestrator.registry.decoding import decode_request_object
-from decube.parts.orchestrator.registry.service_account_users import service_account_user_name
 
 if TYPE_CHECKING:
     from decube.kit.clock import Clock

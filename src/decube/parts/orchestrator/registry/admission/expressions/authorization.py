@@ -7,16 +7,16 @@ import threading
 from typing import TYPE_CHECKING, Final, cast
 
 from decube.access.permissions import Attributes, Permission, Verb
-from decube.access.users import User
+from decube.access.users import (
+    User,
+    service_account_groups,
+    service_account_user_name,
+)
 from decube.kit.errors import Denied, Unauthenticated
 from decube.parts.orchestrator.cel.kubernetes.authorizer import (
     AuthorizationCheckAttributes,
     Authorizer,
     ResourceCheckBuilder,
-)
-from decube.parts.orchestrator.registry.service_account_users import (
-    service_account_groups,
-    service_account_user_name,
 )
 
 if TYPE_CHECKING:
