@@ -128,8 +128,8 @@ impl Index {
         self.range_in_leaves(from, end, |_| true)
     }
 
-    /// Like [`Index::range`], but skips leaves in which no key existed at `revision`. Queues and
-    /// locks leave many of those behind until the next compaction.
+    /// Like [`Index::range`], but skips most of each leaf in which no key existed at `revision`.
+    /// Queues and locks leave many of those behind until the next compaction.
     pub(crate) fn range_at<'a>(
         &'a self,
         from: &[u8],
@@ -147,12 +147,15 @@ impl Index {
     ) -> impl Iterator<Item = &'a KeyHistory> {
         let start = self.find(from);
         let (Ok(slot) | Err(slot)) = start.slot;
-        let mut leaves = self
-            .leaves_from(start)
-            .take_while(move |leaf| end.is_none_or(|end| leaf.key() < end))
-            .map(move |leaf| if is_needed(leaf) { leaf.entries().as_slice() } else { &[] });
-        let first = leaves.next().and_then(|entries| entries.get(slot..)).unwrap_or_default();
-        let entries = first.iter().chain(leaves.flatten());
+        let mut leaves = self.leaves_from(start);
+        let first = leaves.next().and_then(|leaf| leaf.entries().as_slice().get(slot..));
+        let later = leaves.flat_map(move |leaf| {
+            let entries = leaf.entries().as_slice();
+            // The last entry lets the caller count the leaf, and stop or resume there.
+            let skipped = if is_needed(leaf) { 0 } else { entries.len().saturating_sub(1) };
+            entries.get(skipped..).unwrap_or_default()
+        });
+        let entries = first.unwrap_or_default().iter().chain(later);
         entries.take_while(move |entry| end.is_none_or(|end| entry.key() < end))
     }
 

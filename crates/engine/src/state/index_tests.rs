@@ -124,7 +124,7 @@ fn a_read_skips_leaves_of_tombstones_unless_it_is_older() {
     }
     let read = |revision| index.range_at(b"queue/00001", Some(b"queue0"), Revision(revision));
     assert_eq!(read(2).count(), 9_999);
-    assert!(read(3).count() < 500);
+    assert!(read(3).count() < 1_000);
     assert_eq!(read(3).filter(|key| key.live().is_some()).count(), 1);
 }
 
