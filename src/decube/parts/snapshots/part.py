@@ -23,7 +23,7 @@ from decube.parts.snapshots.problems import (
     find_failed_backup,
     find_old_backup,
 )
-from decube.parts.snapshots.service import PAGE_LIMIT_MAX, Snapshots
+from decube.parts.snapshots.service import Snapshots
 from decube.parts.snapshots.tasks.schedule import SchedulePlan, SnapshotSchedule
 from decube.serving.part import GrpcCall, Part, Task
 from decube.serving.problem_source import ProblemSource
@@ -43,6 +43,7 @@ if TYPE_CHECKING:
 
 _PROBLEMS_INTERVAL_S: Final = 10.0
 """Buckets charge for each listing."""
+_SEARCHED_PAGES_MAX: Final = 10
 _log = structlog.get_logger("decube.snapshots")
 
 
@@ -161,10 +162,14 @@ class SnapshotsPart(Part):
     async def _recent_own_snapshots(self) -> list[SnapshotView]:
         """Leave out other stores that share the location. A failed attempt has no cluster id."""
         own = ("", f"{(await self._store.status()).cluster_id:016x}")
-        page = await self._service.list(RECENT_COUNT)
-        if page.continue_token and any(view.cluster_id not in own for view in page.snapshots):
-            page = await self._service.list(PAGE_LIMIT_MAX)
-        return [view for view in page.snapshots if view.cluster_id in own][:RECENT_COUNT]
+        snapshots: list[SnapshotView] = []
+        token = ""
+        for _ in range(_SEARCHED_PAGES_MAX):
+            views, token, _unreadable = await self._service.list(RECENT_COUNT, token)
+            snapshots += (view for view in views if view.cluster_id in own)
+            if not token or any(view.status == "completed" for view in snapshots):
+                break
+        return snapshots
 
     async def close(self) -> None:
         """Cancel the snapshot that is being created, and fail the requests that wait for it."""
