@@ -93,7 +93,8 @@ def drain(
         if not undo:
             timeout_s = cluster.timeout_s(_TIMEOUT_S)
             # The scheduler could bind more pods until the patch.
-            to_evict = plan_drain(await _list_pods_on_node(session, pods, name), options)
+            on_node = await _list_pods_on_node(session, pods, name)
+            to_evict = plan_drain(on_node, options, is_cordoned=True)
             waits = await _evict_pods(session, pods, to_evict, grace_period, timeout_s)
             async for ref in wait_for_conditions(session, waits, "gone", timeout_s):
                 evicted.append(f"{ref.namespace}/{ref.name}")
@@ -187,7 +188,9 @@ async def _evict_pod(
     return ""
 
 
-def plan_drain(pods: Sequence["Pod"], options: DrainOptions) -> list["Pod"]:
+def plan_drain(
+    pods: Sequence["Pod"], options: DrainOptions, *, is_cordoned: bool = False
+) -> list["Pod"]:
     """Return the pods to evict. Raises `Invalid` if some need an option that was not given."""
     from decube.parts.orchestrator.model.metadata import annotations_of, controller_of, name_of
     from decube.parts.orchestrator.model.pods import (
@@ -216,8 +219,9 @@ def plan_drain(pods: Sequence["Pod"], options: DrainOptions) -> list["Pod"]:
         reasons = [
             f"{option} for {_abbreviate_name_list(names)}" for option, names in blocked.items()
         ]
+        state = "accepts no new pods, but is not drained" if is_cordoned else "was not changed"
         raise Invalid(
-            f"the node was not changed: it needs {' and '.join(reasons)}",
+            f"the node {state}: it needs {' and '.join(reasons)}",
             hint="`decube drain --help` says what these options do",
         )
     return evicted
