@@ -2,7 +2,7 @@
 
 Each waits in the queue of one full limit, by priority and then by age. Of the queues that may have
 room, only the first head is woken; the next follows once it has started or is blocked again. So a
-start costs the same with any backlog.
+start does not reconcile the rest of the queue.
 """
 
 from __future__ import annotations
