@@ -191,7 +191,8 @@ def test_the_status_says_why_a_peer_port_stays_plain(tmp_path: Path) -> None:
         rival = machine.call("cluster/member/add", {"peerURLs": [url], "isLearner": True})["member"]
         machine.stop()
         machine.use_tls(ca.certificate.parent)
-        cluster.form()
+        cluster.start()
+        cluster.wait_until_complete()
         wait_until(lambda: machine.logged("has an old address"), "the new URL is rejected")
         wait_until(lambda: url in machine.ask("status")["waits_for"], "the status reports it")
         assert "stays plain" in machine.ask("status")["waits_for"]
