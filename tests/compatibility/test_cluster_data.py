@@ -43,6 +43,8 @@ def check(server: Orchestrator, written: dict[str, Any]) -> None:
     found = state(server, tokens["ada"])
     (bundle,) = (item["data"] for item in found["objects"] if "ca.crt" in item.get("data", {}))
     bundle["ca.crt"] = bundle["ca.crt"][: len(found["authority"])]  # The kubelets' CA follows.
+    (binding,) = (item for item in written["state"]["objects"] if item["kind"] == "RoleBinding")
+    del binding["metadata"]["updateTimestamp"]  # Kubernetes has no such field, and `apply` failed.
     assert as_released(found, written["state"], *CHANGING_FIELDS) == written["state"]
     bob = ("--kubeconfig=/dev/null", f"--server=https://{server.kubernetes_address}")
     bob += (f"--certificate-authority={server.kubeconfig.with_name('ca.crt')}", "get", "-n", "shop")
