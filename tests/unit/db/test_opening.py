@@ -117,3 +117,23 @@ def test_a_list_of_endpoints_is_rejected_with_the_right_call() -> None:
     """The error was "Invalid IPv6 URL"."""
     with pytest.raises(Invalid, match=r"connect\(\*urls\)"):
         sync.connect(["127.0.0.1:1"])
+
+
+@pytest.mark.parametrize(
+    "call", ["use()", "thread = Thread(target=use); thread.start(); thread.join()"]
+)
+def test_a_program_opens_one_database_after_another(tmp_path: Path, call: str) -> None:
+    """It crashed, because the thread that had loaded the extension module was gone."""
+    program = f"""
+import sys, time
+from threading import Thread
+from decube.db import sync
+def use():
+    with sync.open_directory(sys.argv[1]):
+        print("open")
+for _ in range(4):
+    {call}
+    time.sleep(0.05)  # `join` returns before the thread has ended
+"""
+    output = subprocess.check_output([sys.executable, "-c", program, tmp_path], text=True)
+    assert output.split() == ["open"] * 4
