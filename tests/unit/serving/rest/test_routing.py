@@ -14,11 +14,11 @@ from decube.serving.rest.openapi.document import openapi_json
 from decube.serving.rest.parameters import Limit, Path, Query
 from decube.serving.rest.permissions import attributes_of, needs
 from decube.serving.rest.request import Request
+from decube.serving.rest.responses import Response
 from decube.serving.rest.routing import Endpoint, RestRoutes, get
 
 if TYPE_CHECKING:
     from decube.access.permissions import Attributes
-    from decube.serving.rest.responses import Response
 
 
 class Shelf(msgspec.Struct):
@@ -49,7 +49,7 @@ class ShelfRoutes:
 async def request(query: bytes) -> object:
     (endpoint,) = RestRoutes(ShelfRoutes()).endpoints
     scope = {"path_params": {"id": "top"}, "query_string": query, "state": {}}
-    return json.loads(cast("Response", await endpoint.handle(cast("Any", scope))).body)
+    return json.loads(cast(Response, await endpoint.handle(cast(Any, scope))).body)
 
 
 async def test_parameters_are_parsed_by_their_types() -> None:
@@ -80,7 +80,7 @@ class BookRoutes:
 async def authorized_request(query: bytes) -> tuple[Attributes, Endpoint, Any]:
     (endpoint,) = RestRoutes(BookRoutes()).endpoints
     scope: Any = {"path_params": {}, "query_string": query, "state": {}}
-    request = Request(scope, cast("Any", None), 0)
+    request = Request(scope, cast(Any, None), 0)
     values = endpoint.signature.query_of(scope).values
     return await attributes_of(endpoint.route.permission, request, values), endpoint, scope
 

@@ -60,7 +60,7 @@ async def run(
 
 def _read_output_and_wait(process: subprocess.Popen[bytes], size: int) -> tuple[int, bytes]:
     """Read up to `size` bytes of stdout and wait for the exit. Kills a process that writes more."""
-    with cast("IO[bytes]", process.stdout) as stream:
+    with cast(IO[bytes], process.stdout) as stream:
         output = stream.read(size)
         if len(output) == size:
             _kill_process_group(process)
@@ -68,7 +68,7 @@ def _read_output_and_wait(process: subprocess.Popen[bytes], size: int) -> tuple[
 
 
 def _last_stderr_line(process: subprocess.Popen[bytes]) -> str:
-    with cast("IO[bytes]", process.stderr) as stream:
+    with cast(IO[bytes], process.stderr) as stream:
         pieces = deque(iter(partial(stream.read, _REASON_LENGTH_MAX), b""), maxlen=2)
     lines = b"".join(pieces).decode(errors="replace").splitlines()
     last = next((line.strip() for line in reversed(lines) if line.strip()), "")

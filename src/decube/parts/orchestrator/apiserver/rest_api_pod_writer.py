@@ -15,8 +15,10 @@ from typing import TYPE_CHECKING, Final, cast
 
 from decube.kit.errors import Conflict, DecubeError, Denied, Invalid, NotFound, Unavailable
 from decube.parts.orchestrator.apiserver.http.request_info import ResourceRequest
+from decube.parts.orchestrator.model.api import Binding
 from decube.parts.orchestrator.model.errors import Reason, StatusError
 from decube.parts.orchestrator.model.kinds import PODS, STATEFUL_SETS
+from decube.parts.orchestrator.model.metadata import Object
 from decube.parts.orchestrator.registry.deletion import check_preconditions
 from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
 from decube.parts.orchestrator.registry.storage.containerless_pods import PHASES
@@ -27,8 +29,7 @@ if TYPE_CHECKING:
     from decube.access.users import User
     from decube.model.pod_writes import PodPatch, PodReference
     from decube.parts.orchestrator.apiserver.auth.access_control import ApiServerAccessControl
-    from decube.parts.orchestrator.model.api import Binding, Pod
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.model.api import Pod
     from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
     from decube.parts.orchestrator.registry.service import Registry
 
@@ -70,7 +71,7 @@ class RestApiPodWriter:
             self._access.authorize(user, ResourceRequest(PODS, "update", pod.namespace, pod.name))
             current = await self._registry.get(PODS, pod.namespace, pod.name)
             check_preconditions(
-                PODS, cast("Object", current), _delete_options_with_preconditions(pod)
+                PODS, cast(Object, current), _delete_options_with_preconditions(pod)
             )
             targets = _split_patch_by_subresource(current, pod, patch)
             for target in targets:
@@ -114,7 +115,7 @@ class RestApiPodWriter:
                 "target": {"apiVersion": "v1", "kind": "Node", "name": patch.node_name},
             }
             binding = await self._registry.admit_subresource_create(PODS, binding, options)
-            await self._registry.bind_pod_to_node(target.key, cast("Binding", binding), options)
+            await self._registry.bind_pod_to_node(target.key, cast(Binding, binding), options)
             return
 
         def apply_pod_patch(stored: Object) -> Object:

@@ -61,6 +61,6 @@ def _csr_retention_periods(request: CertificateSigningRequest) -> Iterator[tuple
 def _certificate_issue_time(request: CertificateSigningRequest) -> str | None:
     """Return when the certificate was written, which can be long after the approval."""
     for entry in request["metadata"].get("managedFields", ()):
-        if "f:certificate" in cast("Object", entry.get("fieldsV1", {})).get("f:status", {}):
+        if "f:certificate" in cast(Object, entry.get("fieldsV1", {})).get("f:status", {}):
             return entry.get("time")
     return None

@@ -194,7 +194,7 @@ def _status_with_accepted_names(
         accepted["categories"] = requested["categories"]
 
     status = definition["status"].copy()
-    status["acceptedNames"] = cast("CustomResourceDefinitionNames", accepted)
+    status["acceptedNames"] = cast(CustomResourceDefinitionNames, accepted)
     if reason:
         _set_crd_condition(status, ("NamesAccepted", "False"), reason, message, snapshot)
         if not find_condition(status["conditions"], "Established"):

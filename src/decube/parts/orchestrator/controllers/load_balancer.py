@@ -180,7 +180,7 @@ def _may_write_load_balancer_status(service: Service) -> bool:
     """Return whether a Service is a LoadBalancer whose status no other field manager owns."""
     return service["spec"]["type"] == "LoadBalancer" and not any(
         entry["manager"] != FIELD_MANAGER
-        and "f:loadBalancer" in cast("Object", entry.get("fieldsV1", {})).get("f:status", {})
+        and "f:loadBalancer" in cast(Object, entry.get("fieldsV1", {})).get("f:status", {})
         for entry in service["metadata"].get("managedFields", ())
     )
 

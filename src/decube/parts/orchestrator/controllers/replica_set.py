@@ -78,7 +78,7 @@ class ReplicationControllerController(Controller[ReplicationController]):
     @override
     def plan(self, controller: ReplicationController, snapshot: CacheSnapshot) -> ReconcilePlan:
         spec = {**controller["spec"], "selector": {"matchLabels": controller["spec"]["selector"]}}
-        replica_set = cast("ReplicaSet", {**controller, "spec": spec})
+        replica_set = cast(ReplicaSet, {**controller, "spec": spec})
         return _plan_replica_set_sync(replica_set, snapshot)
 
 

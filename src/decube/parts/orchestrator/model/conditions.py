@@ -17,7 +17,7 @@ def find_condition(conditions: Iterable[ConditionT] | None, condition_type: str)
     for condition in conditions or ():
         if condition.get("type") == condition_type:
             return condition
-    return cast("ConditionT", {})
+    return cast(ConditionT, {})
 
 
 def is_condition_true(conditions: Iterable[Mapping[str, Any]] | None, condition_type: str) -> bool:
@@ -42,7 +42,7 @@ def with_condition(conditions: list[ConditionT] | None, new: ConditionT) -> list
     if all(current.get(name) == new.get(name) for name in _COMPARED_FIELDS):
         return conditions or []
     if current.get("status") == new["status"] and "lastTransitionTime" in current:
-        new = cast("ConditionT", {**new, "lastTransitionTime": current["lastTransitionTime"]})
+        new = cast(ConditionT, {**new, "lastTransitionTime": current["lastTransitionTime"]})
     return [new if condition is current else condition for condition in conditions or ()]
 
 

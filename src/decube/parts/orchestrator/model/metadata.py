@@ -110,7 +110,7 @@ def has_finalizer(obj: AnyObject, finalizer: str) -> bool:
 
 def with_metadata(obj: AnyObjectT, fields: ObjectMeta) -> AnyObjectT:
     """Return a shallow copy of an object with the given fields of `metadata` replaced."""
-    return cast("AnyObjectT", {**obj, "metadata": {**metadata_of(obj), **fields}})
+    return cast(AnyObjectT, {**obj, "metadata": {**metadata_of(obj), **fields}})
 
 
 def with_annotations(obj: AnyObjectT, annotations: Mapping[str, str]) -> AnyObjectT:

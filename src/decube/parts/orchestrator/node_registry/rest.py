@@ -124,7 +124,7 @@ class LegacyNodeHeartbeatRoutes:
         except StatusError as error:
             if error.reason != "NotFound":
                 raise
-            return cast("ObjectT", {})
+            return cast(ObjectT, {})
 
     def _build_legacy_status_response(
         self, node: Node, registered: AllowedHeartbeatNode

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, cast
 
+from decube.parts.orchestrator.model.metadata import Object
 from decube.parts.orchestrator.model.quantities import parse_quantity
 from decube.parts.orchestrator.model.service_accounts import is_token_volume
 from decube.parts.orchestrator.validation import formats
@@ -49,7 +50,6 @@ if TYPE_CHECKING:
         Volume,
     )
     from decube.parts.orchestrator.model.field_errors import FieldErrorList
-    from decube.parts.orchestrator.model.metadata import Object
 
 _DEFAULT_FILE_MODE: Final = 0o644
 _SOURCES_WITH_MODE: Final = ("secret", "configMap", "downwardAPI", "projected")
@@ -194,7 +194,7 @@ def _validate_projected_volume(
             )
         files = [
             (file["path"], content.get("name", file["path"]))
-            for content in cast("Object", projection).values()
+            for content in cast(Object, projection).values()
             for file in content.get("items", ())
         ]
         certificates = validate_certificate_projection(projection, projection_path, errors)

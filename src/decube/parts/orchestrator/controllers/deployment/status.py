@@ -15,6 +15,7 @@ from decube.parts.orchestrator.controllers.deployment.replica_sets import (
 )
 from decube.parts.orchestrator.controllers.replica_set import REPLICA_FAILURE
 from decube.parts.orchestrator.controllers.workloads.counts import omit_empty_fields
+from decube.parts.orchestrator.model.api import Deployment, DeploymentCondition, DeploymentStatus
 from decube.parts.orchestrator.model.conditions import (
     find_condition,
     with_condition,
@@ -24,11 +25,6 @@ from decube.parts.orchestrator.model.metadata import controller_of, is_terminati
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.runtime.snapshot import CacheSnapshot
-    from decube.parts.orchestrator.model.api import (
-        Deployment,
-        DeploymentCondition,
-        DeploymentStatus,
-    )
 
 CREATE_ERROR: Final = "ReplicaSetCreateError"
 _PROGRESSING: Final = "Progressing"
@@ -259,5 +255,5 @@ def _with_replica_failure_condition(
     for replica_set in reversed(state.replica_sets):
         if failure := find_condition(replica_set.status.get("conditions"), REPLICA_FAILURE):
             copied = {**failure, "lastUpdateTime": failure["lastTransitionTime"]}
-            return with_condition(conditions, cast("DeploymentCondition", copied))
+            return with_condition(conditions, cast(DeploymentCondition, copied))
     return without_condition(conditions, REPLICA_FAILURE)

@@ -19,6 +19,13 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
     plan_delete,
     plan_update,
 )
+from decube.parts.orchestrator.model.api import (
+    Endpoint,
+    EndpointPort,
+    Endpoints,
+    EndpointSlice,
+    Service,
+)
 from decube.parts.orchestrator.model.kinds import ENDPOINT_SLICES
 from decube.parts.orchestrator.model.metadata import (
     annotations_of,
@@ -38,13 +45,6 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
     from decube.parts.orchestrator.controllers.runtime.snapshot import CacheSnapshot
-    from decube.parts.orchestrator.model.api import (
-        Endpoint,
-        EndpointPort,
-        Endpoints,
-        EndpointSlice,
-        Service,
-    )
 
 SLICE_MANAGED_BY: Final = "endpointslice.kubernetes.io/managed-by"
 
@@ -185,7 +185,7 @@ def _plan_slice_create_or_update(
     """Return the create or update of an EndpointSlice, or nothing if it is up to date."""
     # Go encodes both fields as null when they are empty.
     content = cast(
-        "EndpointSlice", {"ports": planned.ports or None, "endpoints": planned.endpoints or None}
+        EndpointSlice, {"ports": planned.ports or None, "endpoints": planned.endpoints or None}
     )
     if planned.stored is None:
         if is_terminating(template.owner):

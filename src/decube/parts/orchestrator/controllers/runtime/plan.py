@@ -167,7 +167,7 @@ def plan_status_update(obj: AnyObjectT, status: Mapping[str, object]) -> UpdateS
     """Return an API write that replaces the `status` of an object."""
 
     def mutate(current: AnyObjectT) -> AnyObjectT:
-        return cast("AnyObjectT", {**current, "status": status})
+        return cast(AnyObjectT, {**current, "status": status})
 
     return plan_update(obj, mutate, "status")
 
@@ -180,7 +180,7 @@ def plan_status_update_unless_stale(
 
     def mutate(current: AnyObjectT) -> AnyObjectT:
         is_unchanged = metadata_of(current)["resourceVersion"] == version
-        return cast("AnyObjectT", {**current, "status": status}) if is_unchanged else current
+        return cast(AnyObjectT, {**current, "status": status}) if is_unchanged else current
 
     return plan_update(obj, mutate, "status", precondition)
 

@@ -15,6 +15,14 @@ from decube.parts.orchestrator.controllers.runtime.indexes import (
 )
 from decube.parts.orchestrator.controllers.runtime.plan import Step, plan_update
 from decube.parts.orchestrator.controllers.runtime.watches import Watch
+from decube.parts.orchestrator.model.api import (
+    DaemonSet,
+    Deployment,
+    Job,
+    Pod,
+    ReplicaSet,
+    StatefulSet,
+)
 from decube.parts.orchestrator.model.kinds import PODS, ResourceKind, built_in_kind
 from decube.parts.orchestrator.model.metadata import (
     AnyObject,
@@ -39,14 +47,6 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
     from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, CacheSnapshot
-    from decube.parts.orchestrator.model.api import (
-        DaemonSet,
-        Deployment,
-        Job,
-        Pod,
-        ReplicaSet,
-        StatefulSet,
-    )
     from decube.parts.orchestrator.registry.service import Registry
 
 
@@ -98,7 +98,7 @@ def plan_adoption_and_release(
             continue
         orphan = snapshot.decode_full_object(cached)
         if not is_terminating(orphan) and not (
-            kind is PODS and has_no_containers(cast("Pod", orphan))
+            kind is PODS and has_no_containers(cast(Pod, orphan))
         ):
             claimed.append(cached)
             steps.append(_plan_orphan_adoption(orphan, owner, selector, finalizer))

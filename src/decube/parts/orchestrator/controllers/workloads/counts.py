@@ -28,4 +28,4 @@ def parse_non_negative_int(string: str | None) -> int | None:
 
 def omit_empty_fields(fields: _StatusT) -> _StatusT:
     """Drop zero and empty values like Go's `omitempty`, so that a status equals its stored form."""
-    return cast("_StatusT", {name: value for name, value in fields.items() if value})
+    return cast(_StatusT, {name: value for name, value in fields.items() if value})

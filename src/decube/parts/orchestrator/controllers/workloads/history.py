@@ -22,6 +22,13 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
 from decube.parts.orchestrator.controllers.workloads.adoption import (
     plan_adoption_and_release,
 )
+from decube.parts.orchestrator.model.api import (
+    ControllerRevision,
+    DaemonSet,
+    Pod,
+    PodTemplateSpec,
+    StatefulSet,
+)
 from decube.parts.orchestrator.model.kinds import CONTROLLER_REVISIONS
 from decube.parts.orchestrator.model.metadata import (
     annotations_of,
@@ -38,13 +45,6 @@ if TYPE_CHECKING:
     from collections.abc import Collection
 
     from decube.parts.orchestrator.controllers.runtime.snapshot import CacheSnapshot
-    from decube.parts.orchestrator.model.api import (
-        ControllerRevision,
-        DaemonSet,
-        Pod,
-        PodTemplateSpec,
-        StatefulSet,
-    )
 
 _NAME_PREFIX_LENGTH_MAX: Final = 223
 _HASH_LABELS: Final = {
@@ -93,7 +93,7 @@ class ControllerRevisionHistory:
             if name_of(revision) == revision_name:
                 template = dict(revision["data"]["spec"]["template"])
                 template.pop("$patch", None)
-                return cast("PodTemplateSpec", template)
+                return cast(PodTemplateSpec, template)
         return default
 
     def plan_history_truncation(self, history_limit: int, in_use: Collection[str]) -> list[Step]:
