@@ -25,7 +25,7 @@ from decube.kit.clock import SystemClock
 from decube.kit.errors import AlreadyExists, Conflict, NotFound
 from decube.kit.ids import RandomIds
 from decube.model.metadata import ObjectMeta
-from decube.model.names import Name, Namespace
+from decube.model.names import Name, Namespace, validate_namespace
 from decube.objects.objects import Objects
 
 if TYPE_CHECKING:
@@ -62,6 +62,8 @@ class Grants:
         Raises `Denied` if it has rules that `user` lacks, `NotFound` for a missing role, and
         `Invalid`.
         """
+        if subject.kind == "ServiceAccount" and subject.namespace:  # Stored bindings may have any.
+            validate_namespace(subject.namespace, "subjects[0].namespace")
         kind = RoleBinding if namespace else ClusterRoleBinding
         binding = with_default_api_groups(
             kind(

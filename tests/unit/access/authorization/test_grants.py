@@ -82,3 +82,8 @@ async def test_a_built_in_subject_is_not_revoked_in_vain(access: Access) -> None
         await grants_of(access).revoke(
             "system:basic-user", Subject("Group", "system:authenticated")
         )
+
+
+async def test_a_grant_rejects_an_account_in_an_impossible_namespace(access: Access) -> None:
+    with pytest.raises(Invalid, match="namespace"):
+        await grants_of(access).grant(ROOT, "view", Subject("ServiceAccount", "a", namespace="A B"))
