@@ -122,10 +122,10 @@ class QueryExecution(Generic[Row]):
     async def _candidates(self) -> AsyncGenerator[Sequence[KeyValue], None]:
         """Yield the stored rows that the access path selects, before filtering."""
         table, access = self.table, self._access
-        is_descending = any(descending for _, descending in self._query.order)
+        is_descending = not self._sorts and any(descending for _, descending in self._query.order)
         if access.rank == ONE_ROW_EACH:
-            source = self._point_lookups(is_descending=is_descending and not self._sorts)
-        elif is_descending and not self._sorts:
+            source = self._point_lookups(is_descending=is_descending)
+        elif is_descending:
             source = self._descending()
         elif access.field is not table.definition.key:
             source = self._index_scan()

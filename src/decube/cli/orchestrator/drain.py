@@ -217,7 +217,8 @@ def plan_drain(
         evicted.append(pod)
     if blocked:
         reasons = [
-            f"{option} for {_abbreviate_name_list(names)}" for option, names in blocked.items()
+            f"{option} for {join_abbreviated(names, _NAMES_MAX)}"
+            for option, names in blocked.items()
         ]
         state = "accepts no new pods, but is not drained" if is_cordoned else "was not changed"
         raise Invalid(
@@ -225,7 +226,3 @@ def plan_drain(
             hint="`decube drain --help` says what these options do",
         )
     return evicted
-
-
-def _abbreviate_name_list(names: Sequence[str]) -> str:
-    return join_abbreviated(names, _NAMES_MAX)
