@@ -14,7 +14,6 @@ from decube.kit.process.libc import LIBC
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-CNI_CONFIG_DIRECTORY: Final = Path("/etc/cni/net.d")
 CNI_PLUGIN_DIRECTORIES: Final = tuple(
     map(Path, ("/opt/cni/bin", "/usr/lib/cni", "/usr/libexec/cni"))
 )

@@ -10,6 +10,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
 REGISTRIES_FILE: Final = Path("/etc/decube/registries.yaml")
+CNI_CONFIG_DIRECTORY: Final = Path("/etc/cni/net.d")
 CONTAINERD_SOCKET: Final = Path("/run/containerd/containerd.sock")
 """The default path of containerd's socket."""
 

@@ -13,9 +13,8 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from decube.containers.containerd_config import CNI_CONFIG_DIRECTORY
 from decube.containers.managed_containerd import ROOT_DIRECTORY, listener_pid
-from decube.containers.types import CONTAINERD_SOCKET
+from decube.containers.types import CNI_CONFIG_DIRECTORY, CONTAINERD_SOCKET
 from decube.installation import systemd
 from decube.installation.checks import Finding, check_foreign_units
 from decube.installation.layout import CONTAINERD_UNIT, UNITS, UPGRADE_UNIT

@@ -14,8 +14,7 @@ from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.confirmation import Yes, confirm
 from decube.cli.terminal.output import log_to_stderr, print_line, print_object
 from decube.cli.terminal.table import print_table
-from decube.containers.containerd_config import CNI_CONFIG_DIRECTORY
-from decube.containers.types import CONTAINERD_SOCKET, REGISTRIES_FILE
+from decube.containers.types import CNI_CONFIG_DIRECTORY, CONTAINERD_SOCKET, REGISTRIES_FILE
 from decube.kit.clock import SystemClock
 from decube.kit.durations import parse_duration
 from decube.kit.errors import Conflict, Invalid

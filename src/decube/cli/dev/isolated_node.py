@@ -29,9 +29,8 @@ from decube.cli.dev.real_node import (
 )
 from decube.cli.terminal.output import log_to_stderr
 from decube.containers.cgroups import remove_container_cgroups
-from decube.containers.containerd_config import CNI_CONFIG_DIRECTORY
 from decube.containers.managed_containerd import ManagedContainerd
-from decube.containers.types import CONTAINERD_SOCKET
+from decube.containers.types import CNI_CONFIG_DIRECTORY, CONTAINERD_SOCKET
 from decube.kit.errors import Conflict, DecubeError, Unavailable, system_reason
 from decube.kit.process.interpreter import python_command
 from decube.kit.process.libc import LIBC, check_libc_result

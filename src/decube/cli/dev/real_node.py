@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from decube.cli.dev.directory import try_lock_directory
-from decube.containers.containerd_config import CNI_CONFIG_DIRECTORY
+from decube.containers.types import CNI_CONFIG_DIRECTORY
 from decube.installation.layout import UNITS, Layout
 from decube.kit.banner import own_command
 

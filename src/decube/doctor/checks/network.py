@@ -13,7 +13,7 @@ from urllib.parse import urlsplit
 
 from decube.client.responses import failure_reason
 from decube.config.clusters import GOSSIP_PORT_OFFSET, PEER_PORT
-from decube.containers.containerd_config import CNI_CONFIG_DIRECTORY
+from decube.containers.types import CNI_CONFIG_DIRECTORY
 from decube.doctor.findings import Check, Result, join_names, ok_unless
 from decube.installation.checks import check_networks
 from decube.installation.components import load_failover_config

@@ -17,13 +17,12 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from decube.containers.client import ContainerRuntime
 from decube.containers.containerd_config import (
-    CNI_CONFIG_DIRECTORY,
     CNI_PLUGIN_DIRECTORIES,
     can_lower_oom_score,
     parse_version,
 )
 from decube.containers.managed_containerd import ManagedContainerd
-from decube.containers.types import CONTAINERD_SOCKET, SandboxConfig
+from decube.containers.types import CNI_CONFIG_DIRECTORY, CONTAINERD_SOCKET, SandboxConfig
 from decube.kit.errors import DecubeError, Unavailable, Unimplemented
 from decube.parts.orchestrator.agent.cluster_networks import read_saved_network_config
 from decube.parts.orchestrator.agent.connectivity.checks import run_connectivity_checks
