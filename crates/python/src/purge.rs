@@ -1,6 +1,6 @@
 //! Returns freed memory to the system in a separate thread.
 //!
-//! The allocator does this one second after pages became free, in the next thread that needs new ones.
+//! The allocator does this a few seconds after pages became free, in the next thread that needs new ones.
 //! After a compaction that is usually the writer, which would then block for 16 to 24 ms with the state
 //! locked. This thread does it earlier.
 
@@ -13,7 +13,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use pyo3::pyfunction;
 
-/// Half of the allocator's delay. Memory that was freed just before is returned too, and costs a page
+/// Well below the allocator's delay. Memory that was freed just before is returned too, and costs a page
 /// fault for each 4 KiB when it is needed again.
 const INTERVAL: Duration = Duration::from_millis(500);
 
@@ -53,6 +53,5 @@ fn run(stopped: &Receiver<Infallible>) {
 /// Python calls it too, because only a server with an embedded store has a [`Purger`].
 #[pyfunction]
 pub(crate) fn purge_free_memory() {
-    // SAFETY: it takes no pointers, and any thread may call it at any time.
-    unsafe { libmimalloc_sys::mi_collect(true) };
+    mimalloc::collect(true);
 }

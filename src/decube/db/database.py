@@ -13,7 +13,6 @@ from decube.db.commit import try_fast_insert
 from decube.db.definition import Row, validate_name
 from decube.db.errors import LockLost, LockTimeout, TooManyOperations, UpgradeNeeded
 from decube.db.locks import Lock, locked
-from decube.db.native import load_native_module
 from decube.db.query import QueryContext, Select
 from decube.db.rows import FieldCipher
 from decube.db.snapshot import Snapshot
@@ -220,7 +219,6 @@ def open_directory(
     fit into memory. Raises `Unavailable` if another process uses the directory, `Denied` and
     `Corrupt`.
     """
-    load_native_module()
 
     async def opened() -> Database:
         from decube.store.embedded import EmbeddedOptions, EmbeddedStore  # noqa: PLC0415
@@ -258,8 +256,6 @@ def connect(  # noqa: PLR0913 - all by name
     """
     if not all(isinstance(endpoint, str) for endpoint in endpoints):
         raise Invalid("each endpoint must be a string: write connect(*urls)", field="endpoints")
-
-    load_native_module()
 
     async def opened() -> Database:
         # Programs with an embedded store do not need protobuf.

@@ -123,7 +123,7 @@ def test_a_list_of_endpoints_is_rejected_with_the_right_call() -> None:
     "call", ["use()", "thread = Thread(target=use); thread.start(); thread.join()"]
 )
 def test_a_program_opens_one_database_after_another(tmp_path: Path, call: str) -> None:
-    """It crashed, because the thread that had loaded the extension module was gone."""
+    """Mimalloc crashed in a thread that reused the id of the one that had loaded it."""
     program = f"""
 import sys, time
 from threading import Thread
