@@ -11,9 +11,9 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 from decube.kit.errors import Conflict, Unauthenticated
+from decube.kit.secret_encodings import secret_encodings
 from decube.parts.jobs.compat.octavius.executors import OctaviusExecutors, job_id_of, parse_job_id
 from decube.parts.jobs.compat.octavius.registrations import OctaviusRegistrations, executor_name
-from decube.parts.jobs.executor.secret_forms import secret_encodings
 from decube.parts.jobs.executor.supervisor.masking import SecretMasker
 from decube.parts.jobs.logs.blocks import LogId
 from decube.parts.jobs.protocol import Report, ReportedState

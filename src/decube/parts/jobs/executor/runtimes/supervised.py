@@ -26,13 +26,13 @@ from decube.kit.backoff import Backoff
 from decube.kit.errors import DecubeError, Internal, Unavailable
 from decube.kit.net.unix_sockets import bind_private_socket, short_socket_path
 from decube.kit.release import user_environment
+from decube.kit.secret_encodings import secret_encodings
 from decube.kit.tasks import wait_at_most
 from decube.parts.jobs.executor.runtimes.interface import (
     RuntimeEvents,
     attempt_key,
     result_without_job,
 )
-from decube.parts.jobs.executor.secret_forms import secret_encodings
 from decube.parts.jobs.executor.supervisor.protocol import MessageDecoder, encode_messages
 from decube.parts.jobs.executor.supervisor.spawn import PATH_DEFAULT, JobUser
 

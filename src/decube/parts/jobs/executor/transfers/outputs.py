@@ -16,7 +16,7 @@ import re
 from typing import TYPE_CHECKING, Final
 
 from decube.kit.errors import Invalid
-from decube.parts.jobs.executor.secret_forms import secret_encodings
+from decube.kit.secret_encodings import secret_encodings
 from decube.parts.jobs.executor.supervisor.masking import SecretMasker
 from decube.parts.jobs.types import OUTPUT_NAME, OUTPUTS_BYTES_MAX, OUTPUTS_MAX
 

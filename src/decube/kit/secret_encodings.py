@@ -1,4 +1,4 @@
-"""Lists the encodings in which a job may print a secret, so that logs can mask all of them.
+"""Lists the encodings in which a program may print a secret, so that logs can mask all of them.
 
 These are the raw value, its single lines, its base64, hexadecimal, URL and JSON encodings, and the
 quoting of shells. Base64 depends on the length of the preceding data, such as the user name in

@@ -9,7 +9,7 @@ from urllib.parse import urlencode
 
 import pytest
 
-from decube.parts.jobs.executor.secret_forms import secret_encodings
+from decube.kit.secret_encodings import secret_encodings
 from decube.parts.jobs.executor.supervisor.masking import SecretMasker
 
 SECRET = "pa/ss w+rd\u00e9~?>"  # noqa: S105 - of this test
