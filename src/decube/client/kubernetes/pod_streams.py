@@ -38,6 +38,8 @@ _PODS: Final = Resource("v1", "pods")
 _LOG_IDLE_TIMEOUT_S: Final = 60.0
 _PING_INTERVAL_S: Final = 15.0
 _READ_BYTES: Final = 1 << 16
+_LOG_OVERLAP: Final = timedelta(seconds=1)
+"""A later line can have an earlier timestamp, because stdout and stderr are read separately."""
 _TIMESTAMP: Final = re.compile(rb"[0-9]{4}-[-+:.0-9TZ]{16,32} ")
 _TIMESTAMP_START: Final = re.compile(rb"[-+:.0-9TZ]{1,37}")
 
@@ -73,7 +75,7 @@ async def follow_log(
                 options["sinceTime"] = (start - timedelta(seconds=int(age_s))).isoformat()
             if cursor.timestamp or options.get("tailLines") == "0":
                 options.pop("tailLines", None)
-                options["sinceTime"] = cursor.timestamp.decode() or start.isoformat()
+                options["sinceTime"] = cursor.since_time or start.isoformat()
         async with reconnector.attempt(is_first=not attempt):
             if attempt and "previous" not in options:
                 seen = datetime.fromisoformat(cursor.timestamp.decode() or start.isoformat())
@@ -110,6 +112,12 @@ class LogCursor:
         self._offset = 0
         self._timestamp_max = b""  # Lines of stdout and stderr can be out of order.
         self._keeps_timestamps = keeps_timestamps
+
+    @property
+    def since_time(self) -> str:
+        """The `sinceTime` of a request that resumes the log, or "" before its first line."""
+        last = self.timestamp.decode()
+        return last and (datetime.fromisoformat(last) - _LOG_OVERLAP).isoformat()
 
     async def skip_delivered(self, chunks: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
         """Yield the bytes after the position. Timestamps have a fixed width, so they sort."""

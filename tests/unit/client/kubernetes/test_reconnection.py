@@ -87,7 +87,9 @@ async def test_a_log_can_break_after_any_byte(query: dict[str, str]) -> None:
 
     expected = LOG if query else b"".join(text for _, text in LINES)
     assert await follow(respond, tailLines="9", **query) == expected
-    assert (queries[-1]["sinceTime"][-3:], "tailLines" in queries[-1]) == ("03Z", False)
+    assert "tailLines" not in queries[-1]
+    # A later line of the other stream can have an earlier timestamp.
+    assert queries[-1]["sinceTime"] == "2025-12-31T23:59:59+00:00"
 
 
 async def test_an_outage_has_a_limit(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import json
 from contextlib import aclosing, asynccontextmanager
-from datetime import datetime, timedelta
 from functools import partial
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Any, Final
@@ -39,8 +38,6 @@ CONNECT_S_MAX: Final = 30.0
 CALL_S_MAX: Final = 60.0
 STREAM_S_MAX: Final = 60.0
 """The time until a silent stream is opened again, because its connection may be dead."""
-_LOG_OVERLAP: Final = timedelta(seconds=1)
-"""A later line can have an earlier timestamp, because stdout and stderr are read separately."""
 _ERRORS_BY_STATUS: Final[Mapping[int, type[DecubeError]]] = {
     400: Invalid,
     401: Denied,
@@ -186,9 +183,7 @@ class PodLogFollower:
     async def read(self) -> AsyncIterator[bytes]:
         """Yield new output until the container has exited or the connection is lost."""
         self.problem = ""
-        since = {}
-        if last := self._cursor.timestamp.decode():
-            since["sinceTime"] = (datetime.fromisoformat(last) - _LOG_OVERLAP).isoformat()
+        since = {"sinceTime": self._cursor.since_time} if self._cursor.timestamp else {}
         try:
             async with self._cluster.stream(self._path, **self._query, **since) as chunks:
                 async for chunk in self._cursor.skip_delivered(chunks):
