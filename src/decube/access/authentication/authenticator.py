@@ -25,6 +25,7 @@ from decube.access.freshness import FreshnessChecker
 from decube.access.users import ANONYMOUS
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Exhausted, Unauthenticated
+from decube.kit.http.messages import bearer_token
 from decube.kit.ids import RandomIds
 from decube.kit.net.rate_limit import FailureLimiter
 
@@ -40,7 +41,6 @@ if TYPE_CHECKING:
 
 _IDS: Final = RandomIds()
 _SYSTEM_CLOCK: Final = SystemClock()
-_SCHEME: Final = "bearer"
 
 
 class Authenticator:
@@ -202,9 +202,7 @@ class Authenticator:
 
 
 def _parse_bearer_token(authorization: str) -> str:
-    scheme, _, token = authorization.partition(" ")
-    token = token.strip(" ")
-    if scheme.lower() != _SCHEME or not token:
+    if not (token := bearer_token(authorization)):
         raise Unauthenticated("authorization has another form than `Bearer TOKEN`")
     if len(token) > TOKEN_LENGTH_MAX:
         raise Unauthenticated(f"the token is rejected: it has more than {TOKEN_LENGTH_MAX} bytes")

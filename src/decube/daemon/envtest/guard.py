@@ -12,6 +12,7 @@ from decube.access.authorization.rules import EVERYTHING
 from decube.access.control import AlwaysOnGuard
 from decube.access.users import User, groups_of_user
 from decube.kit.errors import Invalid, Unauthenticated, system_reason
+from decube.kit.http.messages import bearer_token
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Sequence
@@ -39,8 +40,8 @@ class FlagGuard(AlwaysOnGuard):
 
     @override
     def authenticate(self, credentials: RequestCredentials) -> User | Awaitable[User]:
-        scheme, _, token = credentials.authorization.partition(" ")
-        if scheme.lower() == "bearer" and (user := self._users_by_token.get(token.strip())):
+        token = bearer_token(credentials.authorization)
+        if token and (user := self._users_by_token.get(token)):
             return user
         if not (credentials.authorization or credentials.certificate or self._accepts_anonymous):
             raise Unauthenticated("Unauthorized")

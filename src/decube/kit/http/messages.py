@@ -190,3 +190,9 @@ async def _read_line(reader: Reader) -> bytes:
     if not line:
         raise EOFError("the connection was closed")
     return line
+
+
+def bearer_token(authorization: str) -> str:
+    """Return the token of an `Authorization` header, or "" if it has another scheme."""
+    scheme, _, token = authorization.partition(" ")
+    return token.strip(" \t") if scheme.lower() == "bearer" else ""

@@ -7,10 +7,11 @@ through the socket there.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from decube.access.users import ADMINISTRATORS, User
 from decube.kit.errors import Conflict, DecubeError, Denied, Unauthenticated
+from decube.kit.http.messages import bearer_token
 from decube.parts.access.types import AccessStatus, TokenDraft
 
 if TYPE_CHECKING:
@@ -20,8 +21,6 @@ if TYPE_CHECKING:
     from decube.access.control import AccessControl
     from decube.access.guarded_mode import GuardedMode
     from decube.parts.access.tokens import Tokens
-
-_SCHEME: Final = "bearer "
 
 
 class AccessSwitch:
@@ -87,12 +86,12 @@ class AccessSwitch:
         await self._control.switch(is_on=False, by=by.name)
 
     async def _administrator_of(self, authorization: str) -> User:
-        if not authorization.lower().startswith(_SCHEME):
+        if not (token := bearer_token(authorization)):
             raise Unauthenticated(
                 "a request that turns access control on needs the token of an administrator",
                 hint="`decube access init` creates one and uses it",
             )
-        user = await self._tokens.user_of(authorization[len(_SCHEME) :].strip())
+        user = await self._tokens.user_of(token)
         if ADMINISTRATORS not in user.groups:
             raise Denied(
                 f"{user.name} is not an administrator, and would be locked out", user=user.name

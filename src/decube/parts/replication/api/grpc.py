@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from decube.kit.errors import Invalid
+from decube.kit.http.messages import bearer_token
 from decube.parts.replication.service import Roles, SentRevision, SentWrite
 from decube.pb.decube import decube_pb2 as pb
 from decube.serving.grpc.errors import EXPECTED
@@ -64,7 +65,7 @@ class ReplicationCalls:
         try:
             state = await self._replication.apply(
                 _revisions_of(request),
-                token=request.token or caller.authorization.removeprefix("Bearer ").strip(),
+                token=request.token or bearer_token(caller.authorization) or caller.authorization,
                 term=request.term,
             )
         except EXPECTED as error:
@@ -90,7 +91,7 @@ def _revisions_of(request: pb.ReplicateStateRequest) -> list[SentRevision]:
             raise Invalid(f"{field}.revision must be above 0", field=f"{field}.revision")
         if not entry.key:
             raise Invalid(f"{field}.key is required", field=f"{field}.key")
-        if writes and entry.revision < max(writes):
+        if writes and entry.revision < next(reversed(writes)):
             raise Invalid(f"{field}.revision goes back", field=f"{field}.revision")
         value = None if entry.deleted else entry.value
         write = SentWrite(entry.key.encode(), value, entry.lease)

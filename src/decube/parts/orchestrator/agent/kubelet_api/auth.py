@@ -12,6 +12,7 @@ import ssl
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar
 
 from decube.kit.errors import DecubeError, Denied, Exhausted, Unauthenticated, Unavailable
+from decube.kit.http.messages import bearer_token
 from decube.kit.net.rate_limit import FailureLimiter
 
 if TYPE_CHECKING:
@@ -66,8 +67,7 @@ class DelegatingAuthorizer:
     async def authorize(self, request: Request) -> None:
         """Authorize a request. Raises `Unauthenticated`, `Denied`, `Exhausted`, `Unavailable`."""
         subresources = _SUBRESOURCES.get(request.path[1:].partition("/")[0], ("proxy",))
-        scheme, _, token = request.headers.get("authorization", "").partition(" ")
-        token = token.strip() if scheme.lower() == "bearer" else ""
+        token = bearer_token(request.headers.get("authorization", ""))
         user = None if token else self._user_of_certificate(request.peer_certificate)
         if not token and user is None:
             raise Unauthenticated("the request needs a bearer token or a client certificate")

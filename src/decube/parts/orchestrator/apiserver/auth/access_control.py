@@ -11,6 +11,7 @@ from decube.access.guard import RequestCredentials
 from decube.access.permissions import Attributes, Permission, Verb, denial_message
 from decube.access.users import ANONYMOUS, OWNER, User
 from decube.kit.errors import Denied, Unauthenticated
+from decube.kit.http.messages import bearer_token
 from decube.parts.orchestrator.apiserver.auth.impersonation import (
     IMPERSONATION_HEADERS,
     authorize_impersonation_headers,
@@ -107,9 +108,8 @@ class ApiServerAccessControl:
         """Return the user that a credential identifies. Raises `Unauthenticated`."""
         if credential is None:
             return OWNER
-        scheme, _, token = credential.authorization.partition(" ")
-        if scheme.lower() == "bearer":
-            identified = await self._accounts.authenticate_token(token.strip())
+        if token := bearer_token(credential.authorization):
+            identified = await self._accounts.authenticate_token(token)
             if identified is not None:
                 await self._guard.require_serving()
                 return identified.user

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Annotated, Final, TypeVar
 
 import msgspec
 
+from decube.kit.http.messages import bearer_token
 from decube.model.joining import JOIN_ROUTE, JoinRequest, Role
 from decube.parts.orchestrator.apiserver.handlers.machine_join import (
     MachineJoinHandler,
@@ -116,7 +117,7 @@ class NodeJoinHandler:
         if route == ("POST", "kubelet-certificates"):
             return await self._issue_kubelet_serving_cert(request)
         if self._machines and request.method == "POST" and request.path.startswith(JOIN_ROUTE):
-            if not (token := _bearer_token(request)):
+            if not (token := bearer_token(request.header(b"authorization"))):
                 raise StatusError("Unauthorized", "the request needs a join token")
             return await self._machines.handle(
                 request, token, await _read_machine_join_request(request)
@@ -127,7 +128,7 @@ class NodeJoinHandler:
         body = _decode_request_body(await request.read_body(), _KubeletClientCertRequest)
         _validate_node_name(body.node)
         request.object_name = body.node
-        if token := _bearer_token(request):
+        if token := bearer_token(request.header(b"authorization")):
             is_same = self._certificates.csr_key_matches_certificate(
                 body.node, body.request, body.previous
             )
@@ -172,11 +173,6 @@ class NodeJoinHandler:
         for added in await self._listers.list_objects(SERVICE_CIDRS):
             cidrs += added.get("spec", {}).get("cidrs") or ()
         return cidrs
-
-
-def _bearer_token(request: ApiRequest) -> str:
-    scheme, _, token = request.header(b"authorization").partition(" ")
-    return token.strip() if scheme.lower() == "bearer" else ""
 
 
 async def _read_machine_join_request(request: ApiRequest) -> JoinRequest:
