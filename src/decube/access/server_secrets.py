@@ -32,7 +32,6 @@ from decube.store.types import (
     CompareTarget,
     Delete,
     KeyRange,
-    RangeRequest,
     Revision,
     Txn,
     WatchRequest,
@@ -52,8 +51,7 @@ _JOB_EVENTS: Final = KeyRange(b"/decube/executors/", b"/decube/jobs0")
 
 async def has_key(store: Store, key: bytes) -> bool:
     """Return whether a key exists in the server's local copy of the store."""
-    request = RangeRequest(range=KeyRange(key), serializable=True)
-    return bool((await store.range(request)).kvs)
+    return await has_rows(store, KeyRange(key), serializable=True)
 
 
 async def _has_keys_below(store: Store, *prefixes: bytes) -> bool:

@@ -5,7 +5,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from contextlib import aclosing, suppress
 from itertools import groupby
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
@@ -17,7 +16,7 @@ from decube.keyring.row import KEY
 from decube.kit.crypto.encryption import UnknownSecret, UnreadableValue, secret_id
 from decube.kit.errors import Corrupt, Damaged
 from decube.kit.text import escape_bytes
-from decube.store.pages import FIRST_PAGE_KEYS, next_page_key_limit
+from decube.store.pages import read_all
 from decube.store.types import Delete, KeyRange, Put, RangeRequest, Txn, has_revision
 
 if TYPE_CHECKING:
@@ -30,7 +29,6 @@ if TYPE_CHECKING:
     Write = Callable[[Txn], Awaitable[TxnResult]]
 
 _SECRET_FIELD: Final = "secret"  # noqa: S105 - a name
-_PAGE_BYTES: Final = 1 << 20
 
 
 class EncryptedFieldLocation(NamedTuple):
@@ -101,17 +99,9 @@ async def list_encrypted_values(
     """Return all encrypted values of a store."""
     values: list[EncryptedValue] = []
     for location in LOCATIONS:
-        keys, limit = KeyRange.prefix(location.prefix), FIRST_PAGE_KEYS
-        while True:
-            request = RangeRequest(range=keys, limit=limit, serializable=serializable)
-            page = await store.range(request)
-            for row in page.kvs:
-                values += _find_encrypted_values(location, row.key, row.value)
-            if not page.more:
-                break
-            keys = KeyRange(page.kvs[-1].key + b"\0", keys.end)
-            limit = next_page_key_limit(page.kvs, _PAGE_BYTES)
-            await asyncio.sleep(0)  # an embedded store responds without suspending
+        keys = KeyRange.prefix(location.prefix)
+        async for row in read_all(store, keys, serializable=serializable):
+            values += _find_encrypted_values(location, row.key, row.value)
     return values
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from typing import TYPE_CHECKING, Final
 
 from decube.store.types import KeyRange, RangeRequest
@@ -40,17 +41,20 @@ async def has_rows(store: Store, *ranges: KeyRange, serializable: bool) -> bool:
     return False
 
 
-async def read_all(store: Store, keys: KeyRange) -> AsyncIterator[KeyValue]:
+async def read_all(
+    store: Store, keys: KeyRange, *, serializable: bool = False
+) -> AsyncIterator[KeyValue]:
     """Yield the rows of a range, page by page. Each page has its own revision."""
     limit = FIRST_PAGE_KEYS
     while True:
-        page = await store.range(RangeRequest(range=keys, limit=limit))
+        page = await store.range(RangeRequest(range=keys, limit=limit, serializable=serializable))
         for row in page.kvs:
             yield row
         if not page.more or not page.kvs:
             return
         keys = KeyRange(page.kvs[-1].key + b"\0", keys.end)
         limit = next_page_key_limit(page.kvs, _PAGE_BYTES)
+        await asyncio.sleep(0)  # An embedded store responds without suspending.
 
 
 async def last_page(read: Read, keys: KeyRange, size: int) -> tuple[list[KeyValue], KeyRange]:
