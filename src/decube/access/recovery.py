@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from decube.access.authentication.bearer_tokens.types import TOKENS
+from decube.access.authorization.rules import Rule
 from decube.access.authorization.types import GROUP, ClusterRole, ClusterRoleBinding
 from decube.model.access_state import KEY, decode_state
 from decube.model.recovery import decode_object, key_suffix, rows_with_prefix
@@ -73,9 +74,11 @@ def _intersect_versions(value: bytes, later: bytes | None) -> bytes | None:
     if restored.get("roleRef") != newer.get("roleRef"):
         return None
     narrowed: dict[str, Any] = dict(restored)
-    for field in ("subjects", "rules"):
-        if restored.get(field):
-            narrowed[field] = _shared_grants(field, restored[field], newer.get(field) or [])
+    if subjects := restored.get("subjects"):
+        remaining = newer.get("subjects") or ()
+        narrowed["subjects"] = [subject for subject in subjects if subject in remaining]
+    if rules := restored.get("rules"):
+        narrowed["rules"] = _intersect_rules(rules, newer.get("rules") or [])
     return value if narrowed == restored else msgspec.json.encode(narrowed)
 
 
@@ -86,23 +89,12 @@ def _decode_rbac_object(value: bytes) -> dict[str, Any]:
     return decode_object(value)
 
 
-def _shared_grants(field: str, entries: list[Any], later: list[Any]) -> list[Any]:
-    """Return the subjects that both versions have, or the rules that both allow."""
-    if field == "subjects":
-        return [subject for subject in entries if subject in later]
-    common = [rule for rule in entries if any(_covers(candidate, rule) for candidate in later)]
-    narrower = [rule for rule in later if any(_covers(candidate, rule) for candidate in entries)]
-    return common + [rule for rule in narrower if rule not in common]
-
-
-def _covers(rule: dict[str, Any], candidate: dict[str, Any]) -> bool:
-    """Return whether `rule` allows everything that `candidate` allows."""
-    names, candidate_names = (
-        set(restored.get("resourceNames") or ()) for restored in (rule, candidate)
-    )
-    if names and not (candidate_names and candidate_names <= names):
-        return False
-    return all(
-        "*" in (allowed := rule.get(field) or ()) or set(candidate.get(field) or ()) <= set(allowed)
-        for field in ("verbs", "apiGroups", "resources", "nonResourceURLs")
-    )
+def _intersect_rules(restored: list[Any], later: list[Any]) -> list[Any]:
+    """Return rules for what both versions allow. One that a later rule covers keeps its JSON."""
+    later_rules = msgspec.convert(later, list[Rule])
+    common: list[Any] = []
+    for entry in restored:
+        rule = msgspec.convert(entry, Rule)
+        parts = dict.fromkeys(filter(None, map(rule.intersection, later_rules)))
+        common += [entry] if rule in parts else parts
+    return common

@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING, Final, Literal
 
 import msgspec
 
+from decube.access.authorization.rules import url_matches
 from decube.access.permissions import GROUP, PUBLIC
 from decube.kit.errors import Invalid
 from decube.kit.text import read_text
@@ -63,6 +64,8 @@ _SECRET_CONTENT: Final = frozenset(
         ("", "secrets"),
         ("", "serviceaccounts/token"),
         ("authentication.k8s.io", "tokenreviews"),
+        # The web page's sign-in codes are issued under this permission.
+        ("authentication.k8s.io", "selfsubjectreviews"),
         # Servers send the whole store to their standbys, with a secret of their own.
         (PUBLIC.group, PUBLIC.resource),
         (GROUP, "jobs/secrets"),
@@ -150,10 +153,7 @@ class AuditRule(
         return not self.resources or any(selector.matches(action) for selector in self.resources)
 
     def _matches_url(self, path: str) -> bool:
-        return bool(path) and any(
-            path == url or (url.endswith(_ALL) and path.startswith(url[:-1]))
-            for url in self.non_resource_urls
-        )
+        return bool(path) and any(url_matches(url, path) for url in self.non_resource_urls)
 
 
 class AuditPolicy(_PolicyStruct, frozen=True, rename="camel", forbid_unknown_fields=True):

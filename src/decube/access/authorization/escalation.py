@@ -12,7 +12,7 @@ from collections import defaultdict
 from typing import TYPE_CHECKING, Final
 
 from decube.access.authorization.resolver import display_name
-from decube.access.authorization.rules import ALL, EVERYTHING, Rule, RuleSet, actions
+from decube.access.authorization.rules import ALL, EVERYTHING, Rule, RuleSet, actions, url_matches
 from decube.access.authorization.types import (
     GROUP,
     AnyBinding,
@@ -190,7 +190,7 @@ class _RuleCoverage:
     def _rules_for_url(self, path: str) -> int:
         combined = 0
         for url, mask in self._urls.items():
-            if path == url or (url.endswith(ALL) and path.startswith(url.rstrip(ALL))):
+            if url_matches(url, path):
                 combined |= mask
         return combined
 

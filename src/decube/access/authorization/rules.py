@@ -16,7 +16,7 @@ import msgspec
 from decube.access.permissions import Attributes, Permission
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
+    from collections.abc import Callable, Iterable, Iterator
 
 ALL: Final = "*"
 _CACHE_ENTRIES_MAX: Final = 1024
@@ -44,9 +44,7 @@ class Rule(
         """Return whether the rule allows an action."""
         if action.path:
             return _has(self.verbs, action.permission.verb) and self._matches_url(action.path)
-        return self.applies_to(action.permission) and (
-            not self.resource_names or (bool(action.name) and action.name in self.resource_names)
-        )
+        return self.applies_to(action.permission) and self._matches_name(action.name)
 
     def applies_to(self, permission: Permission) -> bool:
         """Return whether the rule allows a permission on at least one object."""
@@ -56,6 +54,31 @@ class Rule(
             and self._matches_resource(permission.resource)
         )
 
+    def intersection(self, other: Rule) -> Rule | None:
+        """Return what both rules allow: an equal rule if `other` covers this one, or None."""
+
+        def common(field: str, accepts: Callable[[Rule, str], bool]) -> tuple[str, ...]:
+            own = getattr(self, field)
+            kept = tuple(value for value in own if accepts(other, value))
+            if own and kept == own:
+                return kept
+            narrower = (value for value in getattr(other, field) if accepts(self, value))
+            return tuple(dict.fromkeys((*kept, *narrower)))
+
+        rule = Rule(
+            verbs=common("verbs", lambda rule, verb: _has(rule.verbs, verb)),
+            api_groups=common("api_groups", lambda rule, group: _has(rule.api_groups, group)),
+            resources=common("resources", Rule._matches_resource),
+            resource_names=common("resource_names", Rule._matches_name),
+            non_resource_urls=common("non_resource_urls", Rule._matches_url),
+        )
+        if self.resource_names and not rule.resource_names:
+            return None  # No names would mean all objects.
+        return rule if any(actions([rule])) else None
+
+    def _matches_name(self, name: str) -> bool:
+        return not self.resource_names or (bool(name) and name in self.resource_names)
+
     def _matches_resource(self, resource: str) -> bool:
         if _has(self.resources, resource):
             return True
@@ -63,10 +86,7 @@ class Rule(
         return bool(slash) and f"{ALL}/{subresource}" in self.resources
 
     def _matches_url(self, path: str) -> bool:
-        return any(
-            path == url or (url.endswith(ALL) and path.startswith(url.rstrip(ALL)))
-            for url in self.non_resource_urls
-        )
+        return any(url_matches(pattern, path) for pattern in self.non_resource_urls)
 
 
 EVERYTHING: Final = (
@@ -119,6 +139,11 @@ def actions(rules: Iterable[Rule]) -> Iterator[Attributes]:
                     permission = _make_permission(verb, resource, group)
                     for name in rule.resource_names or ("",):
                         yield Attributes(permission, name=name)
+
+
+def url_matches(pattern: str, path: str) -> bool:
+    """Return whether an entry of `nonResourceURLs` matches a path, like `NonResourceURLMatches`."""
+    return path == pattern or (pattern.endswith(ALL) and path.startswith(pattern.rstrip(ALL)))
 
 
 def _make_permission(verb: str, resource: str, group: str) -> Permission:

@@ -98,6 +98,7 @@ def test_bodies_that_are_secrets_are_never_logged() -> None:
     for text in (
         "get secrets",
         "create tokens.decube",
+        "create selfsubjectreviews.authentication.k8s.io",
         "create serviceaccounts/token",
         "get tokens/x.decube",
         "update jobs/secrets.decube",
