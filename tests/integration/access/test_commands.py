@@ -10,6 +10,9 @@ import pytest
 import yaml
 from tests.support.cli import Cli, InnerCli
 
+from decube.client.rest import RestClient
+from decube.kit.errors import Invalid
+
 if TYPE_CHECKING:
     from pathlib import Path
 
@@ -244,3 +247,27 @@ def test_the_first_administrator_learns_what_others_prepared(
     assert "view to system:unauthenticated; edit to bob in web" in said
     assert "everybody keeps access to " in said
     assert "problems" not in said, "every user may list them, but only with a token"
+
+
+def test_who_can_tells_service_accounts_apart(node: NodeProcess, decube: Cli) -> None:
+    accounts = [{"kind": "ServiceAccount", "name": "ci", "namespace": name} for name in "ab"]
+    role = {"kind": "ClusterRole", "name": "view"}
+    put_policy(node, decube, "ClusterRoleBinding", roleRef=role, subjects=accounts)
+    names = decube("access", "who-can", "get", "pods", "-o", "name").stdout.split()
+    assert {"serviceaccount/a:ci", "serviceaccount/b:ci"} <= set(names)
+
+
+def test_a_misspelled_aggregation_selector_is_rejected(node: NodeProcess, decube: Cli) -> None:
+    """It was stored as an empty selector, which collects the rules of cluster-admin."""
+    rule = {"clusterRoleSelectors": [{"matchLabel": {"team": "a"}}]}
+    with pytest.raises(Invalid, match="matchLabel"):
+        put_policy(node, decube, "ClusterRole", aggregationRule=rule)
+
+
+def put_policy(node: NodeProcess, decube: Cli, kind: str, **fields: object) -> None:
+    """Start a server with access control, and write a role or binding as its administrator."""
+    node.ensure_started()
+    client = RestClient(node.rest_address, 30)
+    client.token = decube("access", "init", "--yes").stdout.strip()
+    body = {"apiVersion": "rbac.authorization.k8s.io/v1", "kind": kind, **fields}
+    client.call("PUT", f"/api/v1/access/{kind.lower()}s/example", body=body)

@@ -20,6 +20,7 @@ from decube.access.authorization.kinds import (
     validate_binding,
     with_default_api_groups,
 )
+from decube.access.authorization.kubernetes_policies import read_kubernetes_policies
 from decube.access.authorization.types import ClusterRoleBinding, RoleBinding, RoleRef, Subject
 from decube.kit.clock import SystemClock
 from decube.kit.errors import AlreadyExists, Conflict, NotFound
@@ -36,10 +37,6 @@ if TYPE_CHECKING:
     from decube.store.protocol import Store
 
 PREFIX: Final = "granted:"
-_BUILT_IN_SUBJECTS: Final[dict[str, set[object]]] = {
-    binding.metadata.name: {subject.key() for subject in binding.subjects or ()}
-    for binding in BUILT_IN_BINDINGS
-}
 _STANDARD_ROLES: Final = "view, edit, admin and cluster-admin"
 
 
@@ -97,9 +94,15 @@ class Grants:
     async def revoke(self, role: str, subject: Subject, namespace: str = "") -> int:
         """Remove a subject from a ClusterRole's bindings in a namespace; return their count."""
         key, removed = subject.key(namespace), 0
+        built_in = _built_in_bindings_of(key, namespace)
 
         def remove(stored: AnyBinding) -> AnyBinding:
-            _reject_revoking_built_in_subject(stored, subject)
+            metadata = stored.metadata
+            if metadata.name in built_in and metadata.annotations.get(AUTO_UPDATE) != "false":
+                raise Conflict(
+                    f"the built-in binding {metadata.name} would get {subject.name} back",
+                    hint=f'first set its annotation {AUTO_UPDATE} to "false"',
+                )
             remaining = tuple(
                 member for member in stored.subjects or () if member.key(namespace) != key
             )
@@ -108,7 +111,7 @@ class Grants:
         role_ref = RoleRef("ClusterRole", role)
         bindings = list(self._authorizer.policies.bindings_of(key, namespace))
         # Built-in ones come first, so that their rejection changes nothing.
-        bindings.sort(key=lambda binding: binding.name not in _BUILT_IN_SUBJECTS)
+        bindings.sort(key=lambda binding: binding.name not in built_in)
         for binding in bindings:
             if binding.role == role_ref and binding.namespace == namespace:
                 try:
@@ -123,12 +126,17 @@ class Grants:
         return self._role_bindings if namespace else self._cluster_bindings
 
 
-def _reject_revoking_built_in_subject(binding: AnyBinding, subject: Subject) -> None:
-    """Raise `Conflict` if the server would add a subject to a binding again."""
-    metadata = binding.metadata
-    is_reconciled = not metadata.namespace and metadata.annotations.get(AUTO_UPDATE) != "false"
-    if is_reconciled and subject.key() in _BUILT_IN_SUBJECTS.get(metadata.name, ()):
-        raise Conflict(
-            f"the built-in binding {metadata.name} would get {subject.name} back at once",
-            hint=f'first set its annotation {AUTO_UPDATE} to "false"',
-        )
+def _built_in_bindings_of(subject_key: str, namespace: str) -> set[str]:
+    """Return the names of the bindings to which the server would add a subject again."""
+    kubernetes = read_kubernetes_policies()
+    bindings: tuple[AnyBinding, ...] = (
+        *BUILT_IN_BINDINGS,
+        *kubernetes.cluster_role_bindings,
+        *kubernetes.role_bindings,
+    )
+    return {
+        binding.metadata.name
+        for binding in bindings
+        if binding.metadata.namespace == namespace
+        and any(subject.key(namespace) == subject_key for subject in binding.subjects or ())
+    }

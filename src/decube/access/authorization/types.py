@@ -54,12 +54,16 @@ class Subject(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
     api_group: str = ""
     namespace: str = ""
 
+    def account_namespace(self, binding_namespace: str) -> str:
+        """Return the namespace of a service account, and "" for a user or group."""
+        return (self.namespace or binding_namespace) if self.kind == "ServiceAccount" else ""
+
     def key(self, binding_namespace: str = "") -> str:
         """Return the index key under which this subject's bindings are found."""
         if self.kind == "Group":
             return f"group {self.name}"
         if self.kind == "ServiceAccount":
-            namespace = self.namespace or binding_namespace
+            namespace = self.account_namespace(binding_namespace)
             return f"user {SERVICE_ACCOUNT_PREFIX}{namespace}:{self.name}"
         return f"user {self.name}"
 

@@ -106,7 +106,11 @@ def who_can(
     subjects = server.client().call("GET", f"{ACCESS}/who-can", query=action)["subjects"]
     if output in ("json", "yaml"):
         print_object({"subjects": subjects, "count": len(subjects)}, output)
-    elif output == "name":
+        return
+    for entry in subjects:
+        if account_namespace := entry.get("subject_namespace"):
+            entry["name"] = f"{account_namespace}:{entry['name']}"
+    if output == "name":
         for label in dict.fromkeys(
             f"{entry['kind'].lower()}/{entry['name']}" for entry in subjects
         ):

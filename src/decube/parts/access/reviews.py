@@ -79,6 +79,7 @@ class AccessReviews:
             Allowed(
                 kind=grant.subject.kind,
                 name=grant.subject.name,
+                subject_namespace=grant.subject.account_namespace(grant.namespace),
                 namespace=grant.namespace,
                 binding=grant.binding,
                 role=grant.role.name if grant.role else "",

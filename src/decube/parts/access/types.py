@@ -112,10 +112,14 @@ class Decision(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Allowed(msgspec.Struct, frozen=True, kw_only=True):
-    """A subject that may do something, and the binding that allows it."""
+    """A subject that may do something, and the binding that allows it.
+
+    `namespace` is that of the binding, and `subject_namespace` that of a service account.
+    """
 
     kind: str
     name: str
+    subject_namespace: str = ""
     namespace: str = ""
     binding: str = ""
     role: str = ""

@@ -9,6 +9,7 @@ from tests.support.access.policies import Access, access_over, action, bind, use
 from tests.support.store.backends import embedded
 
 from decube.access.authorization.grants import Grants
+from decube.access.authorization.kubernetes_policies import reconcile_kubernetes_policies
 from decube.access.authorization.types import Subject
 from decube.access.users import ADMINISTRATORS
 from decube.kit.errors import Conflict, Denied, Invalid, NotFound
@@ -78,7 +79,7 @@ async def test_a_wrong_grant_is_rejected(access: Access) -> None:
 
 async def test_a_built_in_subject_is_not_revoked_in_vain(access: Access) -> None:
     """The command succeeded, and the server added the subject again."""
-    with pytest.raises(Conflict, match="back at once"):
+    with pytest.raises(Conflict, match="would get system:authenticated back"):
         await grants_of(access).revoke(
             "system:basic-user", Subject("Group", "system:authenticated")
         )
@@ -87,3 +88,12 @@ async def test_a_built_in_subject_is_not_revoked_in_vain(access: Access) -> None
 async def test_a_grant_rejects_an_account_in_an_impossible_namespace(access: Access) -> None:
     with pytest.raises(Invalid, match="namespace"):
         await grants_of(access).grant(ROOT, "view", Subject("ServiceAccount", "a", namespace="A B"))
+
+
+async def test_a_subject_of_kubernetes_own_bindings_is_not_revoked_in_vain(access: Access) -> None:
+    """The next leader added it again."""
+    await reconcile_kubernetes_policies(access.store)
+    grants, name = grants_of(access), "system:kube-scheduler"
+    await grants.grant(ROOT, "view", Subject("User", "ada"))  # It waits for the cache.
+    with pytest.raises(Conflict, match=f"would get {name} back"):
+        await grants.revoke(name, Subject("User", name))

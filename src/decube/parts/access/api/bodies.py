@@ -14,6 +14,7 @@ from decube.access.authentication.signed_tokens.types import AUDIENCE, TTL_S_DEF
 from decube.access.authorization.rules import Rule
 from decube.access.authorization.types import AggregationRule, AnyBinding, AnyRole, RoleRef, Subject
 from decube.kit.errors import Invalid
+from decube.model.selector import LabelSelector
 from decube.parts.access.types import Allowed, SignedTokenKind, TokenKind, TokenView
 
 if TYPE_CHECKING:
@@ -132,6 +133,18 @@ class PolicySubject(Subject, frozen=True, forbid_unknown_fields=True, omit_defau
     """A user, a group or a service account."""
 
 
+class PolicySelector(LabelSelector, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
+    """Selects ClusterRoles by their labels. An empty one selects all."""
+
+
+class PolicyAggregationRule(
+    AggregationRule, frozen=True, forbid_unknown_fields=True, omit_defaults=True
+):
+    """Selects the ClusterRoles whose rules an aggregated ClusterRole has."""
+
+    cluster_role_selectors: tuple[PolicySelector, ...] = ()
+
+
 class Policy(
     msgspec.Struct,
     frozen=True,
@@ -146,7 +159,7 @@ class Policy(
     kind: str
     metadata: PolicyMetadata = PolicyMetadata()
     rules: tuple[PolicyRule, ...] | None = None
-    aggregation_rule: AggregationRule | None = None
+    aggregation_rule: PolicyAggregationRule | None = None
     role_ref: RoleRef | None = None
     subjects: tuple[PolicySubject, ...] | None = None
 
