@@ -21,7 +21,12 @@ from decube.migration.fence import UNDO_S_MAX, begin_cutover, commit_cutover, ma
 from decube.migration.options import DivergenceError
 from decube.migration.preflight import current_revision
 from decube.migration.record import OWN_KEYS, Stage
-from decube.migration.users import copy_users, enable_authentication, read_users_to_migrate
+from decube.migration.users import (
+    copy_missing_roles,
+    copy_users,
+    enable_authentication,
+    read_users_to_migrate,
+)
 from decube.store.types import Delete, KeyRange, RangeRequest, Txn, has_revision
 
 if TYPE_CHECKING:
@@ -49,6 +54,8 @@ async def cut_over(context: MigrationContext, replica: Replica, replicator: Repl
     users = await read_users_to_migrate(context.source, context.options.passwords)
     if users.users:
         await copy_users(users, context.target.store, context.options.passwords or {})
+    elif users.roles:
+        await copy_missing_roles(users, context.target.store)
     await context.leases.grant_all()
     await context.leases.renew()
     await begin_cutover(context.source)

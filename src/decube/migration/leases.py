@@ -26,6 +26,7 @@ if TYPE_CHECKING:
 AT_ONCE: Final = 32
 RENEWALS_PER_TTL: Final = 3
 REVIEW_S: Final = 60.0
+_POLL_S: Final = 0.5
 # The TTL of a lease that the source ended after one of its keys was read: the deletes follow.
 ENDED_TTL_S: Final = 60
 
@@ -113,9 +114,13 @@ class LeaseMirror:
             self._ttls[lease] = await self._target.lease_keep_alive(lease)
 
     async def _wait_until_renewal_due(self) -> None:
-        """Wait until leases must be renewed."""
-        shortest_s = min(self._ttls.values(), default=2)
-        await self._clock.sleep(max(shortest_s / RENEWALS_PER_TTL, 0.5))
+        """Wait until leases must be renewed. A shorter one can be granted meanwhile."""
+        started_s = self._clock.monotonic_s()
+        while True:
+            await self._clock.sleep(_POLL_S)
+            interval_s = min(self._ttls.values(), default=0) / RENEWALS_PER_TTL
+            if self._clock.monotonic_s() + _POLL_S > started_s + interval_s:
+                return
 
     async def renew(self) -> None:
         """Renew all mirrored leases at the target."""

@@ -137,10 +137,7 @@ async def copy_users(users: Users, target: RemoteStore, passwords: Mapping[str, 
     for name in present.roles.keys() - users.roles.keys() - {_ROOT}:
         await target.send(methods.ROLE_DELETE, rpc.AuthRoleDeleteRequest(role=name))
     for name, role in users.roles.items():
-        if name not in present.roles:
-            await target.send(methods.ROLE_ADD, rpc.AuthRoleAddRequest(name=name))
-        if name != _ROOT:
-            await _copy_permissions(role, present.roles.get(name), name, target)
+        await _copy_role(role, present.roles.get(name), name, target)
     for name in users.users.keys() - kept.keys():
         password = passwords[name]
         options = UserAddOptions(no_password=not password)
@@ -152,12 +149,23 @@ async def copy_users(users: Users, target: RemoteStore, passwords: Mapping[str, 
             await target.send(methods.USER_GRANT_ROLE, join)
 
 
-async def _copy_permissions(
+async def copy_missing_roles(users: Users, target: RemoteStore) -> None:
+    """Add roles to the target. A source without users must not remove or change the target's."""
+    present = await read_users(target)
+    for name in users.roles.keys() - present.roles.keys():
+        await _copy_role(users.roles[name], None, name, target)
+
+
+async def _copy_role(
     desired: rpc.AuthRoleGetResponse,
     current: rpc.AuthRoleGetResponse | None,
     role: str,
     target: RemoteStore,
 ) -> None:
+    if current is None:
+        await target.send(methods.ROLE_ADD, rpc.AuthRoleAddRequest(name=role))
+    if role == _ROOT:
+        return
     ranges = {(permission.key, permission.range_end) for permission in desired.perm}
     for permission in current.perm if current else ():
         if (permission.key, permission.range_end) not in ranges:

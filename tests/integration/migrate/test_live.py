@@ -9,8 +9,12 @@ import pytest
 from tests.support.etcd.migration import LEASE, LEASE_TTL_S, Writer, contents, fill, migrate
 from tests.support.node import QuickEtcd
 from tests.support.store.backends import embedded, remote, serving
+from tests.support.waiting import wait_until
 
+from decube.kit.clock import ManualClock
 from decube.kit.errors import Exhausted
+from decube.kit.tasks import cancel_and_wait
+from decube.migration.leases import LeaseMirror
 from decube.store.types import KeyRange, Put, Txn, WatchRequest
 
 if TYPE_CHECKING:
@@ -89,3 +93,23 @@ async def test_older_versions_of_etcd_move_there_and_back(
             another.ensure_started()
             await migrate(newer, another.etcd_address)
             assert await contents(another.etcd_address) == expected
+
+
+async def test_a_short_lease_is_renewed_in_time_beside_a_long_one(
+    fresh_etcd: Callable[[], str],
+) -> None:
+    """The next renewal was due in a third of the long TTL, so the migration kept starting over."""
+    async with remote(fresh_etcd()) as source, remote(fresh_etcd()) as target:
+        clock = ManualClock()
+        mirror = LeaseMirror(source, target, clock, moves_all=True)
+        await source.lease_grant(3600)
+        await mirror.grant_all()
+        renewing = asyncio.create_task(mirror.keep_alive())
+        short = await source.lease_grant(30)
+        await mirror.grant_all()
+        await target.lease_revoke(short.id)  # Only a renewal notices this.
+        try:
+            await clock.advance(10)
+            await asyncio.to_thread(wait_until, lambda: mirror.lost, "the short lease is renewed")
+        finally:
+            await cancel_and_wait(renewing)

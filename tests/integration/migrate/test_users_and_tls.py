@@ -158,3 +158,13 @@ async def test_the_target_gets_the_revision_of_a_much_older_source(
     await store.close()
     switched = (await migrate(source, target, EVERYTHING)).stages["switched"]
     assert switched["target_revision"] == switched["source_revision"] + 1
+
+
+async def test_roles_move_without_users(fresh_etcd: Callable[[], str]) -> None:
+    source, target = fresh_etcd(), fresh_etcd()
+    etcdctl(source, "role", "add", "reader")
+    etcdctl(source, "role", "grant-permission", "reader", "read", "/public")
+    etcdctl(target, "user", "add", "ada:prepared")
+    await migrate(source, target, MigrationOptions(prefixes=PrefixMapping(), passwords={}))
+    assert "/public" in etcdctl(target, "role", "get", "reader")
+    assert etcdctl(target, "user", "list") == "ada\n"
