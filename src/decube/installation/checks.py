@@ -201,7 +201,7 @@ def _check_server(
                 f"use an absolute path outside of {', '.join(_HIDDEN_DIRECTORIES)}",
             )
     snapshot = server.settings.snapshot
-    is_bucket = "://" in snapshot.location and not snapshot.location.startswith("file://")
+    is_bucket = "://" in snapshot.location
     if is_bucket and not (snapshot.metadata_credentials or layout.environment.exists()):
         yield Finding(
             f"the server has no credentials for {snapshot.location}",

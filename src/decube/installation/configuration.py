@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
+from decube.archives.location.factory import validate_location
 from decube.config.keys import setting_value
 from decube.config.load import ConfigError, load
 from decube.config.sources import read_file, read_flags
@@ -59,7 +60,7 @@ _COMMENTS: Final = {
     "  executor_ttl: 2m\n": "  # Running jobs outlast the restart of a server, as in an upgrade.\n"
 }
 _OPTION_OF_KEY: Final = {"node.id": "--name", "node.advertise_host": "--host"}
-_DIRECTORY_KEYS: Final = ("snapshot.location", "jobs.log_location", "etcd.data_dir", "etcd.wal_dir")
+_LOCATION_KEYS: Final = ("snapshot.location", "jobs.log_location")
 _LOG_KEYS: Final = ("logging.output", "access.audit.output")
 _LOG_STREAMS: Final = ("stdout", "stderr", "auto", "none")
 
@@ -95,12 +96,8 @@ class ServerSettings:
 
     def outside_directories(self, layout: Layout) -> dict[Path, str]:
         """Return the directories that the server writes besides its own, each with its key."""
-        values = {key: str(setting_value(self.settings, key)) for key in _DIRECTORY_KEYS}
-        paths = {
-            Path(value.removeprefix("file://")): key
-            for key, value in values.items()
-            if value and (value.startswith("file://") or "://" not in value)
-        }
+        values = {key: str(setting_value(self.settings, key)) for key in _LOCATION_KEYS}
+        paths = {Path(value): key for key, value in values.items() if value and "://" not in value}
         for key in _LOG_KEYS:
             if (output := str(setting_value(self.settings, key))) not in _LOG_STREAMS:
                 paths[Path(output).parent] = key
@@ -160,6 +157,8 @@ def resolve_settings(
     if settings.orchestrator.agent_enabled:
         message = "orchestrator.agent_enabled must be off: the agent is a service of its own"
         raise Invalid(message, field="orchestrator.agent_enabled")
+    for key in _LOCATION_KEYS:
+        validate_location(str(setting_value(settings, key)))
     return ServerSettings(text, settings)
 
 

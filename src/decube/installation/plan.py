@@ -79,7 +79,7 @@ def plan_install(
     is_new = not (restore or server_data.has_store(layout))
     warnings = reject_problems(
         (
-            *_check_origin_of_data(layout, installation, server, restore),
+            *_check_origin_of_data(layout, installation, restore),
             *check_machine(layout, installation, server, server.networks(is_new=is_new)),
         )
     )
@@ -99,7 +99,7 @@ def plan_install(
         *([server_data.restore_step(layout, restore)] if restore else []),
         *_machine_steps(layout, installation, server, units),
         # Only now do the server's user and the directories of its settings exist.
-        *([server_data.move_restored_step(layout, server.settings)] if restore else []),
+        *([server_data.move_restored_step(layout)] if restore else []),
         Step(
             "make this machine the first server",
             is_first_server_prepared,
@@ -178,7 +178,7 @@ def _agent_address_step(layout: Layout, installation: Installation) -> Step:
 
 
 def _check_origin_of_data(
-    layout: Layout, installation: Installation, server: ServerSettings, restore: Restore | None
+    layout: Layout, installation: Installation, restore: Restore | None
 ) -> Iterator[Finding]:
     """Keep `install` from replacing a cluster by an empty one, or from ignoring a snapshot."""
     has_data = server_data.has_store(layout) or bool(read_server_state(layout.server_data))
@@ -194,8 +194,6 @@ def _check_origin_of_data(
             f"{layout.server_data} has the data of a server",
             "`decube snapshots restore` restores in place; `decube uninstall --purge` deletes it",
         )
-    elif is_new_restore and (file := server_data.find_store_file(layout, server.settings)):
-        yield Finding(f"{file.parent} is not empty: it has {file.name}", server_data.EMPTY_HINT)
     if not has_data and installation.joined:
         yield Finding(
             f"this machine has joined the cluster at {installation.joined}",

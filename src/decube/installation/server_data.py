@@ -10,33 +10,25 @@ import os
 import pwd
 import shutil
 import subprocess
-from contextlib import ExitStack
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
-from decube.config.settings import Settings
-from decube.config.store_directories import log_directories
 from decube.installation.layout import SERVER_USER, STORE_LOCATION_FILE
 from decube.installation.steps import Step, directory_step, is_owned_by
-from decube.kit.errors import Conflict, Denied
+from decube.kit.errors import Denied
 from decube.kit.files import PARTIAL, replace_file, sync_directory
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
+    from collections.abc import Callable
     from pathlib import Path
 
     from decube.installation.layout import Layout
 
-EMPTY_HINT: Final = (
-    "move its files away, or set etcd.data_dir and etcd.wal_dir to empty directories"
-)
 _STORE_ENTRIES: Final = ("etcd", "cluster", STORE_LOCATION_FILE)
 _RESTORED: Final = "restored"
-"""A complete restore, until its entries have moved to their directories."""
-_COPIED_STORE: Final = "etcd.copied"
+"""A complete restore, until its entries have moved into the data directory."""
 _SOURCE_FILE: Final = "restored-from"
 _PRIVATE: Final = 0o700
-_PRIVATE_FILE: Final = 0o600
 
 
 @dataclass(frozen=True)
@@ -50,12 +42,6 @@ class Restore:
 def has_store(layout: Layout) -> bool:
     """Return whether the data directory has the store of a server."""
     return any((layout.server_data / name).exists() for name in _STORE_ENTRIES)
-
-
-def find_store_file(layout: Layout, settings: Settings) -> Path | None:
-    """Return a file in the configured directories of the store, if they have one."""
-    directories = log_directories(settings, layout.server_data)
-    return next((file for path in directories for file in path.glob("*") if file.is_file()), None)
 
 
 def is_restore_unfinished(layout: Layout) -> bool:
@@ -91,21 +77,11 @@ def restore_step(layout: Layout, restore: Restore) -> Step:
     return Step(title, lambda: restored_source(layout) == restore.source, apply)
 
 
-def move_restored_step(layout: Layout, settings: Settings) -> Step:
-    """Return the step that moves a restore to the directories of the settings, with its owner."""
+def move_restored_step(layout: Layout) -> Step:
+    """Return the step that moves a restore into the data directory."""
     data, restored = layout.server_data, layout.server_data / _RESTORED
 
     def apply() -> None:
-        sources, targets = log_directories(Settings(), restored), log_directories(settings, data)
-        store, copied = restored / "etcd", restored / _COPIED_STORE
-        if store.exists() and targets != log_directories(Settings(), data):
-            if file := find_store_file(layout, settings):
-                raise Conflict(f"{file.parent} is not empty: it has {file.name}", hint=EMPTY_HINT)
-            _copy_files(dict(zip(sources, targets, strict=True)))
-            store.rename(copied)
-            sync_directory(restored)
-        if copied.exists():
-            shutil.rmtree(copied)
         for entry in restored.iterdir():
             entry.rename(data / entry.name)
         restored.rmdir()
@@ -115,33 +91,6 @@ def move_restored_step(layout: Layout, settings: Settings) -> Step:
         return (data / _SOURCE_FILE).exists() and not restored.exists()
 
     return Step("move the restored data into place", is_done, apply)
-
-
-def _copy_files(targets: Mapping[Path, Path]) -> None:
-    """Copy the files of directories durably, to any disk. A failure removes all copies."""
-    with ExitStack() as undo:
-        for source, target in targets.items():
-            owner = source.stat()
-            for directory in (*reversed(target.parents), target):
-                if not directory.exists():
-                    directory.mkdir(mode=_PRIVATE)
-                    os.chown(directory, owner.st_uid, owner.st_gid)
-                    sync_directory(directory.parent)
-            for file in (entry for entry in source.iterdir() if entry not in targets):
-                # The server's user owns the source, and must not make root copy another file.
-                descriptor = os.open(file, os.O_RDONLY | os.O_NOFOLLOW)
-                with (
-                    os.fdopen(descriptor, "rb") as reader,
-                    (target / file.name).open("xb") as writer,
-                ):
-                    undo.callback((target / file.name).unlink)
-                    os.fchmod(writer.fileno(), _PRIVATE_FILE)
-                    os.fchown(writer.fileno(), owner.st_uid, owner.st_gid)
-                    shutil.copyfileobj(reader, writer)
-                    writer.flush()
-                    os.fsync(writer.fileno())
-            sync_directory(target)
-        undo.pop_all()
 
 
 def ownership_step(layout: Layout) -> Step:

@@ -16,6 +16,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 
 from decube.installation import systemd
+from decube.installation.layout import UNITS
 from decube.installation.releases import replace_link
 from decube.installation.waiting import problem_or_error, wait_until_working
 from decube.kit.errors import Conflict, Denied, Unavailable, system_reason
@@ -170,7 +171,14 @@ def service_steps(
         systemd.reload()
         if not is_current():
             systemd.enable(name)
-            systemd.restart(name)
+            restart_service(name)
         wait_until_working(name, find_problem)
 
     return [write_unit, Step(f"start {name}", is_done, start)]
+
+
+def restart_service(unit: str) -> None:
+    """Restart a service, and let its containers and jobs continue."""
+    if unit == UNITS["executor"]:
+        systemd.kill_main_process(unit)  # After SIGTERM it would end its jobs.
+    systemd.restart(unit)

@@ -71,6 +71,7 @@ def test_containers_and_jobs_outlive_upgrades_and_rollbacks(lab: Lab, release: R
     machine.run("decube jobs create -f -", json.dumps(job))
     run_id = machine.run("decube jobs run long -o name").strip().rpartition("/")[2]
     wait_for(machine, "cat /tmp/starts")
+    machine.run("umask 077; echo CHANGED=1 >> /etc/decube/environment; decube install")
 
     second, pids = derive_release(release, lab.media, 1), machine.run(PIDS)
     assert upgrade(machine, second, "--dry-run")["outcome"] == "planned"

@@ -57,6 +57,7 @@ def test_the_file_keeps_text_that_yaml_would_interpret(layout: Layout, value: st
     ("assignment", "message"),
     [
         ("access.required=false", "needs these settings: access.required: true"),
+        ("snapshot.location=file:///srv/backups", "neither a directory nor s3://"),
         ("node.id=other", "differs between servers"),
         ("snapshot.interval=often", r"snapshot.interval: .*\(--set or --config\)"),
         ("orchestrator.agent_enabled=true", "a service of its own"),

@@ -198,7 +198,10 @@ def _find_service_problems(target: Target, unit: str) -> Iterator[Result]:
     elif not status.is_active:
         yield Result("warning", f"{unit} is {status.state}", f"wait for it; {read_log}")
     elif (release := _outdated_release(target, status.pid)) and unit != CONTAINERD_UNIT:
-        yield Result("warning", f"{unit} still runs {release}", f"systemctl restart {unit}")
+        restart = f"systemctl restart {unit}"
+        if unit == UNITS["executor"]:
+            restart = f"run `{restart}` while it has no jobs: they get only a minute to finish"
+        yield Result("warning", f"{unit} still runs {release}", restart)
     elif release:
         restart = f"`systemctl restart {unit}` updates it, and containers continue"
         yield Result("ok", f"{unit} is running from {release}; {restart}")

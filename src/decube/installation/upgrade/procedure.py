@@ -21,7 +21,7 @@ from decube.installation import systemd
 from decube.installation.layout import UNITS
 from decube.installation.local_server import LocalServer
 from decube.installation.releases import select_release
-from decube.installation.steps import exclusive_changes, file_step
+from decube.installation.steps import exclusive_changes, file_step, restart_service
 from decube.installation.units import is_written_by_decube
 from decube.installation.upgrade import cluster_lock, restore, service
 from decube.installation.upgrade.health import find_problem, responding_server
@@ -246,9 +246,7 @@ class _Procedure:
         )
         if not is_current:
             self._say(f"restarting {unit}")
-            if role == "executor":
-                systemd.kill_main_process(unit)  # After SIGTERM it would end its jobs.
-            systemd.restart(unit)
+            restart_service(unit)
         self._wait_until_healthy(role, release)
 
     def _wait_until_healthy(self, role: Role, release: Release) -> None:

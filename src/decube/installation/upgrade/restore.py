@@ -12,6 +12,7 @@ import shutil
 import subprocess
 from typing import TYPE_CHECKING, Final
 
+from decube.archives.location.credentials import METADATA_VARIABLE
 from decube.installation.layout import SERVER_USER
 from decube.installation.server_list import EMBEDDED_DIRECTORY, effective_backend
 from decube.installation.server_settings import load_server_settings, read_service_environment
@@ -33,12 +34,11 @@ _AT_FDCWD, _RENAME_EXCHANGE = -100, 2
 
 
 def is_restorable(layout: Layout, installation: Installation) -> bool:
-    """Return whether the store is this server's alone, and in its usual directory."""
+    """Return whether the store is this server's alone."""
     settings = load_server_settings(layout, installation).settings
     return (
         effective_backend(settings, layout.server_data) == "embedded"
         and settings.replication.role == "none"
-        and not (settings.etcd.data_dir or settings.etcd.wal_dir)
     )
 
 
@@ -87,7 +87,11 @@ def restore_beside(
         options += ["--identity-file", identity_file]
     shutil.rmtree(directory, ignore_errors=True)
     program = layout.program(installation)
-    _run_as_server(program, "snapshots", "restore", *options, **read_service_environment(layout))
+    environment = {
+        **read_service_environment(layout),
+        METADATA_VARIABLE: str(settings.snapshot.metadata_credentials),
+    }
+    _run_as_server(program, "snapshots", "restore", *options, **environment)
     os.sync()
     return (directory / EMBEDDED_DIRECTORY).stat().st_ino
 
