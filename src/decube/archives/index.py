@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, Final, Generic, NamedTuple
 
 import structlog
 
-from decube.archives.location.protocol import IN_ARCHIVE_TIER
+from decube.archives.location.protocol import IN_ARCHIVE_TIER, PEER_UNREACHABLE
 from decube.archives.manifest import MANIFEST_BYTES_MAX, MANIFEST_NAME, ManifestT
 from decube.kit.errors import Damaged, DecubeError, Denied, NotFound, Unavailable, Unimplemented
 from decube.kit.tasks import wait_at_most
@@ -211,6 +211,8 @@ class ManifestIndex(Generic[ManifestT]):
         except NotFound:
             return None
         except (Damaged, Unimplemented, Unavailable, Denied) as error:
+            if error.details.get("reason") == PEER_UNREACHABLE:
+                return None  # It is unfinished, or on a server that listings leave out.
             # Files have their own owners, but a bucket's credentials are wrong for all objects.
             if isinstance(error, Denied) and self.location.files is None:
                 raise

@@ -18,6 +18,8 @@ if TYPE_CHECKING:
 
 IN_ARCHIVE_TIER: Final = "archive_tier"
 """The `reason` of `Unavailable` for an object that cannot be read until it is moved back."""
+PEER_UNREACHABLE: Final = "peer_unreachable"
+"""The `reason` of `Unavailable` from the directory of another server."""
 
 
 class StoredObject(NamedTuple):

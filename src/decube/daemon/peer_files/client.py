@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 import structlog
 
-from decube.archives.location.protocol import StoredObject
+from decube.archives.location.protocol import PEER_UNREACHABLE, StoredObject
 from decube.client.destination import Destination
 from decube.client.http_client import HttpClient, Request
 from decube.daemon.peer_files import protocol
@@ -137,6 +137,7 @@ class PeerFileClient:
     def _unavailable_error(self, reason: str) -> Unavailable:
         return Unavailable(
             f"cannot read the logs and snapshots on server {self.name}: {reason}",
+            reason=PEER_UNREACHABLE,
             hint="try again; with a bucket or a shared directory in snapshot.location and "
             "jobs.log_location, they do not depend on one server",
         )

@@ -397,6 +397,10 @@ async def test_a_name_is_not_absent_while_a_server_does_not_respond(scene: Scene
     with pytest.raises(Unavailable, match="server second"):
         await service.delete("nightly")
     await service.create(SnapshotDraft(name="local"))
+    (finished,) = scene.folder.rglob("snap-*")
+    unfinished = finished.with_name("snap-20260131T120000000Z-1f2e3d4c")
+    unfinished.mkdir()  # Asking that server for its manifest made every listing fail.
+    (unfinished / "chunk").touch()
     assert await service.delete("local")
 
 
