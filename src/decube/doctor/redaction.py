@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-import base64
-import json
 import re
 from typing import TYPE_CHECKING, Final
-from urllib.parse import quote
 
 from decube.access.audit.redaction import MASK, is_secret_name, redact_text
+from decube.kit.secret_encodings import secret_encodings
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -38,20 +36,16 @@ class Redactor:
     """Masks known values, also in JSON, URLs and base64, and whatever looks like a secret."""
 
     def __init__(self, secrets: Iterable[str]) -> None:
-        spellings = {
-            spelling
-            for secret in secrets
-            if len(secret) >= _LENGTH_MIN
-            for spelling in _spellings(secret)
-        }
-        self._spellings = sorted(spellings, key=len, reverse=True)
+        encodings = secret_encodings(secret for secret in secrets if len(secret) >= _LENGTH_MIN)
+        texts = (encoding.decode(errors="surrogateescape") for encoding in encodings)
+        self._encodings = sorted(texts, key=len, reverse=True)
 
     def redact(self, text: str) -> str:
         """Return a text without secrets."""
         # First, because the lines that mark every key are among the values of a known key file.
         text = _PRIVATE_KEY.sub(MASK, text)
-        for spelling in self._spellings:
-            text = text.replace(spelling, MASK)
+        for encoding in self._encodings:
+            text = text.replace(encoding, MASK)
         text = _JOIN_TOKEN.sub(MASK, text)
         text = _ASSIGNMENT.sub(lambda match: f"{match[1]}{match[2] or ''}{MASK}", text)
         return redact_text(text)
@@ -65,13 +59,3 @@ class Redactor:
         if isinstance(value, dict):
             return {name: self.redact_value(child) for name, child in value.items()}
         return value
-
-
-def _spellings(secret: str) -> tuple[str, ...]:
-    content = secret.encode(errors="surrogateescape")
-    return (
-        secret,
-        json.dumps(secret)[1:-1],
-        quote(content, safe=""),
-        base64.b64encode(content).decode(),
-    )

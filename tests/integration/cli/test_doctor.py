@@ -174,3 +174,16 @@ def test_unknown_checks_and_directories_are_rejected(tmp_path: Path) -> None:
     done = Cli()("doctor", "netwrk", "--data-dir", str(tmp_path))
     assert (done.returncode, "machine, network" in done.stderr) == (2, True)
     assert Cli()("doctor", "--data-dir", str(tmp_path / "none")).returncode == 3
+
+
+def test_a_snapshot_of_another_store_is_no_backup(tmp_path: Path) -> None:
+    for name in ("first", "second"):
+        config = tmp_path / name / "config.yaml"
+        config.parent.mkdir()
+        config.write_text(f"snapshot: {{enabled: false, location: {tmp_path}/shared}}\n")
+        with NodeProcess(config.parent, DECUBE_CONFIG=str(config)) as server:
+            server.ensure_started()
+            (finding,) = doctor(server, "backups/snapshots")[1]["backups/snapshots"]
+            assert finding["message"] == "there is no snapshot"
+            assert owner(server)("snapshots", "create").returncode == 0
+            assert doctor(server, "backups/snapshots", "--strict")[0] == 0

@@ -71,6 +71,7 @@ def test_no_proxy_is_read_as_go_reads_it(host: str, no_proxy: str, *, expected: 
         f"before 0123456789.hunter{'x' * 26}.{'a' * 64} after",
         'before a "hunter" b after',
         r"before a \"hunter\" b after",
+        "before a+%22hunter%22+b after",
         "before a%20%22hunter%22%20b after",
     ],
 )

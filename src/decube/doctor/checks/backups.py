@@ -16,7 +16,7 @@ from decube.doctor.metrics import read_gauges
 from decube.installation.server_list import effective_backend
 from decube.keyring.row import secret_id
 from decube.kit.clock import SystemClock
-from decube.kit.errors import DecubeError, NotFound
+from decube.kit.errors import DecubeError, Invalid, NotFound, Unavailable
 from decube.parts.snapshots.activity import view_of
 from decube.parts.snapshots.offline import find_snapshots
 from decube.parts.snapshots.problems import (
@@ -68,7 +68,11 @@ def check_snapshots(target: Target) -> Iterator[Result]:
 def _list_snapshots(target: Target, location: str) -> list[SnapshotView]:
     """Return the newest snapshots, from the server or else from their directory."""
     if target.api is not None:
-        page = target.api.client().call("GET", SNAPSHOTS, query={"limit": str(RECENT_COUNT)})
+        client, query = target.api.client(), {"limit": str(RECENT_COUNT)}
+        try:
+            page = client.call("GET", SNAPSHOTS, query=query | {"own": "true"})
+        except (Invalid, Unavailable):  # An older server, or one that cannot reach its store.
+            page = client.call("GET", SNAPSHOTS, query=query)
         return msgspec.convert(page["snapshots"], list[SnapshotView])
     try:
         _, (manifest, *_) = asyncio.run(find_snapshots(location))

@@ -22,7 +22,7 @@ from decube.kit.net.addresses import Address, parse_address
 from decube.kit.net.ip_families import ip_family_of
 from decube.kit.net.local_addresses import default_route_host
 from decube.kit.text import count_of
-from decube.model.cluster_networks import DEFAULT_NETWORKS, ClusterNetworks
+from decube.model.free_networks import choose_free_networks
 from decube.parts.orchestrator.agent.cluster_networks import read_saved_network_config
 from decube.parts.orchestrator.agent.network.cni_config import has_no_third_party_cni_config
 from decube.parts.orchestrator.agent.network.firewall.controller import (
@@ -39,6 +39,7 @@ if TYPE_CHECKING:
 
     from decube.config.settings import Settings
     from decube.doctor.target import Target
+    from decube.model.cluster_networks import ClusterNetworks
 
 _CONNECT_TIMEOUT_S: Final = 3.0
 _CONNECTIONS_MAX: Final = 32
@@ -134,7 +135,10 @@ def check_overlaps(target: Target) -> Iterator[Result]:
 
 
 def _networks_of(target: Target) -> ClusterNetworks:
-    return read_saved_network_config(target.agent_data) if target.agent_data else DEFAULT_NETWORKS
+    """Return the networks of this machine's cluster, or those that a new one would choose."""
+    if target.agent_data:
+        return read_saved_network_config(target.agent_data)
+    return choose_free_networks({}, [subnet.cidr for subnet in read_host_subnets()])
 
 
 def check_forwarding(target: Target) -> Iterator[Result]:

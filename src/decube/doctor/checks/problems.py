@@ -19,6 +19,8 @@ if TYPE_CHECKING:
 WORKLOADS_CHECK: Final = "cluster/workloads"
 _SOURCES: Final = ("kubernetes", "schedules", "runs", "issuers")
 """Other checks apply the rules of the other sources, and of nodes, also without a server."""
+_SERVER_REASONS: Final = (LEADER_LACKS_PART, "MaintenanceFailed", "NoLeader")
+"""The server's own problems that no other check can see."""
 _READ_MAX: Final = 1000
 _SHOWN_MAX: Final = 20
 
@@ -35,7 +37,7 @@ def check_workloads(target: Target) -> Iterator[Result]:
     results = [
         Result("warning", f"{problem.subject}: {problem.message}", problem.next_step)
         for problem in msgspec.convert(listed, ProblemList).problems
-        if (problem.source in _SOURCES or problem.reason == LEADER_LACKS_PART)
+        if (problem.source in _SOURCES or problem.reason in _SERVER_REASONS)
         and (problem.kind, problem.group) != ("Node", "")
     ]
     if len(results) > _SHOWN_MAX:

@@ -37,13 +37,11 @@ if TYPE_CHECKING:
 
     from decube.config.sections.snapshot import SnapshotSettings
     from decube.model.problems import Problem
-    from decube.parts.snapshots.types import SnapshotView
     from decube.serving.part import Call
     from decube.store.protocol import Store
 
 _PROBLEMS_INTERVAL_S: Final = 10.0
 """Buckets charge for each listing."""
-_SEARCHED_PAGES_MAX: Final = 10
 _log = structlog.get_logger("decube.snapshots")
 
 
@@ -149,7 +147,7 @@ class SnapshotsPart(Part):
         return (source,)
 
     async def _find_problems(self) -> list[Problem]:
-        snapshots = await self._recent_own_snapshots()
+        snapshots = (await self._service.list_own(RECENT_COUNT)).snapshots
         uptime_s = self._clock.monotonic_s() - self._started_s
         state = BackupState(snapshots, None, uptime_s, self._clock.now())
         problems = [*find_failed_backup(state)]
@@ -158,18 +156,6 @@ class SnapshotsPart(Part):
             state = state._replace(revision=(await self._store.status()).revision)
             problems += find_old_backup(state, self._settings)
         return problems
-
-    async def _recent_own_snapshots(self) -> list[SnapshotView]:
-        """Leave out other stores that share the location. A failed attempt has no cluster id."""
-        own = ("", f"{(await self._store.status()).cluster_id:016x}")
-        snapshots: list[SnapshotView] = []
-        token = ""
-        for _ in range(_SEARCHED_PAGES_MAX):
-            views, token, _unreadable = await self._service.list(RECENT_COUNT, token)
-            snapshots += (view for view in views if view.cluster_id in own)
-            if not token or any(view.status == "completed" for view in snapshots):
-                break
-        return snapshots
 
     async def close(self) -> None:
         """Cancel the snapshot that is being created, and fail the requests that wait for it."""

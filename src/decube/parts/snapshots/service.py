@@ -35,6 +35,7 @@ if TYPE_CHECKING:
     from decube.store.types import Revision
 
 PAGE_LIMIT_DEFAULT: Final = 100
+_SEARCHED_PAGES_MAX: Final = 10
 PAGE_LIMIT_MAX: Final = 1000
 
 _log = structlog.get_logger("decube.snapshots")
@@ -71,6 +72,7 @@ class Snapshots:
         self.index = dependencies.index
         self.metrics = dependencies.metrics
         self.damaged = DamagedSnapshots(self.index)
+        self._source = dependencies.source
         self._clock = dependencies.clock
         self._ids = dependencies.ids
         self._check_role = dependencies.check_role
@@ -200,6 +202,21 @@ class Snapshots:
         ids = sorted(views, reverse=True)
         next_token = ids[limit] if len(ids) > limit else page.next_id
         return SnapshotPage([views[name] for name in ids[:limit]], next_token, len(page.unreadable))
+
+    async def list_own(self, limit: int = 0, continue_token: str = "") -> SnapshotPage:
+        """Like `list`, without other stores that share the location. A page can be short."""
+        # A failed attempt has no cluster id.
+        own = ("", f"{(await self._source.status()).cluster_id:016x}")
+        snapshots: list[SnapshotView] = []
+        room, unreadable = limit or PAGE_LIMIT_DEFAULT, 0
+        for _ in range(_SEARCHED_PAGES_MAX):
+            views, continue_token, omitted = await self.list(room - len(snapshots), continue_token)
+            snapshots += (view for view in views if view.cluster_id in own)
+            unreadable += omitted
+            has_backup = any(view.status == "completed" for view in snapshots)
+            if has_backup or not continue_token or len(snapshots) == room:
+                break
+        return SnapshotPage(snapshots, continue_token, unreadable)
 
     async def progress(self, snapshot_id: str) -> SnapshotProgress:
         """Return the progress of the latest operation on a snapshot. Raises `NotFound`."""

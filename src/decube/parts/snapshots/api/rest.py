@@ -57,6 +57,7 @@ SnapshotLimit = Annotated[
         maximum=PAGE_LIMIT_MAX,
     ),
 ]
+Own = Annotated[bool, Query("Whether to omit the snapshots of other stores in the same location.")]
 Wait = Annotated[bool, Query("Whether to wait until the snapshot is completed (the default).")]
 
 
@@ -68,14 +69,15 @@ class SnapshotRoutes:
 
     @get("/api/v1/snapshots", needs("list", "snapshots"), errors=_LOCATION_ERRORS)
     async def list_snapshots(
-        self, limit: SnapshotLimit = 0, continue_token: ContinueToken = ""
+        self, limit: SnapshotLimit = 0, continue_token: ContinueToken = "", *, own: Own = False
     ) -> SnapshotList:
         """List snapshots.
 
         All snapshots in the location, the newest first, and those that this server is creating or
         recently failed to create.
         """
-        page = await self._snapshots.list(limit, continue_token)
+        read_page = self._snapshots.list_own if own else self._snapshots.list
+        page = await read_page(limit, continue_token)
         return SnapshotList(
             page.snapshots, len(page.snapshots), page.continue_token, page.unreadable
         )
