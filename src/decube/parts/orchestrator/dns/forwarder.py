@@ -273,10 +273,9 @@ def _cache_ttl_s(response: DnsResponse) -> int:
     if response.rcode not in (NOERROR, NXDOMAIN):
         return 0
     ttls = [record.ttl_s for record in response.answers + response.authority]
-    if response.rcode == NOERROR and response.answers:
-        return min(*ttls, _TTL_S_MAX)
+    # A negative response has answers too if it follows a CNAME.
     soas = [record for record in response.authority if record.rtype == SOA]
     if not soas:
-        return 0
+        return min(*ttls, _TTL_S_MAX) if response.rcode == NOERROR and response.answers else 0
     ttls += [int.from_bytes(soa.data[-4:], "big") for soa in soas]
     return min(*ttls, _NEGATIVE_TTL_S_MAX)

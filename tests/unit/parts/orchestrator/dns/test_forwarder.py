@@ -12,15 +12,22 @@ from tests.support.orchestrator.cluster_names import question
 from tests.support.waiting import WAIT_S_MAX
 
 from decube.kit.clock import ManualClock
-from decube.parts.orchestrator.dns.forwarder import Forwarder
-from decube.parts.orchestrator.dns.messages import NOERROR, NXDOMAIN, SERVFAIL_RESPONSE, A
+from decube.parts.orchestrator.dns.forwarder import Forwarder, _cache_ttl_s
+from decube.parts.orchestrator.dns.messages import (
+    CNAME,
+    NOERROR,
+    NXDOMAIN,
+    SERVFAIL_RESPONSE,
+    SOA,
+    A,
+    DnsRecord,
+    DnsResponse,
+)
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
     from tests.support.nodes.upstream_dns import UpstreamDns
-
-    from decube.parts.orchestrator.dns.messages import DnsResponse
 
 
 class Two:
@@ -155,3 +162,9 @@ async def test_a_response_expires_with_its_authority_section(two: Two) -> None:
         response = await two.ask("alias.test", "AAAA")
         assert [record.ttl_s for record in response.authority] == [30]
         await two.clock.advance(31)
+
+
+def test_a_negative_response_after_a_cname_is_not_cached_longer() -> None:
+    soa = DnsRecord(b"", SOA, 1800, (1800).to_bytes(22))
+    alias = DnsRecord(b"", CNAME, 1800, b"\0")
+    assert _cache_ttl_s(DnsResponse(NOERROR, (alias,), (soa,))) == 300

@@ -146,8 +146,10 @@ def _parse_resolv_conf(file: Path) -> DnsConfig:
             match line.partition("#")[0].split():
                 case ["search", *values]:
                     entries["search"] = [name.removesuffix(".") for name in values if name != "."]
-                case [("nameserver" | "options") as keyword, *values]:
-                    entries[keyword] += values
+                case ["nameserver", server, *_]:
+                    entries["nameserver"].append(server)
+                case ["options", *values]:
+                    entries["options"] += values
     return DnsConfig(
         servers=tuple(entries["nameserver"]),
         searches=tuple(entries["search"]),

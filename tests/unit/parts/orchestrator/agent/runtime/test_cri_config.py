@@ -169,7 +169,7 @@ def test_options_for_names_replace_the_usual_ones() -> None:
 def test_pods_ask_the_servers_of_systemd_themselves(tmp_path: Path) -> None:
     usual, real = tmp_path / "usual", tmp_path / "real"
     usual.write_text("nameserver 127.0.0.53\n")
-    real.write_text("# comment\nnameserver 10.0.0.2\nsearch . a.example. b.example\n")
+    real.write_text("# comment\nnameserver 10.0.0.2 ; office\nsearch . a.example. b.example\n")
     result = host_dns_config(usual, real)
     assert (result.servers, result.searches) == (("10.0.0.2",), ("a.example", "b.example"))
 
