@@ -76,11 +76,14 @@ class ProcessJob(SupervisedJob):
 
     def settle(self, now_s: float) -> bool:
         """Return whether a job whose command has exited is over. Stops daemons that it left."""
+        if not self._is_stopping and self.output >= 0:
+            return False
+        # This runs at each event, and sessions are far cheaper to read than environments.
+        if not self._is_stopping and self.pid in map(session_of, self._tree.adopted()):
+            return False
         remaining = self._adopted()
         if self._is_stopping:
             return not remaining or self._kills > _KILLS_MAX
-        if self.output >= 0 or self.pid in map(session_of, remaining):
-            return False
         if remaining:
             self.stop("exit", now_s, GRACE_S)
         return not remaining
