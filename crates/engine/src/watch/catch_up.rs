@@ -7,6 +7,9 @@ use crate::state::{Batch, Change, KeyHistory, Span};
 use crate::store::Core;
 use crate::types::Revision;
 
+/// Reading more keys would cost as much as the next batch of history.
+const KEYS_MAX: usize = 256;
+
 /// The result of reading a batch.
 pub(crate) enum Batched {
     /// All events of the watcher from the requested revision through `through`.
@@ -35,7 +38,14 @@ pub(crate) fn read(core: &Core, interest: &Interest, next: Revision, generation:
             Some(history) => read_key(history, next, published),
             None => (Vec::new(), published),
         },
-        Span::Interval(..) => state.history.read(next, published, |record| interest.wants(record)),
+        Span::Interval(from, end) => {
+            let (changes, mut through) =
+                state.history.read(next, published, |record| interest.wants(record));
+            if changes.is_empty() && through < published {
+                through = unchanged_through(state.index.range(from, end), through, published);
+            }
+            (changes, through)
+        }
     };
     state.values.recall_all(&mut changes);
     let files = state.values.files();
@@ -48,6 +58,20 @@ pub(crate) fn read(core: &Core, interest: &Interest, next: Revision, generation:
         Ok(events) => Batched::Events { events: events.into(), through, published },
         Err(error) => Batched::Failed(error),
     }
+}
+
+/// The last revision before one of these keys changes after `seen`, or `seen` if they are too many.
+/// So the watcher of a small, quiet range skips the history of other keys.
+fn unchanged_through<'a>(
+    mut keys: impl Iterator<Item = &'a KeyHistory>,
+    seen: Revision,
+    published: Revision,
+) -> Revision {
+    let next_change = |key: &'a KeyHistory| key.versions_from(Revision(seen.0 + 1)).next();
+    let changes = keys.by_ref().take(KEYS_MAX).filter_map(next_change);
+    let through =
+        changes.map(|record| Revision(record.mod_revision().0 - 1)).fold(published, Revision::min);
+    if keys.next().is_some() { seen } else { through }
 }
 
 /// The kept versions of a key are its changes, so the changes of other keys need not be read.

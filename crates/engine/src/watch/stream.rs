@@ -125,7 +125,10 @@ impl WatchStream {
     /// such a watcher is created.
     pub fn request_progress(&self, id: Option<WatchId>) {
         let control = self.control.lock();
-        let asked = control.watchers.iter().filter(|(other, _)| id.is_none_or(|id| id == **other));
+        let asked = match id {
+            Some(id) => control.watchers.range(id..=id),
+            None => control.watchers.range(..),
+        };
         let synced: Option<Vec<_>> = asked
             .map(|(id, watcher)| match watcher.phase {
                 Phase::Synced(slot) => Some((*id, slot)),

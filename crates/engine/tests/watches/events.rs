@@ -192,3 +192,30 @@ fn news_of_the_streams_progress_does_not_speak_for_a_watcher_that_is_made_before
         assert_eq!(told, is_told, "created from {start}: {items:?}");
     }
 }
+
+#[test]
+fn a_watcher_of_a_quiet_range_misses_nothing_among_other_changes() {
+    for idle_keys in [0, 300] {
+        let engine = engine();
+        let put_many = |prefix: &str, count: usize| {
+            for number in 0..count {
+                put(&engine, &format!("{prefix}{number}"), "");
+            }
+        };
+        put_many("a", idle_keys);
+        let start = engine.revision().0 + 1;
+        // Changes right after a batch of history, and long after one.
+        put_many("z", 1_000);
+        let created = put(&engine, "b", "1");
+        put_many("z", 2_500);
+        let (_, deleted) = delete(&engine, "b");
+        put_many("z", 2_500);
+        let client = Client::of(&engine);
+        client.watch(range_to("a", "c").into_range(), start);
+        let events = client.events(2);
+        let revisions = events.iter().map(|(_, event)| event.record.mod_revision().0);
+        assert_eq!(revisions.collect::<Vec<_>>(), [created, deleted]);
+        let again = put(&engine, "b", "2");
+        assert_eq!(shown(&client.events(1)), [format!("0 b@{again} 2")]);
+    }
+}
