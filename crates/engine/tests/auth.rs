@@ -233,3 +233,22 @@ fn installing_replaces_all_users_and_roles() {
     let caller = AuthCaller { name: "u".into(), revision: 9, ..AuthCaller::default() };
     auth.check(&caller, Access::Write, &range).unwrap();
 }
+
+#[test]
+fn a_key_between_two_permissions_protects_its_lease() {
+    let engine = support::engine();
+    fill(&engine);
+    let range = range_to("c", "\0").into_range();
+    let permission = Some(Permission { access: Access::Write, range });
+    change(&engine, AuthRequest::GrantPermission { role: "reader".into(), permission });
+    let lease = LeaseId(7);
+    let attached = |key| Command::Put(PutRequest { lease, ..put_request(key, "") });
+    engine.execute(Command::LeaseGrant { id: lease, ttl_s: 100 }).unwrap();
+    for key in ["a1", "c", "z", "a2"] {
+        assert_eq!(try_as(&engine, "alice", attached(key)), None);
+    }
+    engine.execute(attached("b")).unwrap();
+    assert_eq!(try_as(&engine, "alice", attached("a3")), Some(AuthError::PermissionDenied));
+    put(&engine, "b", "without the lease");
+    assert_eq!(try_as(&engine, "alice", attached("a3")), None);
+}

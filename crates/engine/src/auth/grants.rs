@@ -20,7 +20,7 @@ struct Interval {
 /// The merged permissions of all roles of a user.
 #[derive(Debug, Default)]
 pub(super) struct Grants {
-    /// In order. They may overlap.
+    /// In order, with a gap after each.
     read: Vec<Interval>,
     write: Vec<Interval>,
 }
@@ -38,9 +38,7 @@ impl Grants {
                 grants.write.push(interval);
             }
         }
-        grants.read.sort_unstable();
-        grants.write.sort_unstable();
-        grants
+        Self { read: merged(grants.read), write: merged(grants.write) }
     }
 
     /// Whether the intervals together contain the whole range.
@@ -52,21 +50,35 @@ impl Grants {
             Access::ReadWrite => covers(&self.read, &requested) && covers(&self.write, &requested),
         }
     }
+
+    /// The first key from `key` on that may not be written, if there is one.
+    pub(super) fn first_unwritable(&self, key: &Bytes) -> Option<Bytes> {
+        let Some(interval) = containing(&self.write, key) else { return Some(key.clone()) };
+        Some(interval.end.0.clone()).filter(|end| !end.is_empty())
+    }
 }
 
-/// Whether neighbouring intervals contain the requested one without a gap. An interval that ends
-/// before it begins is contained in each interval around it, as in etcd.
-fn covers(granted: &[Interval], requested: &Interval) -> bool {
-    let mut reached: Option<&End> = None;
-    for interval in granted.iter().filter(|interval| interval.touches(requested)) {
-        match reached {
-            None if interval.from > requested.from => return false,
-            Some(end) if end.is_before(&interval.from) => return false,
-            Some(end) if *end >= interval.end => {}
-            _ => reached = Some(&interval.end),
+/// Sorts intervals, and joins those that overlap or touch.
+fn merged(mut intervals: Vec<Interval>) -> Vec<Interval> {
+    intervals.sort_unstable();
+    intervals.dedup_by(|next, kept| {
+        let touches = !kept.end.is_before(&next.from);
+        if touches && next.end > kept.end {
+            kept.end = next.end.clone();
         }
-    }
-    reached.is_some_and(|end| *end >= requested.end)
+        touches
+    });
+    intervals
+}
+
+fn containing<'a>(granted: &'a [Interval], key: &Bytes) -> Option<&'a Interval> {
+    let after = granted.partition_point(|interval| interval.from <= *key);
+    granted.get(after.checked_sub(1)?).filter(|interval| interval.end.is_after(key))
+}
+
+/// An interval that ends before it begins is covered if its first key is, as in etcd.
+fn covers(granted: &[Interval], requested: &Interval) -> bool {
+    containing(granted, &requested.from).is_some_and(|interval| interval.end >= requested.end)
 }
 
 impl Interval {
@@ -77,12 +89,6 @@ impl Interval {
             _ => range.end.clone(),
         };
         Self { from: range.key.clone(), end: End(end) }
-    }
-
-    fn touches(&self, requested: &Self) -> bool {
-        let left = requested.from < self.from && !requested.end.is_after(&self.from);
-        let right = !self.end.is_after(&requested.from);
-        !left && !right
     }
 }
 
@@ -123,8 +129,7 @@ mod tests {
     }
 
     fn check(granted: &[&str], requested: &str) -> bool {
-        let mut granted: Vec<_> = granted.iter().map(|range| interval(range)).collect();
-        granted.sort_unstable();
+        let granted = merged(granted.iter().map(|range| interval(range)).collect());
         covers(&granted, &interval(requested))
     }
 
@@ -139,12 +144,14 @@ mod tests {
             (&["a..*"], "b..*"),
             (&["a..c", "b..*"], "a..*"),
             (&["a..d"], "c..b"),
+            (&["a..z", "b..c"], "d"),
         ] {
             assert!(check(granted, requested), "{granted:?} {requested}");
         }
         for (granted, requested) in [
             (&[][..], "a"),
             (&["a"], "b"),
+            (&["c..a"], "c..a"),
             (&["a"], "a..b"),
             (&["b..d"], "a..c"),
             (&["b..d"], "c..e"),

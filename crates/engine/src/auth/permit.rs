@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
+
 use super::grants::Grants;
 use super::{Access, Auth, AuthCaller, AuthError};
 use crate::types::KeyRange;
@@ -27,6 +29,23 @@ impl Auth {
         } else {
             Err(AuthError::PermissionDenied)
         }
+    }
+
+    /// Checks that a caller may write a set of keys, of which `first_from` returns the first at or
+    /// after its argument. Only one key in each permitted interval is read.
+    pub(crate) fn check_writes<'a>(
+        &self,
+        caller: &AuthCaller,
+        first_from: impl Fn(&[u8]) -> Option<&'a [u8]>,
+    ) -> Result<(), AuthError> {
+        let mut unchecked = Some(Bytes::new());
+        while let Some(key) = unchecked.as_deref().and_then(&first_from) {
+            let range = KeyRange { key: Bytes::copy_from_slice(key), end: Bytes::new() };
+            self.check(caller, Access::Write, &range)?;
+            let successor = Bytes::from([key, b"\0"].concat());
+            unchecked = self.grants_of(&caller.name).first_unwritable(&successor);
+        }
+        Ok(())
     }
 
     /// Rejects an invalid token, even if the request needs no permission.

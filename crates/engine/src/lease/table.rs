@@ -10,7 +10,7 @@ use std::ops::Bound;
 use std::time::Duration;
 
 use crate::state::Index;
-use crate::types::{KeyRange, LeaseId, Revision};
+use crate::types::{LeaseId, Revision};
 
 #[derive(Clone, Debug)]
 pub(crate) struct Lease {
@@ -131,11 +131,17 @@ impl LeaseTable {
         lease.keys.iter().map(AsRef::as_ref).filter(attached).map(<[u8]>::to_vec).collect()
     }
 
-    /// A range that contains all keys of a lease, if it has any.
-    pub(crate) fn key_span(&self, id: LeaseId) -> Option<KeyRange> {
-        let keys = &self.leases.get(&id)?.keys;
-        let (first, last): (&[u8], &[u8]) = (keys.first()?.as_ref(), keys.last()?.as_ref());
-        Some(KeyRange { key: first.to_vec().into(), end: [last, b"\0"].concat().into() })
+    /// The first key at or after `from` that a lease has at `revision`.
+    pub(crate) fn first_key_from(
+        &self,
+        id: LeaseId,
+        from: &[u8],
+        index: &Index,
+        revision: Revision,
+    ) -> Option<&[u8]> {
+        let keys =
+            self.leases.get(&id)?.keys.range::<[u8], _>((Bound::Included(from), Bound::Unbounded));
+        keys.map(AsRef::as_ref).find(|key| has_lease(index, key, revision, id))
     }
 
     /// The keys with this prefix that a lease has at `revision`.

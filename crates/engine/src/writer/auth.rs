@@ -86,14 +86,9 @@ impl Checks<'_> {
         if id == LeaseId::NONE || self.auth.check_root(self.caller).is_ok() {
             return Ok(());
         }
-        // Usually one permission covers them all, so that a put need not read each of them.
-        let span = self.state.leases.key_span(id);
-        if span.is_none_or(|span| self.permit(Access::Write, &span).is_ok()) {
-            return Ok(());
-        }
-        let keys = self.state.leases.keys(id, &self.state.index, self.state.revision);
-        let range = |key: Vec<u8>| KeyRange { key: key.into(), ..KeyRange::default() };
-        keys.into_iter().try_for_each(|key| self.permit(Access::Write, &range(key)))
+        let State { leases, index, revision, .. } = self.state;
+        self.auth
+            .check_writes(self.caller, |from| leases.first_key_from(id, from, index, *revision))
     }
 
     fn txn(&self, txn: &TxnRequest) -> Result<(), AuthError> {
