@@ -4,7 +4,7 @@ mod support;
 
 use decube_engine::{
     Command, Compare, CompareOperator, CompareTarget, Error, LeaseId, Operation, OperationResult,
-    Outcome, PutRequest, Revision,
+    Outcome, PutRequest, RangeRequest, Revision, SortOrder, SortTarget,
 };
 use support::{delete, engine, get, keys, put, range, range_to, txn};
 
@@ -205,4 +205,37 @@ fn a_transaction_that_keeps_more_than_an_entry_can_hold_is_rejected_and_changes_
     let rejected = engine.execute(Command::Txn(txn(&[], three)));
     assert!(matches!(rejected, Err(Error::RequestTooLarge)), "{:?}", rejected.err());
     assert_eq!(engine.revision(), Revision(5));
+}
+
+#[test]
+fn a_limit_returns_the_start_of_the_sorted_range() {
+    use SortTarget::{CreateRevision, Key, ModRevision, Value, Version};
+    let engine = engine();
+    for number in 0..300 {
+        put(&engine, &format!("k{}", number * number % 211), &format!("{}", number % 7));
+    }
+    for sort_target in [Key, Version, CreateRevision, ModRevision, Value] {
+        for (sort_order, min_mod_revision) in
+            [(SortOrder::Ascend, 0), (SortOrder::Descend, 0), (SortOrder::None, 220)]
+        {
+            let read = |limit| {
+                let range = range_to("k", "l").into_range();
+                let request = RangeRequest {
+                    range,
+                    limit,
+                    sort_order,
+                    sort_target,
+                    min_mod_revision,
+                    ..RangeRequest::default()
+                };
+                engine.range(&request).unwrap()
+            };
+            let all = read(0);
+            for limit in [1_u8, 2, 20] {
+                let page = read(limit.into());
+                assert_eq!(Some(&*page.records), all.records.get(..limit.into()));
+                assert_eq!((page.count, page.more), (all.count, true));
+            }
+        }
+    }
 }

@@ -139,6 +139,15 @@ impl Index {
         self.range_in_leaves(from, end, move |leaf| leaf.count_at(revision) != Some(0))
     }
 
+    /// The newest version of each key in a range, unless it is a tombstone.
+    pub(crate) fn live<'a>(
+        &'a self,
+        from: &[u8],
+        end: Option<&'a [u8]>,
+    ) -> impl Iterator<Item = &'a IndexRecord> {
+        self.range_at(from, end, Revision(i64::MAX)).filter_map(KeyHistory::live)
+    }
+
     fn range_in_leaves<'a>(
         &'a self,
         from: &[u8],

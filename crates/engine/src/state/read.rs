@@ -40,6 +40,8 @@ pub(crate) struct Scan<'a> {
     resume: Option<Box<[u8]>>,
     records_max: usize,
     records: Vec<IndexRecord>,
+    /// With a sort order and a limit: only records that sort before this one can be in the result.
+    cutoff: Option<IndexRecord>,
     count: i64,
 }
 
@@ -50,10 +52,18 @@ impl<'a> Scan<'a> {
         let records_max = match limit {
             _ if request.count_only => 0,
             0 => usize::MAX,
-            _ if sorts(request) || filters(request) => usize::MAX,
+            _ if sorts(request) => usize::MAX,
             limit => limit.saturating_add(1),
         };
-        Self { request, revision, resume: None, records_max, records: Vec::new(), count: 0 }
+        Self {
+            request,
+            revision,
+            resume: None,
+            records_max,
+            records: Vec::new(),
+            cutoff: None,
+            count: 0,
+        }
     }
 
     pub(crate) fn revision(&self) -> Revision {
@@ -93,13 +103,10 @@ impl<'a> Scan<'a> {
         self.resume.is_none()
     }
 
-    /// Filters, sorts and limits the result, and loads the values. `current` is the store's
+    /// Sorts and limits the result, and loads the values. `current` is the store's
     /// revision. `files` are those of the state after the last slice.
     pub(crate) fn finish(self, files: &OpenFiles, current: Revision) -> Result<RangeResult, Error> {
         let Self { request, mut records, count, .. } = self;
-        if filters(request) {
-            records.retain(|record| passes(request, record));
-        }
         if request.sort_target == SortTarget::Value {
             records = files.load_all(records)?.into_iter().map(IndexRecord::from).collect();
         }
@@ -122,8 +129,24 @@ impl<'a> Scan<'a> {
     fn take(&mut self, state: &State, version: Option<&IndexRecord>) {
         let Some(kept) = version else { return };
         self.count += 1;
-        if self.records.len() < self.records_max {
+        let request = self.request;
+        if self.records.len() < self.records_max
+            && (!filters(request) || passes(request, kept))
+            && self.cutoff.as_ref().is_none_or(|cutoff| order(request, kept, cutoff).is_lt())
+        {
             self.records.push(state.values.recall(kept));
+            self.discard_surplus();
+        }
+    }
+
+    /// Bounds a sorted range by its limit. Values cannot be compared before they are loaded.
+    fn discard_surplus(&mut self) {
+        let Ok(limit @ 1..) = usize::try_from(self.request.limit) else { return };
+        if self.records.len() / 2 > limit && self.request.sort_target != SortTarget::Value {
+            sort(&mut self.records, self.request);
+            // One more shows that the result is incomplete.
+            self.records.truncate(limit + 1);
+            self.cutoff = self.records.last().cloned();
         }
     }
 }
@@ -145,18 +168,16 @@ impl State {
     pub(crate) fn live_in(&self, range: &KeyRange) -> Vec<IndexRecord> {
         match Span::of(range) {
             Span::Key(key) => self.live(key).cloned().into_iter().collect(),
-            Span::Interval(from, end) => {
-                self.index.range(from, end).filter_map(|entry| entry.live().cloned()).collect()
-            }
+            Span::Interval(from, end) => self.index.live(from, end).cloned().collect(),
         }
     }
 }
 
-/// Whether the result must be sorted before the limit applies. A target without an order does not
-/// count: etcd then takes the first keys in key order, and sorts those.
+/// Whether the result must be sorted before the limit applies. For a target without an order or a
+/// filter, etcd takes the first keys in key order, and sorts those.
 fn sorts(request: &RangeRequest) -> bool {
     match request.sort_order {
-        SortOrder::None => false,
+        SortOrder::None => request.sort_target != SortTarget::Key && filters(request),
         SortOrder::Ascend => request.sort_target != SortTarget::Key,
         SortOrder::Descend => true,
     }
@@ -183,19 +204,16 @@ fn passes(request: &RangeRequest, record: &IndexRecord) -> bool {
 
 /// The sort is stable, so equal records stay in key order. (etcd does not define their order.)
 fn sort(records: &mut [IndexRecord], request: &RangeRequest) {
-    let compare = |a: &IndexRecord, b: &IndexRecord| -> Ordering {
-        match request.sort_target {
-            SortTarget::Key => a.key().cmp(b.key()),
-            SortTarget::Version => a.version().cmp(&b.version()),
-            SortTarget::CreateRevision => a.create_revision().cmp(&b.create_revision()),
-            SortTarget::ModRevision => a.mod_revision().cmp(&b.mod_revision()),
-            SortTarget::Value => {
-                a.complete().map(Record::value).cmp(&b.complete().map(Record::value))
-            }
-        }
+    records.sort_by(|a, b| order(request, a, b));
+}
+
+fn order(request: &RangeRequest, a: &IndexRecord, b: &IndexRecord) -> Ordering {
+    let ascending = match request.sort_target {
+        SortTarget::Key => a.key().cmp(b.key()),
+        SortTarget::Version => a.version().cmp(&b.version()),
+        SortTarget::CreateRevision => a.create_revision().cmp(&b.create_revision()),
+        SortTarget::ModRevision => a.mod_revision().cmp(&b.mod_revision()),
+        SortTarget::Value => a.complete().map(Record::value).cmp(&b.complete().map(Record::value)),
     };
-    match request.sort_order {
-        SortOrder::Descend => records.sort_by(|a, b| compare(b, a)),
-        SortOrder::None | SortOrder::Ascend => records.sort_by(compare),
-    }
+    if request.sort_order == SortOrder::Descend { ascending.reverse() } else { ascending }
 }

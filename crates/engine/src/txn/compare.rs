@@ -14,7 +14,7 @@ pub(crate) fn holds(view: &View<'_>, compare: &Compare) -> Result<bool, Error> {
     match Span::of(&compare.range) {
         Span::Key(key) => holds_for(view, compare, view.get(key)),
         Span::Interval(from, end) => {
-            let entries = view.state.index.range(from, end);
+            let entries = view.state.index.range_at(from, end, view.revision);
             let mut versions = entries.filter_map(|entry| entry.at(view.revision)).peekable();
             if versions.peek().is_none() {
                 return holds_for(view, compare, None);

@@ -61,8 +61,8 @@ fn delete_bytes(state: &State, delete: &DeleteRangeRequest) -> usize {
     match Span::of(&delete.range) {
         Span::Key(key) => key.len() + RECORD_BYTES_OVERHEAD,
         Span::Interval(from, end) => {
-            let live = state.index.range(from, end).filter(|entry| entry.live().is_some());
-            live.map(|entry| entry.key().len() + RECORD_BYTES_OVERHEAD).sum()
+            let live = state.index.live(from, end);
+            live.map(|record| record.key().len() + RECORD_BYTES_OVERHEAD).sum()
         }
     }
 }
