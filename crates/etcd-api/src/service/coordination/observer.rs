@@ -91,8 +91,7 @@ impl Observer {
                 return Ok(reply);
             };
             let (revision, events) = watched.next(steps).await?;
-            // The caller's permissions may have changed.
-            steps.range(oldest(&self.prefix)).await?;
+            steps.check_readable(&self.prefix).await?;
             for event in events {
                 if event.record.is_tombstone() {
                     self.leader = None;
@@ -115,8 +114,7 @@ async fn elected(steps: Steps<'_>, prefix: &Bytes) -> Result<(LeaderResponse, By
     let mut watched = Watched::new(steps, prefix.clone(), end_of(prefix), from)?;
     loop {
         let (_, events) = watched.next(steps).await?;
-        // The caller's permissions may have changed.
-        steps.range(oldest(prefix)).await?;
+        steps.check_readable(prefix).await?;
         if let Some(event) = events.into_iter().find(|event| !event.record.is_tombstone()) {
             let key = Bytes::copy_from_slice(event.record.key());
             return Ok((response(steps, event.record.mod_revision(), event.record), key));

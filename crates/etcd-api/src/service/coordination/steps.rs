@@ -41,6 +41,12 @@ impl Steps<'_> {
         self.execute(request, async |store, request| service::range(store, request)).await
     }
 
+    /// Checks that the caller may still read a prefix. The index counts keys without reading them.
+    pub(super) async fn check_readable(&self, prefix: &Bytes) -> Result<(), Status> {
+        let count = pb::RangeRequest { range_end: end_of(prefix), count_only: true, ..get(prefix) };
+        self.range(count).await.map(drop)
+    }
+
     pub(super) async fn txn(&self, request: pb::TxnRequest) -> Result<pb::TxnResponse, Status> {
         self.execute(request, async |store, request| service::txn(store, request).await).await
     }

@@ -38,8 +38,9 @@ impl ProtectedWatchers {
                 }
             }
         }
+        self.checked
+            .take_if(|(protection, principal)| protection.check(*principal, &request).is_err());
         self.requests.insert(id, request);
-        self.checked = None;
     }
 
     pub(super) fn remove(&mut self, id: WatchId, watchers: &WatchStream) {
