@@ -23,7 +23,7 @@ pub(crate) use messages::{MessageStream, Messages, PREFIX_BYTES, read_message};
 pub(crate) use method::Method;
 pub(crate) use receive_limits::ReceiveLimits;
 pub(crate) use relayed::Relayed;
-pub(crate) use replies::{ReplyStream, replies_response, replies_response_with_first, reply};
+pub(crate) use replies::{replies_response, replies_response_with_first, reply};
 pub(crate) use request_body::RequestBody;
 pub(crate) use unary::{chunked_response, framed, message_response, prefix, range_response, unary};
 

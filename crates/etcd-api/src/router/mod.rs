@@ -127,8 +127,7 @@ impl Router {
         }
         let body = request.into_body();
         if method == Method::LeaseKeepAlive {
-            let renewals = self.renewals(body, caller);
-            return Box::pin(async move { Ok(renewals.respond().await) });
+            return Box::pin(async move { Ok(router.keep_alive(body, caller).await) });
         }
         if method == Method::Watch {
             return Box::pin(ready(Ok(self.watch(body, caller))));
@@ -166,10 +165,11 @@ impl Router {
         })
     }
 
-    fn renewals(&self, body: RequestBody, caller: Caller) -> service::Renewals {
+    async fn keep_alive(&self, body: RequestBody, caller: Caller) -> Response<ReplyBody> {
         let open = OpenStream::new(&self.counters, Method::LeaseKeepAlive);
-        let store = Arc::clone(&self.store);
-        service::Renewals::new(store, body, caller, self.draining.clone(), open)
+        let requests = grpc::Messages::new(body, Arc::clone(&self.store.limits));
+        let renewer = service::EngineRenewer { store: Arc::clone(&self.store), caller };
+        service::keep_alive(renewer, requests, self.draining.clone(), open).await
     }
 
     fn watch(&self, body: RequestBody, caller: Caller) -> Response<ReplyBody> {

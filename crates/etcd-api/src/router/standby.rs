@@ -42,7 +42,7 @@ impl Router {
                 }
                 // These streams count themselves.
                 Ok(Target::Local) if method == Method::LeaseKeepAlive => {
-                    return self.renewals(request.into_body(), caller.clone()).respond().await;
+                    return self.keep_alive(request.into_body(), caller.clone()).await;
                 }
                 Ok(Target::Local) if method == Method::Observe => {
                     return self.observe(request.into_body(), caller.clone()).await;

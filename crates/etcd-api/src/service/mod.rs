@@ -24,7 +24,7 @@ pub(crate) use auth::{
 pub(crate) use cluster::{member_add, member_list, member_promote, member_remove, member_update};
 pub(crate) use downgrade::{downgrade, move_leader};
 pub(crate) use health::{health_check, health_list, health_watch};
-pub(crate) use keep_alive::Renewals;
+pub(crate) use keep_alive::{EngineRenewer, Renewed, Renewer, keep_alive};
 pub(crate) use kv::{compact, delete_range, is_key_not_found, put, range, txn};
 pub(crate) use lease::{lease_grant, lease_leases, lease_revoke, lease_time_to_live};
 pub(crate) use maintenance::{

@@ -1,5 +1,9 @@
 //! The Lease service.
 
+use std::sync::Arc;
+use std::sync::mpsc::{SyncSender, sync_channel};
+
+use decube_engine::{Command, Completion, LeaseId, Mailbox};
 use decube_etcd_api::wire::etcdserverpb::{
     LeaseGrantRequest, LeaseKeepAliveRequest, LeaseLeasesRequest, LeaseRevokeRequest,
     LeaseTimeToLiveRequest, PutRequest,
@@ -79,4 +83,40 @@ async fn leases_are_listed_by_expiry() {
     }
     let all = lease.lease_leases(LeaseLeasesRequest {}).await.expect("an answer").into_inner();
     assert_eq!(all.leases.iter().map(|lease| lease.id).collect::<Vec<_>>(), [2, 3, 1]);
+}
+
+/// Blocks the writer until the receiver is dropped, after one message that says so.
+struct Blocks(SyncSender<()>);
+
+impl Mailbox for Blocks {
+    fn deliver(&self, _: Vec<Completion>) {
+        while self.0.send(()).is_ok() {}
+    }
+}
+
+/// With a commit for each, the leases of a client with thousands expired while it renewed them.
+#[tokio::test]
+async fn renewals_on_one_stream_share_commits_and_keep_their_order() {
+    let served = serve();
+    let mut lease = served.lease();
+    for id in 1..=200 {
+        lease.lease_grant(grant(id, 600 + id)).await.expect("a lease");
+    }
+    let (sender, blocked) = sync_channel(0);
+    let mailbox: Arc<dyn Mailbox> = Arc::new(Blocks(sender));
+    served.engine.submit(Command::LeaseKeepAlive { id: LeaseId(1) }, &mailbox, 0).expect("room");
+    blocked.recv().expect("the writer is blocked");
+    let unblock = within("several renewals are queued", async {
+        while served.engine.status().queue_length < 2 {
+            tokio::task::yield_now().await;
+        }
+        drop(blocked);
+    });
+    let requests = tokio_stream::iter((1..=200).map(|id| LeaseKeepAliveRequest { id }));
+    let (renewed, ()) = tokio::join!(lease.lease_keep_alive(requests), unblock);
+    let mut renewed = renewed.expect("a stream").into_inner();
+    for id in 1..=200 {
+        let response = within("a renewal", renewed.message()).await.expect("the stream is open");
+        assert_eq!(response.map(|response| (response.id, response.ttl)), Some((id, 600 + id)));
+    }
 }
