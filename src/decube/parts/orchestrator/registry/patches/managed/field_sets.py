@@ -167,6 +167,14 @@ def format_paths(fields: FieldSet, prefix: str = "") -> Iterator[str]:
         yield from format_paths(fields[step], f"{prefix}{_format_path_element(step)}")
 
 
+def format_path(steps: Iterable[str]) -> str:
+    """Return the elements of one `FieldsV1` path as text."""
+    text = ""
+    for step in steps:
+        text = shorten_for_message(text) + _format_path_element(step)
+    return text
+
+
 def _path_element_sort_key(step: str) -> tuple[str, list[tuple[str, bool, Any]]]:
     """Return the sort key of a path element: fields by name, list items by their keys."""
     prefix, _, text = step.partition(":")

@@ -6,20 +6,19 @@ from collections import Counter, deque
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from decube import _native
-from decube.kit.documents.limits import shorten_for_message
 from decube.parts.orchestrator.registry.patches.managed.field_sets import (
     MEMBER,
     SELF,
     FieldSet,
     difference,
-    format_paths,
+    format_path,
     includes_field_itself,
     recursive_difference,
     union,
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Iterable, Sequence
 
     from decube.parts.orchestrator.model.metadata import JsonValue, Object
     from decube.parts.orchestrator.registry.patches.managed.shapes import MergeSchema
@@ -127,21 +126,24 @@ class AppliedFieldCollector:
     def __init__(self) -> None:
         self.errors: list[str] = []
 
-    def collect_fields(self, value: JsonValue, shape: MergeSchema, path: str = "") -> FieldSet:
+    def collect_fields(
+        self, value: JsonValue, shape: MergeSchema, path: Sequence[str] = ()
+    ) -> FieldSet:
         """Return the paths of the fields that a value sets, as a `FieldsV1` set."""
         if shape.is_atomic or not value:
             return {}
-        path = shorten_for_message(path)
         if isinstance(value, dict):
             return self._collect_map_fields(value, shape, path)
         return self._collect_list_fields(value, shape, path) if isinstance(value, list) else {}
 
-    def _collect_map_fields(self, value: dict[str, Any], shape: MergeSchema, path: str) -> FieldSet:
+    def _collect_map_fields(
+        self, value: dict[str, Any], shape: MergeSchema, path: Sequence[str]
+    ) -> FieldSet:
         fields: FieldSet = {}
         for name, item in value.items():
-            field, child_path = shape.field_schemas.get(name), f"{path}.{name}"
+            field, child_path = shape.field_schemas.get(name), (*path, f"f:{name}")
             if field is None and shape.items is None:
-                self.errors.append(f"{child_path}: field not declared in schema")
+                self.errors.append(f"{format_path(child_path)}: field not declared in schema")
             child = field or shape.item_schema
             child_fields = self.collect_fields(item, child, child_path)
             if child_fields:
@@ -150,17 +152,19 @@ class AppliedFieldCollector:
                 fields[f"f:{name}"] = MEMBER
         return fields
 
-    def _collect_list_fields(self, value: list[Any], shape: MergeSchema, path: str) -> FieldSet:
+    def _collect_list_fields(
+        self, value: list[Any], shape: MergeSchema, path: Sequence[str]
+    ) -> FieldSet:
         fields: FieldSet = {}
         for item in value if shape.keys is not None else ():
             step = shape.path_element_of_item(item)
-            key = next(format_paths({step: MEMBER}))
             if step in fields:
-                self.errors.append(f"{path}: duplicate entries for key {key}")
+                key = format_path((step,))
+                self.errors.append(f"{format_path(path)}: duplicate entries for key {key}")
             child_fields = (
                 {}
                 if step in fields
-                else self.collect_fields(item, shape.item_schema, f"{path}{key}")
+                else self.collect_fields(item, shape.item_schema, (*path, step))
             )
             fields[step] = {SELF: MEMBER, **child_fields} if child_fields else MEMBER
         return fields
