@@ -61,7 +61,9 @@ def _record_crates(tree: Path, architecture: Architecture) -> Iterator[Component
     for crate in json.loads(run("cargo", "metadata", "--format-version=1", "--locked"))["packages"]:
         name, version = crate["name"], crate["version"]
         if crate["source"] and (name, f"v{version}") in names:
-            texts = find_licence_texts(Path(crate["manifest_path"]).parent)
+            directory = Path(crate["manifest_path"]).parent
+            # Bindings can have only the licence of the C library that they contain.
+            texts = find_licence_texts(directory) or sorted(directory.glob("*/LICENSE"))
             add_licence_texts(tree, "rust", name, texts)
             source = f"https://crates.io/crates/{name}/{version}"
             yield Component(name, version, crate["license"], source)
