@@ -36,7 +36,8 @@ class Redactor:
     """Masks known values, also in JSON, URLs and base64, and whatever looks like a secret."""
 
     def __init__(self, secrets: Iterable[str]) -> None:
-        encodings = secret_encodings(secret for secret in secrets if len(secret) >= _LENGTH_MIN)
+        maskable = (secret for secret in secrets if len(secret) >= _LENGTH_MIN)
+        encodings = secret_encodings(maskable, _LENGTH_MIN)
         texts = (encoding.decode(errors="surrogateescape") for encoding in encodings)
         self._encodings = sorted(texts, key=len, reverse=True)
 

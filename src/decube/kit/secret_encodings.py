@@ -31,8 +31,11 @@ _CONTROL_OR_NOT_ASCII: Final = re.compile(rb"[\0-\x1f\x7f-\xff\\']")
 _ESCAPE_LETTERS: Final = dict(zip(b"\a\b\x1b\f\n\r\t\v\\'", b"abEfnrtv\\'", strict=True))
 
 
-def secret_encodings(secrets: Iterable[str]) -> list[bytes]:
-    """Return every byte string to mask in a log for these secrets."""
+def secret_encodings(secrets: Iterable[str], length_min: int = _DERIVED_LENGTH_MIN) -> list[bytes]:
+    """Return every byte string to mask in a log for these secrets.
+
+    Encodings other than the value itself are left out if they are shorter than `length_min`.
+    """
     encodings: dict[bytes, None] = {}
     for secret in filter(None, secrets):
         value = secret.encode(errors="surrogateescape")
@@ -42,7 +45,7 @@ def secret_encodings(secrets: Iterable[str]) -> list[bytes]:
             encodings |= dict.fromkeys(
                 encoding
                 for encoding in (*_data_encodings(variant), *_shell_quotings(variant))
-                if len(encoding) >= _DERIVED_LENGTH_MIN
+                if len(encoding) >= length_min
             )
     return list(encodings)
 

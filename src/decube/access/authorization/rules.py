@@ -55,7 +55,7 @@ class Rule(
         )
 
     def intersection(self, other: Rule) -> Rule | None:
-        """Return what both rules allow: an equal rule if `other` covers this one, or None."""
+        """Return what both rules allow, or None. It equals this rule if `other` covers it."""
 
         def common(field: str, accepts: Callable[[Rule, str], bool]) -> tuple[str, ...]:
             own = getattr(self, field)

@@ -35,8 +35,8 @@ if TYPE_CHECKING:
     from decube.store.types import Revision
 
 PAGE_LIMIT_DEFAULT: Final = 100
-_SEARCHED_PAGES_MAX: Final = 10
 PAGE_LIMIT_MAX: Final = 1000
+_SEARCHED_PAGES_MAX: Final = 10
 
 _log = structlog.get_logger("decube.snapshots")
 
@@ -204,7 +204,10 @@ class Snapshots:
         return SnapshotPage([views[name] for name in ids[:limit]], next_token, len(page.unreadable))
 
     async def list_own(self, limit: int = 0, continue_token: str = "") -> SnapshotPage:
-        """Like `list`, without other stores that share the location. A page can be short."""
+        """Like `list`, without other stores that share the location.
+
+        A page can be short: the search stops once it has a snapshot that can be restored.
+        """
         # A failed attempt has no cluster id.
         own = ("", f"{(await self._source.status()).cluster_id:016x}")
         snapshots: list[SnapshotView] = []
@@ -213,7 +216,7 @@ class Snapshots:
             views, continue_token, omitted = await self.list(room - len(snapshots), continue_token)
             snapshots += (view for view in views if view.cluster_id in own)
             unreadable += omitted
-            has_backup = any(view.status == "completed" for view in snapshots)
+            has_backup = any(view.status == "completed" and not view.error for view in snapshots)
             if has_backup or not continue_token or len(snapshots) == room:
                 break
         return SnapshotPage(snapshots, continue_token, unreadable)
