@@ -173,7 +173,7 @@ impl State {
     }
 }
 
-/// Whether the result must be sorted before the limit applies. For a target without an order or a
+/// Whether the result must be sorted before the limit applies. With neither an order nor a
 /// filter, etcd takes the first keys in key order, and sorts those.
 fn sorts(request: &RangeRequest) -> bool {
     match request.sort_order {

@@ -216,6 +216,6 @@ fn a_watcher_of_a_quiet_range_misses_nothing_among_other_changes() {
         let revisions = events.iter().map(|(_, event)| event.record.mod_revision().0);
         assert_eq!(revisions.collect::<Vec<_>>(), [created, deleted]);
         let again = put(&engine, "b", "2");
-        assert_eq!(shown(&client.events(1)), [format!("0 b@{again} 2")]);
+        assert_eq!(shown(&client.events(1)), [format!("0 b@{again} 2 was none")]);
     }
 }
