@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import functools
 import threading
+from itertools import chain, islice
 from typing import TYPE_CHECKING, Any, TypeVar
 
 if TYPE_CHECKING:
@@ -107,6 +108,24 @@ async def run_all(*awaitables: Awaitable[T]) -> list[T]:
         return await asyncio.gather(*tasks)
     finally:
         await cancel_and_wait(*tasks)
+
+
+async def for_each_concurrently(
+    items: Iterable[T], function: Callable[[T], Awaitable[object]], *, at_once: int
+) -> None:
+    """Await `function` for each item, like `run_all` with a limit. The calls start in order.
+
+    Concurrent writes share commits, whereas in a loop each would wait for its own sync.
+    """
+    rest = iter(items)
+    first = list(islice(rest, at_once))
+    waiting = chain(first, rest)
+
+    async def work() -> None:
+        for item in waiting:
+            await function(item)
+
+    await run_all(*(work() for _ in first))
 
 
 async def wait_until_readable(source: socket.socket | int) -> None:

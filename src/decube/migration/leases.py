@@ -12,8 +12,9 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 from decube.kit.errors import AlreadyExists, DecubeError, NotFound
+from decube.kit.tasks import for_each_concurrently
 from decube.migration.fence import MARK
-from decube.migration.tasks import for_each_concurrently
+from decube.store.renewals import wait_until_renewal_due
 from decube.store.types import LeaseId
 
 if TYPE_CHECKING:
@@ -24,9 +25,7 @@ if TYPE_CHECKING:
     from decube.store.remote import RemoteStore
 
 AT_ONCE: Final = 32
-RENEWALS_PER_TTL: Final = 3
 REVIEW_S: Final = 60.0
-_POLL_S: Final = 0.5
 # The TTL of a lease that the source ended after one of its keys was read: the deletes follow.
 ENDED_TTL_S: Final = 60
 
@@ -86,7 +85,7 @@ class LeaseMirror:
         """Renew the leases until cancelled, and revoke expired ones every minute."""
         reviewed_s = self._clock.monotonic_s()
         while True:
-            await self._wait_until_renewal_due()
+            await wait_until_renewal_due(self._ttls, self._clock)
             try:
                 await self.renew()
                 if self._clock.monotonic_s() - reviewed_s > REVIEW_S:
@@ -107,20 +106,11 @@ class LeaseMirror:
                 self._ttls.clear()
                 shared = [lease for lease in present if self._moves_all or lease in moved]
                 await for_each_concurrently(shared, self._renew_shared_lease, at_once=AT_ONCE)
-            await self._wait_until_renewal_due()
+            await wait_until_renewal_due(self._ttls, self._clock)
 
     async def _renew_shared_lease(self, lease: LeaseId) -> None:
         with suppress(NotFound):
             self._ttls[lease] = await self._target.lease_keep_alive(lease)
-
-    async def _wait_until_renewal_due(self) -> None:
-        """Wait until leases must be renewed. A shorter one can be granted meanwhile."""
-        started_s = self._clock.monotonic_s()
-        while True:
-            await self._clock.sleep(_POLL_S)
-            interval_s = min(self._ttls.values(), default=0) / RENEWALS_PER_TTL
-            if self._clock.monotonic_s() + _POLL_S > started_s + interval_s:
-                return
 
     async def renew(self) -> None:
         """Renew all mirrored leases at the target."""

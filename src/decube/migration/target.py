@@ -14,9 +14,9 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from decube.kit.errors import Compacted, Conflict, Denied, Invalid, TooLarge, Unavailable
+from decube.kit.tasks import for_each_concurrently
 from decube.migration.rapid_puts import PipelinedPutClient
 from decube.migration.record import FILLER_KEY, RECORD_KEY, MigrationRecord
-from decube.migration.tasks import for_each_concurrently
 from decube.model.reserved_keys import JOB_PREFIXES, JOB_REMNANT_PREFIXES, JOBS_PAUSED_KEY
 from decube.pb.etcd import rpc_pb2 as rpc
 from decube.store.pages import has_rows

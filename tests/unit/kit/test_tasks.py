@@ -2,7 +2,15 @@ from __future__ import annotations
 
 import asyncio
 
-from decube.kit.tasks import cancel_and_wait, cooperative_batches, wait_at_most, wait_for_any
+import pytest
+
+from decube.kit.tasks import (
+    cancel_and_wait,
+    cooperative_batches,
+    for_each_concurrently,
+    wait_at_most,
+    wait_for_any,
+)
 
 
 async def test_other_tasks_run_between_the_portions() -> None:
@@ -37,3 +45,23 @@ async def test_wait_for_any_cancels_the_others() -> None:
     never: asyncio.Future[None] = asyncio.get_running_loop().create_future()
     await wait_for_any(never, asyncio.sleep(0))
     assert never.cancelled()
+
+
+async def test_concurrent_calls_start_in_order_within_their_limit_until_one_fails() -> None:
+    started, running = [], set()
+
+    async def call(number: int) -> None:
+        started.append(number)
+        running.add(number)
+        try:
+            if number == 4:
+                assert running == {1, 3, 4}
+                raise KeyError(number)
+            if number % 2:
+                await asyncio.Event().wait()
+        finally:
+            running.remove(number)
+
+    with pytest.raises(KeyError):
+        await for_each_concurrently(range(9), call, at_once=3)
+    assert (started, running) == ([0, 1, 2, 3, 4], set())

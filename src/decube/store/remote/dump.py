@@ -6,11 +6,12 @@ before and after the revision was chosen, with the TTL that remains now.
 
 from __future__ import annotations
 
-import asyncio
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from decube import _native
 from decube.kit.errors import NotFound
+from decube.kit.tasks import for_each_concurrently
 from decube.store.pages import FIRST_PAGE_KEYS, next_page_key_limit
 from decube.store.types import KeyRange, RangeRequest
 
@@ -90,19 +91,13 @@ class RemoteDump:
 
 async def _read_leases(store: Store, ids: Iterable[LeaseId]) -> dict[LeaseId, LeaseStatus]:
     """Read the status of leases concurrently, skipping those that expire in between."""
-    semaphore = asyncio.Semaphore(LEASES_AT_ONCE)
     statuses: dict[LeaseId, LeaseStatus] = {}
 
     async def read(lease_id: LeaseId) -> None:
-        async with semaphore:
-            try:
-                statuses[lease_id] = await store.lease_status(lease_id)
-            except NotFound:
-                return
+        with suppress(NotFound):
+            statuses[lease_id] = await store.lease_status(lease_id)
 
-    async with asyncio.TaskGroup() as tasks:
-        for lease_id in ids:
-            tasks.create_task(read(lease_id), name=f"lease {lease_id:x} for a dump")
+    await for_each_concurrently(ids, read, at_once=LEASES_AT_ONCE)
     return statuses
 
 

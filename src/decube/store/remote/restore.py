@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import asyncio
 import base64
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
@@ -29,12 +29,13 @@ from decube.kit.errors import (
     TooLarge,
     Unavailable,
 )
-from decube.kit.tasks import cancel_and_wait
+from decube.kit.tasks import cancel_and_wait, for_each_concurrently
 from decube.model.reserved_keys import JOB_PREFIXES, SERVER_SECRETS
 from decube.pb.etcd import rpc_pb2 as rpc
 from decube.store.dumps import decode_dump_items
 from decube.store.remote import methods
 from decube.store.remote.errors import TOO_MANY_OPERATIONS
+from decube.store.renewals import wait_until_renewal_due
 from decube.store.types import (
     Compare,
     CompareOperator,
@@ -60,7 +61,6 @@ PROGRESS_KEY: Final = b"/decube/restore-in-progress"
 BATCH_KEYS_MAX: Final = 127
 BATCH_BYTES_MAX: Final = 1 << 20
 TRIES_MAX: Final = 8
-KEEP_ALIVES_PER_TTL: Final = 3
 LEASES_AT_ONCE: Final = 32
 
 _POSITION: Final = KeyRange(PROGRESS_KEY)
@@ -323,19 +323,15 @@ class RemoteRestore:
 
     async def _keep_leases_alive(self) -> None:
         """Keep the granted leases alive until their keys are written."""
+
+        async def renew(lease_id: LeaseId) -> None:
+            # The next round tries again; a put reports a lease that has ended.
+            with suppress(DecubeError):
+                await self._store.lease_keep_alive(lease_id)
+
         while True:
-            shortest_s = min(self._ttls.values(), default=1)
-            await self._clock.sleep(max(shortest_s / KEEP_ALIVES_PER_TTL, 0.5))
-            semaphore = asyncio.Semaphore(LEASES_AT_ONCE)
-
-            async def keep(lease_id: LeaseId, semaphore: asyncio.Semaphore = semaphore) -> None:
-                async with semaphore:
-                    try:
-                        await self._store.lease_keep_alive(lease_id)
-                    except DecubeError:
-                        return  # The next round tries again; a put reports a lease that has ended.
-
-            await asyncio.gather(*map(keep, tuple(self._ttls)))
+            await wait_until_renewal_due(self._ttls, self._clock)
+            await for_each_concurrently(tuple(self._ttls), renew, at_once=LEASES_AT_ONCE)
 
     async def _read_restore_progress(self) -> KeyValue | None:
         kvs = (await self._store.range(RangeRequest(range=_POSITION))).kvs
