@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Final, Literal, NamedTuple, Protocol
 import structlog
 
 from decube.kit.errors import DecubeError
+from decube.kit.tasks import run_all
 from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.metadata import AnyObject, ObjectKey, key_of, uid_of
@@ -129,12 +130,16 @@ class EventRecorder:
         return batch
 
     async def _write_event_batch(self, batch: list[tuple[PendingEvent, datetime]]) -> None:
-        last_times = dict(batch)
-        new: dict[PendingEvent, Event] = {}
-        for record, count in Counter(record for record, _ in batch).items():
-            timestamp = rfc3339(last_times[record])
-            if not await self._try_bump_event_count(record, count, timestamp):
-                new[record] = _new_event(record, count, timestamp)
+        timestamps = {record: rfc3339(time) for record, time in dict(batch).items()}
+        counts = Counter(record for record, _ in batch)
+
+        async def aggregate(record: PendingEvent) -> None:
+            if await self._try_bump_event_count(record, counts[record], timestamps[record]):
+                del counts[record]
+
+        # Concurrent updates share a commit.
+        await run_all(*(aggregate(record) for record in counts if hash(record) in self._written))
+        new = {record: _new_event(record, counts[record], timestamps[record]) for record in counts}
         if not new:
             return
         names = await self._sink.create(list(new.values()))
@@ -147,9 +152,7 @@ class EventRecorder:
 
     async def _try_bump_event_count(self, record: PendingEvent, count: int, timestamp: str) -> bool:
         """Increase the `count` of an existing Event. Return False if a new Event is needed."""
-        written = self._written.get(hash(record))
-        if written is None:
-            return False
+        written = self._written[hash(record)]
         if self._clock.monotonic_s() - written.created_s > self._sink.aggregation_s:
             return False
         total = written.total + count

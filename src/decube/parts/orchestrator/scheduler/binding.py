@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 import structlog
 
 from decube.kit.errors import DecubeError
+from decube.kit.tasks import for_each_concurrently
 from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.events import EventRecorder, InvolvedObject, PendingEvent
 from decube.parts.orchestrator.model.conditions import (
@@ -51,6 +52,7 @@ if TYPE_CHECKING:
     )
     from decube.parts.orchestrator.scheduler.queue import QueuedPod
 
+_PREEMPTIONS_AT_ONCE: Final = 32
 _log = structlog.get_logger("decube.scheduler")
 
 
@@ -108,7 +110,8 @@ class Binder:
         self, failures: Sequence[SchedulingFailure]
     ) -> set[QueuedPod]:
         """Record why pods are unschedulable, and delete their victims. Return the pods to retry."""
-        now, updates, to_retry = rfc3339(self._clock.now()), [], set()
+        now, updates = rfc3339(self._clock.now()), []
+        to_retry: set[QueuedPod] = set()
         for failure in failures:
             pod, message = failure.pod, failure.message
             involved = _pod_event_reference(pod.key, pod.uid)
@@ -117,13 +120,18 @@ class Binder:
             )
             if message != pod.message:
                 updates.append(_new_unschedulable_status_update(failure, now))
+
+        async def preempt(failure: SchedulingFailure) -> None:
+            for key, victim in failure.victims:
+                if not await self._delete_preemption_victim(failure, key, victim.uid):
+                    to_retry.add(failure.pod)
+
         try:
             await self._registry.update_many(PODS, updates)
             for failure in failures:
                 failure.pod.message = failure.message
-                for key, victim in failure.victims:
-                    if not await self._delete_preemption_victim(failure, key, victim.uid):
-                        to_retry.add(failure.pod)
+            preemptions = (failure for failure in failures if failure.victims)
+            await for_each_concurrently(preemptions, preempt, at_once=_PREEMPTIONS_AT_ONCE)
         except (StatusError, DecubeError) as error:
             _log.warning("failed to update the status of unschedulable pods", error=str(error))
             return {failure.pod for failure in failures}

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from decube.kit.tasks import for_each_concurrently
 from decube.parts.orchestrator.apiserver.handlers.lists import list_response
 from decube.parts.orchestrator.apiserver.handlers.reads import parse_list_query
 from decube.parts.orchestrator.apiserver.http.content import negotiate_object_table_or_metadata
@@ -38,11 +39,13 @@ if TYPE_CHECKING:
         QueryParameters,
         ResourceRequest,
     )
+    from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
     from decube.parts.orchestrator.registry.service import Registry
     from decube.parts.orchestrator.registry.webhooks.conversion import CustomResourceConverter
     from decube.store.protocol import Store
 
+_DELETE_COLLECTION_WORKERS: Final = 32
 _RETURN_DELETED_OBJECT: Final = frozenset(
     {
         "csidrivers.storage.k8s.io",
@@ -137,15 +140,33 @@ class DeleteHandler:
             if query.selection.matches_everything:  # no selector can match an unreadable row
                 keys += listing.unreadable
                 listing.unreadable.clear()
-            for key in keys:
-                try:
-                    await self._registry.delete(kind, *kind.parse_key(key), options, write_options)
-                except StatusError as error:
-                    if error.reason != "NotFound":
-                        raise
+            await self._delete_objects(kind, keys, options, write_options)
         at_list_revision = msgspec.structs.replace(query, revision=listing.revision)
         deleted = ListIterator(store, kind, at_list_revision)
         return await list_response(kind, deleted, request, self._clock.now())
+
+    async def _delete_objects(
+        self,
+        kind: ResourceKind,
+        keys: list[bytes],
+        options: DeleteOptions,
+        write_options: WriteOptions,
+    ) -> None:
+        """Delete objects concurrently. After a rejection, only those in flight are finished."""
+        rejections: list[StatusError] = []
+
+        async def delete(key: bytes) -> None:
+            if rejections:
+                return
+            try:
+                await self._registry.delete(kind, *kind.parse_key(key), options, write_options)
+            except StatusError as error:
+                if error.reason != "NotFound":
+                    rejections.append(error)
+
+        await for_each_concurrently(keys, delete, at_once=_DELETE_COLLECTION_WORKERS)
+        if rejections:
+            raise rejections[0]
 
 
 class EvictionHandler:

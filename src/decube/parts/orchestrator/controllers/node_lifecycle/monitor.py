@@ -9,6 +9,7 @@ import structlog
 from typing_extensions import override
 
 from decube.kit.errors import DecubeError
+from decube.kit.tasks import for_each_concurrently
 from decube.parts.orchestrator.controllers.node_lifecycle.health import NodeHealthTracker
 from decube.parts.orchestrator.controllers.pod_garbage_collector import plan_marking_pod_failed
 from decube.parts.orchestrator.controllers.runtime.controller import (
@@ -38,6 +39,7 @@ ORPHAN_QUARANTINE_S: Final = 40.0
 """How long a deleted node has to register again before its pods are deleted."""
 _MONITOR_PERIOD_S: Final = 5.0
 _MONITOR_PERIOD_S_MIN: Final = 0.5
+_CLEANUPS_AT_ONCE: Final = 8
 _log = structlog.get_logger("decube.nodes")
 
 
@@ -94,10 +96,15 @@ class NodeMonitorController(CustomQueueController[str]):
             # The usual case. Scanning all pods would delay API requests.
             self._orphans = OrphanedPodCollector()
             return bool(steps)
-        for node_name, cleanup in self._orphans.plan(snapshot, now_s).items():
+        cleanups = self._orphans.plan(snapshot, now_s)
+
+        async def clean_up(node_name: str) -> None:
+            cleanup = cleanups[node_name]
             if await is_object_deleted_in_storage(registry, NODES, ("", node_name)):
                 await _send_writes_and_log_errors(registry, cleanup.status_updates)
                 await _send_writes_and_log_errors(registry, cleanup.deletions)
+
+        await for_each_concurrently(cleanups, clean_up, at_once=_CLEANUPS_AT_ONCE)
         return bool(steps)
 
 

@@ -66,3 +66,11 @@ async def test_a_precondition_in_the_body_overrides_that_in_the_query(api: OwnAp
     uid = (await api.send(Request("GET", f"{MAPS}/a"))).item["metadata"]["uid"]
     deletion = Request("DELETE", f"{MAPS}/a?uid=other", {"preconditions": {"uid": uid}})
     assert (await api.send(deletion)).status == 200
+
+
+async def test_a_rejection_ends_the_deletion_of_a_collection(api: OwnApi) -> None:
+    for number in range(40):
+        last = await api.send(Request("POST", MAPS, {"metadata": {"name": f"d{number:02}"}}))
+    only_last = {"preconditions": {"uid": last.item["metadata"]["uid"]}}
+    assert (await api.send(Request("DELETE", MAPS, only_last))).status == 409
+    assert len(names(await api.send(Request("GET", MAPS)))) == 43
