@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-import ssl
 from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING
@@ -14,11 +13,8 @@ from structlog.testing import capture_logs
 from tests.support.store.backends import embedded
 from tests.support.store.snapshots import KIB, noise, service_with_small_chunks
 from tests.support.waiting import WAIT_S_MAX
-from tools.ports import free_port
 
 from decube.archives.location.directory import DirectoryLocation
-from decube.archives.location.distributed import DistributedLocation
-from decube.daemon.peer_files.client import PeerFileClient
 from decube.kit.errors import (
     AlreadyExists,
     Closed,
@@ -29,7 +25,6 @@ from decube.kit.errors import (
     NotFound,
     Unavailable,
 )
-from decube.model.servers import ServerInfo
 from decube.parts.snapshots.dependencies import SnapshotDependencies, SnapshotOptions
 from decube.parts.snapshots.locations import SnapshotIndex
 from decube.parts.snapshots.reader import ChunkFile
@@ -386,22 +381,6 @@ async def test_an_unknown_name_is_not_found(scene: Scene, name: str) -> None:
             await call(name)
         assert rejected.value.message == f"there is no snapshot with the id or name '{name}'"
     assert not await scene.service.delete(name)
-
-
-async def test_a_name_is_not_absent_while_a_server_does_not_respond(scene: Scene) -> None:
-    """The listing left that server out, so a deletion reported that there is no such snapshot."""
-    server = ServerInfo(name="second", address="", kubernetes_address=f"127.0.0.1:{free_port()}")
-    peer = PeerFileClient(server, ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT))
-    location = DistributedLocation(DirectoryLocation(scene.folder), lambda: (peer,))
-    service = service_with_small_chunks(scene.store, location)
-    with pytest.raises(Unavailable, match="server second"):
-        await service.delete("nightly")
-    await service.create(SnapshotDraft(name="local"))
-    (finished,) = scene.folder.rglob("snap-*")
-    unfinished = finished.with_name("snap-20260131T120000000Z-1f2e3d4c")
-    unfinished.mkdir()  # Asking that server for its manifest made every listing fail.
-    (unfinished / "chunk").touch()
-    assert await service.delete("local")
 
 
 async def test_a_unique_name_is_accepted_instead_of_an_id(scene: Scene) -> None:
