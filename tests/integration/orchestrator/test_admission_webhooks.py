@@ -120,6 +120,23 @@ def test_a_webhook_that_is_down_counts_by_its_failure_policy(cluster: Cluster) -
     cluster.create("lucky")
 
 
+def test_a_denial_ends_the_deletion_of_a_collection(cluster: Cluster) -> None:
+    """Webhooks see one deletion after the other, as with kube-apiserver."""
+    kubectl, names = cluster.server.kubectl, ("row-1", "row-2", "row-3")
+    for name in names:
+        cluster.create(name)
+    kubectl("label", "configmaps", *names, "row=yes")
+    hook = cluster.webhooks.hook(
+        "/row", lambda request: {"allowed": request["oldObject"]["metadata"]["name"] != "row-2"}
+    )
+    hook["rules"][0]["operations"] = ["DELETE"]
+    cluster.configure("Validating", hook)
+    path = "/api/v1/namespaces/default/configmaps?labelSelector=row"
+    assert "denied the request" in kubectl("delete", "--raw", path, is_ok=False)
+    left = kubectl("get", "configmaps", "-l", "row", "-o", "name")
+    assert left.split() == ["configmap/row-2", "configmap/row-3"]
+
+
 def test_deletions_and_dry_runs_are_checked(cluster: Cluster) -> None:
     cluster.create("kept")
     hook = cluster.webhooks.hook("/keep", lambda request: {"allowed": not request["oldObject"]})

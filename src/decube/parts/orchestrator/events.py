@@ -134,8 +134,12 @@ class EventRecorder:
         counts = Counter(record for record, _ in batch)
 
         async def aggregate(record: PendingEvent) -> None:
-            if await self._try_bump_event_count(record, counts[record], timestamps[record]):
-                del counts[record]
+            try:
+                if not await self._try_bump_event_count(record, counts[record], timestamps[record]):
+                    return
+            except (StatusError, DecubeError) as error:
+                _log.debug("an event was not updated", error=str(error))
+            del counts[record]
 
         # Concurrent updates share a commit.
         await run_all(*(aggregate(record) for record in counts if hash(record) in self._written))

@@ -198,7 +198,7 @@ class ObjectCreator:
             RESOURCE_QUOTAS, namespace
         ):
             return False
-        return not await self._admission.intercepts_controller_writes(kind)
+        return not await self._admission.has_dynamic_admission(kind, user=None)
 
     async def create_replicas_from_template(
         self, kind: ResourceKind, body: Object, options: WriteOptions, count: int

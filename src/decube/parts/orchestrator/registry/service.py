@@ -175,6 +175,10 @@ class Registry:
         """Create an object whose `metadata.namespace` is set. Raises `StatusError`."""
         return cast("ObjectT", await self._creator.create(kind, cast("Object", item), options))
 
+    async def has_dynamic_admission(self, kind: ResourceKind, options: WriteOptions) -> bool:
+        """Return whether admission webhooks or policies can see a write."""
+        return await self._admission.has_dynamic_admission(kind, options.user)
+
     async def can_replicas_share_admission(self, kind: ResourceKind, namespace: str) -> bool:
         """Return whether replicas may share one admission: no quota, webhook or policy applies."""
         return await self._creator.can_replicas_share_admission(kind, namespace)

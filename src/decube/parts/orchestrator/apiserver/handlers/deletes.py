@@ -164,7 +164,10 @@ class DeleteHandler:
                 if error.reason != "NotFound":
                     rejections.append(error)
 
-        await for_each_concurrently(keys, delete, at_once=_DELETE_COLLECTION_WORKERS)
+        # kube-apiserver has one worker, and a webhook can rely on it, as to keep the last object.
+        is_serial = await self._registry.has_dynamic_admission(kind, write_options)
+        workers = 1 if is_serial else _DELETE_COLLECTION_WORKERS
+        await for_each_concurrently(keys, delete, at_once=workers)
         if rejections:
             raise rejections[0]
 

@@ -280,9 +280,9 @@ class AdmissionChain:
         """Return whether an admission webhook or policy might apply to a user's write of a kind."""
         return self._dynamic is not None and self._dynamic.may_apply_to_write(kind, user)
 
-    async def intercepts_controller_writes(self, kind: ResourceKind) -> bool:
-        """Return whether webhooks or policies apply to a built-in controller's write of a kind."""
-        return self._dynamic is not None and await self._dynamic.applies_to_write(kind, None)
+    async def has_dynamic_admission(self, kind: ResourceKind, user: User | None) -> bool:
+        """Return whether webhooks or policies can see a write. Built-in controllers are no user."""
+        return self._dynamic is not None and await self._dynamic.applies_to_write(kind, user)
 
     async def validate(self, attributes: AdmissionAttributes) -> None:
         """Run validating admission on a valid object. Raises `StatusError` to deny the request."""
