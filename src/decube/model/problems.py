@@ -12,6 +12,9 @@ FULL_STORE_STEP: Final = (
     "delete data, or raise etcd.quota_backend_bytes; `decube kv --help` lists how to compact and "
     "to clear the alarm"
 )
+ALARM_STEP: Final = (
+    f"{FULL_STORE_STEP}. If `decube migrate` has raised it, use the new store instead"
+)
 
 
 class Problem(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):

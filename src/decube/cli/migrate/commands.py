@@ -52,6 +52,8 @@ def migrate(
     made read-only, the last changes are applied, and clients can use the target:
     this takes less than a second. If it fails, the source is writable again.
 
+    Keys get new revisions: release locks and end elections before the switch.
+
     After an interruption, the same command continues. A guide is in
     docs/howto/migrate.md.
 

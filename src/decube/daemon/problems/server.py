@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 from decube.access.permissions import Permission
 from decube.election.leadership import Leadership
 from decube.kit.clock import SystemClock
-from decube.model.problems import FULL_STORE_STEP, LEADER_LACKS_PART, Problem
+from decube.model.problems import ALARM_STEP, FULL_STORE_STEP, LEADER_LACKS_PART, Problem
 from decube.serving.problem_source import ProblemSource
 
 if TYPE_CHECKING:
@@ -59,7 +59,7 @@ def find_server_problems(server: NodeInfoSource) -> Iterator[Problem]:
         yield problem(severity="error", reason="Unhealthy", message=stopped, next_step=_LOG_STEP)
     if alarm := server.alarm():
         message = f"the store is full and rejects writes (alarm {alarm})"
-        yield problem(severity="error", reason="Alarm", message=message, next_step=FULL_STORE_STEP)
+        yield problem(severity="error", reason="Alarm", message=message, next_step=ALARM_STEP)
     if degraded := server.degraded():
         yield problem(severity="warning", reason="Degraded", message=degraded, next_step=_LOG_STEP)
     if node.role == "none" and not node.is_leader and not node.leader_addr:

@@ -18,7 +18,7 @@ from decube.kit.clock import SystemClock
 from decube.kit.errors import DecubeError, Unavailable
 from decube.kit.text import count_of
 from decube.kit.version import product_version
-from decube.model.problems import FULL_STORE_STEP
+from decube.model.problems import ALARM_STEP
 from decube.parts.etcd_clusters.problems import find_cluster_problems
 from decube.parts.etcd_clusters.types import KnownCluster
 from decube.parts.orchestrator.diagnosis.cluster import diagnose_node
@@ -43,9 +43,7 @@ def check_server(target: Target) -> Iterator[Result]:
     if target.health is None:
         yield _explain_missing_server(target)
     elif "NOSPACE" in target.health:
-        yield Result(
-            "error", "the store is full and rejects writes (alarm NOSPACE)", FULL_STORE_STEP
-        )
+        yield Result("error", "the store is full and rejects writes (alarm NOSPACE)", ALARM_STEP)
     elif KEYRING_PROBLEM in target.health:
         yield Result("error", target.health, "see the finding of secret/store")
     elif _is_waiting(target) or target.health == THIRD_NEEDED:
