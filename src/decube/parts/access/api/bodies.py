@@ -12,9 +12,9 @@ import msgspec
 
 from decube.access.authentication.signed_tokens.types import AUDIENCE, TTL_S_DEFAULT
 from decube.access.authorization.rules import Rule
-from decube.access.authorization.types import AggregationRule, AnyBinding, AnyRole, RoleRef, Subject
+from decube.access.authorization.types import AnyBinding, AnyRole, RoleRef, Subject
 from decube.kit.errors import Invalid
-from decube.model.selector import LabelSelector
+from decube.model import selector
 from decube.parts.access.types import Allowed, SignedTokenKind, TokenKind, TokenView
 
 if TYPE_CHECKING:
@@ -133,16 +133,19 @@ class PolicySubject(Subject, frozen=True, forbid_unknown_fields=True, omit_defau
     """A user, a group or a service account."""
 
 
-class PolicySelector(LabelSelector, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
+# These two keep the names of their released OpenAPI schemas.
+class LabelSelector(
+    selector.LabelSelector, frozen=True, forbid_unknown_fields=True, omit_defaults=True
+):
     """Selects ClusterRoles by their labels. An empty one selects all."""
 
 
-class PolicyAggregationRule(
-    AggregationRule, frozen=True, forbid_unknown_fields=True, omit_defaults=True
+class AggregationRule(
+    msgspec.Struct, frozen=True, rename="camel", forbid_unknown_fields=True, omit_defaults=True
 ):
     """Selects the ClusterRoles whose rules an aggregated ClusterRole has."""
 
-    cluster_role_selectors: tuple[PolicySelector, ...] = ()
+    cluster_role_selectors: tuple[LabelSelector, ...] = ()
 
 
 class Policy(
@@ -159,7 +162,7 @@ class Policy(
     kind: str
     metadata: PolicyMetadata = PolicyMetadata()
     rules: tuple[PolicyRule, ...] | None = None
-    aggregation_rule: PolicyAggregationRule | None = None
+    aggregation_rule: AggregationRule | None = None
     role_ref: RoleRef | None = None
     subjects: tuple[PolicySubject, ...] | None = None
 
