@@ -78,10 +78,11 @@ class ProcessJob(SupervisedJob):
         """Return whether a job whose command has exited is over. Stops daemons that it left."""
         if not self._is_stopping and self.output >= 0:
             return False
+        adopted = self._tree.adopted()
         # This runs at each event, and sessions are far cheaper to read than environments.
-        if not self._is_stopping and self.pid in map(session_of, self._tree.adopted()):
+        if not self._is_stopping and self.pid in map(session_of, adopted):
             return False
-        remaining = self._adopted()
+        remaining = self._own_among(adopted)
         if self._is_stopping:
             return not remaining or self._kills > _KILLS_MAX
         if remaining:
@@ -100,7 +101,7 @@ class ProcessJob(SupervisedJob):
         self._kills += number == signal.SIGKILL
         command = [self.pid] if self._exit is None else []
         groups = set(command)
-        for pid in self._tree.with_descendants([*command, *self._adopted()]):
+        for pid in self._tree.with_descendants([*command, *self._own_among(self._tree.adopted())]):
             with contextlib.suppress(OSError):
                 groups.add(os.getpgid(pid))
                 self.sessions.add(os.getsid(pid))
@@ -109,10 +110,10 @@ class ProcessJob(SupervisedJob):
                 os.killpg(group, number)
                 os.killpg(group, signal.SIGCONT)  # a stopped process handles no other signal
 
-    def _adopted(self) -> list[int]:
+    def _own_among(self, adopted: list[int]) -> list[int]:
         return [
             pid
-            for pid in self._tree.adopted()
+            for pid in adopted
             if session_of(pid) in self.sessions or attempt_of(pid) == self.result["id"]
         ]
 
@@ -122,7 +123,7 @@ class ProcessJob(SupervisedJob):
         while self.output >= 0 and pieces_left and self.read():
             pieces_left -= 1
         self.close_output()
-        if self._kills > _KILLS_MAX and (survivors := self._adopted()):
+        if self._kills > _KILLS_MAX and (survivors := self._own_among(self._tree.adopted())):
             self.note(f"cannot kill the processes {', '.join(map(str, survivors))}")
         exit_code, reason = self._exit or (None, "")
         self.finish(exit_code, (self.cgroup.oom_reason() if self.cgroup else "") or reason)
