@@ -36,9 +36,7 @@ class BackupState(NamedTuple):
     @property
     def newest(self) -> SnapshotView | None:
         """The newest snapshot that can be restored."""
-        return next(
-            (view for view in self.snapshots if view.status == "completed" and not view.error), None
-        )
+        return next((view for view in self.snapshots if view.is_restorable), None)
 
     @property
     def has_damaged(self) -> bool:

@@ -206,18 +206,17 @@ class Snapshots:
     async def list_own(self, limit: int = 0, continue_token: str = "") -> SnapshotPage:
         """Like `list`, without other stores that share the location.
 
-        A page can be short: the search stops once it has a snapshot that can be restored.
+        Pages are joined until one has a restorable snapshot, so the result can exceed `limit`.
         """
         # A failed attempt has no cluster id.
         own = ("", f"{(await self._source.status()).cluster_id:016x}")
         snapshots: list[SnapshotView] = []
-        room, unreadable = limit or PAGE_LIMIT_DEFAULT, 0
+        unreadable = 0
         for _ in range(_SEARCHED_PAGES_MAX):
-            views, continue_token, omitted = await self.list(room - len(snapshots), continue_token)
+            views, continue_token, omitted = await self.list(limit, continue_token)
             snapshots += (view for view in views if view.cluster_id in own)
             unreadable += omitted
-            has_backup = any(view.status == "completed" and not view.error for view in snapshots)
-            if has_backup or not continue_token or len(snapshots) == room:
+            if not continue_token or any(view.is_restorable for view in snapshots):
                 break
         return SnapshotPage(snapshots, continue_token, unreadable)
 

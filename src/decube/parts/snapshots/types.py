@@ -44,6 +44,11 @@ class SnapshotView(msgspec.Struct, frozen=True, kw_only=True):
     progress: float = 0.0
     error: str = ""
 
+    @property
+    def is_restorable(self) -> bool:
+        """Whether it is completed, and not known to be damaged."""
+        return self.status == "completed" and not self.error
+
 
 class SnapshotProgress(msgspec.Struct, frozen=True, kw_only=True):
     """The progress of an activity with a snapshot on the server that gets the request.

@@ -57,7 +57,13 @@ SnapshotLimit = Annotated[
         maximum=PAGE_LIMIT_MAX,
     ),
 ]
-Own = Annotated[bool, Query("Whether to omit the snapshots of other stores in the same location.")]
+Own = Annotated[
+    bool,
+    Query(
+        "Whether to omit the snapshots of other stores in the same location. Pages are then "
+        "joined until one has a restorable snapshot, which can exceed `limit`."
+    ),
+]
 Wait = Annotated[bool, Query("Whether to wait until the snapshot is completed (the default).")]
 
 
