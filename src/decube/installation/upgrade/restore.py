@@ -34,11 +34,12 @@ _AT_FDCWD, _RENAME_EXCHANGE = -100, 2
 
 
 def is_restorable(layout: Layout, installation: Installation) -> bool:
-    """Return whether the store is this server's alone."""
+    """Return whether the store is this server's alone, and in its usual directory."""
     settings = load_server_settings(layout, installation).settings
     return (
         effective_backend(settings, layout.server_data) == "embedded"
         and settings.replication.role == "none"
+        and not (settings.etcd.data_dir or settings.etcd.wal_dir)
     )
 
 
