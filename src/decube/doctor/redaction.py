@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from base64 import b64encode
 from typing import TYPE_CHECKING, Final
 
 from decube.access.audit.redaction import MASK, is_secret_name, redact_text
@@ -36,8 +37,10 @@ class Redactor:
     """Masks known values, also in JSON, URLs and base64, and whatever looks like a secret."""
 
     def __init__(self, secrets: Iterable[str]) -> None:
-        maskable = (secret for secret in secrets if len(secret) >= _LENGTH_MIN)
+        maskable = [secret for secret in secrets if len(secret) >= _LENGTH_MIN]
         encodings = secret_encodings(maskable, _LENGTH_MIN)
+        # Those omit the last characters of base64, which depend on what follows.
+        encodings += (b64encode(secret.encode(errors="surrogateescape")) for secret in maskable)
         texts = (encoding.decode(errors="surrogateescape") for encoding in encodings)
         self._encodings = sorted(texts, key=len, reverse=True)
 

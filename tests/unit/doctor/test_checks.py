@@ -93,3 +93,7 @@ def test_a_server_without_its_disk_is_explained(tmp_path: Path) -> None:
     assert "mount its disk" in result.remedy
     prepare_first_server(layout.server_data, "one", "192.0.2.1")
     assert not list(machine.check_server_data(target))
+
+
+def test_the_base64_of_a_secret_is_masked_to_its_end() -> None:
+    assert Redactor(["hunter22"]).redact("aHVudGVyMjI=") == "********"
