@@ -162,17 +162,9 @@ def format_paths(fields: FieldSet, prefix: str = "") -> Iterator[str]:
     steps = sorted((step for step in fields if step != SELF), key=_path_element_sort_key)
     for step in steps:
         if includes_field_itself(fields[step]):
-            yield f"{prefix}{_format_path_element(step)}"
+            yield f"{prefix}{format_path_element(step)}"
     for step in steps:
-        yield from format_paths(fields[step], f"{prefix}{_format_path_element(step)}")
-
-
-def format_path(steps: Iterable[str]) -> str:
-    """Return the elements of one `FieldsV1` path as text."""
-    text = ""
-    for step in steps:
-        text = shorten_for_message(text) + _format_path_element(step)
-    return text
+        yield from format_paths(fields[step], f"{prefix}{format_path_element(step)}")
 
 
 def _path_element_sort_key(step: str) -> tuple[str, list[tuple[str, bool, Any]]]:
@@ -188,7 +180,8 @@ def _path_element_sort_key(step: str) -> tuple[str, list[tuple[str, bool, Any]]]
     ]
 
 
-def _format_path_element(step: str) -> str:
+def format_path_element(step: str) -> str:
+    """Return one element of a `FieldsV1` path as text, such as `.spec` or `[name="a"]`."""
     prefix, _, text = step.partition(":")
     if prefix == "f":
         return f".{text}"

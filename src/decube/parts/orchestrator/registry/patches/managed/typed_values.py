@@ -6,19 +6,20 @@ from collections import Counter, deque
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from decube import _native
+from decube.kit.documents.limits import shorten_for_message
 from decube.parts.orchestrator.registry.patches.managed.field_sets import (
     MEMBER,
     SELF,
     FieldSet,
     difference,
-    format_path,
+    format_path_element,
     includes_field_itself,
     recursive_difference,
     union,
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
+    from collections.abc import Iterable
 
     from decube.parts.orchestrator.model.metadata import JsonValue, Object
     from decube.parts.orchestrator.registry.patches.managed.shapes import MergeSchema
@@ -125,9 +126,10 @@ class AppliedFieldCollector:
 
     def __init__(self) -> None:
         self.errors: list[str] = []
+        self._path_texts: dict[tuple[str, ...], str] = {(): ""}
 
     def collect_fields(
-        self, value: JsonValue, shape: MergeSchema, path: Sequence[str] = ()
+        self, value: JsonValue, shape: MergeSchema, path: tuple[str, ...] = ()
     ) -> FieldSet:
         """Return the paths of the fields that a value sets, as a `FieldsV1` set."""
         if shape.is_atomic or not value:
@@ -137,13 +139,15 @@ class AppliedFieldCollector:
         return self._collect_list_fields(value, shape, path) if isinstance(value, list) else {}
 
     def _collect_map_fields(
-        self, value: dict[str, Any], shape: MergeSchema, path: Sequence[str]
+        self, value: dict[str, Any], shape: MergeSchema, path: tuple[str, ...]
     ) -> FieldSet:
         fields: FieldSet = {}
         for name, item in value.items():
             field, child_path = shape.field_schemas.get(name), (*path, f"f:{name}")
             if field is None and shape.items is None:
-                self.errors.append(f"{format_path(child_path)}: field not declared in schema")
+                self.errors.append(
+                    f"{self._format_path(path)}.{name}: field not declared in schema"
+                )
             child = field or shape.item_schema
             child_fields = self.collect_fields(item, child, child_path)
             if child_fields:
@@ -153,14 +157,14 @@ class AppliedFieldCollector:
         return fields
 
     def _collect_list_fields(
-        self, value: list[Any], shape: MergeSchema, path: Sequence[str]
+        self, value: list[Any], shape: MergeSchema, path: tuple[str, ...]
     ) -> FieldSet:
         fields: FieldSet = {}
         for item in value if shape.keys is not None else ():
             step = shape.path_element_of_item(item)
             if step in fields:
-                key = format_path((step,))
-                self.errors.append(f"{format_path(path)}: duplicate entries for key {key}")
+                key = format_path_element(step)
+                self.errors.append(f"{self._format_path(path)}: duplicate entries for key {key}")
             child_fields = (
                 {}
                 if step in fields
@@ -168,6 +172,13 @@ class AppliedFieldCollector:
             )
             fields[step] = {SELF: MEMBER, **child_fields} if child_fields else MEMBER
         return fields
+
+    def _format_path(self, path: tuple[str, ...]) -> str:
+        """Return a path as text. It is cached, because many errors can be below one long key."""
+        if path not in self._path_texts:
+            text = self._format_path(path[:-1]) + format_path_element(path[-1])
+            self._path_texts[path] = shorten_for_message(text)
+        return self._path_texts[path]
 
 
 def _is_granular_map_or_list(value: JsonValue, shape: MergeSchema) -> bool:
