@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 LINES = [(1, b"one\n"), (2, b"2 a\r\n"), (2, b"\n"), (2, b"2 a\r\n"), (3, b"no line break")]
-LOG = b"".join(b"2026-01-01T00:00:00.00000000%dZ %b" % line for line in LINES)
+LOG = b"".join(b"2026-01-01T00:00:00.00000%d000Z %b" % line for line in LINES)
 
 
 @pytest.fixture(autouse=True)
@@ -89,7 +89,7 @@ async def test_a_log_can_break_after_any_byte(query: dict[str, str]) -> None:
     assert await follow(respond, tailLines="9", **query) == expected
     assert "tailLines" not in queries[-1]
     # A later line of the other stream can have an earlier timestamp.
-    assert queries[-1]["sinceTime"] == "2025-12-31T23:59:59+00:00"
+    assert queries[-1]["sinceTime"] == "2025-12-31T23:59:59.000003+00:00"
 
 
 async def test_an_outage_has_a_limit(monkeypatch: pytest.MonkeyPatch) -> None:
