@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 from contextlib import asynccontextmanager, suppress
 from typing import TYPE_CHECKING, Final
+from weakref import WeakValueDictionary
 
 from decube.db.errors import LockLost, LockTimeout
 from decube.db.schema import ABSENT
@@ -41,6 +42,8 @@ _NAME_MAX: Final = 200
 _RENEWALS_PER_TTL: Final = 3
 _REVOKE_S_MAX: Final = 2.0
 _SYSTEM_CLOCK: Final = SystemClock()
+_WAIT_QUEUES: Final = WeakValueDictionary[tuple["Store", bytes], asyncio.Lock]()
+"""A client's waiters for a key queue here, so that a release wakes only the first of them."""
 
 
 class Lock:
@@ -127,10 +130,12 @@ async def _acquire(store: Store, lock: Lock, lease: LeaseId, deadline_s: float |
 
     Return False if an outage or a restore during the wait has ended the lease or its renewals.
     """
-    held_since = await _try_acquire(store, lock, lease)
+    if await _try_acquire(store, lock, lease) is None:
+        return not lock.is_lost
+    queue = _WAIT_QUEUES.setdefault((store, lock.key), asyncio.Lock())
     try:
-        async with asyncio.timeout_at(deadline_s):
-            while held_since is not None:
+        async with asyncio.timeout_at(deadline_s), queue:
+            while (held_since := await _try_acquire(store, lock, lease)) is not None:
                 request = WatchRequest(
                     range=KeyRange(lock.key), start_revision=Revision(held_since + 1)
                 )
@@ -138,7 +143,6 @@ async def _acquire(store: Store, lock: Lock, lease: LeaseId, deadline_s: float |
                 with suppress(Compacted):
                     async with store.watch(request) as batches:
                         await anext(batches)
-                held_since = await _try_acquire(store, lock, lease)
     except LockLost:
         return False
     except TimeoutError as error:

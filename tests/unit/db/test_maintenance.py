@@ -104,3 +104,21 @@ async def test_a_waiter_replaces_a_lease_that_it_has_lost(*, is_revoked: bool) -
             if is_revoked:
                 await store.lease_revoke(*(set(await store.leases()) - held))
         assert not await waiter
+
+
+async def test_a_release_wakes_one_waiter_of_a_client() -> None:
+    class RecordingStore(DelegatingStore):
+        async def _call(self, operation: str, call: Callable[[Store], Awaitable[T]]) -> T:
+            operations.append(operation)
+            return await call(self._store)
+
+    async def take_turn() -> int:
+        async with locked(store, Lock("default", "a"), None, TTL_S) as lock:
+            return lock.token
+
+    operations, waiters = list[str](), 100
+    async with embedded() as inner, asyncio.timeout(WAIT_S_MAX):
+        store = RecordingStore(inner)
+        tokens = await asyncio.gather(*(take_turn() for _ in range(waiters)))
+    assert len(set(tokens)) == waiters
+    assert operations.count("txn") <= 3 * waiters
