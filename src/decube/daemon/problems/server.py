@@ -9,7 +9,14 @@ from typing import TYPE_CHECKING, Final
 from decube.access.permissions import Permission
 from decube.election.leadership import Leadership
 from decube.kit.clock import SystemClock
-from decube.model.problems import ALARM_STEP, FULL_STORE_STEP, LEADER_LACKS_PART, Problem
+from decube.model.problems import (
+    ALARM_STEP,
+    FULL_STORE_STEP,
+    LEADER_LACKS_PART,
+    MAINTENANCE_FAILED,
+    NO_LEADER,
+    Problem,
+)
 from decube.serving.problem_source import ProblemSource
 
 if TYPE_CHECKING:
@@ -65,7 +72,7 @@ def find_server_problems(server: NodeInfoSource) -> Iterator[Problem]:
     if node.role == "none" and not node.is_leader and not node.leader_addr:
         yield problem(
             severity="warning",
-            reason="NoLeader",
+            reason=NO_LEADER,
             message="this server knows no leader, which runs controllers, schedules and snapshots",
             next_step="an election takes seconds; if this stays, check the store's quorum",
         )
@@ -101,7 +108,7 @@ def find_storage_problems(failure: str) -> Iterator[Problem]:
             resource="keys",
             name="files",
             severity="warning",
-            reason="MaintenanceFailed",
+            reason=MAINTENANCE_FAILED,
             message=failure,
             next_step="check the disk: if it is full, free space before the store stops writing",
         )

@@ -9,7 +9,7 @@ import msgspec
 from decube.client.routes import PROBLEMS
 from decube.doctor.findings import Check, Result, ok_unless
 from decube.kit.errors import Unimplemented
-from decube.model.problems import LEADER_LACKS_PART, ProblemList
+from decube.model.problems import LEADER_LACKS_PART, MAINTENANCE_FAILED, NO_LEADER, ProblemList
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 WORKLOADS_CHECK: Final = "cluster/workloads"
 _SOURCES: Final = ("kubernetes", "schedules", "runs", "issuers")
 """Other checks apply the rules of the other sources, and of nodes, also without a server."""
-_SERVER_REASONS: Final = (LEADER_LACKS_PART, "MaintenanceFailed", "NoLeader")
+_SERVER_REASONS: Final = (LEADER_LACKS_PART, MAINTENANCE_FAILED, NO_LEADER)
 """The server's own problems that no other check can see."""
 _READ_MAX: Final = 1000
 _SHOWN_MAX: Final = 20
