@@ -34,7 +34,7 @@ from decube.containers.types import CONTAINERD_SOCKET
 from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import DecubeError, Unavailable
 from decube.kit.net.unix_sockets import peer_credentials
-from decube.kit.process.subprocesses import run_program
+from decube.kit.process.subprocesses import default_huge_pages, run_program
 from decube.kit.release import running_release
 
 if TYPE_CHECKING:
@@ -133,6 +133,7 @@ class ManagedContainerd:
                 stdout=output,
                 stderr=output,
                 start_new_session=True,
+                preexec_fn=default_huge_pages(),  # noqa: PLW1509 - it only calls the system
             )
 
     async def _wait_until_ready(self, process: subprocess.Popen[bytes]) -> None:

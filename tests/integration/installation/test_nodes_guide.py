@@ -76,6 +76,8 @@ def start_one_machine(guide: Guide, server: RootShell) -> str:
     server.run("\n".join(guide.commands("eval")))
     server.run("decube kubeconfig --file ~/.kube/config")  # This shell forgets its variables.
     expect(server, "kubectl get deployment web", "2/2")
+    huge_pages = "sed -n /^THP_enabled/p /proc/{}/status"
+    assert server.run(huge_pages.format("$(pidof containerd)")) == server.run(huge_pages.format(1))
     fetch(server.machine, server.run("kubectl get service web -o jsonpath={.spec.clusterIP}"))
 
     _package, *steps, follow = guide.commands("apt-get install busybox-static")

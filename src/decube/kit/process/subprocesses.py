@@ -3,18 +3,20 @@
 from __future__ import annotations
 
 import asyncio
-import ctypes
 import sys
 from asyncio.subprocess import DEVNULL, PIPE
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from decube.kit.errors import Unavailable
+from decube.kit.process.libc import LIBC
 
 if TYPE_CHECKING:
     from collections.abc import Callable
     from signal import Signals
 
 _PR_SET_PDEATHSIG: Final = 1
+_PR_SET_THP_DISABLE: Final = 41
 _REASON_MAX: Final = 500
 
 
@@ -40,7 +42,16 @@ async def run_program(*command: str, text: str = "") -> str:
 
 def parent_death_signal(signal: Signals) -> Callable[[], object] | None:
     """Return a `preexec_fn` that has Linux signal the child when this process exits."""
-    if sys.platform != "linux":
-        return None
-    prctl = ctypes.CDLL(None).prctl
-    return lambda: prctl(_PR_SET_PDEATHSIG, signal)
+    return _prctl_in_child(_PR_SET_PDEATHSIG, signal)
+
+
+def default_huge_pages() -> Callable[[], object] | None:
+    """Return a `preexec_fn` that gives the child the system's setting of transparent huge pages.
+
+    A process with an embedded store disables them, which all its descendants would inherit.
+    """
+    return _prctl_in_child(_PR_SET_THP_DISABLE, 0)
+
+
+def _prctl_in_child(option: int, value: int) -> Callable[[], object] | None:
+    return partial(LIBC.prctl, option, value, 0, 0, 0) if sys.platform == "linux" else None
