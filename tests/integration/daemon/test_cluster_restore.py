@@ -211,8 +211,15 @@ def test_a_second_restore_keeps_the_revocations_since_the_first(tmp_path: Path) 
             run("access", "tokens", "create", user)
         return str(json.loads(run("cluster", "snapshot", "-o", "json", *manager))["id"])
 
+    def create_damaged_snapshot() -> None:
+        before = set(server.data.rglob("chunk-*"))
+        run("snapshots", "create")
+        (chunk,) = set(server.data.rglob("chunk-*")) - before
+        chunk.write_bytes(b"damaged")
+
     def users_after_restore(backup: str) -> set[str]:
         run("snapshots", "create")
+        create_damaged_snapshot()  # It must not hide the older ones of its cluster.
         run("cluster", "restore", "--snapshot", backup, "--replace-data", "--yes", *manager)
         wait_until(lambda: cli("cluster", "status", *manager).returncode == 0, "it is restored")
         wait_until(lambda: cli("jobs", "list").returncode == 0, "the data is corrected")

@@ -42,9 +42,9 @@ class NewerSnapshots(NamedTuple):
         for snapshot_id, reason in page.unreadable.items():
             if restored_id and snapshot_id > restored_id and isinstance(reason, Denied):
                 raise reason
-        is_related = {self.cluster_id: True}
+        is_related: dict[str, bool | None] = {self.cluster_id: True}
         for manifest in page.manifests:
-            if manifest.cluster_id not in is_related:
+            if is_related.get(manifest.cluster_id) is None:
                 is_related[manifest.cluster_id] = await self._is_descendant(manifest, revision)
             if not is_related[manifest.cluster_id]:
                 continue
@@ -61,10 +61,11 @@ class NewerSnapshots(NamedTuple):
                 return collector, int(manifest.etcd_revision)
         return None
 
-    async def _is_descendant(self, manifest: Manifest, revision: int) -> bool:
+    async def _is_descendant(self, manifest: Manifest, revision: int) -> bool | None:
         """Return whether a snapshot is of an etcd that was restored from this one after a revision.
 
         One that was restored from an earlier backup lacks credentials that nobody revoked.
+        None: the snapshot is unreadable, so an older one of its cluster must tell.
         """
         if int(manifest.etcd_revision) <= revision:
             return False
@@ -80,6 +81,7 @@ class NewerSnapshots(NamedTuple):
                 await scan_dump(snapshot.dump, visit, TIMELINE_KEY + b"\0")
         except DecubeError as error:
             self.warn(f"cannot tell whether {manifest.id} is of this store: {error.message}")
+            return None
         return any(
             f"{cluster_id:016x}" == self.cluster_id and kept >= revision
             for cluster_id, kept in ancestors
