@@ -4,20 +4,23 @@ from __future__ import annotations
 
 import asyncio
 import json
+import signal
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pytest
 import pytest_asyncio
 from tests.support.nodes.containerd import IMAGE
 from tests.support.nodes.simulated_runtime import SimulatedRuntime
+from tests.support.waiting import WAIT_S_MAX
 
 from decube.containers.client import ContainerRuntime
+from decube.containers.managed_containerd import listener_pid
 from decube.containers.types import ContainerConfig, SandboxConfig
 from decube.kit.errors import DecubeError, Unavailable
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
-    from pathlib import Path
 
     from tests.support.nodes.containerd import Containerd
 
@@ -92,3 +95,22 @@ async def test_a_sandbox_can_be_stopped_while_it_starts(
         network.unlink()
     assert plugin.with_suffix(".log").read_text().split() == ["ADD", "DEL"]
     assert not await runtime.list_sandboxes({})
+
+
+async def test_exec_has_default_signals_and_leaks_no_descriptors(
+    runtime: ContainerRuntime, containerd: Containerd, tmp_path: Path
+) -> None:
+    pod = SandboxConfig(namespace="tests", name="one", uid="1", log_directory=tmp_path)
+    config = ContainerConfig(name="c", image=IMAGE, log_name="c.log")
+    container = await runtime.run_container(await runtime.run_sandbox(pod), pod, config)
+    code, _ = await runtime.exec_sync(container, ("sh", "-c", "kill -PIPE $$"), WAIT_S_MAX)
+    assert code == 128 + signal.SIGPIPE
+
+    def count_descriptors() -> int:
+        return len(list(Path(f"/proc/{listener_pid(containerd.socket)}/fd").iterdir()))
+
+    before = count_descriptors()
+    for _ in range(3):
+        with pytest.raises(DecubeError, match="not found"):
+            await runtime.exec_sync(container, ("missing",), WAIT_S_MAX)
+    assert count_descriptors() <= before

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from decube.containers.simulated.processes import Process, Sink, Spawner
     from decube.kit.clock import Clock
 
-_OUTPUT_S_MAX: Final = 1.0
+OUTPUT_S_MAX: Final = 1.0
 """How long to drain output after the main process exits: its children can keep the pipes open."""
 _LINE_MAX: Final = 16 * 1024
 _CGROUP_ROOT: Final = Path("/sys/fs/cgroup")
@@ -38,7 +38,6 @@ class SimulatedSandbox:
 
     id: str
     config: pb.PodSandboxConfig
-    handler: str
     created_ns: int
     files: dict[str, str]
     """The host paths of `/etc/hostname` and `/etc/resolv.conf`, by their path in containers."""
@@ -110,14 +109,12 @@ class SimulatedContainer:
             streams = StandardStreams(has_tty=self.config.tty, has_stdin=self.config.stdin)
             try:
                 self.process = await spawner.start(
-                    self._launch_spec, streams.files, pid_namespace=pid_namespace
+                    self._launch_spec, streams, pid_namespace=pid_namespace
                 )
             except SpawnError as error:
                 self.started_ns = time.time_ns()
                 self._record_exit(128, "StartError", str(error))
                 raise Internal(f"failed to create containerd task: {error}") from error
-            finally:
-                streams.release()
             self.streams = streams
             self._task = asyncio.create_task(
                 self._copy_output_until_exit(self.process, streams), name="container"
@@ -129,12 +126,11 @@ class SimulatedContainer:
         """Copy the output to the log and to attached clients until the process exits."""
         copying = asyncio.create_task(streams.copy(self._write_output), name="container-output")
         await process.exited.wait()
-        await asyncio.wait((copying,), timeout=_OUTPUT_S_MAX)
+        await asyncio.wait((copying,), timeout=OUTPUT_S_MAX)
         copying.cancel()
         streams.close_stdin()
         reason = "Completed" if process.code == 0 else "Error"
-        is_oom_killed = self._cgroup is not None and self._cgroup.remove()
-        self._record_exit(process.code, "OOMKilled" if is_oom_killed else reason)
+        self._record_exit(process.code, reason)
 
     async def _write_output(self, stream: str, data: bytes) -> None:
         if self._log is not None:
@@ -146,7 +142,9 @@ class SimulatedContainer:
                 self.sinks.discard(sink)
 
     def _record_exit(self, code: int, reason: str, message: str = "") -> None:
-        self.exit_code, self.reason, self.message = code, reason, message
+        is_oom_killed = self._cgroup is not None and self._cgroup.remove()
+        self.exit_code, self.message = code, message
+        self.reason = "OOMKilled" if is_oom_killed else reason
         self.finished_ns = time.time_ns()
         if self._log is not None:
             self._log.close()
@@ -194,10 +192,7 @@ class SimulatedContainer:
             self._launch_spec, self.process.pid, command, has_tty=has_tty
         )
         pid_namespace = f"/proc/{self.process.pid}/ns/pid"
-        try:
-            return await spawner.start(launch_spec, streams.files, pid_namespace=pid_namespace)
-        finally:
-            streams.release()
+        return await spawner.start(launch_spec, streams, pid_namespace=pid_namespace)
 
 
 class LogWriter:

@@ -27,7 +27,7 @@ _SCRATCH: Final = "/proc/driver"
 _PROPAGATION_FLAGS: Final = (_PRIVATE, _SLAVE, _SHARED)
 """The mount flag for each value of the CRI's `MountPropagation`."""
 _PR_CAPBSET_DROP, _PR_SET_NO_NEW_PRIVS, _PR_SET_PDEATHSIG = 24, 38, 1
-_SIGKILL: Final = 9
+_SIGKILL, _SIGPIPE, _SIGXFSZ, _SIG_DFL = 9, 13, 25, None
 _SCMP_FLTATR_CTL_NNP, _UNKNOWN_SYSCALL = 3, -1
 _SECCOMP_ACTIONS: Final = {
     "SCMP_ACT_ALLOW": 0x7FFF0000,
@@ -50,6 +50,8 @@ def main() -> None:
         with open(SPEC_FD, "rb") as file:
             spec = marshal.load(file)  # noqa: S302 - the runtime has written it
         os.set_inheritable(ERROR_FD, False)  # noqa: FBT003 - the only argument
+        for ignored_by_python in (_SIGPIPE, _SIGXFSZ):
+            _LIBC.signal(ignored_by_python, _SIG_DFL)
         _exec_in_container(spec)
     except (OSError, ValueError) as error:
         os.write(ERROR_FD, str(error).encode())

@@ -76,12 +76,23 @@ class Spawner:
         self._thread = ThreadPoolExecutor(1, "runtime-spawner")
 
     async def start(
-        self, launch_spec: Mapping[str, Any], streams: Sequence[int], *, pid_namespace: str
+        self, launch_spec: Mapping[str, Any], streams: StandardStreams, *, pid_namespace: str
     ) -> Process:
-        """Start a process with the descriptors of stdin, stdout and stderr. Raises `SpawnError`.
+        """Start a process. Raises `SpawnError`, and then closes `streams`.
 
         `pid_namespace` is the path of the namespace to enter, "" for a new one.
         """
+        try:
+            return await self._spawn(launch_spec, streams.files, pid_namespace)
+        except BaseException:
+            streams.close()
+            raise
+        finally:
+            streams.release()
+
+    async def _spawn(
+        self, launch_spec: Mapping[str, Any], streams: Sequence[int], pid_namespace: str
+    ) -> Process:
         loop = asyncio.get_running_loop()
         reader, writer = os.pipe()
         try:

@@ -9,11 +9,14 @@ import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from decube.containers.simulated.containers import SimulatedContainer, SimulatedSandbox
+from decube.containers.simulated.containers import (
+    OUTPUT_S_MAX,
+    SimulatedContainer,
+    SimulatedSandbox,
+)
 from decube.containers.simulated.images import ImageCatalogue, SimulatedImage
 from decube.containers.simulated.launch_spec import container_launch_spec
 from decube.containers.simulated.namespaces import (
-    CLONE_FLAGS,
     create_namespaces,
     create_socket_in_namespace,
 )
@@ -32,7 +35,6 @@ if TYPE_CHECKING:
 
 _HOST_PID_NAMESPACE: Final = "/proc/self/ns/pid"
 _HOST_NETWORK_NAMESPACE: Final = "/proc/self/ns/net"
-_OUTPUT_S_MAX: Final = 1.0
 _LOOPBACK: Final = "127.0.0.1"
 _PAUSE_COMMAND: Final = ("sleep", "infinity")
 """The pause process of a sandbox with a shared PID namespace."""
@@ -74,13 +76,13 @@ class SimulatedRuntime:
         has_network = self._networks is not None and options.network != pb.NODE
         kinds |= {"net"} if has_network else set()
         sandbox_id = self._new_id()
-        sandbox = SimulatedSandbox(sandbox_id, config, handler, time.time_ns(), {})
+        sandbox = SimulatedSandbox(sandbox_id, config, time.time_ns(), {})
         sandbox.files = _write_sandbox_files(self._directory / sandbox_id, config)
         hostname = config.hostname
         try:
             sandbox.namespaces = await self._spawner.call(
                 create_namespaces,
-                frozenset(kinds & CLONE_FLAGS.keys()),
+                frozenset(kinds),
                 hostname,
                 dict(config.linux.sysctls),
             )
@@ -189,13 +191,11 @@ class SimulatedRuntime:
                 launch_spec = container_launch_spec(config, SimulatedImage(["pause"]), {}, {})
                 try:
                     sandbox.pause_process = await self._spawner.start(
-                        launch_spec, streams.files, pid_namespace=""
+                        launch_spec, streams, pid_namespace=""
                     )
                 except SpawnError as error:
                     raise Internal(f"no first process: {error}") from error
-                finally:
-                    streams.release()
-                    streams.close()
+                streams.close()
         return f"/proc/{sandbox.pause_process.pid}/ns/pid"
 
     async def remove(self, container: SimulatedContainer) -> None:
@@ -235,8 +235,7 @@ class SimulatedRuntime:
         try:
             async with asyncio.timeout(timeout_s or None):
                 await process.exited.wait()
-            # Its children can keep the output open.
-            await asyncio.wait((copying,), timeout=_OUTPUT_S_MAX)
+            await asyncio.wait((copying,), timeout=OUTPUT_S_MAX)
         except TimeoutError:
             raise Unavailable(
                 f"failed to exec in container: timeout {timeout_s}s exceeded"

@@ -60,7 +60,6 @@ def sandbox_status(sandbox: SimulatedSandbox) -> pb.PodSandboxStatus:
         linux=pb.LinuxPodSandboxStatus(namespaces=pb.Namespace(options=options)),
         labels=sandbox.config.labels,
         annotations=sandbox.config.annotations,
-        runtime_handler=sandbox.handler,
     )
 
 
