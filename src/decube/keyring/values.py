@@ -15,6 +15,7 @@ from decube.keyring.keys import JOBS, KUBERNETES
 from decube.keyring.row import KEY
 from decube.kit.crypto.encryption import UnknownSecret, UnreadableValue, secret_id
 from decube.kit.errors import Corrupt, Damaged
+from decube.kit.tasks import for_each_concurrently
 from decube.kit.text import escape_bytes
 from decube.store.pages import read_all
 from decube.store.types import Delete, KeyRange, Put, RangeRequest, Txn, has_revision
@@ -144,10 +145,8 @@ async def remove_encrypted_values(
 
 async def reencrypt_secrets(store: Store, write: Write, encryption: Encryption) -> None:
     """Re-encrypt with the first key each Secret that an older key encrypted."""
-    others = encryption.ids[1:]
-    for value in await list_encrypted_values(store):
-        if value.location.purpose != KUBERNETES or value.key_id not in others:
-            continue
+
+    async def reencrypt(value: EncryptedValue) -> None:
         for row in (await store.range(RangeRequest(range=KeyRange(value.key)))).kvs:
             with suppress(UnknownSecret, UnreadableValue):  # the orchestrator names such a row
                 text = _lookup_json_path(msgspec.json.decode(row.value), value.location.path)
@@ -156,6 +155,14 @@ async def reencrypt_secrets(store: Store, write: Write, encryption: Encryption) 
                 put = Put(row.key, msgspec.json.encode(renewed))
                 unchanged = has_revision(row.key, row.mod_revision)
                 await write(Txn(compares=(unchanged,), success=(put,)))
+
+    others = encryption.ids[1:]
+    stale = (
+        value
+        for value in await list_encrypted_values(store)
+        if value.location.purpose == KUBERNETES and value.key_id in others
+    )
+    await for_each_concurrently(stale, reencrypt)
 
 
 def _removal_operation(content: bytes, values: list[EncryptedValue]) -> Operation:

@@ -111,7 +111,7 @@ async def run_all(*awaitables: Awaitable[T]) -> list[T]:
 
 
 async def for_each_concurrently(
-    items: Iterable[T], function: Callable[[T], Awaitable[object]], *, at_once: int
+    items: Iterable[T], function: Callable[[T], Awaitable[object]], *, at_once: int = 32
 ) -> None:
     """Await `function` for each item, like `run_all` with a limit. The calls start in order.
 

@@ -24,7 +24,6 @@ if TYPE_CHECKING:
     from decube.migration.source import KeyWrite
     from decube.store.remote import RemoteStore
 
-AT_ONCE: Final = 32
 REVIEW_S: Final = 60.0
 # The TTL of a lease that the source ended after one of its keys was read: the deletes follow.
 ENDED_TTL_S: Final = 60
@@ -67,7 +66,7 @@ class LeaseMirror:
 
     async def _grant_missing_leases(self, ids: Iterable[LeaseId]) -> None:
         if new := [lease for lease in ids if lease not in self._ttls]:
-            await for_each_concurrently(new, self._grant_lease, at_once=AT_ONCE)
+            await for_each_concurrently(new, self._grant_lease)
 
     async def _grant_lease(self, lease: LeaseId) -> None:
         try:
@@ -105,7 +104,7 @@ class LeaseMirror:
                 present = await self._source.leases()
                 self._ttls.clear()
                 shared = [lease for lease in present if self._moves_all or lease in moved]
-                await for_each_concurrently(shared, self._renew_shared_lease, at_once=AT_ONCE)
+                await for_each_concurrently(shared, self._renew_shared_lease)
             await wait_until_renewal_due(self._ttls, self._clock)
 
     async def _renew_shared_lease(self, lease: LeaseId) -> None:
@@ -114,7 +113,7 @@ class LeaseMirror:
 
     async def renew(self) -> None:
         """Renew all mirrored leases at the target."""
-        await for_each_concurrently(tuple(self._ttls), self._renew_lease, at_once=AT_ONCE)
+        await for_each_concurrently(tuple(self._ttls), self._renew_lease)
 
     async def _renew_lease(self, lease: LeaseId) -> None:
         try:
@@ -126,7 +125,7 @@ class LeaseMirror:
     async def revoke_ended_leases(self) -> None:
         """Revoke the leases that the source no longer has, once they have no keys left."""
         ended = self._ttls.keys() - set(await self._source.leases())
-        await for_each_concurrently(ended, self._revoke_lease_without_keys, at_once=AT_ONCE)
+        await for_each_concurrently(ended, self._revoke_lease_without_keys)
 
     async def _revoke_lease_without_keys(self, lease: LeaseId) -> None:
         try:

@@ -15,10 +15,10 @@ from decube.parts.jobs.runs.dispatch.sessions import ExecutorSessions
 from decube.parts.jobs.runs.storage import RunStorage
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Sequence
+    from collections.abc import AsyncIterator, Callable, Sequence
 
     from decube.parts.jobs.protocol import Assignment, ReportedState, Verdict, Work
-    from decube.parts.jobs.runs.dispatch.assigner import Environment
+    from decube.parts.jobs.runs.dispatch.environment import Environment
     from decube.parts.jobs.runs.types import Run
     from decube.store.protocol import Store
 
@@ -30,13 +30,13 @@ async def no_environment(_: Run) -> dict[str, str]:
 
 @asynccontextmanager
 async def dispatching(
-    store: Store, environment: Environment = no_environment
+    store: Store, environments: Callable[[], Environment] = lambda: no_environment
 ) -> AsyncIterator[Dispatcher]:
     """Run the dispatcher of one server."""
     clock, unreadable = SystemClock(), UnreadableRows()
     sessions = ExecutorSessions(store, unreadable, clock=clock, ids=RandomIds())
     rows = RunStorage(store, unreadable)
-    dispatcher = Dispatcher(rows, sessions, environment, clock, "node-1")
+    dispatcher = Dispatcher(rows, sessions, environments, clock, "node-1")
     running = asyncio.create_task(dispatcher.run())
     await dispatcher.runs.wait_until_loaded()
     await dispatcher.queue.limits.jobs.wait_until_loaded()

@@ -15,6 +15,7 @@ from msgspec.structs import replace
 from decube.kit.clock import SystemClock
 from decube.kit.errors import NotFound
 from decube.kit.ids import RandomIds
+from decube.kit.tasks import for_each_concurrently
 from decube.model.names import Namespace
 from decube.objects.objects import Objects
 from decube.objects.pagination import ListQuery
@@ -54,13 +55,17 @@ class KeyRotation:
     async def _reencrypt_all(self, kind: Any, reencrypt: Any) -> int:  # noqa: ANN401 - one kind after another
         objects = Objects(self._store, kind, self._unreadable, clock=SystemClock(), ids=RandomIds())
         count, token = 0, ""
+
+        async def update(name: str) -> None:
+            nonlocal count
+            with suppress(NotFound):
+                await objects.update(Namespace(""), name, reencrypt)
+                count += 1
+
         while True:
             page = await objects.list(ListQuery(namespace=None, continue_token=token))
-            for stored in page.items:
-                if reencrypt(stored) is not stored:
-                    with suppress(NotFound):
-                        await objects.update(Namespace(""), stored.metadata.name, reencrypt)
-                        count += 1
+            stale = [item.metadata.name for item in page.items if reencrypt(item) is not item]
+            await for_each_concurrently(stale, update)
             token = page.continue_token
             if not token:
                 return count

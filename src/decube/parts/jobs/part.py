@@ -118,14 +118,14 @@ class JobsPart(Part):
         runs = RunService(store, storage, catalog, clock)
         ttl_s = int(settings.jobs.executor_ttl.seconds)
         sessions = ExecutorSessions(store, unreadable, clock=clock, ids=ids, ttl_s=ttl_s)
-        environment = EnvironmentBuilder(catalog).build
-        dispatcher = Dispatcher(storage, sessions, environment, clock, settings.node.id)
+        environments = EnvironmentBuilder(catalog)
+        dispatcher = Dispatcher(storage, sessions, environments.for_batch, clock, settings.node.id)
         dispatcher.reconciler.limits_of = runs.limits_of
 
         logs = open_logs(settings, needs.data_directory, StoredRunLookup(storage), needs.peers)
         dispatcher.assigner.log_bytes_max = settings.jobs.log_max_bytes
         files = FileStorage(logs.storage.location, settings.jobs.file_max_bytes)
-        artifacts = ArtifactService(files, storage, environment)
+        artifacts = ArtifactService(files, storage, environments.build)
         runs.inputs_of, dispatcher.assigner.result_bytes_max = artifacts.inputs_of, files.bytes_max
         dispatcher.reconciler.restore_artifacts = artifacts.restore
         file_history_s = min(settings.jobs.file_history.seconds, settings.jobs.history.seconds)
@@ -154,7 +154,7 @@ class JobsPart(Part):
             ),
             logs=logs,
             artifacts=artifacts,
-            environment=environment,
+            environment=environments.build,
             unreadable=unreadable,
             rotate_keys=KeyRotation(store, secrets, unreadable).run,
         )

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Mapping
+    from collections.abc import Awaitable, Callable
 
     from decube.objects.codec import UnreadableRows
     from decube.parts.jobs.api.local_access import LocalAccess
@@ -15,14 +15,12 @@ if TYPE_CHECKING:
     from decube.parts.jobs.definitions.service import DefinitionService
     from decube.parts.jobs.logs.service import LogService
     from decube.parts.jobs.runs.dispatch.dispatcher import Dispatcher
+    from decube.parts.jobs.runs.dispatch.environment import Environment
     from decube.parts.jobs.runs.history import RunHistory
     from decube.parts.jobs.runs.service import RunService
-    from decube.parts.jobs.runs.types import Run
     from decube.parts.jobs.schedules.service import ScheduleService
     from decube.parts.jobs.triggers.service import TriggerService
     from decube.parts.jobs.workflows.service import WorkflowService
-
-    Environment = Callable[[Run], Awaitable[Mapping[str, str]]]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

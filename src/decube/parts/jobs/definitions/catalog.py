@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import asyncio
 from contextlib import suppress
 from copy import copy
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple, TypeVar
 
 from decube.kit.errors import Corrupt, Denied, Invalid, NotFound
 from decube.kit.offload import LARGE, offload
+from decube.kit.tasks import for_each_concurrently
 from decube.model.metadata import ObjectMeta
 from decube.model.names import Name
 from decube.parts.jobs.definitions.arguments import (
@@ -20,12 +22,14 @@ from decube.parts.jobs.definitions.validation import may_run
 from decube.parts.jobs.types import Job
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Awaitable, Callable, Iterable, Mapping
 
     from decube.access.users import User
     from decube.parts.jobs.definitions.secrets import SecretService
     from decube.parts.jobs.definitions.service import DefinitionService
     from decube.parts.jobs.types import Step, StepJob
+
+_T = TypeVar("_T")
 
 
 class UnsetSecret(NamedTuple):
@@ -44,20 +48,34 @@ class JobCatalog:
     """Looks up jobs, admits requests to run them, and decrypts their secrets."""
 
     def __init__(self, jobs: DefinitionService, secrets: SecretService) -> None:
-        self._secrets = secrets
-        self.get = jobs.get
+        self.get: Callable[[str], Awaitable[Job]] = jobs.get
         self.seal = secrets.seal
         self.open = secrets.open
+        self._secret_names: Callable[[str], Awaitable[tuple[str, ...]]] = secrets.names
+        self._secret_values: Callable[[str], Awaitable[dict[str, str]]] = secrets.of_job
 
-    def assuming(self, job: Job) -> JobCatalog:
-        """Return a catalog with this definition of a job, which a dry run does not store."""
+    def cached(self, *assumed: Job) -> JobCatalog:
+        """Return a catalog for one request, which reads each job and its secrets only once.
 
-        async def get(name: str) -> Job:
-            return job if name == job.metadata.name else await self.get(name)
-
+        `assumed` replace the stored definitions, as in a dry run.
+        """
         catalog = copy(self)
-        catalog.get = get
+        catalog.get = _memoized(self.get, {job.metadata.name: job for job in assumed})
+        catalog._secret_names = _memoized(self._secret_names, {})  # noqa: SLF001 - its own class
+        catalog._secret_values = _memoized(self._secret_values, {})  # noqa: SLF001
         return catalog
+
+    async def jobs_reaching(self, target: str, names: Iterable[str]) -> set[str]:
+        """Return those of the named jobs that are `target`, or run it as a step at any depth."""
+        reaching: set[str] = set()
+
+        async def check(name: str) -> None:
+            await asyncio.sleep(0)  # reading from the embedded store never suspends
+            if target in await self.reachable_jobs(name):
+                reaching.add(name)
+
+        await for_each_concurrently(set(names), check)
+        return reaching
 
     async def reachable_jobs(self, name: str, *, is_certain: bool = False) -> dict[str, Job]:
         """Return a job and those that its steps name at any depth, without unreadable ones.
@@ -114,17 +132,28 @@ class JobCatalog:
         unset: list[UnsetSecret] = []
         for owner, definition in (await self.reachable_jobs(job, is_certain=True)).items():
             declared = [secret.name for secret in definition.spec.env_vars.secrets]
-            present = await self._secrets.names(owner) if declared else ()
+            present = await self._secret_names(owner) if declared else ()
             unset += (UnsetSecret(owner, name) for name in declared if name not in present)
         return unset
 
     async def secret(self, job: str, name: str) -> str:
         """Return the value of one secret of a job, "" if it is unset. Raises `KeyMissing`."""
-        return (await self._secrets.of_job(job)).get(name, "")
+        return (await self._secret_values(job)).get(name, "")
 
     async def secrets(self, job: str, sealed: str) -> Mapping[str, str]:
         """Return a job's secrets and a run's secret arguments, decrypted. Raises `KeyMissing`."""
-        return {**await self._secrets.of_job(job), **self._secrets.open(sealed)}
+        return {**await self._secret_values(job), **self.open(sealed)}
+
+
+def _memoized(
+    read: Callable[[str], Awaitable[_T]], cache: dict[str, _T]
+) -> Callable[[str], Awaitable[_T]]:
+    async def read_once(name: str) -> _T:
+        if name not in cache:
+            cache[name] = await read(name)
+        return cache[name]
+
+    return read_once
 
 
 def _is_conditional(step: Step) -> bool:

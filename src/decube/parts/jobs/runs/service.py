@@ -81,7 +81,7 @@ class RunService:
         `companions` are committed in the same transaction. Raises `Invalid`, `Denied`, `NotFound`,
         and `Conflict` if a comparison of `companions` fails.
         """
-        run = await self._build_run(user, request)
+        run = await self._build_run(user, request, self._catalog)
         if run_id is not None:
             run = _with_run_id(run, run_id)
         (result,) = await self._store_runs([run], companions)
@@ -104,10 +104,10 @@ class RunService:
         ]
         if len(set(keys)) < len(keys):
             raise Invalid("two runs have the same idempotency_key", field="idempotency_key")
-        jobs: dict[str, Job] = {}
+        catalog = self._catalog.cached()
         drafts: list[Run] = []
         async for chunk in cooperative_batches(requests, _RUNS_PER_YIELD):
-            drafts += [await self._build_run(user, request, jobs) for request in chunk]
+            drafts += [await self._build_run(user, request, catalog) for request in chunk]
         await self._validate_idempotency_keys([run for run in drafts if run.spec.idempotency_key])
         return await self._store_runs(drafts)
 
@@ -157,7 +157,7 @@ class RunService:
             retry_of=run_id,
             earlier_users=tuple(dict.fromkeys((*spec.earlier_users, spec.user))),
         )
-        draft = await self._build_run(user, request)
+        draft = await self._build_run(user, request, self._catalog)
         if adapt is not None:
             draft = await adapt(run, draft)
         if not is_finished(run):
@@ -177,14 +177,10 @@ class RunService:
         except (NotFound, Invalid, Corrupt):
             return {}
 
-    async def _build_run(
-        self, user: User, request: RunRequest, jobs: dict[str, Job] | None = None
-    ) -> Run:
+    async def _build_run(self, user: User, request: RunRequest, catalog: JobCatalog) -> Run:
         """Validate a request and build its run, without storing it."""
-        jobs = {} if jobs is None else jobs
-        job = jobs.get(request.job) or await self._catalog.get(request.job)
-        jobs[request.job] = job
-        arguments = await self._catalog.admit(job, user, request.arguments)
+        job = await catalog.get(request.job)
+        arguments = await catalog.admit(job, user, request.arguments)
         priority = job.spec.priority if request.priority is None else request.priority
         if not 0 <= priority <= PRIORITY_MAX:
             raise Invalid(
@@ -202,7 +198,7 @@ class RunService:
             job=request.job,
             task=Task(*_task_fields_of(job.spec)),
             arguments=dict(arguments.plain),
-            secret_arguments=await self._catalog.seal(secret),
+            secret_arguments=await catalog.seal(secret),
             secret_names=(*(declared.name for declared in job.spec.env_vars.secrets), *secret),
             user=user.name,
             priority=priority,
@@ -221,7 +217,7 @@ class RunService:
             spec = msgspec.structs.replace(
                 spec,
                 is_workflow=True,
-                step_jobs=await self._catalog.admit_steps(job, user, arguments),
+                step_jobs=await catalog.admit_steps(job, user, arguments),
                 steps=in_execution_order(job.spec.steps),
                 secret_parameters=tuple(secret),
                 earlier_users=request.earlier_users,

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from typing import TYPE_CHECKING, Protocol
 
 import msgspec
@@ -33,7 +34,7 @@ if TYPE_CHECKING:
     from decube.parts.jobs.runs.dispatch.dispatcher import Dispatcher
     from decube.parts.jobs.runs.dispatch.summary import RunSummary
     from decube.parts.jobs.runs.service import RunService
-    from decube.parts.jobs.schedules.types import ScheduleSpec
+    from decube.parts.jobs.schedules.types import Schedule, ScheduleSpec
     from decube.store.types import Operation
 
 
@@ -89,8 +90,10 @@ class RunSubmitter(Protocol):
         """Return the secrets for which the runs of a job would wait."""
         ...
 
-    async def obstacle(self, schedule: ScheduleSpec, changed: Job) -> str:
-        """Return why a schedule's run could not start with a job's new definition, or ""."""
+    async def obstacles(
+        self, schedules: Sequence[Schedule], changed: Job
+    ) -> list[tuple[Schedule, str]]:
+        """Return the schedules that could not start with a job's new definition, and why."""
         ...
 
     async def stall_reason(self, run_id: Name) -> str:
@@ -165,22 +168,18 @@ class QueueSubmitter:
         """Cancel a run, if it is unfinished."""
         await self._runs.cancel(run_id, by)
 
-    async def obstacle(self, schedule: ScheduleSpec, changed: Job) -> str:
-        """Return why a schedule's run could not start with a job's new definition, or ""."""
-        catalog = self._catalog.assuming(changed)
-        jobs = await catalog.reachable_jobs(schedule.job)
-        if changed.metadata.name not in jobs:
-            return ""
-        job, arguments = jobs[schedule.job], schedule.arguments
-        try:
-            given = {**arguments.plain, **catalog.open(arguments.secret)}
-            await _admit_run(catalog, job, schedule.owner, given)
-            unset = await catalog.unset_secrets(schedule.job)
-        except (Invalid, Denied, Corrupt) as error:
-            return error.message
-        if not unset:
-            return ""
-        return f"secret {unset[0].name} has no value: set it with `{unset[0].command}`"
+    async def obstacles(
+        self, schedules: Sequence[Schedule], changed: Job
+    ) -> list[tuple[Schedule, str]]:
+        """Return the schedules that could not start with a job's new definition, and why."""
+        catalog = self._catalog.cached(changed)
+        jobs = (schedule.spec.job for schedule in schedules)
+        affected = await catalog.jobs_reaching(changed.metadata.name, jobs)
+        return [
+            (schedule, reason)
+            for schedule in schedules
+            if schedule.spec.job in affected and (reason := await _obstacle(catalog, schedule.spec))
+        ]
 
     async def stall_reason(self, run_id: Name) -> str:
         """Return why an unfinished run makes no progress, or "" if it does."""
@@ -263,3 +262,18 @@ async def _admit_run(
     if job.spec.steps:
         await catalog.admit_steps(job, user, arguments)
     return arguments
+
+
+async def _obstacle(catalog: JobCatalog, schedule: ScheduleSpec) -> str:
+    """Return why a schedule's run could not start, or ""."""
+    await asyncio.sleep(0)  # cached reads never suspend
+    job, arguments = await catalog.get(schedule.job), schedule.arguments
+    try:
+        given = {**arguments.plain, **catalog.open(arguments.secret)}
+        await _admit_run(catalog, job, schedule.owner, given)
+        unset = await catalog.unset_secrets(schedule.job)
+    except (Invalid, Denied, Corrupt) as error:
+        return error.message
+    if not unset:
+        return ""
+    return f"secret {unset[0].name} has no value: set it with `{unset[0].command}`"

@@ -159,20 +159,20 @@ class ScheduleService:
     async def warnings_for(self, job: Job) -> Sequence[str]:
         """Return a warning for each schedule that cannot start with this definition of a job."""
         warnings: list[str] = []
-        now = self._clock.now()
+        now, token = rfc3339(self._clock.now()), ""
         try:
-            async for schedule in self.scan():
-                name, spec = schedule.metadata.name, schedule.spec
-                if spec.at and spec.at <= rfc3339(now):
-                    continue
-                if reason := await self._runs.obstacle(spec, job):
+            while len(warnings) < _WARNINGS_MAX:
+                page = await self.list(continue_token=token)
+                upcoming = [item for item in page.items if not item.spec.at or item.spec.at > now]
+                for schedule, reason in await self._runs.obstacles(upcoming, job):
+                    name, spec = schedule.metadata.name, schedule.spec
                     warnings.append(f"schedule {name} cannot start job {spec.job}: {reason}")
-                if len(warnings) == _WARNINGS_MAX:
+                if not (token := page.continue_token):
                     break
         except DecubeError as error:
             # The job is stored already, so its request must not fail.
             warnings.append(f"the schedules of the job were not checked: {error.message}")
-        return warnings
+        return warnings[:_WARNINGS_MAX]
 
     def next_times(self, schedule: Schedule, count: int) -> Sequence[datetime]:
         """Return a schedule's next launch times, in its time zone."""

@@ -201,9 +201,11 @@ class TriggerService:
         try:
             while len(warnings) < _WARNINGS_MAX:
                 page = await self.list(continue_token=token)
-                for trigger in page.items:
-                    await asyncio.sleep(0)  # reading jobs from the embedded store never suspends
-                    if reason := await self._obstacle(trigger.spec, job):
+                catalog = self._catalog.cached(job)
+                jobs = (trigger.spec.job for trigger in page.items)
+                affected = await catalog.jobs_reaching(job.metadata.name, jobs)
+                for trigger in (item for item in page.items if item.spec.job in affected):
+                    if reason := await self._obstacle(trigger.spec, catalog):
                         name = trigger.metadata.name
                         warnings.append(
                             f"trigger {name} cannot start job {trigger.spec.job}: {reason}"
@@ -267,10 +269,8 @@ class TriggerService:
                     hint="take it from the payload, or make it a secret of the job",
                 )
 
-    async def _obstacle(self, spec: TriggerSpec, changed: Job) -> str:
-        catalog = self._catalog.assuming(changed)
-        if changed.metadata.name not in await catalog.reachable_jobs(spec.job):
-            return ""
+    async def _obstacle(self, spec: TriggerSpec, catalog: JobCatalog) -> str:
+        await asyncio.sleep(0)  # cached reads never suspend
         try:
             await self._admit_to_job(spec, catalog)
         except (Invalid, Denied, NotFound) as error:

@@ -11,7 +11,7 @@ import pytest
 from msgspec.structs import replace
 from tests.support.access.keyring import keyring_of
 from tests.support.jobs.executors import FakeExecutor, catch_up, dispatching
-from tests.support.store.backends import embedded
+from tests.support.store.round_trips import RoundTripCounter, counting_round_trips
 
 from decube.access.users import OWNER
 from decube.kit.clock import SystemClock
@@ -28,7 +28,7 @@ from decube.parts.jobs.runs.states import block
 from decube.parts.jobs.runs.storage import RUNS, RunStorage, RunUpdate
 from decube.parts.jobs.runs.transactions import BATCH_MAX
 from decube.parts.jobs.runs.types import RunRequest
-from decube.parts.jobs.types import EnvVars, JobSpec, Notification, Parameter, SecretName
+from decube.parts.jobs.types import EnvVars, JobSpec, Notification, Parameter, SecretName, Step
 from decube.store.types import RangeRequest
 
 if TYPE_CHECKING:
@@ -36,11 +36,10 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from decube.parts.jobs.runs.types import Run
-    from decube.store.protocol import Store
 
 
 class Server(NamedTuple):
-    store: Store
+    store: RoundTripCounter
     jobs: DefinitionService
     secrets: SecretService
     runs: RunService
@@ -50,7 +49,7 @@ class Server(NamedTuple):
 @pytest.fixture
 async def server(tmp_path: Path) -> AsyncIterator[Server]:
     unreadable = UnreadableRows()
-    async with embedded() as store:
+    async with counting_round_trips() as store:
         jobs = DefinitionService(store, unreadable)
         secrets = SecretService(store, SecretCipher(keyring_of(store, tmp_path)), unreadable)
         catalogue = JobCatalog(jobs, secrets)
@@ -79,7 +78,7 @@ async def test_a_run_waits_for_the_value_of_a_secret(server: Server) -> None:
     job = await server.jobs.create("a", JobSpec(command=("true",), env_vars=EnvVars(declared)), {})
     await server.secrets.set(job, "OTHER", "horse")
     run = await server.runs.queue(OWNER, RunRequest(job="a"))
-    async with dispatching(server.store, server.environments.build) as dispatcher:
+    async with dispatching(server.store, server.environments.for_batch) as dispatcher:
         executor = await FakeExecutor.connect(dispatcher)
         assert (await executor.work()).assignments == ()
         waiting = (await server.runs.get(run.metadata.name)).status
@@ -103,7 +102,7 @@ async def test_an_assignment_is_not_resent_without_its_secret(
     job = await server.jobs.create("a", JobSpec(command=("true",), env_vars=variables), {})
     await server.secrets.set(job, "KEY", "horse")
     await server.runs.queue(OWNER, RunRequest(job="a"))
-    async with dispatching(server.store, server.environments.build) as dispatcher:
+    async with dispatching(server.store, server.environments.for_batch) as dispatcher:
         executor = await FakeExecutor.connect(dispatcher)
         (first,) = (await executor.work(wait_s=20)).assignments
         await server.secrets.remove("a", "KEY")
@@ -132,7 +131,7 @@ async def test_a_run_whose_secret_nobody_can_set_fails(server: Server, *, is_del
         await server.jobs.delete("a")
     else:
         await server.jobs.update("a", JobSpec(command=("true",)), {})
-    async with dispatching(server.store, server.environments.build) as dispatcher:
+    async with dispatching(server.store, server.environments.for_batch) as dispatcher:
         executor = await FakeExecutor.connect(dispatcher)
         assert (await executor.work()).assignments == ()
         ended = (await server.runs.get(run.metadata.name)).status
@@ -260,3 +259,18 @@ async def test_other_jobs_that_change_do_not_repeat_the_requeueing(
         await catch_up(server.store, dispatcher)
         may_continue.set()
         assert len((await executor.work()).assignments) == len(requeued) == 1
+
+
+async def test_a_batch_reads_each_job_and_secret_once(server: Server) -> None:
+    spec = JobSpec(command=("true",), env_vars=EnvVars((SecretName("KEY"),)))
+    await server.secrets.set(await server.jobs.create("a", spec, {}), "KEY", "horse")
+    await server.runs.queue_all(OWNER, [RunRequest(job="a")] * 50)
+    async with dispatching(server.store, server.environments.for_batch) as dispatcher:
+        executor = await FakeExecutor.connect(dispatcher, capacity=50)
+        with server.store.at_most(10):
+            assignments = (await executor.work(50, wait_s=20)).assignments
+    assert [assignment.environment["KEY"] for assignment in assignments] == ["horse"] * 50
+
+    await server.jobs.create("flow", JobSpec(steps=(Step("first", job="a"),)), {})
+    with server.store.at_most(10):
+        await server.runs.queue_all(OWNER, [RunRequest(job="flow")] * 50)

@@ -10,7 +10,7 @@ from tests.support.access.keyring import keyring_of
 from tests.support.cost import calls_on_loop
 from tests.support.jobs.executors import FakeExecutor, dispatching
 from tests.support.jobs.queued_runs import queue
-from tests.support.store.backends import embedded
+from tests.support.store.round_trips import RoundTripCounter, counting_round_trips
 from tests.unit.parts.jobs.schedules.conftest import ADA, BOB, Scene
 
 from decube.access.users import User
@@ -47,6 +47,7 @@ class Product(NamedTuple):
     dispatcher: Dispatcher
     launcher: ScheduleLauncher
     jobs: DefinitionService
+    store: RoundTripCounter
 
 
 @pytest.fixture
@@ -57,7 +58,10 @@ async def product(tmp_path: Path) -> AsyncIterator[Product]:
     async def environment(_: Run) -> dict[str, str]:
         return {"PASSWORD": "hidden"}
 
-    async with embedded() as store, dispatching(store, environment) as dispatcher:
+    async with (
+        counting_round_trips() as store,
+        dispatching(store, lambda: environment) as dispatcher,
+    ):
         scene, rows = Scene(store), RunStorage(store, unreadable)
         jobs = DefinitionService(store, unreadable)
         parameters = (
@@ -79,7 +83,7 @@ async def product(tmp_path: Path) -> AsyncIterator[Product]:
         for_schedules = QueueSubmitter(runs, catalogue, dispatcher)
         launcher = ScheduleLauncher(scene.objects, for_schedules)
         schedules = ScheduleService(scene.objects, for_schedules, launcher, scene.clock)
-        yield Product(scene, schedules, rows, dispatcher, launcher, jobs)
+        yield Product(scene, schedules, rows, dispatcher, launcher, jobs, store)
 
 
 async def test_a_run_of_a_schedule_reaches_an_executor_and_its_end_the_outbox(
@@ -314,3 +318,13 @@ async def test_an_argument_that_a_step_rejects_is_rejected_at_once(product: Prod
     change = ScheduleChange(job="outer", at="2026-01-01T13:00:00Z", arguments={"stage": "prd"})
     with pytest.raises(Invalid, match="step a: parameter stage of job inner"):
         await product.schedules.create("hourly", change, ADA)
+
+
+async def test_the_jobs_of_schedules_are_checked_concurrently(product: Product) -> None:
+    """With hundreds of schedules on etcd, publishing any job timed out."""
+    for name in (f"flow-{number}" for number in range(50)):
+        await product.jobs.create(name, JobSpec(steps=(Step("save", job="backup"),)), {})
+        await product.schedules.create(name, ScheduleChange(job=name, cron="@daily"), ADA)
+    with product.store.at_most(10):
+        warnings = await change_variables(product, EnvVars((SecretName("KEY"),)))
+    assert warnings[0].startswith("schedule flow-0 cannot start job flow-0: secret KEY")

@@ -109,8 +109,8 @@ async def server(tmp_path: Path) -> AsyncIterator[Server]:
         for _ in range(2):
             storage = RunStorage(store, unreadable)
             runs = RunService(store, storage, catalog, clock)
-            environment = EnvironmentBuilder(catalog).build
-            dispatcher = await stack.enter_async_context(dispatching(store, environment))
+            environments = EnvironmentBuilder(catalog).for_batch
+            dispatcher = await stack.enter_async_context(dispatching(store, environments))
             dispatchers.append(dispatcher)
             workflows = WorkflowService(
                 storage, runs, dispatcher, clock, is_leader=is_leader.is_set, file_size=any_size

@@ -23,8 +23,8 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from decube.parts.jobs.api.local_access import LocalAccess
-    from decube.parts.jobs.api.services import Environment
     from decube.parts.jobs.logs.writer import RunLogWriter
+    from decube.parts.jobs.runs.dispatch.environment import Environment
     from decube.parts.jobs.runs.service import RunService
     from decube.parts.jobs.runs.types import Run
     from decube.serving.part import Caller

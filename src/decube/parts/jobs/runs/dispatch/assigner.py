@@ -17,16 +17,15 @@ from decube.parts.jobs.runs.storage import ConditionFailed, RunStorage, RunUpdat
 from decube.parts.jobs.runs.types import Run
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Iterator, Sequence
+    from collections.abc import Callable, Iterator, Sequence
 
     from decube.kit.clock import Clock
     from decube.objects.cache import Cache
     from decube.objects.cache_storage import Entry
+    from decube.parts.jobs.runs.dispatch.environment import Environment
     from decube.parts.jobs.runs.dispatch.queue import RunClaim, RunQueue
     from decube.parts.jobs.runs.dispatch.summary import RunSummary
     from decube.store.types import KeyValue
-
-    Environment = Callable[[Run], Awaitable[dict[str, str]]]
 
 _RESEND_INTERVAL_S: Final = 5.0
 """An assignment or stop that the executor has not acknowledged is resent after this time."""
@@ -37,7 +36,7 @@ _BLOCKED_RETRY_DELAY: Final = timedelta(seconds=30)
 class RunAssigner:
     """Assigns pending runs to executors in the store, and builds their start and stop messages.
 
-    `environment` builds a run's environment variables. `server` is this server's `node.id`.
+    `environments` is called once for each batch of runs. `server` is this server's `node.id`.
     Executors are told `result_bytes_max`, and `log_bytes_max` unless a job has its own limit.
     """
 
@@ -45,14 +44,14 @@ class RunAssigner:
         self,
         storage: RunStorage,
         queue: RunQueue,
-        environment: Environment,
+        environments: Callable[[], Environment],
         clock: Clock,
         server: str,
     ) -> None:
         self._storage = storage
         self._queue = queue
         self._runs: Cache[RunSummary] = queue.runs
-        self._environment = environment
+        self._environments = environments
         self._clock = clock
         self._server = server
         self.result_bytes_max = self.log_bytes_max = 0
@@ -88,7 +87,7 @@ class RunAssigner:
     ) -> list[tuple[RunUpdate, KeyValue | None]]:
         """Return the store update that assigns each run, and collect each run's environment."""
         now, status = self._clock.now(), executor.status
-        updates = []
+        updates, environment_of = [], self._environments()
         for claim in claims:
             row, run = cached_row(self._runs, claim.run_id), None
             transition = partial(
@@ -102,7 +101,7 @@ class RunAssigner:
             if row is not None:
                 try:
                     run = await self._storage.decode(row)
-                    environments[claim.run_id] = await self._environment(run)
+                    environments[claim.run_id] = await environment_of(run)
                 except NotFound as error:
                     transition = partial(fail_pending, reason=error.message, now=now)
                 except DecubeError as error:
@@ -134,14 +133,16 @@ class RunAssigner:
             for entry in self._runs.select("session", session)
             if entry.view.status.state == "ASSIGNED" and self._is_resend_due(entry)
         ]
+        if not due:
+            return []
+        assignments, updates, environment_of = [], [], self._environments()
         # The cache may be stale: the executor may have reported to another server.
-        assignments, updates = [], []
-        for run in await self._storage.get_all(due) if due else ():
+        for run in await self._storage.get_all(due):
             if not (isinstance(run, Run) and _is_assigned(run) and run.status.session == session):
                 continue
             name, reason = run.metadata.name, ""
             try:
-                assignments.append(await self._rebuild_assignment(run))
+                assignments.append(self._rebuild_assignment(run, await environment_of(run)))
             except DecubeError as error:
                 # It may have started after all, so it can neither be requeued nor fail.
                 self._sent_at[name], reason = self._clock.monotonic_s(), error.message
@@ -152,9 +153,9 @@ class RunAssigner:
             await self._storage.update_all(updates)
         return assignments
 
-    async def _rebuild_assignment(self, run: Run) -> Assignment:
-        """Build an assignment again. Raises `DecubeError` if a secret is unreadable or removed."""
-        environment, job = await self._environment(run), run.spec.job
+    def _rebuild_assignment(self, run: Run, environment: dict[str, str]) -> Assignment:
+        """Build an assignment again. Raises `NotFound` if a secret was removed."""
+        job = run.spec.job
         for name in run.spec.secret_names:
             if name not in environment:
                 raise NotFound(

@@ -61,7 +61,7 @@ if TYPE_CHECKING:
         Verdict,
         WorkRequest,
     )
-    from decube.parts.jobs.runs.dispatch.assigner import Environment
+    from decube.parts.jobs.runs.dispatch.environment import Environment
     from decube.parts.jobs.runs.dispatch.sessions import Executor, ExecutorSessions
     from decube.parts.jobs.runs.dispatch.summary import RunSummary
     from decube.parts.jobs.runs.types import Run
@@ -89,14 +89,14 @@ async def _skip_reauthorization() -> None:
 class Dispatcher:
     """Hands pending runs to polling executors, and applies their status reports.
 
-    `environment` builds a run's environment variables. `server` is this server's `node.id`.
+    `environments` is called once for each batch of runs. `server` is this server's `node.id`.
     """
 
     def __init__(
         self,
         storage: RunStorage,
         sessions: ExecutorSessions,
-        environment: Environment,
+        environments: Callable[[], Environment],
         clock: Clock,
         server: str,
     ) -> None:
@@ -116,7 +116,7 @@ class Dispatcher:
         self.queue = RunQueue(self.runs, CurrentLimits(storage.store, self.runs), clock)
         self._storage = storage
         self.sessions = sessions
-        self.assigner = RunAssigner(storage, self.queue, environment, clock, server)
+        self.assigner = RunAssigner(storage, self.queue, environments, clock, server)
         self.reconciler = RollbackReconciler(storage, self.queue, clock, server)
         self._clock = clock
         # For each session that a rollback ended: when its runs count as lost.

@@ -11,10 +11,12 @@ from decube.kit.errors import NotFound, Unavailable
 from decube.parts.jobs.definitions.steps import EXECUTOR_VARIABLE, STEP_VARIABLE, WORKFLOW_VARIABLE
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Awaitable, Callable, Mapping
 
     from decube.parts.jobs.definitions.catalog import JobCatalog
     from decube.parts.jobs.runs.types import Run
+
+    Environment = Callable[[Run], Awaitable[dict[str, str]]]
 
 _TAG_DEFAULT: Final = "latest"
 
@@ -24,6 +26,10 @@ class EnvironmentBuilder:
 
     def __init__(self, catalog: JobCatalog) -> None:
         self._catalog = catalog
+
+    def for_batch(self) -> Environment:
+        """Return a `build` for one batch of runs, which reads each job's secrets only once."""
+        return EnvironmentBuilder(self._catalog.cached()).build
 
     async def build(self, run: Run) -> dict[str, str]:
         """Return a run's environment variables. Raises `DecubeError` if secrets are unreadable.

@@ -245,7 +245,7 @@ async def test_a_run_that_is_cancelled_during_its_assignment_delays_no_other(
             await dispatcher.queue.wait_until_finished(first)
         return {}
 
-    async with dispatching(store, cancel_first) as dispatcher, asyncio.timeout(5):
+    async with dispatching(store, lambda: cancel_first) as dispatcher, asyncio.timeout(5):
         executor = await FakeExecutor.connect(dispatcher)
         (assignment,) = (await executor.work(wait_s=20)).assignments
         assert assignment.run == second

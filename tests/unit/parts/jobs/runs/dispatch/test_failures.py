@@ -62,7 +62,7 @@ async def test_an_assignment_that_cannot_be_resent_holds_up_no_other(store: Embe
             raise KeyMissing("this server lacks the key")
         return {}
 
-    async with dispatching(store) as first, dispatching(store, without_key) as second:
+    async with dispatching(store) as first, dispatching(store, lambda: without_key) as second:
         executor = await FakeExecutor.connect(first)
         await executor.work(wait_s=20)
         (other,) = await queue(store)
@@ -201,7 +201,7 @@ async def test_a_run_waits_again_after_a_cancelled_request(store: EmbeddedStore)
             await asyncio.Event().wait()
         return {}
 
-    async with dispatching(store, environment) as dispatcher:
+    async with dispatching(store, lambda: environment) as dispatcher:
         executor = await FakeExecutor.connect(dispatcher)
         (run_id,) = await queue(store)
         asking = asyncio.create_task(executor.work(wait_s=20))
@@ -238,7 +238,7 @@ async def test_a_slot_without_a_run_is_freed(store: EmbeddedStore) -> None:
         tries += 1
         return {}
 
-    async with dispatching(store, environment) as dispatcher:
+    async with dispatching(store, lambda: environment) as dispatcher:
         executor = await FakeExecutor.connect(dispatcher)
         (deleted, waiting) = await queue(store, 2, limits={"job/a": 1})
         assert len((await executor.work(wait_s=20)).assignments) == 1
@@ -303,7 +303,7 @@ async def test_a_run_starts_as_soon_as_its_secret_is_set(store: EmbeddedStore) -
             raise Unavailable("the secret KEY has no value")
         return values
 
-    async with dispatching(store, environment) as dispatcher:
+    async with dispatching(store, lambda: environment) as dispatcher:
         executor = await FakeExecutor.connect(dispatcher)
         before = dispatcher.runs.revision
         (run_id,) = await queue(store, job="report", secret_names=("KEY",))
