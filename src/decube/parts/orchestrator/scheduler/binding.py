@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 import structlog
 
@@ -52,7 +52,6 @@ if TYPE_CHECKING:
     )
     from decube.parts.orchestrator.scheduler.queue import QueuedPod
 
-_PREEMPTIONS_AT_ONCE: Final = 32
 _log = structlog.get_logger("decube.scheduler")
 
 
@@ -91,7 +90,9 @@ class Binder:
     async def bind_pod_volumes(self, delayed: Sequence[PodAwaitingVolumeBinding]) -> set[QueuedPod]:
         """Start binding or provisioning claims, like `BindPodVolumes`. Return the pods to retry."""
         to_retry = set()
-        for pod, node, claims, _ in delayed:
+
+        async def bind(binding: PodAwaitingVolumeBinding) -> None:
+            pod, node, claims, _ = binding
             for claim, volume in claims:
                 claim_key = pod.key[0], claim
                 try:
@@ -104,6 +105,9 @@ class Binder:
                         "failed to bind a claim", claim=claim, volume=volume, error=str(error)
                     )
                     to_retry.add(pod)
+
+        # Pods that share a claim have assumed the same volume or node, so any order is right.
+        await for_each_concurrently(delayed, bind)
         return to_retry
 
     async def handle_scheduling_failures(
@@ -131,7 +135,7 @@ class Binder:
             for failure in failures:
                 failure.pod.message = failure.message
             preemptions = (failure for failure in failures if failure.victims)
-            await for_each_concurrently(preemptions, preempt, at_once=_PREEMPTIONS_AT_ONCE)
+            await for_each_concurrently(preemptions, preempt)
         except (StatusError, DecubeError) as error:
             _log.warning("failed to update the status of unschedulable pods", error=str(error))
             return {failure.pod for failure in failures}

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 import structlog
 
 from decube.kit.errors import Compacted
-from decube.kit.tasks import cooperative_batches, wait_at_most
+from decube.kit.tasks import cooperative_batches, for_each_concurrently, wait_at_most
 from decube.parts.orchestrator.events import EventRecorder
 from decube.parts.orchestrator.model.kinds import PODS, ResourceKind
 from decube.parts.orchestrator.model.pods import DEFAULT_SCHEDULER
@@ -121,7 +122,7 @@ class Scheduler:
 
     async def _schedule_pod_batch(self, pods: list[QueuedPod]) -> None:
         """Schedule a batch of pods and write their bindings, separately for each gang of pods."""
-        plan, scheduled_groups = SchedulingPlan(), set[tuple[str, str]]()
+        plan, gangs = SchedulingPlan(), dict[tuple[str, str], SchedulingPlan]()
         for count, pod in enumerate(pods, 1):
             if count % _YIELD_INTERVAL == 0:
                 await asyncio.sleep(0)
@@ -129,12 +130,11 @@ class Scheduler:
                 continue
             if not pod.info.pod_group_name:
                 plan.extend(self._choose_nodes_and_assume_pods([pod], is_group=False))
-            elif (group := (pod.info.namespace, pod.info.pod_group_name)) not in scheduled_groups:
-                scheduled_groups.add(group)
+            elif (group := (pod.info.namespace, pod.info.pod_group_name)) not in gangs:
                 members = self._queue.pop_pod_group_members(*group)
-                await self._run_binding_cycle(
-                    self._choose_nodes_and_assume_pods(members, is_group=True), atomic=True
-                )
+                gangs[group] = self._choose_nodes_and_assume_pods(members, is_group=True)
+                await asyncio.sleep(0)
+        await for_each_concurrently(gangs.values(), partial(self._run_binding_cycle, atomic=True))
         await self._run_binding_cycle(plan)
 
     def _choose_nodes_and_assume_pods(

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 import pytest
 from tests.support.orchestrator.slow_scheduler import REQUIRED
-from tests.support.store.backends import embedded
+from tests.support.store.round_trips import RoundTripCounter, counting_round_trips
 from tests.support.waiting import WAIT_S_MAX
 
 from decube.kit.clock import SystemClock
@@ -41,7 +42,6 @@ if TYPE_CHECKING:
 
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object
-    from decube.store.protocol import Store
 
 NODES = built_in_kind("v1", "Node")
 
@@ -49,7 +49,9 @@ NODES = built_in_kind("v1", "Node")
 class Cluster:
     """A store with a running scheduler."""
 
-    def __init__(self, store: Store, registry: Registry, caches: WatchCacheManager) -> None:
+    def __init__(
+        self, store: RoundTripCounter, registry: Registry, caches: WatchCacheManager
+    ) -> None:
         self.store = store
         self.registry = registry
         self._watch_caches = caches
@@ -57,7 +59,7 @@ class Cluster:
     async def node(self, name: str, cpu: str = "2", labels: dict[str, str] | None = None) -> None:
         metadata = {"name": name, "labels": labels or {}}
         await self.registry.create(NODES, {"metadata": metadata}, WriteOptions())
-        status = {"allocatable": {"cpu": cpu, "memory": "4Gi", "pods": "10"}}
+        status = {"allocatable": {"cpu": cpu, "memory": "4Gi", "pods": "110"}}
         await self.registry.update(
             NODES,
             ("", name),
@@ -122,7 +124,7 @@ class Cluster:
 @pytest.fixture
 async def cluster(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Cluster]:
     monkeypatch.setattr("decube.parts.orchestrator.scheduler.queue._INITIAL_BACKOFF_S", 0.05)
-    async with embedded() as store:
+    async with counting_round_trips() as store:
         clock = SystemClock()
         caches = WatchCacheManager(store)
         listers = ObjectLister(store, caches, clock)
@@ -354,3 +356,33 @@ async def test_a_pod_gets_the_topology_labels_of_its_node(cluster: Cluster) -> N
     for name in ("scheduled", "placed", "bound", "nowhere"):
         expected = own | zone if await cluster.node_of(name) == "node-1" else own
         assert (await registry.get(PODS, "default", name))["metadata"]["labels"] == expected
+
+
+@pytest.mark.parametrize("has_claims", [False, True])
+async def test_gangs_and_volumes_are_bound_concurrently(
+    cluster: Cluster, *, has_claims: bool
+) -> None:
+    """All other pods waited for one round trip after another."""
+    await cluster.claim("disks.example.com")
+    spec = (await cluster.registry.get(PERSISTENT_VOLUME_CLAIMS, "default", "data"))["spec"]
+    names = [f"pod-{number}" for number in range(60)]
+
+    async def create_pod(name: str) -> None:
+        if not has_claims:
+            await cluster.pod(name, {GROUP_LABEL: name, GROUP_SIZE_LABEL: "1"})
+            return
+        claim = {"metadata": {"name": name, "namespace": "default"}, "spec": spec}
+        await cluster.registry.create(PERSISTENT_VOLUME_CLAIMS, claim, WriteOptions())
+        volume = {"name": "data", "persistentVolumeClaim": {"claimName": name}}
+        await cluster.pod(name, volumes=[volume])
+
+    def has_node(name: str, obj: Object) -> bool:
+        is_selected = SELECTED_NODE in obj["metadata"].get("annotations", {})
+        return obj["metadata"]["name"] == name and (is_selected or "nodeName" in obj["spec"])
+
+    await cluster.node("node-1", cpu="100")
+    kind = PERSISTENT_VOLUME_CLAIMS if has_claims else PODS
+    with cluster.store.at_most(len(names)):
+        await asyncio.gather(*map(create_pod, names))
+        for name in names:
+            await cluster.when(kind, partial(has_node, name))
