@@ -30,7 +30,7 @@ from decube.parts.orchestrator.registry.networks import (
     store_cluster_networks_if_absent,
 )
 from decube.parts.orchestrator.registry.options import WriteOptions
-from decube.parts.orchestrator.registry.storage.containerless_pods import read_namespaces_with_pods
+from decube.parts.orchestrator.registry.storage.containerless_pods import find_missing_namespaces
 from decube.parts.orchestrator.registry.strategies.apiregistration import build_built_in_api_service
 from decube.store.types import Put, Txn, is_absent
 
@@ -60,7 +60,7 @@ async def create_system_objects(
     await store.txn(Txn(compares=(is_absent(secret.key),), success=(secret,)))
     for priority_class in SYSTEM_PRIORITY_CLASSES:
         await _create_object_if_missing(registry, PRIORITY_CLASSES, priority_class)
-    for name in dict.fromkeys((*SYSTEM_NAMESPACES, *await read_namespaces_with_pods(store))):
+    for name in dict.fromkeys((*SYSTEM_NAMESPACES, *await find_missing_namespaces(store))):
         await _create_object_if_missing(registry, NAMESPACES, {"metadata": {"name": name}})
     await _ensure_default_service_cidr(registry)
     if has_dns:

@@ -14,6 +14,8 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
+from decube.kit.tasks import for_each_concurrently
+from decube.parts.orchestrator.model.kinds import NAMESPACES
 from decube.store.types import KeyRange, RangeRequest
 
 if TYPE_CHECKING:
@@ -68,18 +70,25 @@ def _pod_phase_or_unknown(status: dict[str, Any]) -> str:
     return phase if phase in PHASES else "Unknown"
 
 
-async def read_namespaces_with_pods(store: Store) -> list[str]:
-    """Return the namespaces that contain pods, reading one key per namespace."""
-    namespaces: list[str] = []
-    keys = KeyRange.prefix(POD_KEY_PREFIX_BYTES)
-    while True:
-        request = RangeRequest(range=keys, limit=1, keys_only=True)
-        rows = (await store.range(request)).kvs
-        if not rows:
-            return namespaces
-        namespace, slash, _ = rows[0].key[len(POD_KEY_PREFIX) :].partition(b"/")
-        if slash:
-            namespaces.append(namespace.decode(errors="replace"))
-        # Skip the rest of the namespace: "0" is the character after "/".
-        next_key = POD_KEY_PREFIX_BYTES + namespace + (b"0" if slash else b"\0")
-        keys = KeyRange(next_key, keys.end)
+async def find_missing_namespaces(store: Store) -> list[str]:
+    """Return the namespaces that contain pods, but have no Namespace object.
+
+    Only the gaps between the pods of existing namespaces are read, which are normally empty.
+    """
+    prefix, missing = NAMESPACES.key("", ""), list[str]()
+    existing = await store.range(RangeRequest(range=KeyRange.prefix(prefix), keys_only=True))
+    names = (row.key.removeprefix(prefix) for row in existing.kvs)
+    occupied = sorted(POD_KEY_PREFIX_BYTES + name + b"/" for name in names)
+    starts = (POD_KEY_PREFIX_BYTES, *(KeyRange.prefix(key).end for key in occupied))
+    ends = (*occupied, KeyRange.prefix(POD_KEY_PREFIX_BYTES).end)
+
+    async def search(gap: KeyRange) -> None:
+        while rows := (await store.range(RangeRequest(range=gap, limit=1, keys_only=True))).kvs:
+            namespace, slash, _ = rows[0].key[len(POD_KEY_PREFIX) :].partition(b"/")
+            if slash:
+                missing.append(namespace.decode(errors="replace"))
+            # Skip the rest of the namespace: "0" is the character after "/".
+            gap = KeyRange(POD_KEY_PREFIX_BYTES + namespace + (b"0" if slash else b"\0"), gap.end)
+
+    await for_each_concurrently(map(KeyRange, starts, ends), search)
+    return sorted(missing)
