@@ -23,6 +23,7 @@ mod listener;
 mod options;
 mod reload;
 mod server;
+mod server_config;
 mod server_name;
 mod socket;
 

@@ -6,8 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use rustls::ServerConfig;
-use rustls::server::WebPkiClientVerifier;
-use rustls::server::danger::ClientCertVerifier;
+use rustls::sign::CertifiedKey;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, copy, sink};
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
@@ -15,9 +14,9 @@ use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 
 use crate::files::Contents;
-use crate::listed::Listed;
 use crate::options::{ClientAuth, TlsError, TlsFiles};
 use crate::reload::{Reloaded, TlsStatus, mismatch, provider};
+use crate::server_config::server_config;
 use crate::socket::Socket;
 
 /// How much a rejected client may still send, and for how long.
@@ -117,37 +116,10 @@ async fn drain(mut stream: TcpStream) {
 
 fn config(contents: &Contents, files: &TlsFiles) -> Result<ServerConfig, TlsError> {
     let (chain, key) = contents.pair(files)?;
-    let builder = ServerConfig::builder_with_provider(provider())
-        .with_safe_default_protocol_versions()
-        .map_err(|error| mismatch(files, &error))?;
-    let builder = match client_verifier(contents, files)? {
-        Some(verifier) => builder.with_client_cert_verifier(verifier),
-        None => builder.with_no_client_auth(),
-    };
-    let mut config =
-        builder.with_single_cert(chain, key).map_err(|error| mismatch(files, &error))?;
-    config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-    Ok(config)
-}
-
-fn client_verifier(
-    contents: &Contents,
-    files: &TlsFiles,
-) -> Result<Option<Arc<dyn ClientCertVerifier>>, TlsError> {
-    const PURPOSE: &str = "checking the certificates of clients";
-    if files.client_auth == ClientAuth::None {
-        return Ok(None);
-    }
-    let cas = contents.cas(files, PURPOSE)?;
-    let client_auth = files.client_auth;
-    let listed = Listed::<dyn ClientCertVerifier>::new(cas, move |roots| {
-        let mut builder = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider());
-        if client_auth == ClientAuth::Request {
-            builder = builder.allow_unauthenticated();
-        }
-        // It fails only without CAs.
-        builder.build().ok()
-    });
-    let listed = listed.ok_or(TlsError::NoCa { purpose: PURPOSE })?;
-    Ok(Some(Arc::new(listed)))
+    let client_cas = (files.client_auth != ClientAuth::None)
+        .then(|| contents.cas(files, "checking the certificates of clients"))
+        .transpose()?;
+    let pair =
+        CertifiedKey::from_der(chain, key, &provider()).map_err(|error| mismatch(files, &error))?;
+    Ok(server_config(pair, client_cas, files.client_auth))
 }

@@ -9,7 +9,7 @@ use rcgen::{ExtendedKeyUsagePurpose, IsCa, KeyUsagePurpose, SanType, date_time_y
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
-use rustls::{ClientConfig, RootCertStore};
+use rustls::{ClientConfig, HandshakeKind, RootCertStore};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsConnector;
@@ -103,6 +103,19 @@ async fn a_required_certificate_is_checked() {
     assert!(accepted.expect("served").is_authenticated());
     let (accepted, connected) = talk(&server, &client(&others, &ours)).await;
     assert!(accepted.is_err() && connected.is_err(), "issued by another authority");
+}
+
+/// A client with an expired certificate could resume its session for ever.
+#[tokio::test]
+async fn only_sessions_without_client_certificates_are_resumed() {
+    let ca = TestCa::new("ours");
+    for (client_auth, is_resumed) in [(ClientAuth::None, true), (ClientAuth::Require, false)] {
+        let server = server(requiring(ca.issue("server", &LOCALHOST), &ca, client_auth));
+        let client = client(&ca, &ca);
+        talk(&server, &client).await.1.expect("a first session");
+        let (Ok(Socket::Tls(second)), _) = talk(&server, &client).await else { panic!("rejected") };
+        assert_eq!(second.get_ref().1.handshake_kind() == Some(HandshakeKind::Resumed), is_resumed);
+    }
 }
 
 /// A CA's own certificate, used by a client or a server.
