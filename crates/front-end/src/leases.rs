@@ -51,11 +51,12 @@ impl Leases {
         }
     }
 
-    /// The leases that have expired.
-    pub(crate) fn expired(&self) -> Vec<LeaseId> {
+    /// Up to `limit` leases that have expired.
+    pub(crate) fn expired(&self, limit: usize) -> Vec<LeaseId> {
         let now = Instant::now();
         let leases = self.0.lock();
-        leases.iter().filter(|(_, lease)| lease.expires_at <= now).map(|(id, _)| *id).collect()
+        let expired = leases.iter().filter(|(_, lease)| lease.expires_at <= now);
+        expired.map(|(id, _)| *id).take(limit).collect()
     }
 }
 

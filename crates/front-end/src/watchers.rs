@@ -4,7 +4,7 @@
 //! not go back far enough, from the engine, in limited batches. So nothing is queued for a client
 //! that does not read.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 use std::sync::{Arc, Weak};
 
@@ -32,7 +32,7 @@ pub struct Watchers {
     published: watch::Receiver<Published>,
     by_id: BTreeMap<WatchId, Watcher>,
     next_id: i64,
-    progress_requests: Vec<Option<WatchId>>,
+    progress_requests: BTreeSet<Option<WatchId>>,
     ready: Vec<WatchItem>,
 }
 
@@ -59,7 +59,7 @@ impl Watchers {
             published: feed.published(),
             by_id: BTreeMap::new(),
             next_id: 0,
-            progress_requests: Vec::new(),
+            progress_requests: BTreeSet::new(),
             ready: Vec::new(),
         }
     }
@@ -109,7 +109,10 @@ impl Watchers {
         }
         let next = Some(first).filter(|_| !is_compacted);
         self.by_id.insert(id, Watcher { request, next, compact_revision });
-        self.published.mark_changed();
+        // A pass visits all watchers, so only one that has items already may cause it.
+        if first <= revision {
+            self.published.mark_changed();
+        }
         Ok((id, revision))
     }
 
@@ -129,8 +132,7 @@ impl Watchers {
 
     /// Requests progress of a watcher, or of all with `None`. It follows the events that it covers.
     pub fn request_progress(&mut self, id: Option<WatchId>) {
-        if !self.progress_requests.contains(&id) {
-            self.progress_requests.push(id);
+        if self.progress_requests.insert(id) {
             self.published.mark_changed();
         }
     }
@@ -214,7 +216,7 @@ impl Watchers {
     fn send_progress(&mut self, revision: Revision) {
         for id in mem::take(&mut self.progress_requests) {
             let mut asked =
-                self.by_id.iter().filter(|(of, _)| id.is_none_or(|id| id == **of)).peekable();
+                id.map_or_else(|| self.by_id.range(..), |id| self.by_id.range(id..=id)).peekable();
             let exists = asked.peek().is_some();
             let is_synced = |next: Revision| next.0 == revision.0 + 1;
             if exists && asked.all(|(_, watcher)| watcher.next.is_some_and(is_synced)) {

@@ -34,6 +34,10 @@ const GROUP_BYTES_MAX: usize = 2 << 20;
 /// How often expired leases are ended.
 const LEASE_INTERVAL: Duration = Duration::from_millis(250);
 
+/// Each expiry takes two round trips, for which the requests of its group wait.
+const EXPIRIES_PER_GROUP_MAX: usize = 64;
+const EXPIRY_BACKLOG_INTERVAL: Duration = Duration::from_millis(10);
+
 /// Attempts to write a group whose batch the engine undoes or finds in conflict.
 const ATTEMPTS_MAX: u32 = 5;
 
@@ -135,7 +139,11 @@ impl Writer {
                 () = stopped(&mut stop) => return,
                 () = stopped(&mut lost) => return,
                 _ = lease_timer.tick() => {
-                    let expired = self.leases.expired().into_iter().map(Request::Expire);
+                    let expired = self.leases.expired(EXPIRIES_PER_GROUP_MAX);
+                    if expired.len() == EXPIRIES_PER_GROUP_MAX {
+                        lease_timer.reset_after(EXPIRY_BACKLOG_INTERVAL);
+                    }
+                    let expired = expired.into_iter().map(Request::Expire);
                     self.waiting.extend(expired.map(|request| Queued { request, responder: None }));
                 }
                 Some(queued) = queue.recv() => self.waiting.push_back(queued),
