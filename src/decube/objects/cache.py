@@ -141,6 +141,12 @@ class Cache(Generic[V]):
             raise _unknown_index_error(index)
         return self._entries.select(index, value)
 
+    def removal_marker(self, index: str, value: str) -> object:
+        """Return a marker that changes whenever an entry leaves `select(index, value)`."""
+        if index not in self._indexes:
+            raise _unknown_index_error(index)
+        return self._entries.removal_marker(index, value)
+
     def values(self, index: str) -> KeysView[str]:
         """Return the distinct values of an index. Do not await while using them."""
         if index not in self._indexes:

@@ -52,6 +52,7 @@ class Entries(Generic[V]):
             lambda: defaultdict(dict)
         )
         self._lazy_indexes: defaultdict[IndexScope, _LazyIndexes[V]] = defaultdict(_LazyIndexes)
+        self._removal_markers: defaultdict[tuple[str, str], object] = defaultdict(object)
 
     def __len__(self) -> int:
         return len(self.by_key)
@@ -67,6 +68,10 @@ class Entries(Generic[V]):
         """Return the entries with a value in an index."""
         bucket = self._by_index[index].get(value)
         return iter(bucket.values() if bucket else ())
+
+    def removal_marker(self, index: str, value: str) -> object:
+        """Return a marker that changes whenever an entry leaves `select(index, value)`."""
+        return self._removal_markers[index, value] if value in self._by_index[index] else None
 
     def values(self, index: str) -> KeysView[str]:
         """Return the distinct values of an index."""
@@ -117,6 +122,7 @@ class Entries(Generic[V]):
         for index, value in entry.indexed:
             buckets = self._by_index[index]
             buckets[value].pop(key, None)
+            self._removal_markers.pop((index, value), None)
             if not buckets[value]:
                 del buckets[value]
                 self._lazy_indexes.pop((index, value), None)

@@ -146,10 +146,15 @@ class OpenStreams:
             _revoke_stream(revocation, error)
 
     async def _yield_periodically(self) -> None:
-        """Yield to the event loop periodically, so that requests are not delayed."""
+        """Limit the checks of all workers in a loop iteration, so that requests can proceed."""
         self._checks += 1
-        if self._checks % _CHECKS_PER_YIELD == 0:
+        if self._checks == _CHECKS_PER_YIELD:
+            asyncio.get_running_loop().call_soon(self._reset_checks)
+        if self._checks >= _CHECKS_PER_YIELD:
             await asyncio.sleep(0)
+
+    def _reset_checks(self) -> None:
+        self._checks = 0
 
 
 def _revoke_stream(revocation: Revocation, reason: DecubeError) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
+from itertools import pairwise
 from typing import TYPE_CHECKING
 
 import pytest
@@ -98,3 +99,15 @@ async def test_a_check_that_hangs_does_not_delay_the_others(listener: Listener) 
     listener.errors = {"bob": Unauthenticated("revoked")}
     await listener.run_rounds()
     assert revocation.done()
+
+
+async def test_a_round_leaves_turns_to_requests(listener: Listener) -> None:
+    """Only one of the workers yielded at a time, so requests waited for 3,200 checks."""
+    for number in range(1_000):
+        listener.open(str(number))
+    rounds, checks = asyncio.create_task(listener.run_rounds()), [0]
+    while not rounds.done():
+        await asyncio.sleep(0)
+        checks.append(listener.calls.total())
+    assert checks[-1] == 2_000
+    assert max(after - before for before, after in pairwise(checks)) < 300

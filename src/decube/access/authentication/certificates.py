@@ -15,12 +15,11 @@ from cryptography.x509.oid import NameOID
 from decube.access.users import User, groups_of_user, user_name_error
 from decube.kit.crypto.certificates import certificate_info, subject_of
 from decube.kit.errors import Unauthenticated
+from decube.kit.working_set import WorkingSetCache
 
 if TYPE_CHECKING:
     from cryptography.x509 import Name
 
-CERTIFICATES_MAX: Final = 1024
-"""The size of the cache. A certificate takes about 1 KB."""
 _UNREADABLE: Final = (
     ValueError,
     x509.InvalidVersion,
@@ -33,16 +32,13 @@ class CertificateUsers:
     """Caches the user of each client certificate."""
 
     def __init__(self) -> None:
-        self._users: dict[bytes, User] = {}
+        self._users: WorkingSetCache[bytes, User] = WorkingSetCache()
 
     def user_of(self, certificate: bytes) -> User:
         """Return the user of a certificate in DER, expired or not. Raises `Unauthenticated`."""
         user = self._users.get(certificate)
         if user is None:
-            user = _parse_certificate_user(certificate)
-            if len(self._users) >= CERTIFICATES_MAX:
-                del self._users[next(iter(self._users))]
-            self._users[certificate] = user
+            user = self._users[certificate] = _parse_certificate_user(certificate)
         return user
 
 

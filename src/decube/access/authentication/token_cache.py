@@ -6,13 +6,13 @@ Only digests are kept, so no token is in memory longer than its request.
 from __future__ import annotations
 
 from hashlib import blake2b, sha256
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
+
+from decube.kit.working_set import WorkingSetCache
 
 if TYPE_CHECKING:
     from decube.access.users import User
     from decube.objects.cache import Cache
-
-TOKENS_MAX: Final = 4096
 
 
 class TrustedKeys(Protocol):
@@ -35,7 +35,7 @@ class VerifiedTokenCache:
     """A bounded cache of verified JWTs."""
 
     def __init__(self) -> None:
-        self._tokens: dict[bytes, VerifiedToken] = {}
+        self._tokens: WorkingSetCache[bytes, VerifiedToken] = WorkingSetCache()
 
     def user_of(self, token: str) -> User | None:
         """Return the user of a token whose signature is known to be valid. It may have expired."""
@@ -43,10 +43,8 @@ class VerifiedTokenCache:
         return entry.user if entry is not None and entry.keys.trusts(entry.key) else None
 
     def add(self, token: str, verified: VerifiedToken) -> None:
-        """Cache a verified token, evicting the oldest one if the cache is full."""
+        """Cache a verified token."""
         self._tokens[_token_digest(token)] = verified
-        if len(self._tokens) > TOKENS_MAX:
-            del self._tokens[next(iter(self._tokens))]
 
 
 class HeaderCache:
@@ -56,7 +54,7 @@ class HeaderCache:
         self._tokens = tokens
         self._keys = keys
         self._changes = -1
-        self._users: dict[bytes, User] = {}
+        self._users: WorkingSetCache[bytes, User] = WorkingSetCache()
 
     def user_of(self, header: str) -> User | None:
         """Return the user of a token that still exists. It may have expired."""
@@ -69,8 +67,6 @@ class HeaderCache:
 
     def add(self, header: str, user: User) -> None:
         """Cache a header whose token was just verified against the caches."""
-        if len(self._users) >= TOKENS_MAX:
-            self._users.clear()
         self._users[_header_digest(header)] = user
 
 

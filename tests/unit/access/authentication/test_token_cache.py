@@ -1,15 +1,9 @@
-"""Remembered tokens and certificates: bounded, and only while their keys are trusted."""
+"""Tokens are cached only while their keys are trusted."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
-from decube.access.authentication import token_cache
 from decube.access.authentication.token_cache import VerifiedToken, VerifiedTokenCache
 from decube.access.users import ANONYMOUS
-
-if TYPE_CHECKING:
-    import pytest
 
 
 class Keys:
@@ -28,11 +22,3 @@ def test_a_token_is_forgotten_with_its_key() -> None:
     assert tokens.user_of("a") is ANONYMOUS
     keys.keys.clear()
     assert tokens.user_of("a") is None
-
-
-def test_memory_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(token_cache, "TOKENS_MAX", 2)
-    tokens = VerifiedTokenCache()
-    for text in ("a", "b", "c"):
-        tokens.add(text, VerifiedToken(ANONYMOUS, Keys("one"), "one"))
-    assert [tokens.user_of(text) for text in ("a", "b", "c")] == [None, ANONYMOUS, ANONYMOUS]

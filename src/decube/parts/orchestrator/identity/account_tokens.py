@@ -24,6 +24,7 @@ from decube.access.users import (
     service_account_groups,
     service_account_user_name,
 )
+from decube.kit.working_set import WorkingSetCache
 from decube.parts.orchestrator.model.kinds import NODES, PODS, SECRETS, SERVICE_ACCOUNTS
 
 if TYPE_CHECKING:
@@ -50,7 +51,6 @@ _INVALID_SINCE_LABEL: Final = "kubernetes.io/legacy-token-invalid-since"
 _EXTRA_PREFIX: Final = "authentication.kubernetes.io/"
 _LEEWAY_S: Final = 10.0
 _DELETION_LEEWAY_S: Final = 60.0
-_VERIFIED_MAX: Final = 4096
 
 
 class TokenUserAndAudiences(NamedTuple):
@@ -90,7 +90,7 @@ class _VerifiedToken:
     """A token with a valid signature, and the user and bound objects that its claims name."""
 
     def __init__(self, jwt: Jwt, default_audiences: Sequence[str]) -> None:
-        self.jwt = jwt
+        self.jwt = jwt._replace(text="")  # A token is in memory only during its request.
         self.audiences = jwt.string_list_claim("aud") or list(default_audiences)
 
     @cached_property
@@ -146,7 +146,7 @@ class ServiceAccountAuthenticator:
         self.key = key
         self._listers = listers
         self._clock = clock
-        self._verified: dict[bytes, _VerifiedToken] = {}
+        self._verified: WorkingSetCache[bytes, _VerifiedToken] = WorkingSetCache(clock)
 
     async def authenticate_token(
         self, encoded: str, audiences: Sequence[str] = ()
@@ -184,8 +184,6 @@ class ServiceAccountAuthenticator:
             return None
         if not self.key.is_token_signature_valid(token):
             raise token_error("its signature is wrong")
-        if len(self._verified) >= _VERIFIED_MAX:
-            self._verified.clear()
         verified = self._verified[digest] = _VerifiedToken(token, self.key.audiences)
         return verified
 

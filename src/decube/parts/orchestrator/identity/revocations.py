@@ -13,6 +13,7 @@ from __future__ import annotations
 import math
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from decube.kit.working_set import WorkingSetCache
 from decube.objects.kind import ROOT
 from decube.store.types import KeyRange, KeyValue, RangeRequest
 
@@ -22,7 +23,6 @@ if TYPE_CHECKING:
 
 REVOCATIONS: Final = f"{ROOT}access/revocations/".encode()
 _FRESH_S, _FRESH_S_MAX = 1.0, 60.0
-_CACHED_MAX: Final = 16_384
 
 
 class _CachedTokenRevocationTime(NamedTuple):
@@ -49,7 +49,7 @@ class TokenRevocationCache:
     def __init__(self, store: Store, clock: Clock) -> None:
         self._store = store
         self._clock = clock
-        self._lookups: dict[bytes, _CachedTokenRevocationTime] = {}
+        self._lookups: WorkingSetCache[bytes, _CachedTokenRevocationTime] = WorkingSetCache(clock)
 
     async def revocation_cutoff_time_s(self, row: KeyValue) -> float:
         """Return the revocation time of the tokens bound to an object, or 0 if none are revoked.
@@ -71,8 +71,6 @@ class TokenRevocationCache:
             before_s: float = int(records[0].value) if records else 0
         except ValueError:
             before_s = math.inf  # a damaged record must not revive tokens
-        if len(self._lookups) >= _CACHED_MAX:
-            self._lookups.clear()
         fresh_s = min(max(_FRESH_S, (now_s - first_read_s) / 10), _FRESH_S_MAX)
         self._lookups[row.key] = _CachedTokenRevocationTime(
             row, first_read_s, now_s + fresh_s, before_s

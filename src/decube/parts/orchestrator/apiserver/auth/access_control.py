@@ -86,10 +86,7 @@ class ApiServerAccessControl:
             if (renewed := await check_session(scope)) and current is not None:
                 current = current._replace(authorization=renewed.decode("latin-1"))
             await self._authenticate_credential(current)
-            return (
-                self._guard.policy_version,
-                self._node_authorizer.hash_node_and_pod_create_revisions(user),
-            )
+            return self._guard.policy_version, self._node_authorizer.permissions_version(user)
 
         def reauthorize() -> None:
             if registration and registration != self._node_authorizer.node_create_revision(user):

@@ -137,15 +137,15 @@ class NodeAuthorizer:
         entry = self._watch_caches.for_kind(NODES).cache.get(NODES.key("", node)) if node else None
         return 0 if entry is None else entry.row.create_revision
 
-    def hash_node_and_pod_create_revisions(self, user: User) -> int:
-        """Return a hash that changes when a kubelet's Node or a pod on it is added or removed.
+    def permissions_version(self, user: User) -> object:
+        """Return a value that changes when a kubelet's Node or one of its pods is removed.
 
-        When the hash changes, the kubelet's open watches must be authorized again.
+        The kubelet's open watches must then be authorized again.
         """
         if not (node := node_name_of_user(user)):
-            return 0
-        pods = self._watch_caches.for_kind(PODS).cache.select("node", node)
-        return hash((self.node_create_revision(user), *[pod.row.create_revision for pod in pods]))
+            return None
+        pods = self._watch_caches.for_kind(PODS).cache
+        return self.node_create_revision(user), pods.removal_marker("node", node)
 
     def _is_object_bound_to_node(self, node: str, target: ResourceRequest) -> bool:
         """Return whether a request is for an object with the node in its `spec.nodeName`."""
