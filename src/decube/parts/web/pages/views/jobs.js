@@ -1,7 +1,7 @@
 // Jobs, their runs, and the machines that run them.
 import { call, Failure } from "../core/api.js";
-import { html } from "../core/html.js";
-import { list } from "../core/lists.js";
+import { html, useEffect } from "../core/html.js";
+import { lastRuns, list } from "../core/lists.js";
 import { useAllowedOwn } from "../core/permissions.js";
 import { to, useGo } from "../core/router.js";
 import { useSource } from "../core/source.js";
@@ -14,8 +14,15 @@ import { StepGraph } from "./step_graph.js";
 
 export function Jobs() {
   const jobs = useSource(list("jobs"));
-  const runs = useSource(list("runs"));
-  const lastOf = (job) => runs.items.find((run) => run.job === job.name);
+  return html`<${Heading} title="Jobs" />
+    <${Waiting} source=${jobs}><${JobTable} jobs=${jobs} /><//>`;
+}
+
+/** @param {{jobs: import("../core/lists.js").List<any>}} props */
+function JobTable({ jobs }) {
+  const runs = useSource(lastRuns());
+  useEffect(() => runs.refresh(), [jobs.items]);
+  const lastOf = (job) => runs.byJob.get(job.name);
   const columns = [
     { name: "Name", value: (job) => job.name },
     {
@@ -28,12 +35,9 @@ export function Jobs() {
     { name: "Description", value: (job) => job.description },
     { name: "Image or command", value: actionOf },
   ];
-  return html`<${Heading} title="Jobs" />
-    <${Waiting} source=${jobs}>
-      <${DataTable} name="jobs" columns=${columns} rows=${jobs.items} isCut=${jobs.isCut} keyOf=${(job) => job.name}
-        linkOf=${(job) => to(["jobs", job.name])}
-        empty=${html`There are no jobs. <code>decube jobs create</code> publishes one.`} />
-    <//>`;
+  return html`<${DataTable} name="jobs" columns=${columns} rows=${jobs.items} isCut=${jobs.isCut} keyOf=${(job) => job.name}
+    linkOf=${(job) => to(["jobs", job.name])}
+    empty=${html`There are no jobs. <code>decube jobs create</code> publishes one.`} />`;
 }
 
 /** @param {any} job */

@@ -207,11 +207,12 @@ function Nodes() {
 }
 
 function Runs() {
-  const runs = useSource(list("runs"));
-  const running = runs.items.filter((run) => run.state === "RUNNING").length;
+  const runs = useSource(list("runs", `limit=${LINES_MAX - 1}`));
+  const { items, isLoaded, isCut } = useSource(list("runs", "state=RUNNING"));
+  const running = isLoaded ? `${count(items.length)}${isCut ? "+" : ""}` : "…";
   return html`<${Card} title="Job runs" href=${to(["runs"])} source=${runs}>
     <p class="figure">${running} <small>running</small></p>
-    <ul class="list">${runs.items.slice(0, LINES_MAX - 1).map(
+    <ul class="list">${runs.items.map(
       (run) => html`<li key=${run.id}><a href=${to(["runs", run.id])}>${run.job}</a>
         <${State}>${run.state}<//><span class="soft"><${Age} of=${run.created_at} /> ago</span></li>`,
     )}</ul><//>`;

@@ -1,0 +1,76 @@
+"""The web page requests only the data that it shows, and shows it like the command line."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+import pytest
+from playwright.sync_api import expect
+from tests.support.browser import browser
+from tests.support.cli import Cli
+from tests.support.orchestrator.server import Orchestrator
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from playwright.sync_api import Page
+
+CORE = "kubernetes/api/v1/namespaces/default"
+
+
+@pytest.fixture(scope="module")
+def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Orchestrator]:
+    with Orchestrator(tmp_path_factory.mktemp("server")) as opened:
+        opened.ensure_started()
+        yield opened
+
+
+@pytest.fixture(scope="module")
+def page(server: Orchestrator) -> Iterator[Page]:
+    cli = Cli({"DECUBE_ADDRESS": server.rest_address, "HOME": str(server.directory)})
+    assert cli("access", "init", "--user", "ada", "--yes").returncode == 0
+    code = cli("login", "--web", "-o", "name").stdout.strip()
+    with browser() as chromium:
+        tab = chromium.new_page(timezone_id="UTC", locale="en-GB")
+        tab.goto(f"http://{server.rest_address}/#/sign-in?code={code}")
+        tab.get_by_role("button", name="Sign in", exact=True).click()
+        tab.get_by_role("heading", name="Overview").wait_for()
+        yield tab
+
+
+def go(page: Page, path: str) -> None:
+    page.evaluate("(path) => { location.hash = `#/${path}`; }", path)
+
+
+def call(page: Page, module: str, function: str, *arguments: object) -> Any:  # noqa: ANN401 - any JSON
+    """Call a function of one of the page's modules."""
+    return page.evaluate(
+        """async ([module, name, values]) =>
+          (await import(new URL(module, document.getElementById("start").src)))[name](...values)""",
+        [module, function, list(arguments)],
+    )
+
+
+def post(page: Page, path: str, **body: object) -> Any:  # noqa: ANN401 - any JSON
+    return call(page, "core/api.js", "call", path, {"method": "POST", "body": body})
+
+
+def test_runs_before_the_newest_thousand_count_without_reading_all(page: Page) -> None:
+    """Each change reloaded 1,000 runs, and older ones were neither running nor a last run."""
+    post(page, "api/v1/jobs", name="old", steps=[{"name": "ask", "approval": {"groups": ["ops"]}}])
+    for name in ("busy", *(f"idle-{number}" for number in range(8))):
+        post(page, "api/v1/jobs", name=name, command=["true"])
+    old = post(page, "api/v1/runs", job="old")["run"]
+    post(page, "api/v1/runs/batch", runs=[{"job": "busy"}] * 1000)
+    go(page, "")
+    expect(page.get_by_role("link", name="busy", exact=True)).to_have_count(3)
+    expect(page.locator(".card", has_text="Job runs")).to_contain_text("1 running")
+    go(page, "jobs?sort=-Last run")
+    expect(page.get_by_role("row").nth(1)).to_contain_text("RUNNING")
+    urls: list[str] = []
+    page.on("request", lambda request: urls.append(request.url))
+    post(page, f"api/v1/runs/{old['id']}/cancel")
+    expect(page.get_by_role("row", name="old")).to_contain_text("CANCELLED")
+    post(page, "api/v1/runs", job="idle-0")
+    expect(page.get_by_role("row", name="idle-0")).to_contain_text("PENDING")
+    assert [url for url in urls if "continue=" in url or "job=idle" in url] == []
