@@ -74,3 +74,25 @@ def test_runs_before_the_newest_thousand_count_without_reading_all(page: Page) -
     post(page, "api/v1/runs", job="idle-0")
     expect(page.get_by_role("row", name="idle-0")).to_contain_text("PENDING")
     assert [url for url in urls if "continue=" in url or "job=idle" in url] == []
+
+
+def test_the_page_of_an_object_watches_only_its_pods(server: Orchestrator, page: Page) -> None:
+    """It downloaded all pods of the namespace, and for a node those of the cluster."""
+    post(page, "kubernetes/api/v1/nodes", metadata={"name": "small"})
+    server.kubectl("run", "solo", "--image=a", '--overrides={"spec": {"nodeName": "small"}}')
+    server.kubectl("create", "deployment", "web", "--image=a")
+    server.kubectl("create", "cronjob", "yearly", "--image=a", "--schedule=@yearly")
+    server.kubectl("create", "job", "manual", "--from=cronjob/yearly")
+    go(page, "none")
+    page.reload()
+    urls: list[str] = []
+    page.on("websocket", lambda socket: urls.append(socket.url))
+    for path, link in {
+        "core/nodes/-/small": "pods/default/solo",
+        "apps/deployments/default/web": "pods/default/web-",
+        "core/pods/default/solo": "pods/default/solo",
+        "batch/cronjobs/default/yearly": "pods/default/manual-",
+    }.items():
+        go(page, f"kubernetes/{path}")
+        page.locator(f":is(table, svg, .diagram) a[href*='{link}']").first.wait_for()
+    assert {"Selector=" in url for url in urls if "/pods?" in url} == {True}

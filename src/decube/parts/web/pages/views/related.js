@@ -1,7 +1,8 @@
 // A diagram of related objects: owners, dependents, and the nodes of pods.
 import { html } from "../core/html.js";
 import { kinds } from "../core/kinds.js";
-import { commonKind, NODES, PODS, table } from "../core/kubernetes.js";
+import { commonKind, NODES, PODS, selectorOfName, table } from "../core/kubernetes.js";
+import { selectorText } from "../core/object_list.js";
 import { to } from "../core/router.js";
 import { useSource } from "../core/source.js";
 import { toneOf } from "../show/basics.js";
@@ -19,9 +20,9 @@ const BETWEEN = {
 };
 const WITH_PODS = ["DaemonSet", "Job", "Pod", "ReplicaSet", "StatefulSet", ...Object.keys(BETWEEN)];
 
-/** @param {any} row @param {string[]} ids */
-export function isOwned({ metadata }, ids) {
-  return (metadata.ownerReferences ?? []).some((owner) => ids.includes(owner.uid));
+/** Return the uids of an object's owners. @param {any} row @returns {string[]} */
+export function ownersOf({ metadata }) {
+  return (metadata.ownerReferences ?? []).map((owner) => owner.uid);
 }
 
 /**
@@ -77,35 +78,50 @@ function boxOf(kind, apiVersion, metadata, state = "", owners = []) {
   return { id: metadata.uid, kind, name: metadata.name, state, from, href };
 }
 
-/** Return the intermediate owners of an object's pods. @param {any} object */
-export function useBetween({ metadata, kind }) {
-  const kindBetween = BETWEEN[/** @type {keyof typeof BETWEEN} */ (kind)];
-  const made = useSource(table(kindBetween ?? PODS, metadata.namespace));
-  return kindBetween ? [...made.rows.values()].filter((row) => isOwned(row, [metadata.uid])) : [];
+/** Return a label selector that all pods of a workload match. @param {any} object */
+export function podSelectorOf({ apiVersion, kind, spec }) {
+  // A custom kind can have the same name, and any value as its selector.
+  if (!/^(apps|batch)\//.test(apiVersion)) return "";
+  return kind === "CronJob" ? "batch.kubernetes.io/job-name" : selectorText(spec.selector);
+}
+
+/** Return the intermediate owners of the pods of a Deployment or a CronJob. @param {any} object */
+export function useBetween(object) {
+  const { metadata, kind } = object;
+  const selector = kind === "Deployment" ? podSelectorOf(object) : "";
+  const made = useSource(table(BETWEEN[kind], metadata.namespace, selector));
+  return [...made.rows.values()].filter((row) => ownersOf(row).includes(metadata.uid));
 }
 
 /** @param {{object: any}} props */
 export function Related({ object }) {
-  return WITH_PODS.includes(object.kind) && html`<${RelatedDiagram} object=${object} />`;
+  const View = object.kind in BETWEEN ? IndirectDiagram : RelatedDiagram;
+  return WITH_PODS.includes(object.kind) && html`<${View} object=${object} />`;
 }
 
 /** @param {{object: any}} props */
-function RelatedDiagram({ object }) {
+function IndirectDiagram({ object }) {
+  return html`<${RelatedDiagram} object=${object} between=${useBetween(object)} />`;
+}
+
+/** @param {{object: any, between?: any[]}} props */
+function RelatedDiagram({ object, between = [] }) {
   const { metadata, kind } = object;
-  const source = useSource(table(PODS, metadata.namespace));
+  const fields = kind === "Pod" ? selectorOfName(metadata.name) : "";
+  const source = useSource(table(PODS, metadata.namespace, podSelectorOf(object), fields));
   const nodes = useSource(table(NODES));
-  const between = useBetween(object);
-  const ids = [metadata.uid, ...between.map((row) => row.metadata.uid)];
+  const ids = new Set([metadata.uid, ...between.map((row) => row.metadata.uid)]);
   const pods = [...source.rows.values()]
-    .filter((row) => (kind === "Pod" ? row.metadata.uid === metadata.uid : isOwned(row, ids)))
+    .filter((row) => [row.metadata.uid, ...ownersOf(row)].some((uid) => ids.has(uid)))
     .map((row) => ({
       metadata: row.metadata,
       status: source.cell(row, "Status"),
       node: source.cell(row, "Node"),
     }))
     .sort((a, b) => TONES.indexOf(toneOf(a.status)) - TONES.indexOf(toneOf(b.status)));
+  const owners = new Set(pods.flatMap(ownersOf));
   // Old ReplicaSets stay for a rollback, without pods.
-  const busy = between.filter((row) => pods.some((pod) => isOwned(pod, [row.metadata.uid])));
+  const busy = between.filter((row) => owners.has(row.metadata.uid));
   const stateOf = (name) => {
     const found = nodes.list.find((row) => row.metadata.name === name);
     return found ? nodes.cell(found, "Status") : "";

@@ -99,10 +99,10 @@ function Conditions({ all }) {
 
 /** @param {{name: string}} props */
 function PodsOfNode({ name }) {
-  const pods = useSource(table(PODS));
-  const rows = pods.list.filter((row) => pods.cell(row, "Node") === name);
+  const pods = useSource(table(PODS, "", "", `spec.nodeName=${name}`));
+  // The columns arrive with the first pod, and a table chooses the hidden ones only once.
   return html`<h2>Pods</h2><${Waiting} source=${pods}>
-    <${ObjectTable} kind=${PODS} definitions=${pods.columns} rows=${rows}
+    <${ObjectTable} key=${pods.columns.length} kind=${PODS} definitions=${pods.columns} rows=${pods.list}
       empty="No pod runs on this node." /><//>`;
 }
 

@@ -3,11 +3,11 @@ import { html, useLayoutEffect, useMemo, useState } from "../core/html.js";
 import { PODS } from "../core/kubernetes.js";
 import { areStreamsScarce } from "../core/lines.js";
 import { MergedLog } from "../core/logs.js";
-import { selectorText, useObjects } from "../core/object_list.js";
+import { useObjects } from "../core/object_list.js";
 import { useSource } from "../core/source.js";
 import { Waiting } from "../show/basics.js";
 import { LogLines } from "../show/log.js";
-import { isOwned, useBetween } from "./related.js";
+import { ownersOf, podSelectorOf, useBetween } from "./related.js";
 
 const STREAMS_MAX = 20;
 /** Without WebSockets, the page needs the browser's other connections for itself. */
@@ -24,19 +24,20 @@ export function hasPods({ group, resource }) {
 /** @param {{object: any}} props */
 export function WorkloadLog({ object }) {
   if (object.kind === "CronJob") return html`<${CronJobLog} object=${object} />`;
-  return html`<${PodsLog} object=${object} labelSelector=${selectorText(object.spec.selector)} />`;
+  return html`<${PodsLog} object=${object} />`;
 }
 
 /** A CronJob has no selector. @param {{object: any}} props */
 function CronJobLog({ object }) {
-  const jobs = useBetween(object).map(({ metadata }) => metadata.uid);
-  return html`<${PodsLog} object=${object} labelSelector="batch.kubernetes.io/job-name"
-    isIncluded=${(pod) => isOwned(pod, jobs)} />`;
+  const jobs = new Set(useBetween(object).map(({ metadata }) => metadata.uid));
+  return html`<${PodsLog} object=${object}
+    isIncluded=${(pod) => ownersOf(pod).some((uid) => jobs.has(uid))} />`;
 }
 
-/** @param {{object: any, labelSelector: string, isIncluded?: (pod: any) => boolean}} props */
-function PodsLog({ object: { metadata }, labelSelector, isIncluded = () => true }) {
-  const source = useObjects(PODS, metadata.namespace, { labelSelector });
+/** @param {{object: any, isIncluded?: (pod: any) => boolean}} props */
+function PodsLog({ object, isIncluded = () => true }) {
+  const { metadata } = object;
+  const source = useObjects(PODS, metadata.namespace, { labelSelector: podSelectorOf(object) });
   const [container, setContainer] = useState("");
   const all = instancesOf(source.items.filter(isIncluded));
   const names = new Set([container, ...all.map((instance) => instance.container)].filter(Boolean));

@@ -5,7 +5,7 @@ import { selectorText, useObjects } from "../../core/object_list.js";
 import { Pairs, Waiting } from "../../show/basics.js";
 import { SmallTable } from "../../show/small_table.js";
 import { Age } from "../../show/time.js";
-import { isOwned } from "../related.js";
+import { ownersOf } from "../related.js";
 import { linkTo } from "./links.js";
 import { PrinterColumns } from "./printer_columns.js";
 
@@ -39,7 +39,7 @@ function Revisions({ object: { kind, metadata, spec } }) {
   const labelSelector = selectorText(spec.selector);
   const source = useObjects(REVISIONS[kind], metadata.namespace, { labelSelector });
   const rows = source.items
-    .filter((item) => isOwned(item, [metadata.uid]))
+    .filter((item) => ownersOf(item).includes(metadata.uid))
     .map(({ metadata: { name, annotations = {}, creationTimestamp }, ...item }) => ({
       Revision: item.revision ?? Number(annotations["deployment.kubernetes.io/revision"] ?? 0),
       Images: containersOf((item.data ?? item).spec?.template).map(
