@@ -96,3 +96,18 @@ def test_the_page_of_an_object_watches_only_its_pods(server: Orchestrator, page:
         go(page, f"kubernetes/{path}")
         page.locator(f":is(table, svg, .diagram) a[href*='{link}']").first.wait_for()
     assert {"Selector=" in url for url in urls if "/pods?" in url} == {True}
+
+
+def test_the_calendar_shows_only_known_times(page: Page) -> None:
+    """Both schedules ran "about every 60s", the weekly one also on other days."""
+    post(page, "api/v1/jobs", name="timed", command=["true"])
+    weekday = page.evaluate("(new Date().getUTCDay() + 2) % 7")
+    post(page, "api/v1/schedules", name="weekly", job="timed", cron=f"* * * * {weekday}")
+    post(page, "api/v1/schedules", name="four", job="timed", cron=f"0,1,2,3 9 * * {weekday}")
+    go(page, "schedules")
+    expect(page.locator(".calendar a")).to_have_text(
+        [
+            "4 times, 09:00 to 09:03 four",
+            "200 times, 00:00 to 03:19 (later times and days not shown) weekly",
+        ]
+    )

@@ -8,7 +8,7 @@ import { useSource } from "../core/source.js";
 import { Heading, Problem, Waiting } from "../show/basics.js";
 import { useTask } from "../show/dialog.js";
 import { DataTable, stateColumn } from "../show/table.js";
-import { Age, span, useNow } from "../show/time.js";
+import { Age, useNow } from "../show/time.js";
 
 const DAYS = 7;
 /** Midnight is at a multiple of this in every time zone. */
@@ -103,12 +103,12 @@ function midnightAfter(day, days) {
 function timesOn(next, day) {
   const [start, end] = [day.getTime(), midnightAfter(day, 1).getTime()];
   const times = next.filter((time) => start <= time && time < end);
-  // The server names a limited number of times. A frequent schedule goes on after them.
-  const isCut = next.length === NEXT_MAX && start > next[NEXT_MAX - 1];
-  if (times.length > SINGLE_MAX || isCut) {
-    const gaps = next.slice(1).map((time, place) => time - next[place]);
-    const usual = gaps.sort((a, b) => a - b)[Math.floor(gaps.length / 2)];
-    return `about every ${span(usual / 1000)}`;
-  }
-  return times.map(TIME.format).join(", ");
+  if (!times.length) return "";
+  const last = times.at(-1);
+  const text =
+    times.length > SINGLE_MAX
+      ? `${times.length} times, ${TIME.format(times[0])} to ${TIME.format(last)}`
+      : times.map(TIME.format).join(", ");
+  // The server names a limited number of times.
+  return last === next[NEXT_MAX - 1] ? `${text} (later times and days not shown)` : text;
 }
