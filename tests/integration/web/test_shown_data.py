@@ -111,3 +111,49 @@ def test_the_calendar_shows_only_known_times(page: Page) -> None:
             "200 times, 00:00 to 03:19 (later times and days not shown) weekly",
         ]
     )
+
+
+def define_kind(server: Orchestrator, page: Page, kind: str, **column_types: str) -> str:
+    """Define a kind with a column for each named field, and return the path of its objects."""
+    plural = f"{kind.lower()}s"
+    version = {
+        "name": "v1",
+        "served": True,
+        "storage": True,
+        "schema": {
+            "openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}
+        },
+        "additionalPrinterColumns": [
+            {"name": name, "type": column_type, "jsonPath": f".{name}"}
+            for name, column_type in column_types.items()
+        ],
+    }
+    names = {"kind": kind, "plural": plural}
+    post(
+        page,
+        "kubernetes/apis/apiextensions.k8s.io/v1/customresourcedefinitions",
+        metadata={"name": f"{plural}.example.com"},
+        spec={"group": "example.com", "scope": "Cluster", "names": names, "versions": [version]},
+    )
+    server.kubectl("wait", "--for=condition=Established", f"crd/{plural}.example.com")
+    page.reload()
+    return f"kubernetes/apis/example.com/v1/{plural}"
+
+
+def test_sizes_and_times_sort_by_value_and_ages_advance(server: Orchestrator, page: Page) -> None:
+    """They sorted as text, such as 1Ti, 2Gi, 500Mi, and ages stayed as the server sent them."""
+    path = define_kind(server, page, "Disk", Capacity="string", Duration="string", Used="date")
+    for name, size, duration, age_s in (
+        ("a", "1Ti", "4h", 14_400),
+        ("b", "2Gi", "5m", 300),
+        ("c", "500Mi", "30s", 30),
+    ):
+        used = page.evaluate("(age) => new Date(Date.now() - age * 1000).toISOString()", age_s)
+        fields = {"metadata": {"name": name}, "Capacity": size, "Duration": duration, "Used": used}
+        post(page, path, apiVersion="example.com/v1", kind="Disk", **fields)
+    for column in ("Capacity", "Duration", "Used"):
+        for sort, names in ((f"-{column}", "abc"), (column, "cba")):
+            go(page, f"kubernetes/example.com/disks?sort={sort}")
+            expect(page.get_by_role("cell").get_by_role("link")).to_have_text(list(names))
+    age = page.get_by_role("cell").nth(3)
+    expect(age).not_to_have_text(age.inner_text())

@@ -3,6 +3,7 @@ import { call } from "../../core/api.js";
 import { html } from "../../core/html.js";
 import { PODS } from "../../core/kubernetes.js";
 import { useObjects } from "../../core/object_list.js";
+import { quantity } from "../../core/quantity.js";
 import { Source, shared, useSource } from "../../core/source.js";
 import { size } from "../../show/basics.js";
 import { Chart } from "../../show/chart.js";
@@ -11,7 +12,6 @@ import { sum } from "../../show/widths.js";
 const METRICS = "kubernetes/apis/metrics.k8s.io/v1beta1/nodes";
 const POLL_MS = 10_000;
 const SAMPLES_MAX = 31;
-const DECIMAL_POWERS = { n: -3, u: -2, m: -1, "": 0, k: 1, M: 2, G: 3, T: 4, P: 5, E: 6 };
 const RESOURCES = [
   { name: "cpu", title: "CPU", format: (cores) => `${Number(cores.toFixed(2))}`, unit: " cores" },
   { name: "memory", title: "Memory", format: size, unit: "" },
@@ -74,12 +74,6 @@ export function Node({ object: { metadata, status = {} } }) {
           lines=${[{ name: "Used", colour: "--link", values }]} />`
       }</section>`;
   })}</div>`;
-}
-
-/** Return the number of a quantity such as 250m or 64Mi. */
-function quantity(text = "0") {
-  const [, number, prefix = "", binary] = /^(.*?)([numkKMGTPE])?(i)?$/.exec(text) ?? [];
-  return Number(number) * (binary ? 1024 : 1000) ** DECIMAL_POWERS[prefix === "K" ? "k" : prefix];
 }
 
 /** Return what a pod requests, like Kubernetes' `PodRequests`. @param {any} spec @param {string} resource */

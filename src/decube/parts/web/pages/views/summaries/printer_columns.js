@@ -3,6 +3,7 @@ import { html } from "../../core/html.js";
 import { selectorOfName, table } from "../../core/kubernetes.js";
 import { useSource } from "../../core/source.js";
 import { DescriptionList } from "../../show/basics.js";
+import { numericColumnOf } from "../../show/cells.js";
 
 const SHOWN_ELSEWHERE = ["Name", "Age", "Created At", "Containers", "Images", "Selector"];
 
@@ -12,6 +13,9 @@ export function PrinterColumns({ kind, object: { metadata } }) {
   const [row] = source.list;
   if (!row) return null;
   return html`<${DescriptionList} entries=${source.columns
-    .filter(({ name }) => !SHOWN_ELSEWHERE.includes(name))
-    .map(({ name }) => [name, source.cell(row, name)])} />`;
+    .map(({ name }, index, all) => [
+      name,
+      numericColumnOf(all, index)?.cell(row) ?? source.cell(row, name),
+    ])
+    .filter(([name]) => !SHOWN_ELSEWHERE.includes(String(name)))} />`;
 }
