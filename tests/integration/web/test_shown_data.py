@@ -157,3 +157,14 @@ def test_sizes_and_times_sort_by_value_and_ages_advance(server: Orchestrator, pa
             expect(page.get_by_role("cell").get_by_role("link")).to_have_text(list(names))
     age = page.get_by_role("cell").nth(3)
     expect(age).not_to_have_text(age.inner_text())
+
+
+@pytest.mark.parametrize("tab", ["log", "terminal"])
+def test_the_default_container_is_chosen(page: Page, tab: str) -> None:
+    """The page took the first container."""
+    metadata = {"name": tab, "annotations": {"kubectl.kubernetes.io/default-container": "app"}}
+    containers = [{"name": name, "image": "a"} for name in ("proxy", "app")]
+    post(page, f"{CORE}/pods", metadata=metadata, spec={"nodeName": "n", "containers": containers})
+    go(page, f"kubernetes/core/pods/default/{tab}?tab={tab}")
+    page.get_by_role("heading", name=tab, exact=True).wait_for()
+    expect(page.get_by_role("combobox")).to_have_value("app")

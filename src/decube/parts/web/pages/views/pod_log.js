@@ -1,13 +1,13 @@
 // The log of a pod's container.
 import { html, useState } from "../core/html.js";
 import { PODS, pathOf } from "../core/kubernetes.js";
+import { useContainerPicker } from "../show/container_picker.js";
 import { Log } from "../show/log.js";
 
 /** @param {{pod: any}} props */
 export function PodLog({ pod }) {
   const { initContainers = [], containers } = pod.spec;
-  const names = [...containers, ...initContainers].map((entry) => entry.name);
-  const [container, setContainer] = useState(names[0]);
+  const { container, picker } = useContainerPicker(pod, [...containers, ...initContainers]);
   const [isPrevious, setIsPrevious] = useState(false);
   const query = new URLSearchParams({
     container,
@@ -25,9 +25,7 @@ export function PodLog({ pod }) {
     return html`<p class="soft">The pod has no log yet: it waits for a node.</p>`;
   return html`
     <div class="filters">
-      <label>Container
-        <select value=${container} onChange=${(event) => setContainer(event.target.value)}>
-        ${names.map((name) => html`<option key=${name}>${name}</option>`)}</select></label>
+      ${picker}
       <label><input type="checkbox" checked=${isPrevious}
         onChange=${() => setIsPrevious(!isPrevious)} /> before its restart</label>
     </div>

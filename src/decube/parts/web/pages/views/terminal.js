@@ -5,6 +5,7 @@ import { html, useEffect, useRef, useState } from "../core/html.js";
 import { PODS, pathOf } from "../core/kubernetes.js";
 import { headerProtocols } from "../core/session.js";
 import { NotLoaded } from "../show/basics.js";
+import { useContainerPicker } from "../show/container_picker.js";
 
 const SHELL = ["/bin/sh", "-c", "command -v bash >/dev/null && exec bash || exec sh"];
 // Kubernetes' protocol: each message starts with the number of its channel.
@@ -42,8 +43,7 @@ function allowStyles() {
 /** @param {{pod: any}} props */
 export function Terminal({ pod }) {
   const box = useRef(/** @type {HTMLDivElement | null} */ (null));
-  const names = pod.spec.containers.map((entry) => entry.name);
-  const [container, setContainer] = useState(names[0]);
+  const { container, picker } = useContainerPicker(pod, pod.spec.containers);
   const [isOpen, setIsOpen] = useState(false);
   const [hasFailed, setHasFailed] = useState(false);
   useEffect(() => {
@@ -66,9 +66,7 @@ export function Terminal({ pod }) {
   }, [isOpen, container]);
   return html`
     <div class="filters">
-      <label>Container
-        <select value=${container} onChange=${(event) => setContainer(event.target.value)}>
-        ${names.map((name) => html`<option key=${name}>${name}</option>`)}</select></label>
+      ${picker}
       <button class="primary" onClick=${() => setIsOpen(!isOpen)}>
         ${isOpen ? "Close" : "Open a shell"}</button>
       ${isOpen && html`<span class="soft"><kbd>Shift</kbd> <kbd>Tab</kbd> leaves the terminal</span>`}
