@@ -168,3 +168,20 @@ def test_the_default_container_is_chosen(page: Page, tab: str) -> None:
     go(page, f"kubernetes/core/pods/default/{tab}?tab={tab}")
     page.get_by_role("heading", name=tab, exact=True).wait_for()
     expect(page.get_by_role("combobox")).to_have_value("app")
+
+
+def test_an_event_has_the_time_and_count_of_its_series(page: Page) -> None:
+    """It had the time of its first occurrence, and no count."""
+    uid = post(page, f"{CORE}/configmaps", metadata={"name": "noisy"})["metadata"]["uid"]
+    latest = "2021-01-01T00:00:00.000000Z"
+    post(
+        page,
+        f"{CORE}/events",
+        metadata={"name": "repeated"},
+        involvedObject={"namespace": "default", "uid": uid},
+        lastTimestamp="2020-01-01T00:00:00Z",
+        series={"count": 7, "lastObservedTime": latest},
+    )
+    go(page, "kubernetes/core/configmaps/default/noisy")
+    expect(page.locator(".events")).to_contain_text("7 times")
+    expect(page.locator(".events time")).to_have_attribute("datetime", latest)

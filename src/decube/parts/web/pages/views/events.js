@@ -10,11 +10,17 @@ import { Age } from "../show/time.js";
 /** @param {any} event */
 function timeOf(event) {
   return (
-    event.lastTimestamp ??
     event.series?.lastObservedTime ??
+    event.lastTimestamp ??
+    event.firstTimestamp ??
     event.eventTime ??
     event.metadata.creationTimestamp
   );
+}
+
+/** @param {any} event */
+function countOf(event) {
+  return event.series?.count || event.count;
 }
 
 /** @param {{object: any}} props */
@@ -29,7 +35,7 @@ export function Events({ object }) {
       <li key=${event.metadata.uid}><span class="soft"><${Age} of=${timeOf(event)} /></span>
         <${State} tone=${event.type === "Warning" ? "bad" : "plain"}>${event.reason}<//>
         <span>${visible(event.message ?? "")}</span>
-        ${event.count > 1 && html`<span class="soft">${event.count} times</span>`}</li>`,
+        ${countOf(event) > 1 && html`<span class="soft">${countOf(event)} times</span>`}</li>`,
     )}</ul>
   <//>`;
 }
