@@ -10,6 +10,8 @@ from tests.support.browser import browser
 from tests.support.cli import Cli
 from tests.support.orchestrator.server import Orchestrator
 
+from decube.parts.orchestrator.apiserver.tables.columns import human_duration
+
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
@@ -185,3 +187,9 @@ def test_an_event_has_the_time_and_count_of_its_series(page: Page) -> None:
     go(page, "kubernetes/core/configmaps/default/noisy")
     expect(page.locator(".events")).to_contain_text("7 times")
     expect(page.locator(".events time")).to_have_attribute("datetime", latest)
+
+
+def test_durations_are_formatted_like_those_of_the_server(page: Page) -> None:
+    """The page had other thresholds, and no years."""
+    for seconds in (int(1.2**power) for power in range(20, 110)):
+        assert call(page, "show/time.js", "span", seconds) == human_duration(seconds)

@@ -4,7 +4,20 @@ import { html, useEffect, useState } from "../core/html.js";
 const SECOND = 1,
   MINUTE = 60,
   HOUR = 3_600,
-  DAY = 86_400;
+  DAY = 86_400,
+  YEAR = 365 * DAY;
+const UNITS = { s: SECOND, m: MINUTE, h: HOUR, d: DAY, y: YEAR };
+/** @type {[number, string][]} the units of durations below each bound, as in `human_duration` */
+const FORMATS = [
+  [2 * MINUTE, "s"],
+  [10 * MINUTE, "ms"],
+  [3 * HOUR, "m"],
+  [8 * HOUR, "hm"],
+  [2 * DAY, "h"],
+  [8 * DAY, "dh"],
+  [2 * YEAR, "d"],
+  [8 * YEAR, "yd"],
+];
 const TICK_MS = 1_000;
 
 /** @type {Set<() => void>} */
@@ -42,21 +55,10 @@ export function useNow(stepMs = TICK_MS) {
  */
 export function span(seconds) {
   const left = Math.max(0, Math.floor(seconds));
-  if (left < 2 * MINUTE) return `${left}s`;
-  /** @type {[number, string, number, string][]} */
-  const steps = [
-    [MINUTE, "m", SECOND, "s"],
-    [HOUR, "h", MINUTE, "m"],
-    [DAY, "d", HOUR, "h"],
-  ];
-  const [large, name, small, rest] =
-    left < 3 * HOUR ? steps[0] : left < 2 * DAY ? steps[1] : steps[2];
-  const more = Math.floor((left % large) / small);
-  const isRough = left >= 10 * large || !more;
-  return `${Math.floor(left / large)}${name}${isRough ? "" : `${more}${rest}`}`;
+  const [large, small] = FORMATS.find(([bound]) => left < bound)?.[1] ?? "y";
+  const rest = small && Math.floor((left % UNITS[large]) / UNITS[small]);
+  return `${Math.floor(left / UNITS[large])}${large}${rest ? `${rest}${small}` : ""}`;
 }
-
-const UNITS = { s: SECOND, m: MINUTE, h: HOUR, d: DAY, y: 365 * DAY };
 
 /** Return the seconds of a duration like 2d3h, NaN for another text. @param {string} text */
 export function secondsOf(text) {
