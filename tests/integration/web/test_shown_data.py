@@ -193,3 +193,10 @@ def test_durations_are_formatted_like_those_of_the_server(page: Page) -> None:
     """The page had other thresholds, and no years."""
     for seconds in (int(1.2**power) for power in range(20, 110)):
         assert call(page, "show/time.js", "span", seconds) == human_duration(seconds)
+
+
+def test_kinds_without_a_watch_are_not_offered(page: Page) -> None:
+    """Their pages showed only an error."""
+    go(page, "kinds?q=node")
+    page.locator("table a[href$='core/nodes']").wait_for()
+    assert page.get_by_text("NodeMetrics").count() == 0

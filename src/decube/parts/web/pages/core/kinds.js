@@ -1,4 +1,4 @@
-// The kinds that the server has, also custom ones.
+// The kinds that the server has, also custom ones. Views need watches, so kinds without are left out.
 import { call } from "./api.js";
 import { commonKind, EVENTS, NODES, PODS } from "./kubernetes.js";
 import { Source } from "./source.js";
@@ -52,7 +52,7 @@ function kindsOf(group) {
   // The preferred version comes first. Some resources are only in others.
   const all = group.versions.flatMap(({ version, resources }) =>
     resources
-      .filter((entry) => entry.verbs?.includes("list"))
+      .filter((entry) => entry.verbs?.includes("watch"))
       .map((entry) => ({ ...entry, version })),
   );
   return all
