@@ -200,3 +200,12 @@ def test_kinds_without_a_watch_are_not_offered(page: Page) -> None:
     go(page, "kinds?q=node")
     page.locator("table a[href$='core/nodes']").wait_for()
     assert page.get_by_text("NodeMetrics").count() == 0
+
+
+def test_a_custom_resource_need_not_report_ready_replicas(server: Orchestrator, page: Page) -> None:
+    """It had "0 of 3 ready"."""
+    path = define_kind(server, page, "Pool")
+    fields = {"metadata": {"name": "a"}, "spec": {"replicas": 3}}
+    post(page, path, apiVersion="example.com/v1", kind="Pool", **fields)
+    go(page, "kubernetes/example.com/pools/-/a")
+    expect(page.locator("main")).to_contain_text("3 desired")

@@ -47,7 +47,6 @@ export function Summary({ kind: type, object: exact }) {
   const conditions = [status.conditions].flat().filter((condition) => condition?.type);
   // The phase of a pod that fails again and again is Running.
   const hasTrouble = status.phase === "Running" && containers?.some((one) => !one.ready);
-  const ready = Number.isInteger(status.readyReplicas) ? status.readyReplicas : 0;
   return html`
     <${DescriptionList} entries=${[
       ["Created", html`<${Age} of=${metadata.creationTimestamp} /> ago`],
@@ -61,12 +60,7 @@ export function Summary({ kind: type, object: exact }) {
         spec.nodeName && html`<a href=${to([...NODES_PATH, spec.nodeName])}>${spec.nodeName}</a>`,
       ],
       ["Address", status.podIP],
-      [
-        "Replicas",
-        Number.isInteger(spec.replicas) &&
-          html`<span class=${ready >= spec.replicas ? "" : "bad"}>
-            ${ready} of ${spec.replicas} ready</span>`,
-      ],
+      ["Replicas", Number.isInteger(spec.replicas) && replicasOf(type.group, spec, status)],
       ["Labels", metadata.labels && html`<${Pairs} of=${metadata.labels} />`],
     ].filter(([, value]) => value)} />
     <${Essentials} kind=${type} object=${object} />
@@ -75,6 +69,14 @@ export function Summary({ kind: type, object: exact }) {
     ${conditions.length > 0 && html`<${Conditions} all=${conditions} />`}
     ${kind === "Node" && html`<${PodsOfNode} name=${metadata.name} />`}
     <h2>Events</h2><${Events} object=${object} />`;
+}
+
+/** @param {string} group @param {any} spec @param {any} status */
+function replicasOf(group, { replicas }, { readyReplicas }) {
+  // Built-in kinds omit a zero. A custom resource may not have the field at all.
+  const ready = readyReplicas ?? (["", "apps"].includes(group) ? 0 : null);
+  if (!Number.isInteger(ready)) return `${replicas} desired`;
+  return html`<span class=${ready >= replicas ? "" : "bad"}>${ready} of ${replicas} ready</span>`;
 }
 
 /** @param {{all: any[]}} props */
