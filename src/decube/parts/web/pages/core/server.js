@@ -13,7 +13,6 @@ const SILENCE_MS_MAX = 45_000;
  * @property {number} at in seconds
  * @property {number} writes a second
  * @property {number} requests a second
- * @property {number} bytes
  */
 
 class Server extends Source {
@@ -96,7 +95,6 @@ class Server extends Source {
       at,
       writes: rate((current) => current.store.commands ?? 0),
       requests: rate((current) => current.requests),
-      bytes: state.store.db_size_in_use_bytes ?? 0,
     });
     if (this.samples.length > SAMPLES_MAX) this.samples.shift();
   }
