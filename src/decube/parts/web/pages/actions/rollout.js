@@ -1,7 +1,8 @@
 // Restarts and rolls back Deployments, StatefulSets and DaemonSets, like `kubectl rollout`.
 import { callExactly } from "../core/api.js";
 import { html, useMemo, useState } from "../core/html.js";
-import { commonKind, pathOf } from "../core/kubernetes.js";
+import { pathOf, REVISION_KINDS } from "../core/kubernetes.js";
+import { selectorText } from "../core/object_list.js";
 import { JSON_PATCH, patchObject, STRATEGIC_MERGE_PATCH } from "../core/writes.js";
 import { parseExactJson, toYaml } from "../core/yaml.js";
 import { Problem } from "../show/basics.js";
@@ -25,13 +26,6 @@ const KEPT_ANNOTATIONS = [
 
 /** @typedef {import("./progress.js").DialogProps} DialogProps */
 /** @typedef {{number: number, template: any, source: any}} Revision `source` stores it */
-
-/** Return the kind that stores the revisions of a workload. @param {{kind: string}} workload */
-export function revisionKindOf({ kind }) {
-  return kind === "Deployment"
-    ? commonKind("replicasets", "ReplicaSet", "apps")
-    : commonKind("controllerrevisions", "ControllerRevision", "apps");
-}
 
 function PausedNote() {
   return html`<p class="note warning">The rollout is paused. Resume it first.</p>`;
@@ -116,9 +110,8 @@ function templateText(template) {
 /** Return the revisions of a workload, the newest first. @returns {Promise<Revision[]>} */
 async function readRevisions(workload) {
   const { metadata, spec } = workload;
-  const labels = Object.entries(spec.selector.matchLabels ?? {}).map((pair) => pair.join("="));
-  const query = new URLSearchParams({ labelSelector: labels.join(",") });
-  const path = pathOf(revisionKindOf(workload), metadata.namespace);
+  const query = new URLSearchParams({ labelSelector: selectorText(spec.selector) });
+  const path = pathOf(REVISION_KINDS[workload.kind], metadata.namespace);
   const { items } = await callExactly(`${path}?${query}`);
   return items
     .filter((item) => item.metadata.ownerReferences?.some(({ uid }) => uid === metadata.uid))

@@ -66,6 +66,14 @@ export function commonKind(resource, kind, group = "", version = "v1") {
 export const PODS = commonKind("pods", "Pod");
 export const NODES = commonKind("nodes", "Node");
 export const EVENTS = commonKind("events", "Event");
+export const REPLICA_SETS = commonKind("replicasets", "ReplicaSet", "apps");
+const CONTROLLER_REVISIONS = commonKind("controllerrevisions", "ControllerRevision", "apps");
+/** The kinds that store the revisions of workloads. */
+export const REVISION_KINDS = {
+  Deployment: REPLICA_SETS,
+  StatefulSet: CONTROLLER_REVISIONS,
+  DaemonSet: CONTROLLER_REVISIONS,
+};
 
 /**
  * Return the metadata that views use: annotations and managers would be most of a long list.

@@ -3,10 +3,11 @@ import { DeleteDialog } from "../actions/delete.js";
 import { DrainDialog } from "../actions/drain.js";
 import { cordon } from "../actions/eviction.js";
 import { followRollout, Progress } from "../actions/progress.js";
-import { RestartDialog, RollbackDialog, revisionKindOf } from "../actions/rollout.js";
+import { RestartDialog, RollbackDialog } from "../actions/rollout.js";
 import { ScaleDialog } from "../actions/scale.js";
 import { JOBS, TriggerDialog } from "../actions/trigger.js";
 import { html, useState } from "../core/html.js";
+import { REVISION_KINDS } from "../core/kubernetes.js";
 import { accessTo, useAllowed } from "../core/permissions.js";
 import { patchObject } from "../core/writes.js";
 import { Problem } from "../show/basics.js";
@@ -108,7 +109,7 @@ function rollbackAction(kind, object) {
   const metadata = { namespace: object.metadata.namespace };
   const needs = [
     accessTo("patch", kind, object),
-    accessTo("list", revisionKindOf(kind), { metadata }),
+    accessTo("list", REVISION_KINDS[kind.kind], { metadata }),
   ];
   return { id: "rollback", label: "Roll back", needs, Dialog: RollbackDialog };
 }

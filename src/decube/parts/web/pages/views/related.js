@@ -1,7 +1,14 @@
 // A diagram of related objects: owners, dependents, and the nodes of pods.
 import { html } from "../core/html.js";
 import { kinds } from "../core/kinds.js";
-import { commonKind, NODES, PODS, selectorOfName, table } from "../core/kubernetes.js";
+import {
+  commonKind,
+  NODES,
+  PODS,
+  REPLICA_SETS,
+  selectorOfName,
+  table,
+} from "../core/kubernetes.js";
 import { selectorText } from "../core/object_list.js";
 import { to } from "../core/router.js";
 import { useSource } from "../core/source.js";
@@ -15,7 +22,7 @@ const TONES = ["bad", "busy", "plain", "good"];
 
 /** The intermediate owner of a kind's pods, such as the ReplicaSet of a Deployment. */
 const BETWEEN = {
-  Deployment: commonKind("replicasets", "ReplicaSet", "apps"),
+  Deployment: REPLICA_SETS,
   CronJob: commonKind("jobs", "Job", "batch"),
 };
 const WITH_PODS = ["DaemonSet", "Job", "Pod", "ReplicaSet", "StatefulSet", ...Object.keys(BETWEEN)];

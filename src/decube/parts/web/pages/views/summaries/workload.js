@@ -1,6 +1,6 @@
 // The images and the revisions of a workload.
 import { html } from "../../core/html.js";
-import { commonKind } from "../../core/kubernetes.js";
+import { REVISION_KINDS } from "../../core/kubernetes.js";
 import { selectorText, useObjects } from "../../core/object_list.js";
 import { Pairs, Waiting } from "../../show/basics.js";
 import { SmallTable } from "../../show/small_table.js";
@@ -8,14 +8,6 @@ import { Age } from "../../show/time.js";
 import { ownersOf } from "../related.js";
 import { linkTo } from "./links.js";
 import { PrinterColumns } from "./printer_columns.js";
-
-const REPLICA_SETS = commonKind("replicasets", "ReplicaSet", "apps");
-const CONTROLLER_REVISIONS = commonKind("controllerrevisions", "ControllerRevision", "apps");
-const REVISIONS = {
-  Deployment: REPLICA_SETS,
-  StatefulSet: CONTROLLER_REVISIONS,
-  DaemonSet: CONTROLLER_REVISIONS,
-};
 
 /** @param {{kind: any, object: any}} props */
 export function Workload({ kind, object }) {
@@ -30,14 +22,14 @@ export function Workload({ kind, object }) {
   const hasReplicas = "replicas" in object.spec;
   return html`${!hasReplicas && html`<${PrinterColumns} kind=${kind} object=${object} />`}
     <${SmallTable} title="Containers" rows=${rows} />
-    ${object.kind in REVISIONS && html`<${Revisions} object=${object} />`}`;
+    ${object.kind in REVISION_KINDS && html`<${Revisions} object=${object} />`}`;
 }
 
 /** @param {{object: any}} props */
 function Revisions({ object: { kind, metadata, spec } }) {
-  const { resource } = REVISIONS[kind];
+  const { resource } = REVISION_KINDS[kind];
   const labelSelector = selectorText(spec.selector);
-  const source = useObjects(REVISIONS[kind], metadata.namespace, { labelSelector });
+  const source = useObjects(REVISION_KINDS[kind], metadata.namespace, { labelSelector });
   const rows = source.items
     .filter((item) => ownersOf(item).includes(metadata.uid))
     .map(({ metadata: { name, annotations = {}, creationTimestamp }, ...item }) => ({
