@@ -3,7 +3,7 @@ import { call } from "../core/api.js";
 import { html, useState } from "../core/html.js";
 import { commonKind, pathOf } from "../core/kubernetes.js";
 import { accessTo, useAllowed } from "../core/permissions.js";
-import { to } from "../core/router.js";
+import { toObject } from "../core/router.js";
 import { patchObject, pathOfObject } from "../core/writes.js";
 import { Problem } from "../show/basics.js";
 import { Confirm, useLoaded } from "../show/dialog.js";
@@ -62,7 +62,7 @@ function AutoscalerWarning({ kind, object: { metadata } }) {
   if (!autoscaler) return null;
   const { name } = autoscaler.metadata;
   const { minReplicas = 1, maxReplicas } = autoscaler.spec;
-  const href = to(["kubernetes", "autoscaling", AUTOSCALERS.resource, metadata.namespace, name]);
+  const href = toObject(AUTOSCALERS, autoscaler.metadata);
   return html`<p class="note warning" role="status">The autoscaler <a href=${href}>${name}</a> keeps
     ${" "}the replicas between ${minReplicas} and ${maxReplicas}, and will override any number but
     ${" "}zero. Edit its limits for a lasting change.</p>`;

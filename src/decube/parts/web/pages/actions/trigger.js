@@ -2,7 +2,7 @@
 import { call } from "../core/api.js";
 import { html } from "../core/html.js";
 import { commonKind, pathOf } from "../core/kubernetes.js";
-import { to } from "../core/router.js";
+import { toObject } from "../core/router.js";
 import { withWriteOptions } from "../core/writes.js";
 import { Confirm } from "../show/dialog.js";
 import { counted, JobProgress } from "./progress.js";
@@ -16,7 +16,7 @@ export function TriggerDialog({ object, onClose, onStart }) {
   const trigger = async () => {
     const path = withWriteOptions(pathOf(JOBS, namespace));
     const job = await call(path, { method: "POST", body: jobOf(object) });
-    const href = to(["kubernetes", "batch", "jobs", namespace, job.metadata.name]);
+    const href = toObject(JOBS, job.metadata);
     const label = html`Created <a href=${href}>${job.metadata.name}</a>.`;
     onStart(() => html`<${JobProgress} kind=${JOBS} job=${job} label=${label} />`);
   };

@@ -34,6 +34,23 @@ export function to(path, query = {}) {
   return `#/${path.map(encodeURIComponent).join("/")}${text && `?${text}`}`;
 }
 
+/** @typedef {{group?: string, resource: string}} Resource of Kubernetes' API */
+
+/** @param {Resource} kind */
+function kindPath({ group, resource }) {
+  return ["kubernetes", group || "core", resource];
+}
+
+/** Return the address of a kind's list. @param {Resource} kind @param {Record<string, string>} [query] */
+export function toKind(kind, query) {
+  return to(kindPath(kind), query);
+}
+
+/** Return the address of an object. @param {Resource} kind @param {{namespace?: string, name: string}} object */
+export function toObject(kind, { namespace, name }) {
+  return to([...kindPath(kind), namespace || "-", name]);
+}
+
 /** @param {string} address */
 export function go(address) {
   location.hash = address;

@@ -2,7 +2,7 @@
 import { call, callExactly } from "../core/api.js";
 import { kinds } from "../core/kinds.js";
 import { pathOf } from "../core/kubernetes.js";
-import { to } from "../core/router.js";
+import { toObject } from "../core/router.js";
 import { withWriteOptions } from "../core/writes.js";
 import { objectText } from "../core/yaml.js";
 import { parseDocuments, Rejection } from "./documents.js";
@@ -60,8 +60,7 @@ export async function create(items, namespace, report) {
       const { kind, stored } = await post(item.document.object, namespace, false);
       // Its page needs its kind, which can be new. After a failure, the periodic read finds it.
       if (!kinds.find(kind.resource, kind.group)) await kinds.read().catch(() => {});
-      const { name, namespace: own = "-" } = stored.metadata;
-      const href = to(["kubernetes", kind.group || "core", kind.resource, own, name]);
+      const href = toObject(kind, stored.metadata);
       Object.assign(item, { href, label: labelOf(stored), errors: [] });
     } catch (error) {
       item.errors = errorsOf(item.document, error);

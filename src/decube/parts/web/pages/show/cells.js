@@ -2,7 +2,7 @@
 import { html } from "../core/html.js";
 import { kinds } from "../core/kinds.js";
 import { quantity } from "../core/quantity.js";
-import { to } from "../core/router.js";
+import { toObject } from "../core/router.js";
 import { State } from "./basics.js";
 import { visible } from "./text.js";
 import { Age, secondsOf } from "./time.js";
@@ -98,7 +98,6 @@ function about(row, index) {
   const [kindName, name] = text.split("/");
   const kind = kinds.all.find((candidate) => candidate.kind.toLowerCase() === kindName);
   if (!name || !kind) return text;
-  const namespace = (kind.isNamespaced && row.metadata.namespace) || "-";
-  const path = ["kubernetes", kind.group || "core", kind.resource, namespace, name];
-  return html`<a href=${to(path)}>${text}</a>`;
+  const namespace = kind.isNamespaced ? row.metadata.namespace : "";
+  return html`<a href=${toObject(kind, { namespace, name })}>${text}</a>`;
 }

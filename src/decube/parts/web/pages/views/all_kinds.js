@@ -1,7 +1,7 @@
 // Every kind that the server has.
 import { html } from "../core/html.js";
 import { kinds } from "../core/kinds.js";
-import { to } from "../core/router.js";
+import { toKind } from "../core/router.js";
 import { useSource } from "../core/source.js";
 import { Heading, Waiting } from "../show/basics.js";
 import { DataTable } from "../show/table.js";
@@ -19,5 +19,5 @@ export function AllKinds() {
     <${Waiting} source=${kinds}>
       <${DataTable} name="kinds" columns=${columns} rows=${kinds.all}
         keyOf=${(kind) => `${kind.group}/${kind.resource}`}
-        linkOf=${(kind) => to(["kubernetes", kind.group || "core", kind.resource])} /><//>`;
+        linkOf=${(kind) => toKind(kind)} /><//>`;
 }

@@ -1,7 +1,7 @@
 // The problems that need attention, each with its cause and a link to its object.
 import { html, useState } from "../core/html.js";
 import { problems } from "../core/problems.js";
-import { to } from "../core/router.js";
+import { to, toObject } from "../core/router.js";
 import { token } from "../core/session.js";
 import { useSource } from "../core/source.js";
 import {
@@ -73,7 +73,7 @@ function Row({ problem }) {
 /** @param {Problem} problem */
 function addressOf({ group, resource, namespace, name }) {
   if (group !== undefined) {
-    return to(["kubernetes", group || "core", resource, namespace || "-", name]);
+    return toObject({ group, resource }, { namespace, name });
   }
   if (resource === "runs") return to(["runs", name]);
   return Object.hasOwn(VIEWS, resource) ? to([VIEWS[resource]]) : "";

@@ -3,7 +3,7 @@ import { callExactly } from "../core/api.js";
 import { html, useEffect, useState } from "../core/html.js";
 import { pathOf } from "../core/kubernetes.js";
 import { accessTo, useAllowed } from "../core/permissions.js";
-import { to } from "../core/router.js";
+import { toObject } from "../core/router.js";
 import { withWriteOptions } from "../core/writes.js";
 import { toYaml } from "../core/yaml.js";
 import { Problem, State } from "../show/basics.js";
@@ -111,8 +111,7 @@ async function readEntries(path, known, signal) {
 /** @param {{entry: any, hasSubject: boolean, onRevert: () => void}} props */
 function Entry({ entry, hasSubject, onRevert }) {
   const [label, tone] = TYPES[entry.type] ?? [entry.type, "plain"];
-  const { group, resource } = resourceOf(entry);
-  const address = to(["kubernetes", group || "core", resource, entry.namespace || "-", entry.name]);
+  const address = toObject(resourceOf(entry), entry);
   const [isOpen, setIsOpen] = useState(false);
   const changes = html`<${Changes} of=${entry} />`;
   return html`<li>

@@ -2,7 +2,7 @@
 import { html, useMemo, useState } from "../core/html.js";
 import { kinds } from "../core/kinds.js";
 import { WatchedObject } from "../core/kubernetes.js";
-import { setQuery, to } from "../core/router.js";
+import { setQuery, toKind } from "../core/router.js";
 import { useSource } from "../core/source.js";
 import { Heading, Waiting } from "../show/basics.js";
 import { Actions } from "./actions.js";
@@ -65,7 +65,7 @@ function Known({ kind, namespace, name, tab: requested }) {
     if (tab === "yaml" && !isWhole) return html`<${Hidden} onShow=${() => setIsWhole(true)} />`;
     return html`<${View} kind=${kind} object=${object} />`;
   };
-  const list = to(["kubernetes", kind.group || "core", kind.resource], { namespace });
+  const list = toKind(kind, { namespace });
   return html`
     <nav class="path"><a href=${list}>${plural(kind)}</a>${namespace && ` in ${namespace}`}</nav>
     <${Heading} title=${name}>${object && html`<${Actions} kind=${kind} object=${object} />`}<//>

@@ -3,7 +3,7 @@ import { html, useMemo } from "../core/html.js";
 import { kinds } from "../core/kinds.js";
 import { table } from "../core/kubernetes.js";
 import { problemsOfKind } from "../core/problems.js";
-import { setQuery, to } from "../core/router.js";
+import { setQuery, toObject } from "../core/router.js";
 import { has } from "../core/server.js";
 import { useSource } from "../core/source.js";
 import { count, Heading, Waiting } from "../show/basics.js";
@@ -106,12 +106,11 @@ export function ObjectTable({ kind, definitions, rows, problems, tools, empty })
     () => (problems?.size ? [plain[0], problemColumn(problems), ...plain.slice(1)] : plain),
     [plain, problems],
   );
-  const basePath = ["kubernetes", kind.group || "core", kind.resource];
   // The first column of events is an age, and the newest are wanted.
   const isEvents = kind.resource === "events";
   return html`<${DataTable} name=${kind.resource} columns=${columns} rows=${rows} tools=${tools}
     empty=${empty} sort=${isEvents ? "Last Seen" : ""} keyOf=${(row) => row.metadata.uid}
-    linkOf=${({ metadata }) => to([...basePath, metadata.namespace || "-", metadata.name])} />`;
+    linkOf=${({ metadata }) => toObject(kind, metadata)} />`;
 }
 
 /** @param {Map<string, Problem>} problems @returns {import("../show/table.js").Column<Row>} */

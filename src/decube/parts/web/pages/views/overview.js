@@ -3,7 +3,7 @@ import { html } from "../core/html.js";
 import { NODES, PODS, table } from "../core/kubernetes.js";
 import { list, replication } from "../core/lists.js";
 import { plainPods } from "../core/plain_pods.js";
-import { to } from "../core/router.js";
+import { to, toKind, toObject } from "../core/router.js";
 import { has, server } from "../core/server.js";
 import { token } from "../core/session.js";
 import { useSource } from "../core/source.js";
@@ -158,9 +158,8 @@ function States({ states }) {
 
 function Pods() {
   const pods = useSource(table(PODS));
-  const path = ["kubernetes", "core", "pods"];
   const index = pods.columns.findIndex((column) => column.name === "Status");
-  return html`<${Card} title="Pods" href=${to(path)} source=${pods}>
+  return html`<${Card} title="Pods" href=${toKind(PODS)} source=${pods}>
     <p class="figure">${count(pods.list.length)}</p>
     <${States} states=${pods.list.map((row) => String(row.cells[index]))} /><//>`;
 }
@@ -179,7 +178,6 @@ function Nodes() {
   const pods = useSource(table(PODS));
   const finished = useSource(table(PODS, "", "", FINISHED));
   const isCounted = pods.isLoaded && finished.isLoaded;
-  const path = ["kubernetes", "core", "nodes"];
   const index = pods.columns.findIndex((column) => column.name === "Node");
   /** @type {Map<string, number>} */
   const used = new Map();
@@ -196,11 +194,11 @@ function Nodes() {
   const ready = all.filter(isReady).length;
   // Nodes that need attention first, then the busiest.
   all.sort((a, b) => Number(isReady(a)) - Number(isReady(b)) || b.pods - a.pods);
-  return html`<${Card} title="Nodes" href=${to(path)} source=${nodes}>
+  return html`<${Card} title="Nodes" href=${toKind(NODES)} source=${nodes}>
     <p class="figure">${count(ready)} <small class=${ready < all.length ? "bad" : ""}>
       of ${count(all.length)} ready</small></p>
     <ul class="list">${all.slice(0, LINES_MAX).map(
-      (node) => html`<li key=${node.name}><a href=${to([...path, "-", node.name])}>${node.name}</a>
+      (node) => html`<li key=${node.name}><a href=${toObject(NODES, node)}>${node.name}</a>
         ${!isReady(node) && html`<${State}>${node.status}<//>`}
         ${isCounted && html`<span class="soft">${count(node.pods)} ${node.pods === 1 ? "pod" : "pods"}</span>`}</li>`,
     )}</ul><//>`;

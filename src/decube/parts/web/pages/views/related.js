@@ -10,7 +10,7 @@ import {
   table,
 } from "../core/kubernetes.js";
 import { selectorText } from "../core/object_list.js";
-import { to } from "../core/router.js";
+import { toKind, toObject } from "../core/router.js";
 import { useSource } from "../core/source.js";
 import { toneOf } from "../show/basics.js";
 import { Diagram } from "../show/diagram.js";
@@ -69,7 +69,7 @@ function columnsOf(object, between, pods, stateOf) {
 
 /** Stands for the pods that are not drawn. @returns {Box} */
 function moreBox(left, { uid, namespace, name }, part) {
-  const href = to(["kubernetes", "core", "pods"], { namespace, q: part?.name ?? name });
+  const href = toKind(PODS, { namespace, q: part?.name ?? name });
   const from = [part?.uid ?? uid];
   return { id: "more", kind: "Pods", name: `${left} more`, state: "", from, href };
 }
@@ -79,8 +79,8 @@ function boxOf(kind, apiVersion, metadata, state = "", owners = []) {
   const group = apiVersion.split("/").at(-2) ?? "";
   const known = kinds.all.find((candidate) => candidate.kind === kind && candidate.group === group);
   const { resource = `${kind.toLowerCase()}s`, isNamespaced = true } = known ?? {};
-  const namespace = (isNamespaced && metadata.namespace) || "-";
-  const href = to(["kubernetes", group || "core", resource, namespace, metadata.name]);
+  const namespace = isNamespaced ? metadata.namespace : "";
+  const href = toObject({ group, resource }, { namespace, name: metadata.name });
   const from = owners.map((owner) => owner.uid);
   return { id: metadata.uid, kind, name: metadata.name, state, from, href };
 }

@@ -1,20 +1,19 @@
 // The summary of an object: its state, related objects, and its events.
 import { html, useMemo } from "../core/html.js";
 import { PODS, table } from "../core/kubernetes.js";
-import { to } from "../core/router.js";
 import { useSource } from "../core/source.js";
 import { DescriptionList, Pairs, State, Waiting } from "../show/basics.js";
 import { Age } from "../show/time.js";
 import { Events } from "./events.js";
 import { ObjectTable } from "./objects.js";
 import { Related } from "./related.js";
+import { linkTo } from "./summaries/links.js";
 import { Node } from "./summaries/node.js";
 import { PrinterColumns } from "./summaries/printer_columns.js";
 import { Service } from "./summaries/service.js";
 import { Claim, ConfigMap } from "./summaries/storage.js";
 import { Workload } from "./summaries/workload.js";
 
-const NODES_PATH = ["kubernetes", "core", "nodes", "-"];
 /** Conditions that are good while they are false. */
 const GOOD_IF_FALSE =
   /Pressure$|Unavailable$|Failure(Target)?$|^Failed$|^Terminating$|^(Suspended|Degraded|Stalled|Reconciling)$/;
@@ -55,10 +54,7 @@ export function Summary({ kind: type, object: exact }) {
         typeof status.phase === "string" &&
           html`<${State} tone=${hasTrouble ? "plain" : undefined}>${status.phase}<//>`,
       ],
-      [
-        "Node",
-        spec.nodeName && html`<a href=${to([...NODES_PATH, spec.nodeName])}>${spec.nodeName}</a>`,
-      ],
+      ["Node", linkTo("core/nodes", spec.nodeName)],
       ["Address", status.podIP],
       ["Replicas", Number.isInteger(spec.replicas) && replicasOf(type.group, spec, status)],
       ["Labels", metadata.labels && html`<${Pairs} of=${metadata.labels} />`],

@@ -2,7 +2,7 @@
 import { call } from "../core/api.js";
 import { html, useEffect, useRef, useState } from "../core/html.js";
 import { pathOf } from "../core/kubernetes.js";
-import { to } from "../core/router.js";
+import { toObject } from "../core/router.js";
 import { withCommands } from "../show/basics.js";
 import { useNow } from "../show/time.js";
 
@@ -57,7 +57,7 @@ function Chain({ causes }) {
 
 /** @param {{cause: any, isFirst: boolean}} props */
 function Cause({ cause: { kind, group, resource, namespace, name, reason, message }, isFirst }) {
-  const href = to(["kubernetes", group || "core", resource, namespace || "-", name]);
+  const href = toObject({ group, resource }, { namespace, name });
   const subject =
     isFirst || reason === `${kind}NotFound` ? name : html`<a href=${href}>${name}</a>`;
   return html`<li>${isFirst ? "" : "because "}${kind} ${subject} ${message}</li>`;

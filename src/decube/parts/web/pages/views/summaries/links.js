@@ -1,9 +1,10 @@
 // Links from a summary to other objects.
 import { html } from "../../core/html.js";
-import { to } from "../../core/router.js";
+import { toObject } from "../../core/router.js";
 
-/** Return a link, or "" without a name. @param {string} resource such as "core/pods" @param {string} [name] */
-export function linkTo(resource, name, namespace = "-") {
+/** Return a link, or "" without a name. @param {string} path such as "core/pods" @param {string} [name] */
+export function linkTo(path, name, namespace = "") {
   if (!name) return "";
-  return html`<a href=${to(["kubernetes", ...resource.split("/"), namespace, name])}>${name}</a>`;
+  const [group, resource] = path.split("/");
+  return html`<a href=${toObject({ group, resource }, { namespace, name })}>${name}</a>`;
 }
