@@ -138,7 +138,7 @@ class Framework:
         failed_version, failed = self._failed.get(pod, (-1, None))
         if failed is not None and failed_version == version:
             return failed
-        state = self._states.get_or_compute(pod, self.cache.nodes.version)
+        state = self._states.get_or_compute(pod, self.cache.nodes.version_with_images)
         diagnosis = self._run_filter_phase(pod, state)
         if not diagnosis.feasible:
             result = ScheduleResult("", diagnosis)
@@ -152,7 +152,7 @@ class Framework:
 
     def run_filters(self, pod: PodInfo) -> FilterDiagnosis:
         """Run the filter plugins for a pod on all nodes."""
-        state = self._states.get_or_compute(pod, self.cache.nodes.version)
+        state = self._states.get_or_compute(pod, self.cache.nodes.version_with_images)
         return self._run_filter_phase(pod, state)
 
     def _pre_filter(self, pod: PodInfo) -> _PreFilterState:

@@ -23,6 +23,7 @@ from decube.parts.orchestrator.scheduler.algorithm import SchedulingAlgorithm, S
 from decube.parts.orchestrator.scheduler.cache.cache import SchedulerCache
 from decube.parts.orchestrator.scheduler.event_handlers import SchedulerEventHandler
 from decube.parts.orchestrator.scheduler.queue import SchedulingQueue
+from decube.parts.orchestrator.scheduler.structs import Node
 from decube.reconcile.supervisor import ControllerStatus
 from decube.store.types import KeyValue, Revision
 
@@ -126,3 +127,15 @@ async def test_preemption_reads_only_the_budgets_of_each_pod() -> None:
         return await calls_on_loop(preempt)
 
     assert await calls(200) < 4.5 * await calls(50)
+
+
+def test_a_pulled_image_neither_repeats_filters_nor_retries_pending_pods() -> None:
+    cache = SchedulerCache()
+
+    def versions_with(*images: Json) -> tuple[int, int]:
+        node = {"metadata": {"name": "a"}, "status": {"images": images}}
+        cache.nodes.add_or_update_node(msgspec.convert(node, Node))
+        return cache.nodes.version, cache.free_capacity_generation
+
+    assert versions_with() == versions_with({"names": ["web"], "sizeBytes": 1})
+    assert "web" in cache.nodes.image_sizes

@@ -54,7 +54,10 @@ class ResourceColumn:
 
 
 class NodeTable:
-    """The scheduler's nodes and their resources, as arrays. `version` counts node changes."""
+    """The scheduler's nodes and their resources, as arrays.
+
+    `version` counts node changes, except those of images, which only affect one score.
+    """
 
     def __init__(self) -> None:
         self.node_array_length = _INITIAL_ROWS
@@ -71,7 +74,7 @@ class NodeTable:
         self.rows_by_taint: dict[TaintKey, set[int]] = {}
         self.image_sizes: dict[str, dict[int, int]] = {}
         """For each name of an image, its size by the rows of the nodes that have it."""
-        self.version = 0
+        self.version = self.version_with_images = 0
         self._domains: dict[str, NodeValues] = {}
         self._names_by_label: dict[str, dict[str | None, list[str]]] = {}
 
@@ -83,9 +86,11 @@ class NodeTable:
     def add_or_update_node(self, node: Node) -> None:
         """Add or update a node, ignoring updates that do not affect scheduling."""
         row = self.get_or_add_node_index(node.metadata.name)
-        if self.exists[row] and _node_fields_affecting_scheduling(
-            self.nodes[row]
-        ) == _node_fields_affecting_scheduling(node):
+        old = self.nodes[row]
+        if self.exists[row] and _filtered_node_fields(old) == _filtered_node_fields(node):
+            if old.status.images != node.status.images:
+                self._store_and_index_node(row, node)
+                self.version_with_images += 1
             return
         self._store_and_index_node(row, node)
         self.exists[row] = True
@@ -198,6 +203,7 @@ class NodeTable:
 
     def _invalidate_node_label_caches(self) -> None:
         self.version += 1
+        self.version_with_images += 1
         self._domains.clear()
         self._names_by_label.clear()
 
@@ -238,6 +244,6 @@ def _taint_keys(node: Node) -> set[TaintKey]:
     }
 
 
-def _node_fields_affecting_scheduling(node: Node) -> tuple[object, ...]:
-    """Return the fields of a node that affect scheduling."""
-    return node.metadata.labels, node.spec, node.status.allocatable, node.status.images
+def _filtered_node_fields(node: Node) -> tuple[object, ...]:
+    """Return the fields of a node that can make it feasible or infeasible."""
+    return node.metadata.labels, node.spec, node.status.allocatable

@@ -29,7 +29,7 @@ class ImageLocalityPlugin:
 
     def score(self, pod: PodInfo, _feasible: NodeMask) -> NodeValues:
         """Score each node by the pod's images that it has."""
-        return self._scores.get_or_compute(pod, self._nodes.version)
+        return self._scores.get_or_compute(pod, self._nodes.version_with_images)
 
     def _image_sizes_scaled_by_spread(self, name: str) -> NodeValues:
         """Return an image's size times the share of nodes with it, like `scaledImageScore`."""
