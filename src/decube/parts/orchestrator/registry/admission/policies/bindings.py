@@ -88,9 +88,8 @@ class AdmissionPolicyLister(Generic[PolicyT, BindingT]):
         self._binding_kind = binding_kind
         self._listers = listers
         self._last_inputs: tuple[list[PolicyT], list[BindingT]] = ([], [])
-        self._policies_of = index_webhooks_or_policies_by_resource(
-            list[PolicyWithBindings[PolicyT, BindingT]]()
-        )
+        self._by_name: dict[str, PolicyWithBindings[PolicyT, BindingT]] = {}
+        self._policies_of = index_webhooks_or_policies_by_resource(self._by_name.values())
 
     async def list_policies_with_bindings(
         self, kind: ResourceKind
@@ -99,26 +98,32 @@ class AdmissionPolicyLister(Generic[PolicyT, BindingT]):
         policies = await self._listers.list_objects(self._kind)
         bindings = await self._listers.list_objects(self._binding_kind)
         if policies is not self._last_inputs[0] or bindings is not self._last_inputs[1]:
-            self._policies_of = index_webhooks_or_policies_by_resource(
-                _join_policies_with_bindings(policies, bindings, self._guard)
-            )
+            self._by_name = {bound.name: bound for bound in self._join(policies, bindings)}
+            self._policies_of = index_webhooks_or_policies_by_resource(self._by_name.values())
             self._last_inputs = (policies, bindings)
         return self._policies_of(kind.group, kind.resource)
 
-
-def _join_policies_with_bindings(
-    policies: list[PolicyT], bindings: list[BindingT], guard: Guard
-) -> Iterator[PolicyWithBindings[PolicyT, BindingT]]:
-    for policy in policies:
-        bound = [
-            (binding, _request_matcher_of_binding(binding))
-            for binding in bindings
-            if binding["spec"]["policyName"] == name_of(policy)
-        ]
-        if bound:
+    def _join(
+        self, policies: list[PolicyT], bindings: list[BindingT]
+    ) -> Iterator[PolicyWithBindings[PolicyT, BindingT]]:
+        """Yield each bound policy with its bindings. Unchanged ones keep their compiled CEL."""
+        bindings_by_policy: dict[str, list[tuple[BindingT, RequestMatcher]]] = {}
+        for binding in bindings:
+            matcher = _request_matcher_of_binding(binding)
+            bindings_by_policy.setdefault(binding["spec"]["policyName"], []).append(
+                (binding, matcher)
+            )
+        for policy in policies:
+            if not (bound := bindings_by_policy.get(name_of(policy))):
+                continue
+            previous = self._by_name.get(name_of(policy))
+            if previous is not None and previous.source["spec"] == policy["spec"]:
+                expressions = previous.expressions
+            else:
+                expressions = _new_cel_evaluator(policy, self._guard)
             constraints = policy["spec"]["matchConstraints"]
             matcher = RequestMatcher(constraints.get("resourceRules") or (), constraints)
-            yield PolicyWithBindings(policy, matcher, bound, _new_cel_evaluator(policy, guard))
+            yield PolicyWithBindings(policy, matcher, bound, expressions)
 
 
 def _new_cel_evaluator(policy: AnyPolicy, guard: Guard) -> ExpressionEvaluator:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 import pytest
+from tests.support.cost import calls_on_loop
 from tests.support.orchestrator.api_servers import Owners
 from tests.support.orchestrator.registries import ADMISSION_API_VERSION, registry_with_admission
 
@@ -13,6 +14,7 @@ from decube.parts.orchestrator.model.kinds import (
     CONFIG_MAPS,
     VALIDATING_ADMISSION_POLICIES,
     VALIDATING_ADMISSION_POLICY_BINDINGS,
+    ResourceKind,
     built_in_kind,
 )
 from decube.parts.orchestrator.registry.options import WriteOptions
@@ -151,3 +153,25 @@ async def test_a_policy_that_an_earlier_release_stored_is_still_enforced() -> No
         await create(registry, "allowed", key="a")
         with pytest.raises(StatusError, match="failed expression"):
             await create(registry, "denied", key="b")
+
+
+async def test_a_policy_is_compiled_again_only_after_a_change_of_its_spec() -> None:
+    def spec(result: str) -> dict[str, Any]:
+        expression = f"{result} || 0 in {list(range(1, 200))}"
+        return {
+            "variables": [{"name": "ok", "expression": expression}],
+            "validations": [{"expression": "variables.ok"}],
+        }
+
+    async def change(kind: ResourceKind, **fields: object) -> None:
+        await registry.update(
+            kind, ("", "size"), lambda old: {**old, "spec": old["spec"] | fields}, WriteOptions()
+        )
+
+    async with registry_with_admission() as registry:
+        await configure(registry, spec("true"))
+        compiling = await calls_on_loop(lambda: create(registry, "a"))
+        await change(VALIDATING_ADMISSION_POLICY_BINDINGS, validationActions=["Warn"])
+        assert await calls_on_loop(lambda: create(registry, "b")) < compiling / 3
+        await change(VALIDATING_ADMISSION_POLICIES, **spec("false"))
+        assert await create(registry, "c")
