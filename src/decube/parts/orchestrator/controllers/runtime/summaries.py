@@ -20,7 +20,8 @@ Summaries: TypeAlias = dict[Hashable, dict[Entry[Any], Any]]
 """By the function that computed them. A cache entry stands for one version of an object."""
 
 SUMMARIES_MIN: Final = 10
-SUMMARIES_MAX: Final = 50_000
+SUMMARIES_MAX: Final = 300_000
+"""30 DaemonSets on 5,000 nodes, which a new node reconciles one after another."""
 IDLE_S: Final = 60.0
 
 

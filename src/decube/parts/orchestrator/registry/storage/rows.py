@@ -41,7 +41,8 @@ _BYTES_MAX: Final = 1536 * 1024
 _ENCODER: Final = msgspec.json.Encoder()
 _SORTING_ENCODER: Final = msgspec.json.Encoder(order="sorted")
 _DECODER: Final = msgspec.json.Decoder()
-_CHECKED_OBJECTS_MAX: Final = 32_000
+_CHECKED_OBJECTS_MAX: Final = 170_000
+"""About 70 bytes each. A list of more custom resources decodes all of them."""
 _is_served_as_stored: Final[dict[int, bool]] = {}
 """By the hash of a schema and a stored custom resource."""
 
