@@ -117,3 +117,26 @@ async fn two_servers_with_one_address_do_not_take_turns() {
     one.end().await;
     two.end().await;
 }
+
+/// After a takeover, leases expire together. All writes waited for the last of them.
+#[tokio::test]
+async fn writes_proceed_while_many_leases_expire() {
+    const LEASES: i64 = 1_000;
+    let engine = Arc::default();
+    let one = Server::start(&engine, "one").await;
+    one.lead().await;
+    for id in (1..=LEASES).map(LeaseId) {
+        one.front.execute(Command::LeaseGrant { id, ttl_s: 2 }).await.unwrap();
+    }
+    let two = Server::start(&engine, "two").await;
+    one.end().await;
+    two.lead().await;
+    let mut remaining = Vec::new();
+    while remaining.last() != Some(&0) {
+        two.put("a", "1").await.unwrap();
+        remaining.push(two.front.leases().await.unwrap().len());
+    }
+    remaining.dedup();
+    assert!(remaining.len() > 3, "{remaining:?}");
+    two.end().await;
+}
