@@ -56,18 +56,20 @@ impl<V: ?Sized> Listed<V> {
         self.cas.verify(intermediates, purpose_and_time, verify)
     }
 
-    /// Whether a certificate in the list was rejected only because of its issuer or its CA flag.
-    /// webpki checks dates and purposes first.
+    /// Whether a certificate in the list was rejected only because of its issuer, its CA flag, or
+    /// the purpose "any". webpki checks dates first.
     fn holds(&self, shown: &CertificateDer<'_>, purpose: ObjectIdentifier, error: &Error) -> bool {
-        is_about_issuer(error)
+        is_stricter_than_go(error)
             && self.certificates.contains(shown)
             && Purposes::of(shown).is_some_and(|purposes| purposes.allow(purpose))
     }
 }
 
-fn is_about_issuer(error: &Error) -> bool {
+fn is_stricter_than_go(error: &Error) -> bool {
     match error {
-        Error::InvalidCertificate(CertificateError::UnknownIssuer) => true,
+        Error::InvalidCertificate(
+            CertificateError::UnknownIssuer | CertificateError::InvalidPurpose,
+        ) => true,
         Error::InvalidCertificate(CertificateError::Other(reason)) => {
             reason.0.downcast_ref() == Some(&webpki::Error::CaUsedAsEndEntity)
         }
