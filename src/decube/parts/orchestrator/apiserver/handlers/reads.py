@@ -14,7 +14,7 @@ from decube.parts.orchestrator.apiserver.http.content import (
 from decube.parts.orchestrator.apiserver.http.limits import (
     InFlightLimiter,
     InFlightLimits,
-    user_charged_for_watch,
+    is_optional_watch,
 )
 from decube.parts.orchestrator.apiserver.http.options import validate_list_options
 from decube.parts.orchestrator.apiserver.http.responses import (
@@ -169,8 +169,9 @@ class ReadHandler:
         As in Kubernetes, an expired `resourceVersion` yields an `ERROR` event, not an HTTP error.
         """
         validate_list_options(request.query, is_watch=True)
+        user = request.user_name
         request.cleanup_callbacks.enter_context(
-            self._watches.hold_in_flight_slot(user_charged_for_watch(request.user_name, target))
+            self._watches.hold_in_flight_slot(user, is_optional=is_optional_watch(user, target))
         )
         query, allows_bookmarks = request.query, request.query.get_bool("allowWatchBookmarks")
         deadline_s = self._clock.monotonic_s() + (

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import CONFIG_MAPS, SECRETS
-from decube.parts.orchestrator.model.node_users import NODE_USER_PREFIX, NODES_GROUP
+from decube.parts.orchestrator.model.node_users import NODE_USER_PREFIX
 from decube.serving.rest.transport.listener import ConnectionLimits
 
 if TYPE_CHECKING:
@@ -42,23 +42,28 @@ class InFlightLimiter:
         self._running_max = running_max
         self._per_user_max = per_user_max
         self._running: Counter[str] = Counter()
+        self._total = 0
 
     @contextmanager
-    def hold_in_flight_slot(self, user: str) -> Iterator[None]:
-        """Count a user's request as in flight during a `with` block. Raises 429 at the limit."""
-        if self._running.total() >= self._running_max:
-            raise self._too_many_requests_error(
-                f"the server runs {self._running_max} {self._label}"
-            )
+    def hold_in_flight_slot(self, user: str, *, is_optional: bool = False) -> Iterator[None]:
+        """Count a user's request as in flight during a `with` block. Raises 429 at the limit.
+
+        An optional request is rejected earlier: when all users together have the limit of one.
+        """
+        total_max = self._per_user_max if is_optional else self._running_max
+        if self._total >= total_max:
+            raise self._too_many_requests_error(f"the server runs {total_max} {self._label}")
         if self._running[user] >= self._per_user_max:
             raise self._too_many_requests_error(
                 f'the user "{user}" runs {self._per_user_max} {self._label}'
             )
         self._running[user] += 1
+        self._total += 1
         try:
             yield
         finally:
             self._running[user] -= 1
+            self._total -= 1
             if not self._running[user]:
                 del self._running[user]
 
@@ -68,14 +73,14 @@ class InFlightLimiter:
         return StatusError("TooManyRequests", message, retryAfterSeconds=_RETRY_S)
 
 
-def user_charged_for_watch(user: str, target: ResourceRequest) -> str:
-    """Return whose limit a watch counts towards.
+def is_optional_watch(user: str, target: ResourceRequest) -> bool:
+    """Return whether a watch must leave room for others.
 
-    Agents watch each mounted ConfigMap and Secret, but can poll instead. All those watches share
-    one limit, which leaves room for others, including the pod network's in `kube-system`.
+    Agents watch each mounted ConfigMap and Secret, but can poll instead. They need all their other
+    watches, including the pod network's in `kube-system`.
     """
     is_volume_source = target.kind in (CONFIG_MAPS, SECRETS) and target.namespace != "kube-system"
-    return NODES_GROUP if is_volume_source and user.startswith(NODE_USER_PREFIX) else user
+    return is_volume_source and user.startswith(NODE_USER_PREFIX)
 
 
 CONNECTION_LIMITS: Final = ConnectionLimits(

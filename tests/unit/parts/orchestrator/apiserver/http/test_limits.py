@@ -11,7 +11,7 @@ from tests.support.store.backends import embedded
 from decube.parts.orchestrator.apiserver.http.limits import (
     InFlightLimiter,
     InFlightLimits,
-    user_charged_for_watch,
+    is_optional_watch,
 )
 from decube.parts.orchestrator.apiserver.http.request_info import ResourceRequest
 from decube.parts.orchestrator.apiserver.http.responses import error_response
@@ -61,10 +61,17 @@ async def test_lists_and_watches_above_their_limits_are_rejected() -> None:
         running.cancel()
 
 
-def test_the_volume_watches_of_all_nodes_share_one_limit() -> None:
-    """They could use up the total, so that no agent could watch its pods."""
+def test_the_volume_watches_of_nodes_leave_room_for_all_others() -> None:
+    """With 500 nodes they could use up the total, so that no further agent saw its pods."""
     node, volume = "system:node:a", ResourceRequest(kinds.SECRETS, "watch", "shop")
-    assert user_charged_for_watch(node, volume) == user_charged_for_watch("system:node:b", volume)
-    assert user_charged_for_watch("ada", volume) == "ada"
+    assert is_optional_watch(node, volume)
+    assert not is_optional_watch("ada", volume)
     for essential in (volume._replace(kind=kinds.PODS), volume._replace(namespace="kube-system")):
-        assert user_charged_for_watch(node, essential) == node
+        assert not is_optional_watch(node, essential)
+
+    hold = InFlightLimiter("watches", running_max=3, per_user_max=2).hold_in_flight_slot
+    with hold("a"), hold("b", is_optional=True):
+        with pytest.raises(StatusError, match="runs 2 watches"), hold("c", is_optional=True):
+            pass
+        with hold("c"):
+            pass
