@@ -16,7 +16,8 @@ ABOUT = """\
 One server with the embedded store and {nodes:,} kubesim nodes. Clients create {rate} pods a second,
 in {steps} steps up to {pods:,} pods. Kubernetes' objective is a p99 below 1 s for each kind of
 write. The latency of a create counts from its scheduled time. The run stops at the first step that
-misses the objective or in which a write fails."""
+misses the objective or in which a write fails. These nodes share one credential and one watch of
+the pods: real agents have [lower limits](limits.md#the-number-of-nodes)."""
 STEPS = 10
 RATE = 100
 P99_MS_MAX = 1000

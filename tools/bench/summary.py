@@ -61,7 +61,7 @@ HEADLINES = (
         (r"\2 \1", "", "", r"\3"),
     ),
     Headline(
-        "Largest cluster with a p99 of writes below 1 s",
+        "Largest simulated cluster with a p99 of writes below 1 s",
         "Large clusters",
         r"- largest size within the objective: (.*) \(target: (.*)\)",
         (r"\1", "", "", r"\2"),
