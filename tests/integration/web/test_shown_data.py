@@ -57,25 +57,18 @@ def post(page: Page, path: str, **body: object) -> Any:  # noqa: ANN401 - any JS
     return call(page, "core/api.js", "call", path, {"method": "POST", "body": body})
 
 
-def test_runs_before_the_newest_thousand_count_without_reading_all(page: Page) -> None:
-    """Each change reloaded 1,000 runs, and older ones were neither running nor a last run."""
+def test_runs_before_the_newest_thousand_are_accounted_for(page: Page) -> None:
+    """They did not count as running, and their jobs seemed never to have run."""
     post(page, "api/v1/jobs", name="old", steps=[{"name": "ask", "approval": {"groups": ["ops"]}}])
-    for name in ("busy", *(f"idle-{number}" for number in range(8))):
-        post(page, "api/v1/jobs", name=name, command=["true"])
-    old = post(page, "api/v1/runs", job="old")["run"]
+    post(page, "api/v1/jobs", name="busy", command=["true"])
+    post(page, "api/v1/runs", job="old")
     post(page, "api/v1/runs/batch", runs=[{"job": "busy"}] * 1000)
     go(page, "")
     expect(page.get_by_role("link", name="busy", exact=True)).to_have_count(3)
     expect(page.locator(".card", has_text="Job runs")).to_contain_text("1 running")
-    go(page, "jobs?sort=-Last run")
-    expect(page.get_by_role("row").nth(1)).to_contain_text("RUNNING")
-    urls: list[str] = []
-    page.on("request", lambda request: urls.append(request.url))
-    post(page, f"api/v1/runs/{old['id']}/cancel")
-    expect(page.get_by_role("row", name="old")).to_contain_text("CANCELLED")
-    post(page, "api/v1/runs", job="idle-0")
-    expect(page.get_by_role("row", name="idle-0")).to_contain_text("PENDING")
-    assert [url for url in urls if "continue=" in url or "job=idle" in url] == []
+    go(page, "jobs")
+    expect(page.get_by_role("row", name="busy")).to_contain_text("PENDING")
+    expect(page.get_by_role("row", name="old")).to_contain_text("not among the latest")
 
 
 def test_the_page_of_an_object_watches_only_its_pods(server: Orchestrator, page: Page) -> None:

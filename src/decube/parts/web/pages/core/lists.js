@@ -7,10 +7,6 @@ const PAGES_MAX = 10;
 const POLL_MS = 5_000;
 /** Runs can change many times a second. The first change of a burst is read at once. */
 const RUNS_PAUSE_MS = 1_000;
-/** Enough for the runs that are new since the previous read, on most servers. */
-const NEW_RUNS = 20;
-/** So few jobs are cheaper to look up one by one than in further pages of all runs. */
-const FEW_JOBS = 5;
 /** Lists that must also reload when another list changes. A missed time adds a finished run. */
 const ALSO = { executors: ["runs"], runs: ["schedules"] };
 
@@ -131,50 +127,4 @@ class RunWithSteps extends List {
 /** @param {string} id */
 export function runWithSteps(id) {
   return sharedList(`runs/${id}`, () => new RunWithSteps(id));
-}
-
-/**
- * The last run of each job of `list("jobs")`. The API has no such list, so this reads the runs that
- * are new since the previous read, and searches further only for unknown and unfinished ones.
- * @extends {List<any>}
- */
-class LastRuns extends List {
-  /** @type {Map<string, any>} null for a job without runs */
-  byJob = new Map();
-  /** The newest run of the previous read. Ids sort by creation time. */
-  #newestId = "";
-
-  /** @param {AbortSignal} signal */
-  follow(signal) {
-    // Finished runs may have been removed while the list was not shown.
-    this.#newestId = "";
-    return super.follow(signal);
-  }
-
-  /** @param {AbortSignal} signal */
-  async read(signal) {
-    const readPage = (query) => call(`api/v1/runs?${new URLSearchParams(query)}`, { signal });
-    const missing = new Set(list("jobs").items.map((job) => job.name));
-    const byJob = new Map();
-    const keep = (job, run) => missing.delete(job) && byJob.set(job, run);
-    let page = await readPage({ limit: NEW_RUNS });
-    const newestId = page.runs[0]?.id ?? "";
-    for (let pages = 1; ; pages += 1) {
-      for (const run of page.runs) keep(run.job, run);
-      if (!page.continue) for (const job of missing) keep(job, null);
-      if (page.runs.some((run) => run.id <= this.#newestId)) {
-        for (const [job, run] of this.byJob) if (!run || run.finished_at) keep(job, run);
-      }
-      if (missing.size <= FEW_JOBS || pages === PAGES_MAX) break;
-      page = await readPage({ continue: page.continue });
-    }
-    for (const job of missing) keep(job, (await readPage({ job, limit: 1 })).runs[0] ?? null);
-    this.byJob = byJob;
-    this.#newestId = newestId;
-    this.isLoaded = true;
-  }
-}
-
-export function lastRuns() {
-  return /** @type {LastRuns} */ (sharedList("last runs", () => new LastRuns("runs", "")));
 }

@@ -68,7 +68,7 @@ export function numericColumnOf(definitions, index) {
     (isAge || (name === "Duration" && row.cells[status] === "Running")) &&
     secondsOf(textOf(row, index)) >= 0;
   return {
-    width: 7,
+    width: isAge ? 7 : undefined,
     text: (row) => (advances(row) ? "" : textOf(row, index)),
     value: (row) => {
       const text = textOf(row, index);

@@ -1,7 +1,7 @@
 // Jobs, their runs, and the machines that run them.
 import { call, Failure } from "../core/api.js";
-import { html, useEffect } from "../core/html.js";
-import { lastRuns, list } from "../core/lists.js";
+import { html } from "../core/html.js";
+import { list } from "../core/lists.js";
 import { useAllowedOwn } from "../core/permissions.js";
 import { to, useGo } from "../core/router.js";
 import { useSource } from "../core/source.js";
@@ -14,15 +14,9 @@ import { StepGraph } from "./step_graph.js";
 
 export function Jobs() {
   const jobs = useSource(list("jobs"));
-  return html`<${Heading} title="Jobs" />
-    <${Waiting} source=${jobs}><${JobTable} jobs=${jobs} /><//>`;
-}
-
-/** @param {{jobs: import("../core/lists.js").List<any>}} props */
-function JobTable({ jobs }) {
-  const runs = useSource(lastRuns());
-  useEffect(() => runs.refresh(), [jobs.items]);
-  const lastOf = (job) => runs.byJob.get(job.name);
+  const runs = useSource(list("runs"));
+  const lastRuns = new Map(runs.items.toReversed().map((run) => [run.job, run]));
+  const lastOf = (job) => lastRuns.get(job.name);
   const columns = [
     { name: "Name", value: (job) => job.name },
     {
@@ -30,14 +24,17 @@ function JobTable({ jobs }) {
       value: (job) => lastOf(job)?.state ?? "",
       isState: true,
       width: 20,
-      cell: (job) => html`<${LastRun} run=${lastOf(job)} />`,
+      cell: (job) => html`<${LastRun} run=${lastOf(job)} isCut=${runs.isCut} />`,
     },
     { name: "Description", value: (job) => job.description },
     { name: "Image or command", value: actionOf },
   ];
-  return html`<${DataTable} name="jobs" columns=${columns} rows=${jobs.items} isCut=${jobs.isCut} keyOf=${(job) => job.name}
-    linkOf=${(job) => to(["jobs", job.name])}
-    empty=${html`There are no jobs. <code>decube jobs create</code> publishes one.`} />`;
+  return html`<${Heading} title="Jobs" />
+    <${Waiting} source=${jobs}>
+      <${DataTable} name="jobs" columns=${columns} rows=${jobs.items} isCut=${jobs.isCut} keyOf=${(job) => job.name}
+        linkOf=${(job) => to(["jobs", job.name])}
+        empty=${html`There are no jobs. <code>decube jobs create</code> publishes one.`} />
+    <//>`;
 }
 
 /** @param {any} job */
@@ -46,9 +43,9 @@ function actionOf({ steps, image_name: image, command }) {
   return image || command.join(" ");
 }
 
-/** @param {{run: any}} props */
-function LastRun({ run }) {
-  if (!run) return html`<span class="soft">–</span>`;
+/** @param {{run: any, isCut: boolean}} props `isCut`: older runs were not read */
+function LastRun({ run, isCut }) {
+  if (!run) return html`<span class="soft">${isCut ? "not among the latest" : "–"}</span>`;
   return html`<a class="quiet" href=${to(["runs", run.id])}><${State}>${run.state}<//></a>
     ${" "}<span class="soft"><${Age} of=${run.created_at} /> ago</span>`;
 }
