@@ -109,12 +109,16 @@ class ScheduleService:
 
     async def scan(self) -> AsyncIterator[Schedule]:
         """Yield all schedules, reading one page at a time. Other tasks run in between."""
+        async for schedules in self._pages():
+            async for batch in cooperative_batches(schedules, _SCHEDULES_PER_YIELD):
+                for schedule in batch:
+                    yield schedule
+
+    async def _pages(self) -> AsyncIterator[Sequence[Schedule]]:
         token = ""
         while True:
             page = await self.list(continue_token=token)
-            async for batch in cooperative_batches(page.items, _SCHEDULES_PER_YIELD):
-                for schedule in batch:
-                    yield schedule
+            yield page.items
             if not (token := page.continue_token):
                 return
 
@@ -159,15 +163,14 @@ class ScheduleService:
     async def warnings_for(self, job: Job) -> Sequence[str]:
         """Return a warning for each schedule that cannot start with this definition of a job."""
         warnings: list[str] = []
-        now, token = rfc3339(self._clock.now()), ""
+        now = rfc3339(self._clock.now())
         try:
-            while len(warnings) < _WARNINGS_MAX:
-                page = await self.list(continue_token=token)
-                upcoming = [item for item in page.items if not item.spec.at or item.spec.at > now]
+            async for schedules in self._pages():
+                upcoming = [item for item in schedules if not item.spec.at or item.spec.at > now]
                 for schedule, reason in await self._runs.obstacles(upcoming, job):
                     name, spec = schedule.metadata.name, schedule.spec
                     warnings.append(f"schedule {name} cannot start job {spec.job}: {reason}")
-                if not (token := page.continue_token):
+                if len(warnings) >= _WARNINGS_MAX:
                     break
         except DecubeError as error:
             # The job is stored already, so its request must not fail.
