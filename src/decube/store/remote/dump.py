@@ -23,7 +23,6 @@ if TYPE_CHECKING:
     from decube.store.types import KeyValue, LeaseId, LeaseStatus, Revision
 
 PIECE_BYTES = 1024 * 1024
-LEASES_AT_ONCE = 32
 
 
 class RemoteDump:
@@ -97,7 +96,7 @@ async def _read_leases(store: Store, ids: Iterable[LeaseId]) -> dict[LeaseId, Le
         with suppress(NotFound):
             statuses[lease_id] = await store.lease_status(lease_id)
 
-    await for_each_concurrently(ids, read, at_once=LEASES_AT_ONCE)
+    await for_each_concurrently(ids, read)
     return statuses
 
 

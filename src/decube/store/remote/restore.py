@@ -61,7 +61,6 @@ PROGRESS_KEY: Final = b"/decube/restore-in-progress"
 BATCH_KEYS_MAX: Final = 127
 BATCH_BYTES_MAX: Final = 1 << 20
 TRIES_MAX: Final = 8
-LEASES_AT_ONCE: Final = 32
 
 _POSITION: Final = KeyRange(PROGRESS_KEY)
 _EVERYTHING: Final = KeyRange(b"\0", b"\0")
@@ -331,7 +330,7 @@ class RemoteRestore:
 
         while True:
             await wait_until_renewal_due(self._ttls, self._clock)
-            await for_each_concurrently(tuple(self._ttls), renew, at_once=LEASES_AT_ONCE)
+            await for_each_concurrently(tuple(self._ttls), renew)
 
     async def _read_restore_progress(self) -> KeyValue | None:
         kvs = (await self._store.range(RangeRequest(range=_POSITION))).kvs
