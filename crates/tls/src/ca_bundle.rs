@@ -6,9 +6,7 @@
 //! and its clients use. webpki also ignores the path length and purposes of these CAs, and the key
 //! usage of intermediate ones. A client with the CA flag could then issue certificates too.
 
-use std::fmt;
 use std::ops::RangeInclusive;
-use std::sync::Arc;
 
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::{CertificateError, Error, RootCertStore};
@@ -21,17 +19,14 @@ const ANY_PURPOSE: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.37.0"
 /// webpki builds paths of up to six.
 const INTERMEDIATES_MAX: usize = 8;
 
-/// Makes a verifier that trusts certificates issued by these CAs; `None` without any.
-type Make<V> = Box<dyn Fn(RootCertStore) -> Option<Arc<V>> + Send + Sync>;
-
-/// Makes verifiers that trust certificates issued by a valid CA.
-pub(crate) struct CaBundle<V: ?Sized> {
+#[derive(Debug)]
+pub(crate) struct CaBundle {
     all: Vec<CaCertificate>,
-    make: Make<V>,
-    /// The verifier for all CAs, for the common case that all are usable.
-    of_all: Option<Arc<V>>,
+    /// For the common case that all are usable.
+    all_roots: RootCertStore,
 }
 
+#[derive(Debug)]
 struct CaCertificate {
     certificate: CertificateDer<'static>,
     /// In seconds since the epoch.
@@ -41,6 +36,7 @@ struct CaCertificate {
 }
 
 /// The extended key usages of a certificate. Without any, it is for all purposes.
+#[derive(Debug)]
 pub(crate) struct Purposes(Option<ExtendedKeyUsage>);
 
 impl Purposes {
@@ -56,23 +52,22 @@ impl Purposes {
     }
 }
 
-impl<V: ?Sized> CaBundle<V> {
+impl CaBundle {
     /// Selects the certificates that belong to CAs.
-    pub(crate) fn among(certificates: &[CertificateDer<'static>], make: Make<V>) -> Self {
+    pub(crate) fn among(certificates: &[CertificateDer<'static>]) -> Self {
         let all: Vec<_> = certificates.iter().filter_map(CaCertificate::read).collect();
-        let of_all = make(store(&all));
-        Self { all, make, of_all }
+        Self { all_roots: store(&all), all }
     }
 
-    /// Calls `verify` with a verifier and the intermediate certificates that its CAs allow.
+    /// Calls `verify` with valid CAs and the intermediate certificates that they allow.
     ///
     /// Peers also send certificates that the path does not need, so shorter chains are tried first.
-    pub(crate) fn verify<T>(
+    pub(crate) fn verify(
         &self,
         intermediates: &[CertificateDer<'_>],
         (purpose, now): (ObjectIdentifier, UnixTime),
-        verify: impl Fn(&V, &[CertificateDer<'_>]) -> Result<T, Error>,
-    ) -> Result<T, Error> {
+        verify: impl Fn(&RootCertStore, &[CertificateDer<'_>]) -> Result<(), Error>,
+    ) -> Result<(), Error> {
         let issuers: Vec<_> = (intermediates.iter().take(INTERMEDIATES_MAX))
             .filter_map(|der| Some(CaCertificate::read(der)?.certificate))
             .collect();
@@ -83,24 +78,20 @@ impl<V: ?Sized> CaBundle<V> {
                     && ca.intermediates_max.is_none_or(|max| chain.len() <= max.into())
                     && ca.purposes.allow(purpose)
             };
-            let verifier = if self.all.iter().all(|ca| is_usable(&ca)) {
-                self.of_all.clone()
+            let roots = if self.all.iter().all(|ca| is_usable(&ca)) {
+                &self.all_roots
             } else {
-                (self.make)(store(self.all.iter().filter(is_usable)))
+                &store(self.all.iter().filter(is_usable))
             };
-            let Some(verifier) = verifier else { break };
-            outcome = verify(&verifier, chain);
+            if roots.is_empty() {
+                break;
+            }
+            outcome = verify(roots, chain);
             if outcome.is_ok() {
                 break;
             }
         }
         outcome
-    }
-}
-
-impl<V: ?Sized> fmt::Debug for CaBundle<V> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("CaBundle").field("count", &self.all.len()).finish_non_exhaustive()
     }
 }
 
@@ -125,7 +116,6 @@ impl CaCertificate {
 
 fn store<'a>(cas: impl IntoIterator<Item = &'a CaCertificate>) -> RootCertStore {
     let mut roots = RootCertStore::empty();
-    // All of them can be parsed: `Contents::cas` checked that.
     roots.add_parsable_certificates(cas.into_iter().map(|ca| ca.certificate.clone()));
     roots
 }

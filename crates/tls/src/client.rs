@@ -5,17 +5,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rustls::ClientConfig;
-use rustls::client::WebPkiServerVerifier;
-use rustls::client::danger::ServerCertVerifier;
 use rustls::pki_types::ServerName;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 use crate::files::Contents;
-use crate::listed::Listed;
 use crate::options::{TlsError, TlsFiles};
 use crate::reload::{Reloaded, TlsStatus, mismatch, provider};
 use crate::socket::Socket;
+use crate::verifier::Verifier;
 
 /// Starts TLS on outgoing connections. Clones share their state.
 #[derive(Clone)]
@@ -55,20 +53,13 @@ impl ClientTls {
 }
 
 fn config(contents: &Contents, files: &TlsFiles) -> Result<ClientConfig, TlsError> {
-    const PURPOSE: &str = "checking the certificates of peers";
-    let cas = contents.cas(files, PURPOSE)?;
-    let listed = Listed::<dyn ServerCertVerifier>::new(cas, |roots| {
-        let builder = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider());
-        // It fails only without CAs.
-        builder.build().ok().map(|verifier| verifier as Arc<dyn ServerCertVerifier>)
-    });
-    let listed = listed.ok_or(TlsError::NoCa { purpose: PURPOSE })?;
+    let cas = contents.cas(files, "checking the certificates of peers")?;
     let (chain, key) = contents.pair(files)?;
     let mut config = ClientConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
         .map_err(|error| mismatch(files, &error))?
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(listed))
+        .with_custom_certificate_verifier(Arc::new(Verifier::new(cas)))
         .with_client_auth_cert(chain, key)
         .map_err(|error| mismatch(files, &error))?;
     config.alpn_protocols = vec![b"h2".to_vec()];

@@ -1,7 +1,7 @@
 //! TLS for connections to servers that others operate, such as an existing etcd.
 //!
 //! Unlike [`crate::ClientTls`], it needs no client certificate, takes the contents of files that
-//! its owner reloads, and accepts more of the certificates that Go's TLS library accepts.
+//! its owner reloads, and accepts a certificate with only a common name.
 
 use std::io;
 use std::sync::Arc;
@@ -17,10 +17,9 @@ use tokio_rustls::TlsConnector;
 
 use crate::files::{parse_certificates, reason};
 use crate::keys::{SUPPORTED_KEYS, describe_key};
-use crate::lenient::LenientVerifier;
-use crate::listed::Listed;
 use crate::reload::provider;
 use crate::socket::Socket;
+use crate::verifier::Verifier;
 
 /// Starts TLS on outgoing connections, for HTTP/2.
 #[derive(Clone)]
@@ -72,10 +71,12 @@ fn verifier(pem: &[u8]) -> Result<Arc<dyn ServerCertVerifier>, String> {
     let mut roots = RootCertStore::empty();
     // A system's bundle can contain some that cannot be parsed.
     roots.add_parsable_certificates(certificates.iter().cloned());
-    let listed = Listed::<dyn ServerCertVerifier>::new((roots, certificates), |roots| {
-        (!roots.is_empty()).then(|| Arc::new(LenientVerifier::new(roots, true)) as _)
-    });
-    Ok(Arc::new(listed.ok_or("it contains no valid certificate")?))
+    if roots.is_empty() {
+        return Err("it contains no valid certificate".to_owned());
+    }
+    let mut verifier = Verifier::new(certificates);
+    verifier.accepts_common_name = true;
+    Ok(Arc::new(verifier))
 }
 
 fn certified_key(pair: PemKeyPair<'_>) -> Result<CertifiedKey, UnusablePem> {

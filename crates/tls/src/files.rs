@@ -50,7 +50,7 @@ impl Contents {
         &self,
         files: &TlsFiles,
         purpose: &'static str,
-    ) -> Result<(RootCertStore, Vec<CertificateDer<'static>>), TlsError> {
+    ) -> Result<Vec<CertificateDer<'static>>, TlsError> {
         let (Some(pem), Some(path)) = (&self.cas, &files.ca_file) else {
             return Err(TlsError::NoCa { purpose });
         };
@@ -61,7 +61,7 @@ impl Contents {
                 .add(certificate.clone())
                 .map_err(|error| invalid(path, "certificate of an authority", error.to_string()))?;
         }
-        Ok((roots, certificates))
+        Ok(certificates)
     }
 }
 

@@ -5,22 +5,14 @@
 //! version 3 and without basic constraints, and the issuer's signature is checked on the original.
 //! Every other rule, and the whole path to the CA, remains webpki's.
 
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{
-    AlgorithmIdentifier, CertificateDer, InvalidSignature, ServerName,
-    SignatureVerificationAlgorithm, UnixTime,
+    AlgorithmIdentifier, CertificateDer, InvalidSignature, SignatureVerificationAlgorithm, UnixTime,
 };
-use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::{
-    CertificateError, DigitallySignedStruct, DistinguishedName, Error, RootCertStore,
-    SignatureScheme,
-};
+use rustls::{CertificateError, RootCertStore};
 use webpki::{EndEntityCert, KeyUsage};
 use x509_cert::der::{self, Any, Decode, Encode, Tagged};
 
 use crate::reload::provider;
-use crate::server_name::verify_name;
 
 /// The field `version` with the value for version 3, in DER (RFC 5280, 4.1).
 const VERSION_3: &[u8] = &[0xa0, 3, 2, 1, 2];
@@ -28,114 +20,9 @@ const VERSION_3: &[u8] = &[0xa0, 3, 2, 1, 2];
 const EXTENSIONS_TAG: u8 = 0xa3;
 /// The object identifier 2.5.29.19, in DER.
 const BASIC_CONSTRAINTS: &[u8] = &[6, 3, 0x55, 0x1d, 0x13];
-/// Java rejects a handshake message above 32 KiB. Without hints, a client may send any certificate.
-const HINTS_BYTES_MAX: usize = 16 * 1024;
-
-#[derive(Debug)]
-pub(crate) struct LenientVerifier {
-    roots: RootCertStore,
-    /// The names of the CAs, by which a client chooses one of its certificates.
-    hints: Vec<DistinguishedName>,
-    /// Whether a client must present a certificate.
-    is_mandatory: bool,
-    algorithms: WebPkiSupportedAlgorithms,
-}
-
-impl LenientVerifier {
-    pub(crate) fn new(roots: RootCertStore, is_mandatory: bool) -> Self {
-        let mut hints = roots.subjects();
-        if hints.iter().map(|name| name.as_ref().len()).sum::<usize>() > HINTS_BYTES_MAX {
-            hints.clear();
-        }
-        let algorithms = provider().signature_verification_algorithms;
-        Self { roots, hints, is_mandatory, algorithms }
-    }
-}
-
-impl ClientCertVerifier for LenientVerifier {
-    fn verify_client_cert(
-        &self,
-        end_entity: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        now: UnixTime,
-    ) -> Result<ClientCertVerified, Error> {
-        verify_path(end_entity, intermediates, &self.roots, now, KeyUsage::client_auth())?;
-        Ok(ClientCertVerified::assertion())
-    }
-
-    fn client_auth_mandatory(&self) -> bool {
-        self.is_mandatory
-    }
-
-    fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        &self.hints
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        let leaf = Normalized::new(certificate)?;
-        verify_tls12_signature(message, &leaf.certificate, signed, &self.algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        let leaf = Normalized::new(certificate)?;
-        verify_tls13_signature(message, &leaf.certificate, signed, &self.algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
-    }
-}
-
-impl ServerCertVerifier for LenientVerifier {
-    fn verify_server_cert(
-        &self,
-        end_entity: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        server_name: &ServerName<'_>,
-        _ocsp_response: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        verify_path(end_entity, intermediates, &self.roots, now, KeyUsage::server_auth())?;
-        let leaf = Normalized::new(end_entity)?;
-        verify_name(&leaf.certificate, server_name, &self.roots, intermediates)?;
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        ClientCertVerifier::verify_tls12_signature(self, message, certificate, signed)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        ClientCertVerifier::verify_tls13_signature(self, message, certificate, signed)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
-    }
-}
 
 /// Verifies that one of `roots` has issued a certificate, whatever its version and CA flag.
-fn verify_path(
+pub(crate) fn verify_path(
     end_entity: &CertificateDer<'_>,
     intermediates: &[CertificateDer<'_>],
     roots: &RootCertStore,
@@ -172,15 +59,15 @@ fn reason(error: &webpki::Error) -> CertificateError {
 
 /// A copy of a certificate with version 3 and without basic constraints.
 #[derive(Debug)]
-struct Normalized {
-    certificate: CertificateDer<'static>,
+pub(crate) struct Normalized {
+    pub(crate) certificate: CertificateDer<'static>,
     /// The signed part of the copy, and of the original.
     contents: Vec<u8>,
     original_contents: Vec<u8>,
 }
 
 impl Normalized {
-    fn new(original: &[u8]) -> Result<Self, CertificateError> {
+    pub(crate) fn new(original: &[u8]) -> Result<Self, CertificateError> {
         Self::parse(original).map_err(|_| CertificateError::BadEncoding)
     }
 

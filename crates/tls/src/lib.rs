@@ -18,7 +18,6 @@ mod expiry;
 mod files;
 mod keys;
 mod lenient;
-mod listed;
 mod listener;
 mod options;
 mod reload;
@@ -26,6 +25,7 @@ mod server;
 mod server_config;
 mod server_name;
 mod socket;
+mod verifier;
 
 pub use client::ClientTls;
 pub use client_name::ClientName;

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use rustls::ServerConfig;
 use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
 use rustls::sign::CertifiedKey;
-use rustls::{RootCertStore, ServerConfig};
 
 use crate::keys::SUPPORTED_KEYS;
 use crate::options::ClientAuth;
@@ -54,12 +54,8 @@ fn config(material: TlsMaterial) -> Result<Arc<ServerConfig>, UnsupportedKey> {
     let key = provider().key_provider.load_private_key(PrivatePkcs8KeyDer::from(key).into());
     let chain = chain.into_iter().map(CertificateDer::from).collect();
     let pair = CertifiedKey::new(chain, key.map_err(|_| UnsupportedKey)?);
-    let client_cas = (client_auth != ClientAuth::None && !cas.is_empty()).then(|| {
-        let cas: Vec<_> = cas.into_iter().map(CertificateDer::from).collect();
-        let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(cas.iter().cloned());
-        (roots, cas)
-    });
+    let client_cas = (client_auth != ClientAuth::None && !cas.is_empty())
+        .then(|| cas.into_iter().map(CertificateDer::from).collect());
     let mut config = server_config(pair, client_cas, client_auth);
     config.alpn_protocols.push(b"http/1.0".to_vec());
     Ok(Arc::new(config))

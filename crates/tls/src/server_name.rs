@@ -1,9 +1,7 @@
-//! Checks that a server's certificate is for the name or address that was dialled.
+//! Finds a server's name in the common name of its certificate, as OpenSSL does.
 
-use rustls::client::verify_server_name;
+use rustls::RootCertStore;
 use rustls::pki_types::{CertificateDer, ServerName};
-use rustls::server::ParsedCertificate;
-use rustls::{Error, RootCertStore};
 use x509_cert::certificate::{CertificateInner, Raw};
 use x509_cert::der::Decode;
 use x509_cert::der::oid::AssociatedOid;
@@ -11,25 +9,20 @@ use x509_cert::ext::pkix::{NameConstraints, SubjectAltName};
 
 use crate::client_name::ClientName;
 
-/// For a DNS name, uses the common name of a certificate without subject alternative names.
+/// Whether a DNS name is the common name of a certificate without subject alternative names.
 ///
 /// webpki does not apply name constraints to a common name, so it does not count if a CA has any.
-pub(crate) fn verify_name(
+pub(crate) fn has_common_name(
     certificate: &CertificateDer<'_>,
     name: &ServerName<'_>,
     roots: &RootCertStore,
     intermediates: &[CertificateDer<'_>],
-) -> Result<(), Error> {
-    let uses_common_name = lacks::<SubjectAltName>(certificate)
+) -> bool {
+    let ServerName::DnsName(name) = name else { return false };
+    lacks::<SubjectAltName>(certificate)
         && intermediates.iter().all(lacks::<NameConstraints>)
-        && roots.roots.iter().all(|root| root.name_constraints.is_none());
-    if let ServerName::DnsName(name) = name
-        && uses_common_name
+        && roots.roots.iter().all(|root| root.name_constraints.is_none())
         && ClientName::read(certificate).is_some_and(|subject| covers(&subject.user, name.as_ref()))
-    {
-        return Ok(());
-    }
-    verify_server_name(&ParsedCertificate::try_from(certificate)?, name)
 }
 
 /// A wildcard stands for the first label.

@@ -5,7 +5,9 @@ use std::time::Duration;
 use std::{fs, io};
 
 use decube_tls::{ClientAuth, ClientTls, ServerLimits, ServerTls, Socket, TlsError, TlsFiles};
-use rcgen::{ExtendedKeyUsagePurpose, IsCa, KeyUsagePurpose, SanType, date_time_ymd};
+use rcgen::{
+    BasicConstraints, ExtendedKeyUsagePurpose, IsCa, KeyUsagePurpose, SanType, date_time_ymd,
+};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
@@ -151,10 +153,15 @@ async fn a_ca_certificate_is_accepted_only_within_its_dates_and_purposes() {
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
     });
     assert_eq!(shown_by(&for_servers, &for_servers).await, (false, true));
-    let for_all = TestCa::with("ours", |params| {
-        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::Any];
-    });
-    assert_eq!(shown_by(&for_all, &for_all).await, (true, true));
+    for is_ca in [IsCa::Ca(BasicConstraints::Unconstrained), IsCa::ExplicitNoCa] {
+        let for_all = TestCa::with("ours", |params| {
+            params.is_ca = is_ca;
+            params.extended_key_usages = vec![ExtendedKeyUsagePurpose::Any];
+        });
+        assert_eq!(shown_by(&for_all, &for_all).await, (true, true));
+    }
+    let common_name = TestCa::with("localhost", |params| params.subject_alt_names.clear());
+    assert_eq!(shown_by(&common_name, &common_name).await, (true, false));
     let elsewhere = TestCa::with("ours", |params| {
         params.subject_alt_names = vec![SanType::DnsName("another".try_into().expect("a name"))];
     });
