@@ -63,3 +63,19 @@ async def test_a_role_with_many_bindings_is_evaluated_once() -> None:
         with_one = await calls_on_loop(review)
         await access.create(*(bind(role, "ada", f"u{number}") for number in range(20)))
         assert await calls_on_loop(review) < 2 * with_one
+
+
+async def test_users_and_namespaces_with_the_same_roles_share_their_rules() -> None:
+    """After any change, the rules were copied and evaluated for each user in each namespace."""
+    role = ClusterRole(meta("large"), rules=tuple(rule("get", f"r{n}") for n in range(300)))
+    async with embedded() as store, access_over(store) as access:
+
+        async def may_read(name: str, namespace: str) -> bool:
+            return access.authorizer.allows(user(name), action("get r0", namespace))
+
+        await access.create(role, bind(role, "operator"), bind(role, "ada", namespace="a"))
+        first = await calls_on_loop(lambda: may_read("operator", "a"))
+        assert await calls_on_loop(lambda: may_read("operator", "b")) < first / 10
+        assert await calls_on_loop(lambda: may_read("ada", "a")) < first / 10
+        assert await may_read("ada", "a")
+        assert not await may_read("ada", "b")

@@ -9,6 +9,7 @@ controller copies them into the role; here they are resolved on demand.
 from __future__ import annotations
 
 import shlex
+from functools import lru_cache
 from itertools import chain, islice
 from typing import TYPE_CHECKING, Final
 
@@ -42,6 +43,8 @@ class RuleResolver:
         self._changes = -1
         self._by_user: dict[tuple[str, tuple[str, ...], str], RuleSet] = {}
         self._by_role: dict[tuple[RoleRef, str], RuleSet] = {}
+        # Users with the same roles share one rule set and its decisions, in all namespaces.
+        self._merge_rules = lru_cache(_CACHE_ENTRIES_MAX)(_merge_rules)
 
     def rules_of(self, user: User, namespace: str) -> RuleSet:
         """Return a user's rules in a namespace, or with "" the cluster-wide ones."""
@@ -52,7 +55,8 @@ class RuleResolver:
         if rule_set is None:
             if len(self._by_user) >= _CACHE_ENTRIES_MAX:
                 self._by_user.clear()
-            rule_set = self._by_user[key] = RuleSet(self._rules_from_bindings(user, namespace))
+            roles = self._bound_roles(user, namespace)
+            rule_set = self._by_user[key] = self._merge_rules(_implicit_rules(user), roles)
         return rule_set
 
     def rules_of_role(self, ref: RoleRef, namespace: str = "") -> RuleSet | None:
@@ -79,16 +83,15 @@ class RuleResolver:
         self._changes = self._policies.changes
         self._by_user.clear()
         self._by_role.clear()
+        self._merge_rules.cache_clear()
 
-    def _rules_from_bindings(self, user: User, namespace: str) -> Iterator[Rule]:
-        yield from _implicit_rules(user)
+    def _bound_roles(self, user: User, namespace: str) -> tuple[RuleSet, ...]:
         roles = dict.fromkeys(
             self.rules_of_role(binding.role, binding.namespace)
             for subject in _subjects_of(user)
             for binding in self._policies.bindings_of(subject, namespace)
         )
-        for role in filter(None, roles):
-            yield from role.rules
+        return tuple(filter(None, roles))
 
     def _collect_role_rules(self, role: CachedRole) -> Iterator[Rule]:
         """Return a role's rules. Aggregated roles can select each other, so each is read once."""
@@ -104,6 +107,10 @@ class RuleResolver:
                 ):
                     seen.add(candidate.name)
                     pending.append(candidate)
+
+
+def _merge_rules(implicit: tuple[Rule, ...], roles: tuple[RuleSet, ...]) -> RuleSet:
+    return RuleSet(chain(implicit, *(role.rules for role in roles)))
 
 
 def _subjects_of(user: User) -> list[str]:
