@@ -7,7 +7,7 @@ store, because the object may be new. Lists include at least this server's own w
 from __future__ import annotations
 
 from operator import attrgetter
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from decube.parts.orchestrator.model.kinds import LEASES
 from decube.parts.orchestrator.registry.storage.rows import decode_stored_object
@@ -20,6 +20,7 @@ from decube.store.types import KeyRange, KeyValue, RangeRequest, Revision
 if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.objects.cache import Cache
+    from decube.objects.cache_storage import Entry
     from decube.parts.orchestrator.model.kinds import ObjectT, ResourceKind
     from decube.parts.orchestrator.model.metadata import ObjectKey
     from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
@@ -53,7 +54,7 @@ class ObjectLister:
         self._caches: dict[
             tuple[ResourceKind, ...], list[tuple[Cache[IndexedObjectFields], str]]
         ] = {}
-        self._lists: dict[tuple[str, str, str], tuple[int, list[Any]]] = {}
+        self._lists: dict[tuple[str, str, str], _DecodedList] = {}
 
     def record_write_revision(self, kind: ResourceKind, revision: int) -> None:
         """Record a write by this server, so that later lists wait for the cache to contain it."""
@@ -190,20 +191,35 @@ class ObjectLister:
     async def list_objects(self, kind: ResourceKind[ObjectT], namespace: str = "") -> list[ObjectT]:
         """Return the objects of a kind, optionally of one namespace, sorted by key.
 
-        The same list object is returned until the cache changes.
+        The same list object is returned until its contents change.
         """
         cache = self._watch_caches.for_kind(kind).cache
         if not self._has_cache_seen_this_servers_writes(kind, cache):
             await self._wait_for_cache_to_see_last_write(kind, cache)
         key = (kind.group_resource, kind.version, namespace)
-        changes, objects = self._lists.get(key, (-1, []))
-        if changes != cache.changes:
-            changes = cache.changes  # the cache can change while a webhook converts the rows
-            entries = cache.select("namespace", namespace) if namespace else cache.entries()
+        last = self._lists.get(key)
+        if last is not None and last.kind is not kind:  # a changed CRD can have other defaults
+            last = None
+        changes = cache.changes  # the cache can change while a webhook converts the rows
+        if last is not None and last.changes == changes:
+            return last.objects
+        entries = tuple(cache.select("namespace", namespace) if namespace else cache.entries())
+        if last is not None and last.entries == entries:
+            objects = last.objects
+        else:
             stored = sorted((entry.row for entry in entries), key=_ROW_KEY)
             rows = await convert_to_request_version(kind, stored, self.converter)
             objects = [decode_stored_object(kind, row.value, row.mod_revision) for row in rows]
-            if len(self._lists) >= _LISTS_MAX:
-                self._lists.clear()
-            self._lists[key] = (changes, objects)
+        if len(self._lists) >= _LISTS_MAX:
+            self._lists.clear()
+        self._lists[key] = _DecodedList(kind, changes, entries, objects)
         return objects
+
+
+class _DecodedList(NamedTuple):
+    """Decoded objects and their cache entries, which compare by identity."""
+
+    kind: ResourceKind
+    changes: int
+    entries: tuple[Entry[IndexedObjectFields], ...]
+    objects: list[Any]

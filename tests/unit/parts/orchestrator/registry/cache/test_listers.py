@@ -11,16 +11,22 @@ from tests.support.store.backends import embedded
 
 from decube.kit.clock import SystemClock
 from decube.kit.ids import RandomIds
-from decube.parts.orchestrator.model.kinds import CUSTOM_RESOURCE_DEFINITIONS
+from decube.parts.orchestrator.model.kinds import (
+    CONFIG_MAPS,
+    CUSTOM_RESOURCE_DEFINITIONS,
+    NAMESPACES,
+)
 from decube.parts.orchestrator.model.metadata import name_of
 from decube.parts.orchestrator.registry.cache.listers import ObjectLister
 from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
-from decube.parts.orchestrator.registry.options import WriteOptions
+from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
 from decube.parts.orchestrator.registry.service import Registry
 from decube.store.types import Revision
 
 if TYPE_CHECKING:
     from pathlib import Path
+
+    from decube.parts.orchestrator.model.kinds import ResourceKind
 
 
 def definition(client_config: dict[str, str]) -> dict[str, Any]:
@@ -84,4 +90,65 @@ async def test_a_change_during_a_conversion_is_in_the_next_list(tmp_path: Path) 
 
             assert [name_of(box) for box in await listers.list_objects(v2)] == ["a"]
             assert [name_of(box) for box in await listers.list_objects(v2)] == ["a", "b"]
+        running.cancel()
+
+
+async def test_a_list_is_decoded_again_only_after_a_change_in_its_namespace() -> None:
+    """After any EndpointSlice changed, a webhook call decoded all those of its namespace."""
+    async with embedded() as store, asyncio.TaskGroup() as tasks:
+        caches, clock = WatchCacheManager(store), SystemClock()
+        running = tasks.create_task(caches.run())
+        listers = ObjectLister(store, caches, clock)
+        registry = Registry(store, clock, RandomIds(), listers=listers)
+
+        async def create_in(namespace: str) -> None:
+            await registry.create(NAMESPACES, {"metadata": {"name": namespace}}, WriteOptions())
+            metadata = {"namespace": namespace, "name": "x"}
+            await registry.create(CONFIG_MAPS, {"metadata": metadata}, WriteOptions())
+
+        assert await listers.list_objects(CONFIG_MAPS, "a") == []
+        await create_in("a")
+        first = await listers.list_objects(CONFIG_MAPS, "a")
+        await create_in("b")
+        assert await listers.list_objects(CONFIG_MAPS, "a") is first
+        updated = await registry.update(
+            CONFIG_MAPS, ("a", "x"), lambda old: {**old, "data": {"k": "v"}}, WriteOptions()
+        )
+        assert await listers.list_objects(CONFIG_MAPS, "a") == [updated]
+        await registry.delete(CONFIG_MAPS, "a", "x", DeleteOptions(), WriteOptions())
+        deleted = Revision(await registry.current_store_revision())
+        await caches.for_kind(CONFIG_MAPS).cache.wait_until(deleted)
+        assert await listers.list_objects(CONFIG_MAPS, "a") == []
+        running.cancel()
+
+
+async def test_a_list_has_the_defaults_of_the_current_definition() -> None:
+    """The parameters of a policy kept the old defaults until an object of their kind changed."""
+    async with embedded() as store, asyncio.TaskGroup() as tasks:
+        caches, clock = WatchCacheManager(store), SystemClock()
+        running = tasks.create_task(caches.run())
+        listers = ObjectLister(store, caches, clock)
+        registry = Registry(store, clock, RandomIds(), listers=listers)
+
+        async def current_kind() -> ResourceKind:
+            revision = Revision(await registry.current_store_revision())
+            await caches.definitions.wait_for_revision(revision)
+            _, v1 = caches.catalogue.custom_kinds()
+            return v1
+
+        def add_default(crd: dict[str, Any]) -> dict[str, Any]:
+            schema = crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]
+            schema["properties"] = {"size": {"type": "integer", "default": 3}}
+            return crd
+
+        crd = definition({})
+        del crd["spec"]["conversion"]
+        await registry.create(CUSTOM_RESOURCE_DEFINITIONS, crd, WriteOptions())
+        key, options = ("", name_of(crd)), WriteOptions(subresource="status")
+        await registry.update(CUSTOM_RESOURCE_DEFINITIONS, key, establish, options)
+        await registry.create(await current_kind(), {"metadata": {"name": "a"}}, WriteOptions())
+        (before,) = await listers.list_objects(await current_kind())
+        await registry.update(CUSTOM_RESOURCE_DEFINITIONS, key, add_default, WriteOptions())
+        (after,) = await listers.list_objects(await current_kind())
+        assert (before.get("size"), after.get("size")) == (None, 3)
         running.cancel()
