@@ -98,7 +98,6 @@ def plan_install(
     steps = [
         *([server_data.restore_step(layout, restore)] if restore else []),
         *_machine_steps(layout, installation, server, units),
-        *([server_data.move_restored_step(layout)] if restore else []),
         Step(
             "make this machine the first server",
             is_first_server_prepared,

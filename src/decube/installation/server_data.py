@@ -61,7 +61,7 @@ def restore_step(layout: Layout, restore: Restore) -> Step:
     """Return the step that restores a snapshot. If it is rejected, the machine stays as it was."""
     data, restored = layout.server_data, layout.server_data / _RESTORED
 
-    def apply() -> None:
+    def unpack() -> None:
         partial, is_new = restored.with_name(_RESTORED + PARTIAL), not data.exists()
         shutil.rmtree(partial, ignore_errors=True)
         data.mkdir(mode=_PRIVATE, parents=True, exist_ok=True)
@@ -73,24 +73,18 @@ def restore_step(layout: Layout, restore: Restore) -> Step:
         replace_file(partial / _SOURCE_FILE, restore.source.encode())
         partial.rename(restored)
 
-    title = f"restore {restore.source}"
-    return Step(title, lambda: restored_source(layout) == restore.source, apply)
-
-
-def move_restored_step(layout: Layout) -> Step:
-    """Return the step that moves a restore into the data directory."""
-    data, restored = layout.server_data, layout.server_data / _RESTORED
-
     def apply() -> None:
+        if not restored.exists():
+            unpack()
         for entry in restored.iterdir():
             entry.rename(data / entry.name)
         restored.rmdir()
         sync_directory(data)
 
     def is_done() -> bool:
-        return (data / _SOURCE_FILE).exists() and not restored.exists()
+        return restored_source(layout) == restore.source and not restored.exists()
 
-    return Step("move the restored data into place", is_done, apply)
+    return Step(f"restore {restore.source}", is_done, apply)
 
 
 def ownership_step(layout: Layout) -> Step:

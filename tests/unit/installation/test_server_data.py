@@ -9,7 +9,7 @@ import pytest
 from decube.installation.credentials import Credentials
 from decube.installation.layout import Installation, Layout
 from decube.installation.plan import _check_membership
-from decube.installation.server_data import Restore, has_store, move_restored_step, restore_step
+from decube.installation.server_data import Restore, has_store, restore_step
 from decube.installation.steps import run_steps
 from decube.kit.errors import Damaged
 
@@ -31,10 +31,7 @@ def fail_halfway(directory: Path) -> None:
 
 
 def restore(layout: Layout, into: Callable[[Path], None], *, dry_run: bool = False) -> str:
-    steps = [
-        restore_step(layout, Restore("/srv/backups", into)),
-        move_restored_step(layout),
-    ]
+    steps = [restore_step(layout, Restore("/srv/backups", into))]
     return run_steps(steps, print, dry_run=dry_run)[-1].result
 
 
@@ -69,6 +66,6 @@ def test_a_server_cannot_join_during_a_restore(tmp_path: Path) -> None:
     installation = Installation(name="m1", host="10.0.0.1", roles=("server",))
     credentials = Credentials(layout, installation, "server")
     assert not list(_check_membership(credentials, "a cluster"))
-    restore_step(layout, Restore("/srv/backups", write_store)).apply()
+    write_store(layout.server_data / "restored")
     [finding] = _check_membership(credentials, "a cluster")
     assert "the data of another cluster" in str(finding)
