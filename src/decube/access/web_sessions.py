@@ -15,6 +15,7 @@ import hmac
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from decube.kit.errors import Exhausted, Unauthenticated
+from decube.kit.http.messages import bearer_token
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping
@@ -27,7 +28,8 @@ SESSION_S_MAX: Final = 12 * 60 * 60
 _ALPHABET: Final = "BCDFGHJKLMNPQRSTVWXZ23456789"
 """Without vowels and digits that look like letters, so codes are neither words nor misread."""
 _CODE_LENGTH: Final = 8
-SESSION_START: Final = b"Bearer dcw_"
+_PREFIX: Final = "dcw_"
+SESSION_START: Final = f"Bearer {_PREFIX}".encode()
 """The prefix of a session's `Authorization` header."""
 _CODES_MAX, _SESSIONS_MAX = 100, 1_000
 _FAILURES_MAX: Final = 20
@@ -116,7 +118,7 @@ class WebSessions:
         self._drop_expired_entries(self._sessions)
         if len(self._sessions) >= _SESSIONS_MAX:
             self._sessions.pop(next(iter(self._sessions)))
-        token = _parse_bearer_token(SESSION_START) + self._ids.token()
+        token = _PREFIX + self._ids.token()
         expires_at_s = self._clock.monotonic_s() + SESSION_S_MAX
         self._sessions[token] = _SessionEntry(credential, expires_at_s, renew)
         return WebSession(token, SESSION_S_MAX)
@@ -127,7 +129,7 @@ class WebSessions:
         Raises `Unavailable` if a credential cannot be renewed now. A sign-out must not depend on
         the identity provider, so it gets an empty credential instead of a renewable one.
         """
-        entry = self._sessions.get(_parse_bearer_token(authorization))
+        entry = self._sessions.get(bearer_token(authorization.decode("latin-1")))
         if entry is None or entry.expires_at_s <= self._clock.monotonic_s():
             raise Unauthenticated("the session of this page has ended", hint="sign in again")
         if entry.renew is None:
@@ -142,7 +144,7 @@ class WebSessions:
 
     def close(self, authorization: bytes) -> None:
         """End a session."""
-        self._sessions.pop(_parse_bearer_token(authorization), None)
+        self._sessions.pop(bearer_token(authorization.decode("latin-1")), None)
 
     def _drop_expired_entries(self, entries: dict[str, _SessionEntry]) -> None:
         now_s = self._clock.monotonic_s()
@@ -152,7 +154,3 @@ class WebSessions:
 
 def _codes_match(code: str, entered: str) -> bool:
     return hmac.compare_digest(code.encode(), entered.encode(errors="replace"))
-
-
-def _parse_bearer_token(authorization: bytes) -> str:
-    return authorization.decode("latin-1").removeprefix("Bearer ")
