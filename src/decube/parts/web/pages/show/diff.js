@@ -29,11 +29,11 @@ export function Diff({ before, after }) {
 function Row({ row }) {
   if (typeof row === "number") return html`<div class="gap">⋯ ${row} unchanged lines</div>`;
   const tag = { " ": "div", "-": "del", "+": "ins" }[row.mark];
-  return html`<${tag}>${row.mark} ${visible(row.text)}<//>`;
+  return html`<${tag}>${row.mark} ${escaped(row.text)}<//>`;
 }
 
-/** Return a text with its invisible characters as escapes. @param {string} text */
-export function visible(text) {
+/** Stricter than `visible`: also escapes line breaks and zero-width marks. @param {string} text */
+export function escaped(text) {
   return text.replace(INVISIBLE, (mark) => `\\u{${mark.codePointAt(0)?.toString(16)}}`);
 }
 

@@ -8,7 +8,7 @@ import { withWriteOptions } from "../core/writes.js";
 import { toYaml } from "../core/yaml.js";
 import { Problem, State } from "../show/basics.js";
 import { Confirm } from "../show/dialog.js";
-import { Diff, visible } from "../show/diff.js";
+import { Diff, escaped } from "../show/diff.js";
 import { Age } from "../show/time.js";
 
 const ENTRIES_AT_ONCE = 20;
@@ -116,9 +116,9 @@ function Entry({ entry, hasSubject, onRevert }) {
   const changes = html`<${Changes} of=${entry} />`;
   return html`<li>
     <header><${State} tone=${tone}>${label}<//>
-      ${hasSubject && html`<a href=${address}>${entry.kind} ${visible(entry.name)}</a>`}
+      ${hasSubject && html`<a href=${address}>${entry.kind} ${escaped(entry.name)}</a>`}
       <span><${Time} entry=${entry} /></span>
-      ${entry.manager ? html`<span>by <b>${visible(entry.manager)}</b></span>` : html`<span class="soft">manager unknown</span>`}
+      ${entry.manager ? html`<span>by <b>${escaped(entry.manager)}</b></span>` : html`<span class="soft">manager unknown</span>`}
       <span class="soft">revision ${entry.revision}</span>
       ${["Updated", "Deleted"].includes(entry.type) && html`<${RevertButton} entry=${entry} onClick=${onRevert} />`}
     </header>
@@ -142,7 +142,7 @@ function Time({ entry: { time, notBefore, notAfter } }) {
 /** @param {{of: {changes: any[], omittedChanges?: number}}} props */
 function Changes({ of: { changes, omittedChanges } }) {
   return html`${changes.map(
-    (change) => html`<div key=${change.path} class="change"><code>${visible(change.path)}</code>
+    (change) => html`<div key=${change.path} class="change"><code>${escaped(change.path)}</code>
       ${
         change.isHidden
           ? html` <span class="soft">${OPERATIONS[change.operation]} (value hidden)</span>`
@@ -177,7 +177,7 @@ function RevertButton({ entry, onClick }) {
 function Revert({ entry, onDone, onClose }) {
   const [{ preview, failure }, setDryRun] = useState(/** @type {any} */ ({}));
   const revision = entry.previousRevision;
-  const subject = `${entry.kind} ${visible(entry.name)}`;
+  const subject = `${entry.kind} ${escaped(entry.name)}`;
   const send = (isDryRun, resourceVersion = "") =>
     callExactly(withWriteOptions(historyPathOf(resourceOf(entry), entry), isDryRun), {
       method: "POST",
