@@ -107,7 +107,8 @@ class _PolicyRoutes:
     ) -> ASGIApp:
         """Create or replace a role or binding.
 
-        Users can only grant what they may do themselves.
+        Users can only grant what they may do themselves. With an outdated
+        `metadata.resourceVersion`, a change is rejected with 409.
         """
         desired = item_of(self._kind, body, self._with_default(namespace), name)
         user = acting_user(self._control, user_of(scope))
