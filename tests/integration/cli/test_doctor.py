@@ -187,3 +187,23 @@ def test_a_snapshot_of_another_store_is_no_backup(tmp_path: Path) -> None:
             assert finding["message"] == "there is no snapshot"
             assert owner(server)("snapshots", "create").returncode == 0
             assert doctor(server, "backups/snapshots", "--strict")[0] == 0
+
+
+def test_a_stopped_server_has_only_its_own_complete_snapshots(tmp_path: Path) -> None:
+    """The newest manifest counted, also of another store or without its chunks."""
+    servers = []
+    for name in ("first", "second"):
+        config = tmp_path / name / "config.yaml"
+        config.parent.mkdir()
+        config.write_text(f"snapshot: {{enabled: false, location: {tmp_path}/shared}}\n")
+        with NodeProcess(config.parent, DECUBE_CONFIG=str(config)) as server:
+            server.ensure_started()
+            created = owner(server)("snapshots", "create", "-o", "json")
+            servers.append((server, json.loads(created.stdout)["id"]))
+    for server, snapshot_id in servers:
+        (finding,) = doctor(server, "backups/snapshots")[1]["backups/snapshots"]
+        assert (finding["severity"], snapshot_id in finding["message"]) == ("ok", True)
+        next(tmp_path.glob(f"shared/snapshots/{snapshot_id}/chunk*")).write_bytes(b"")
+        damaged, none = doctor(server, "backups/snapshots")[1]["backups/snapshots"]
+        assert "bytes short" in damaged["message"]
+        assert none["message"] == "there is no undamaged snapshot"

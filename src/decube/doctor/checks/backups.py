@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from decube.client.routes import SNAPSHOTS
 from decube.config.local_files import describe_local_files
+from decube.config.store_directories import log_directories
 from decube.doctor.checks.secret import secret_sources
 from decube.doctor.findings import Check, Result, ok_unless, result_of
 from decube.doctor.metrics import read_gauges
@@ -17,7 +18,9 @@ from decube.installation.server_list import effective_backend
 from decube.keyring.row import secret_id
 from decube.kit.clock import SystemClock
 from decube.kit.errors import DecubeError, Invalid, NotFound, Unavailable
+from decube.parts.etcd_clusters.machine.state_file import ManagerStateFile
 from decube.parts.snapshots.activity import view_of
+from decube.parts.snapshots.damage import DamagedSnapshots
 from decube.parts.snapshots.offline import find_snapshots
 from decube.parts.snapshots.problems import (
     RECENT_COUNT,
@@ -26,10 +29,14 @@ from decube.parts.snapshots.problems import (
     find_old_backup,
 )
 from decube.parts.snapshots.types import SnapshotView
+from decube.store.embedded.wal import cluster_id_of_log
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
+    from pathlib import Path
 
+    from decube.client.rest import RestClient
+    from decube.config.settings import Settings
     from decube.doctor.target import Target
 
 
@@ -42,7 +49,10 @@ def check_snapshots(target: Target) -> Iterator[Result]:
         yield Result("skipped", "only a running server lists the snapshots in a bucket")
         return
     try:
-        snapshots = _list_snapshots(target, settings.location or str(target.server.directory))
+        if target.api is not None:
+            snapshots = _list_from_server(target.api.client())
+        else:
+            snapshots = asyncio.run(_list_from_directory(target.settings, target.server.directory))
     except DecubeError as error:
         remedy = "check snapshot.location, and the server's permissions there"
         yield Result("error", f"cannot list the snapshots: {error.message}", remedy)
@@ -65,20 +75,40 @@ def check_snapshots(target: Target) -> Iterator[Result]:
             yield Result("error", message, "add that secret to the file, or take a new snapshot")
 
 
-def _list_snapshots(target: Target, location: str) -> list[SnapshotView]:
-    """Return the newest snapshots, from the server or else from their directory."""
-    if target.api is not None:
-        client, query = target.api.client(), {"limit": str(RECENT_COUNT)}
-        try:
-            page = client.call("GET", SNAPSHOTS, query=query | {"own": "true"})
-        except (Invalid, Unavailable):  # An older server, or one that cannot reach its store.
-            page = client.call("GET", SNAPSHOTS, query=query)
-        return msgspec.convert(page["snapshots"], list[SnapshotView])
+def _list_from_server(client: RestClient) -> list[SnapshotView]:
+    query = {"limit": str(RECENT_COUNT)}
     try:
-        _, (manifest, *_) = asyncio.run(find_snapshots(location))
+        page = client.call("GET", SNAPSHOTS, query=query | {"own": "true"})
+    except (Invalid, Unavailable):  # An older server, or one that cannot reach its store.
+        page = client.call("GET", SNAPSHOTS, query=query)
+    return msgspec.convert(page["snapshots"], list[SnapshotView])
+
+
+async def _list_from_directory(settings: Settings, directory: Path) -> list[SnapshotView]:
+    """Return the store's snapshots, from the newest to the first one that has all its chunks."""
+    try:
+        index, _ = await find_snapshots(settings.snapshot.location or str(directory))
     except NotFound:
         return []
-    return [view_of(manifest)]
+    cluster_id = _stored_cluster_id(settings, directory)
+    damaged, views = DamagedSnapshots(index), []
+    for manifest in await index.all():
+        if not cluster_id or manifest.cluster_id == f"{cluster_id:016x}":
+            await damaged.check_chunk_sizes(manifest)
+            views.append(view_of(manifest, damaged.error_of(manifest.id)))
+            if views[-1].is_restorable:
+                break
+    return views
+
+
+def _stored_cluster_id(settings: Settings, directory: Path) -> int:
+    """Return the cluster id of a stopped server, or 0 if it is not on this machine."""
+    match effective_backend(settings, directory):
+        case "embedded":
+            return cluster_id_of_log(log_directories(settings, directory)[0])
+        case "cluster":
+            return ManagerStateFile(directory / "cluster/manager").current.cluster_id
+    return 0
 
 
 def _backup_state(target: Target, snapshots: list[SnapshotView]) -> BackupState:

@@ -112,6 +112,19 @@ def last_revision_in_log(path: Path) -> int:
     return last
 
 
+def cluster_id_of_log(directory: Path) -> int:
+    """Return the cluster id in the header of the newest segment, or 0. Raises `OSError`.
+
+    It takes no lock, so a server can start meanwhile. See docs/internals/store-format.md.
+    """
+    segments = [file for file in directory.glob("*.log") if file.stem.isdigit()]
+    if not segments:
+        return 0
+    with max(segments).open("rb") as segment:
+        header = segment.read(24)
+    return int.from_bytes(header[16:], "little") if header.startswith(b"DECUBELG") else 0
+
+
 def _decode_logged_change(change: _native._Logged) -> Logged:  # noqa: PLR0911 - one for each kind
     match change:
         case ("write", records):
