@@ -9,7 +9,7 @@ from tests.support.network.smtp import mail_server
 from tests.unit.parts.jobs.notifications.receiver import ACCEPTED, receiver
 from tests.unit.parts.jobs.notifications.runs import ended_run
 
-from decube.config.load import load
+from decube.config.load import ConfigError, load
 from decube.kit.errors import Invalid
 from decube.parts.jobs.notifications.delivery import delivery_of
 from decube.parts.jobs.types import Notification
@@ -45,3 +45,9 @@ async def test_without_a_mail_server_a_mail_is_rejected_with_the_name_of_the_set
     delivery = delivery_of(load().settings.jobs.notifications, secret_of)
     with pytest.raises(Invalid, match=r"set jobs.notifications.mail_server"):
         await delivery.send(ended_run(), MAIL, "1.0", NOW)
+
+
+def test_a_signing_secret_without_a_key_is_rejected() -> None:
+    """`whsec_$UNSET` signed with an empty key, which anybody has."""
+    with pytest.raises(ConfigError, match="signing_secret: there is no key after whsec_"):
+        load(flags=[("jobs.notifications.signing_secret", "whsec_", "--set")])
