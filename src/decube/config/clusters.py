@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from decube.kit.net.addresses import PORT_MAX
+from decube.kit.net.addresses import ALL_INTERFACES, PORT_MAX, Address
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -29,6 +29,18 @@ def uses_derived_certificates(settings: Settings) -> bool:
     is_remote = len(peers) > 1 and any(not peer.is_loopback for peer in peers)
     is_secured = settings.security.issue_certificates or settings.access.required
     return runs_etcd_member(settings) and (is_remote or is_secured)
+
+
+def gossip_address(peer: Address) -> Address:
+    """Return the gossip address of the machine with this peer address."""
+    return Address(peer.host, peer.port + GOSSIP_PORT_OFFSET)
+
+
+def member_listen_address(address: Address) -> Address:
+    """Return the listen address for a peer entry: its IP, or all interfaces for a name."""
+    if address.is_ip:
+        return address
+    return Address("127.0.0.1" if address.is_loopback else ALL_INTERFACES, address.port)
 
 
 def validate_cluster_settings(settings: Settings) -> list[str]:

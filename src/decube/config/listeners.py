@@ -12,14 +12,20 @@ from itertools import combinations
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 
-from decube.config.clusters import runs_etcd_member, uses_derived_certificates
+from decube.config.clusters import (
+    PEER_PORT,
+    gossip_address,
+    member_listen_address,
+    runs_etcd_member,
+    uses_derived_certificates,
+)
+from decube.kit.net.addresses import ALL_INTERFACES, Address
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
     from decube.config.sections.security import ListenerSecurity, SecuritySettings
     from decube.config.settings import Settings
-    from decube.kit.net.addresses import Address
 
 ClientAuth = Literal["none", "request", "require"]
 ListenerName = Literal["rest", "grpc", "etcd", "peer", "kubernetes"]
@@ -261,10 +267,33 @@ def configured_addresses(settings: Settings) -> Mapping[ListenerName, Configured
 
 def validate_addresses(settings: Settings) -> list[str]:
     """Return an error for each pair of listeners whose addresses collide."""
+    listeners = configured_addresses(settings).values()
+    errors_by_peer = (
+        _collision_errors(
+            ConfiguredAddress("etcd's peer port", peer),
+            ConfiguredAddress("gossip", gossip_address(peer)),
+            *listeners,
+        )
+        for peer in _possible_peer_listeners(settings)
+    )
+    # Only the start finds out which peer this machine is, so one without errors is enough.
+    return min(errors_by_peer, key=len, default=_collision_errors(*listeners))
+
+
+def _possible_peer_listeners(settings: Settings) -> list[Address]:
+    """Return the addresses of which this server's etcd member binds one, now or after a join."""
+    if settings.store.backend == "auto":
+        return [Address(ALL_INTERFACES, PEER_PORT)]
+    peers = settings.node.peer_addresses if runs_etcd_member(settings) else ()
+    own = settings.cluster.own_address
+    return [member_listen_address(peer) for peer in peers if own in ("", str(peer))]
+
+
+def _collision_errors(*listeners: ConfiguredAddress) -> list[str]:
     return [
         f"{second.key}: {second.address} is taken by {first.key} ({first.address}): each listener "
         "needs its own port"
-        for first, second in combinations(configured_addresses(settings).values(), 2)
+        for first, second in combinations(listeners, 2)
         if _addresses_collide(first.address, second.address)
     ]
 

@@ -69,3 +69,31 @@ def test_listeners_with_different_addresses_are_accepted(
     given: tuple[tuple[str, str], ...],
 ) -> None:
     assert check(*given) == []
+
+
+def cluster(peers: str) -> tuple[tuple[str, str], ...]:
+    return ("store.backend", "cluster"), ("node.peer_addresses", peers)
+
+
+@pytest.mark.parametrize(("port", "listener"), [(2380, "etcd's peer port"), (7980, "gossip")])
+@pytest.mark.parametrize(
+    "backend",
+    [
+        cluster("localhost:2380"),
+        cluster("127.0.0.1:2380,127.0.0.2:2380,127.0.0.3:2380"),
+        (("store.backend", "auto"),),
+    ],
+)
+def test_the_ports_of_an_etcd_member_are_taken(
+    backend: tuple[tuple[str, str], ...], port: int, listener: str
+) -> None:
+    """The settings passed as valid, although the member could never listen."""
+    (problem,) = check(*backend, (REST, f":{port}"))
+    assert problem.startswith(f"{REST}: 0.0.0.0:{port} is taken by {listener}")
+
+
+def test_the_ports_of_other_members_are_free() -> None:
+    given = (*cluster("127.0.0.1:2380,127.0.0.2:2381,127.0.0.3:2382"), (REST, ":2381"))
+    assert not check(*given)
+    assert not check(*given, ("cluster.own_address", "127.0.0.1:2380"))
+    assert check(*given, ("cluster.own_address", "127.0.0.2:2381"))

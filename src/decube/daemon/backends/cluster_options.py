@@ -5,11 +5,11 @@ from __future__ import annotations
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from decube.config.clusters import GOSSIP_PORT_OFFSET, uses_derived_certificates
+from decube.config.clusters import gossip_address, member_listen_address, uses_derived_certificates
 from decube.config.listeners import ListenerName, listener_tls_settings
 from decube.keyring.sources import configured_secrets
 from decube.kit.durations import Duration
-from decube.kit.net.addresses import ALL_INTERFACES, Address, strip_port
+from decube.kit.net.addresses import Address, strip_port
 from decube.parts.etcd_clusters.backups.locations import open_backups
 from decube.parts.etcd_clusters.backups.settings import BackupSettings
 from decube.parts.etcd_clusters.discovery.discovery import open_discovery
@@ -89,7 +89,7 @@ def manager_options(
         wal_directory=Path(etcd.wal_dir).expanduser().absolute() if etcd.wal_dir else None,
         listen_client_urls=(f"{scheme}://{_without_localhost(listen)}",),
         client_url=f"{scheme}://{advertised}",
-        listen_peer_url=f"{scheme}://{_listen_address(local.peer)}",
+        listen_peer_url=f"{scheme}://{member_listen_address(local.peer)}",
         peer_url=f"{scheme}://{local.peer}",
         client_tls=derived.files.server if derived else _tls_files(settings, "etcd"),
         peer_tls=derived.files.peer if derived else _tls_files(settings, "peer"),
@@ -132,7 +132,7 @@ def manager_dependencies(
         user = EtcdUser(settings.store.username, settings.store.password)
     return ManagerDependencies(
         gossip=GossipOptions(
-            listen=str(_listen_address(gossip_address(local.peer))),
+            listen=str(member_listen_address(gossip_address(local.peer))),
             advertise=str(gossip_address(local.peer)),
             label="decube",
             keys=tuple(map(derive_gossip_key, configured_secrets(settings.cluster))),
@@ -195,18 +195,6 @@ def _etcd_tuning(settings: Settings) -> Tuning:
         watch_progress_notify_interval_s=etcd.watch_progress_notify_interval.seconds,
         log_level="info" if settings.logging.level == "debug" else "warn",
     )
-
-
-def gossip_address(peer: Address) -> Address:
-    """Return the gossip address of the machine with this peer address."""
-    return Address(peer.host, peer.port + GOSSIP_PORT_OFFSET)
-
-
-def _listen_address(address: Address) -> Address:
-    """Return the listen address for a peer entry: its IP, or all interfaces for a name."""
-    if address.is_ip:
-        return address
-    return Address("127.0.0.1" if address.is_loopback else ALL_INTERFACES, address.port)
 
 
 def _without_localhost(address: Address) -> Address:

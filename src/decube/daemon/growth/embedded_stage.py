@@ -12,7 +12,8 @@ from typing import TYPE_CHECKING, Final
 
 import structlog
 
-from decube.daemon.backends.cluster_options import DIRECTORY, gossip_address
+from decube.config.clusters import gossip_address
+from decube.daemon.backends.cluster_options import DIRECTORY
 from decube.daemon.growth.conversion import etcd_problem, prepare_conversion
 from decube.daemon.growth.member import (
     cluster_size,
