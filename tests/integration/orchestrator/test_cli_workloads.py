@@ -54,6 +54,8 @@ def test_a_deployment_is_run_scaled_changed_and_restored(cli: InnerCli) -> None:
     ambiguous = cli("rollout", "undo", "deploy/web")
     assert (ambiguous.returncode, "--to-revision" in ambiguous.stderr) == (2, True)
     assert printed(cli, "rollout", "undo", "deploy/web", "--to-revision=2").endswith("revision 2")
+    deferred = cli("rollout", "restart", "deploy/web")
+    assert (deferred.returncode, "rollout resume" in deferred.stderr) == (0, True)
     assert printed(cli, "rollout", "resume", "deploy/web") == f"{web} resumed"
 
 

@@ -15,6 +15,7 @@ from decube.cli.orchestrator.options import (
 )
 from decube.cli.orchestrator.wait import ObjectRef, WaitCondition, wait_for_conditions
 from decube.cli.parsing.declarations import App, Parameter
+from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import print_line, print_object
 from decube.cli.terminal.table import print_table
 from decube.kit.clock import SystemClock
@@ -194,6 +195,12 @@ def _patch_spec(
                 raise Invalid(f"{kind.reference(name)} cannot be {verb}: only deployments can")
             patched = await _patch_workload(session, kind, name, {"spec": spec})
             _print_result(kind, patched, verb, output)
+            # kubectl rejects this, but scripts for released versions pause, restart and resume.
+            if "template" in spec and patched["spec"].get("paused"):
+                report(
+                    f"warning: {kind.reference(name)} is paused, so its pods are not replaced yet",
+                    "`decube rollout resume` replaces them",
+                )
 
     cluster.run(work)
 
