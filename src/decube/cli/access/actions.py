@@ -1,8 +1,8 @@
 """Converts the action of `can-i` and `who-can` to the query of an access review.
 
 The resources of DeCube's own API come first, so `jobs` is not `jobs.batch`. Other names are
-resolved by discovery, like `resourceFor` of `kubectl auth can-i`. An unknown name gets a warning
-and is sent as it is, because a role can name any resource.
+resolved by discovery, like `resourceFor` of `kubectl auth can-i`. An unknown name or verb gets a
+warning and is sent as it is, because a role can name any.
 """
 
 from typing import TYPE_CHECKING, Final, NamedTuple
@@ -31,6 +31,11 @@ GROUPS: Final = {
 """The API group of each resource that a server has without the orchestrator."""
 CLUSTER_SCOPED: Final = frozenset({"clusterroles", "clusterrolebindings", "namespaces", "nodes"})
 _NOT_DISCOVERABLE: Final = frozenset({"*", "users", "groups", "uids", "userextras", "signers"})
+_RESOURCE_VERBS: Final = (
+    *("get", "list", "watch", "create", "update", "patch", "delete", "deletecollection"),
+    *("use", "bind", "escalate", "impersonate", "approve", "sign", "attest"),
+)
+_PATH_VERBS: Final = ("get", "head", "post", "put", "patch", "delete", "options")
 
 
 class _Resource(NamedTuple):
@@ -43,6 +48,9 @@ def access_review_query(
     verb: str, resource: str, name: str, namespace: str | None, server: Server | None = None
 ) -> dict[str, str]:
     """Return the query for an action like `create pods`. None means the default namespace."""
+    verbs = _PATH_VERBS if resource.startswith("/") else _RESOURCE_VERBS
+    if verb != "*" and verb not in verbs:
+        report(f'warning: "{verb}" is not a known verb', f"the usual ones are {', '.join(verbs)}")
     if resource.startswith("/"):
         return {"verb": verb, "path": resource}
     # The subresource follows the group or the name: deployments.apps/scale, deployments/scale.apps

@@ -38,3 +38,23 @@ def test_each_resource_of_a_route_can_be_written_without_its_group() -> None:
         if not permission.group.startswith("auth"):
             plain = permission.resource.partition("/")[0]
             assert GROUPS.get(plain, "") == permission.group, permission
+
+
+@pytest.mark.parametrize(
+    ("verb", "resource", "is_known"),
+    [
+        ("delte", "pods", False),
+        ("post", "pods", False),
+        ("list", "/metrics", False),
+        ("delete", "pods", True),
+        ("*", "pods", True),
+        ("approve", "signers", True),
+        ("post", "/metrics", True),
+    ],
+)
+def test_an_unknown_verb_gets_a_warning(
+    verb: str, resource: str, capsys: pytest.CaptureFixture[str], *, is_known: bool
+) -> None:
+    """`who-can delte pods` listed only the administrators, as if nobody else could delete."""
+    assert access_review_query(verb, resource, "", None)["verb"] == verb
+    assert ("not a known verb" not in capsys.readouterr().err) == is_known
