@@ -96,6 +96,7 @@ async def preflight(context: MigrationContext) -> MigrationPlan:
         keys=keys,
         users=len(users.users),
         continues=stored is not None,
+        switched=record.stage is Stage.SWITCHED,
     )
     return MigrationPlan(record, keys)
 
@@ -146,10 +147,13 @@ async def _check_target_empty(context: MigrationContext) -> None:
     prefix = context.prefixes.to_prefix
     if keys := await count_keys(context.target.store, context.prefixes.target):
         where = f" below {prefix.decode(errors='backslashreplace')}" if prefix else ""
-        raise Conflict(
-            f"the target is not empty: it has {keys} keys{where}",
-            hint="migrate to an empty one, or give a --to-prefix without keys",
-        )
+        hint = "migrate to an empty one, or give a --to-prefix without keys"
+        if context.options.makes_read_only and ALARM in await context.source.alarms():
+            hint = (
+                "the source has already been migrated, and is read-only: if that was to this"
+                " target, nothing is left to do"
+            )
+        raise Conflict(f"the target is not empty: it has {keys} keys{where}", hint=hint)
 
 
 async def _find_resume_checkpoint(

@@ -79,6 +79,22 @@ async def test_an_operator_presses_enter(
     assert f"300 keys were equal at the switch. Move all clients and stop {source} soon" in shown
 
 
+async def test_a_repeated_command_says_how_far_the_migration_is(
+    fresh_etcd: Callable[[], str], fresh_decube: Callable[[], str]
+) -> None:
+    """A whole copy was "a part", and a finished migration was told to use an empty target."""
+    source = fresh_etcd()
+    await fill(source, 300)
+    command = ("migrate", "--from", source, "--to", fresh_decube())
+    copy, dry_run, switch, repeated = (
+        Cli()(*command, option) for option in ("--copy-only", "--dry-run", "--yes", "--yes")
+    )
+    assert (copy.returncode, switch.returncode, repeated.returncode) == (0, 0, 5)
+    assert "has a copy from an earlier start" in dry_run.stdout
+    assert "nothing was changed" in dry_run.stderr
+    assert "the source has already been migrated" in repeated.stderr
+
+
 @pytest.fixture
 def closed() -> Iterator[str]:
     """Return an address of this test that refuses connections."""

@@ -138,6 +138,7 @@ async def test_writes_at_the_target_survive_a_crash_after_the_switch(
         await store.txn(Txn(success=(Delete(KeyRange(b"\0", b"\0")),)))
     observer = await migrate(source, target)
     assert "copied" not in observer.stages
+    assert observer.stages["checked"]["switched"]
     assert await contents(target) == expected
     assert observer.stages["finished"]["ignored_deletes"] == 300
 

@@ -104,8 +104,13 @@ async def _run_until_signal(
         asyncio.get_running_loop().add_signal_handler(signum, work.cancel)
     with suppress(asyncio.CancelledError):
         await work
+        if dry_run:
+            report("dry run: the checks passed, and nothing was changed")
         return 0
     printer.close()
+    if dry_run:
+        report("interrupted: nothing was changed")
+        return INTERRUPTED
     state = "the switch is done" if printer.has_switched else "clients continue to use the source"
     report(f"interrupted: {state}", "start the same command again to continue")
     return INTERRUPTED
@@ -131,7 +136,8 @@ async def _run_migration(
         migration = Migration(source, target, options, printer)
         await (migration.check() if dry_run else migration.run())
     except Unavailable as error:
-        error.details = {"hint": "start the same command again to continue", **error.details}
+        if not dry_run:
+            error.details = {"hint": "start the same command again to continue", **error.details}
         raise
     finally:
         await source.close()

@@ -40,7 +40,7 @@ class MigrationPrinter:
     def report_stage(self, stage: str, **details: object) -> None:
         """Print that the migration has reached a stage."""
         self.close()
-        self.has_switched = self.has_switched or stage == "switched"
+        self.has_switched |= stage == "switched" or bool(details.get("switched"))
         if self._is_json:
             print_line(as_json({"stage": stage, **details}))
             return
@@ -81,7 +81,9 @@ class MigrationPrinter:
 
 def _message_fields(details: dict[str, Any]) -> dict[str, str]:
     """Return the variable phrases of the stage messages."""
-    state = "has a part of them" if details.get("continues") else "is ready"
+    state = "has a copy from an earlier start" if details.get("continues") else "is ready"
+    if details.get("switched"):
+        state = "has taken over: only the last comparison is left"
     if details.get("below", 0) > _NOTICEABLE_REVISION_GAP:
         from decube.migration.preflight import describe_revision_gap
 
