@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import stat
-from functools import partial
 from typing import TYPE_CHECKING
 
 import pytest
@@ -12,8 +11,7 @@ import yaml
 from tests.support.cli import Cli, InnerCli
 
 from decube.client.rest import RestClient
-from decube.client.routes import ACCESS
-from decube.kit.errors import Conflict, Invalid
+from decube.kit.errors import Invalid
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -144,26 +142,6 @@ def test_roles_and_bindings_are_applied_from_files(admin: InnerCli, tmp_path: Pa
     wrong = admin("access", "apply", "-f", str(file))
     assert wrong.returncode == 2
     assert "apigroups" in wrong.stderr
-
-
-def test_a_put_with_an_outdated_version_is_a_conflict(admin: InnerCli) -> None:
-    """It gave the role back to a user whom another administrator had just removed."""
-    token = admin("access", "tokens", "create", "ada", "--group", "system:masters").stdout.strip()
-    client = RestClient(admin.environment["DECUBE_ADDRESS"], 30)
-    client.token = token
-    path = f"{ACCESS}/rolebindings/restarters"
-    call = partial(client.call, query={"namespace": "web"})
-    admin("access", "apply", "-f", "-", typed=ROLE)
-    saved = call("GET", path)
-    changed = {**saved, "subjects": [{"kind": "User", "name": "eve"}]}
-    written = call("PUT", path, body=changed)
-    with pytest.raises(Conflict):
-        call("PUT", path, body=saved)
-    assert call("PUT", path, body=changed) == written  # a retry
-    assert admin("access", "apply", "-f", "-", typed=json.dumps(saved)).returncode == 0
-    call("DELETE", path)
-    for export in (saved, changed):  # of an object with another uid
-        call("PUT", path, body=export)
 
 
 def test_a_revoked_token_is_rejected_at_once(admin: InnerCli, tmp_path: Path) -> None:

@@ -53,7 +53,6 @@ def apply(*, file: File, server: Server = Server(), output: Output = "table") ->
     client, codes, applied = server.client(), [], []
     for obj in objects:
         kind, metadata = _ROUTES[obj["kind"]], obj["metadata"]
-        metadata.pop("resourceVersion", None)  # An exported file can be applied at any later time.
         try:
             stored = client.call(
                 "PUT",

@@ -16,7 +16,7 @@ from decube.access.authorization.kinds import (
 )
 from decube.access.authorization.types import ClusterRoleBinding, RoleBinding
 from decube.kit.clock import SystemClock
-from decube.kit.errors import AlreadyExists, Conflict
+from decube.kit.errors import AlreadyExists
 from decube.kit.ids import RandomIds
 from decube.objects.objects import Objects
 from decube.objects.pagination import ListQuery, Page
@@ -26,7 +26,6 @@ if TYPE_CHECKING:
     from decube.access.authorization.types import AnyBinding, AnyRole, Subject
     from decube.access.control import AccessControl
     from decube.access.users import User
-    from decube.model.metadata import ObjectMeta
     from decube.model.names import Namespace
     from decube.objects.codec import UnreadableRows
     from decube.objects.kind import Kind
@@ -71,10 +70,7 @@ class Policies:
         return await self._objects[resource].list(query)
 
     async def apply(self, user: User, resource: str, item: AnyRole | AnyBinding) -> Applied:
-        """Create or replace a role or binding.
-
-        Raises `Invalid`, `Denied` for an escalation, and `Conflict` for an outdated version.
-        """
+        """Create or replace a role or binding. Raises `Invalid`, and `Denied` for an escalation."""
         if isinstance(item, RoleBinding | ClusterRoleBinding):
             item = with_default_api_groups(item)
         KINDS[resource].check(item)
@@ -89,10 +85,7 @@ class Policies:
                 annotations=item.metadata.annotations,
             )
             changed = msgspec.structs.replace(item, metadata=metadata)
-            if changed == stored:
-                return stored
-            _check_version(item.metadata, stored.metadata)
-            return changed
+            return stored if changed == stored else changed
 
         authorizer.check_write(user, item)
         try:
@@ -124,16 +117,3 @@ class Policies:
         authorizer = await self._control.authorization()
         grants = Grants(self._store, authorizer, self._unreadable)
         return await grants.revoke(role, subject, namespace)
-
-
-def _check_version(given: ObjectMeta, stored: ObjectMeta) -> None:
-    """Raise `Conflict` if the object has changed since the client read it.
-
-    The version of an object with another uid, as in the export of another cluster, means nothing.
-    """
-    if given.uid in ("", stored.uid) and given.resource_version not in (0, stored.resource_version):
-        raise Conflict(
-            f"{stored.name} has changed since version {given.resource_version}",
-            hint="read it again, or remove metadata.resourceVersion to overwrite it",
-            resource_version=str(stored.resource_version),
-        )

@@ -15,7 +15,6 @@ from decube.access.authorization.rules import Rule
 from decube.access.authorization.types import AnyBinding, AnyRole, RoleRef, Subject
 from decube.kit.errors import Invalid
 from decube.model import selector
-from decube.model.metadata import parse_resource_version
 from decube.parts.access.types import Allowed, SignedTokenKind, TokenKind, TokenView
 
 if TYPE_CHECKING:
@@ -115,7 +114,7 @@ class Revoked(msgspec.Struct, frozen=True):
 
 
 class PolicyMetadata(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
-    """Metadata as in Kubernetes. In a request, `uid` and `resourceVersion` say what was read."""
+    """Metadata as in Kubernetes. Fields that only the server sets are ignored in requests."""
 
     name: str = ""
     namespace: str = ""
@@ -202,8 +201,6 @@ def item_of(kind: Kind[Any], policy: Policy, namespace: str, name: str) -> Any: 
     metadata = {
         "name": name,
         "namespace": namespace,
-        "uid": policy.metadata.uid,
-        "resourceVersion": parse_resource_version(policy.metadata.resource_version or "0"),
         "labels": policy.metadata.labels,
         "annotations": policy.metadata.annotations,
     }

@@ -107,8 +107,7 @@ class _PolicyRoutes:
     ) -> ASGIApp:
         """Create or replace a role or binding.
 
-        Users can only grant what they may do themselves. With an outdated
-        `metadata.resourceVersion`, a change is rejected with 409.
+        Users can only grant what they may do themselves.
         """
         desired = item_of(self._kind, body, self._with_default(namespace), name)
         user = acting_user(self._control, user_of(scope))
