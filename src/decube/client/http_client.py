@@ -8,12 +8,12 @@ from __future__ import annotations
 
 import asyncio
 import ssl
-from contextlib import ExitStack, asynccontextmanager, closing, contextmanager, suppress
+from contextlib import ExitStack, asynccontextmanager, contextmanager, suppress
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.client.http_connection import ConnectionPool, connect, proxy_headers
-from decube.client.responses import failure_reason, unexpected_response
+from decube.client.responses import decompress_body, failure_reason, unexpected_response
 from decube.client.tls import handshake_error
 from decube.kit.errors import Unavailable
 from decube.kit.http.messages import MalformedMessage, encode_request_head, is_success
@@ -62,6 +62,7 @@ class HttpClient:
 
     async def send(self, request: Request, *, token: str, timeout_s: float) -> Response:
         """Send a request, and return the response whatever its status. Raises `Unavailable`."""
+        request = request._replace(headers=(*request.headers, ("accept-encoding", "gzip")))
         message, server = encode_request(self._destination, request, token), self._current_server()
         may_repeat = self._repeats_writes or request.method == "GET"
         try:
@@ -99,19 +100,33 @@ class HttpClient:
         The body of an error is in the `Response` instead. Raises `Unavailable` if the connection
         breaks or is idle for too long.
         """
-        with self._translate_errors():
-            connection, server = await self._connect()
-            failover = self._destination.failover
-            with closing(connection), ExitStack() as stack:
-                if failover is not None and server is not None:
-                    stack.enter_context(failover.aborting_on_failure(server, connection.close))
-                async with asyncio.timeout(min(idle_timeout_s, _STREAM_OPEN_TIMEOUT_S)):
-                    await connection.send(encode_request(self._destination, request, token))
-                    body = b"" if is_success(connection.status) else await connection.read_body()
-                response = Response(connection.status, body)
-                if response.status == HTTPStatus.SERVICE_UNAVAILABLE:
-                    self._switch_away_from(server)
-                yield response, self._read_chunks(connection, idle_timeout_s)
+        message = encode_request(self._destination, request, token)
+        failover = self._destination.failover
+
+        async def start(connection: Connection, server: ServerAddress | None) -> Response:
+            stack.callback(connection.close)
+            if failover is not None and server is not None:
+                stack.enter_context(failover.aborting_on_failure(server, connection.close))
+            async with asyncio.timeout(min(idle_timeout_s, _STREAM_OPEN_TIMEOUT_S)):
+                await connection.send(message)
+                body = b"" if is_success(connection.status) else await connection.read_body()
+            if connection.status == HTTPStatus.SERVICE_UNAVAILABLE:
+                self._switch_away_from(server)
+            return Response(connection.status, body)
+
+        with self._translate_errors(), ExitStack() as stack:
+            # A watch usually follows a list, whose connection would otherwise stay idle.
+            response, server = None, self._current_server()
+            connection = self._pool.take(server) if request.method == "GET" else None
+            if connection is not None:
+                with suppress(ConnectionError, EOFError, ssl.SSLError):
+                    response = await start(connection, server)
+            # The certificate of an older connection may have expired.
+            if connection is None or response is None or response.status == HTTPStatus.UNAUTHORIZED:
+                stack.close()
+                connection, server = await self._connect()
+                response = await start(connection, server)
+            yield response, self._read_chunks(connection, idle_timeout_s)
 
     async def select_server(self, probe: Request, *, timeout_s: float) -> bool:
         """Of several servers, prefer the first that passes a probe. Return whether one did."""
@@ -181,7 +196,8 @@ class HttpClient:
     ) -> Response:
         try:
             await connection.send(message)
-            return Response(connection.status, await connection.read_body())
+            body, encoding = await connection.read_body(), connection.header("content-encoding")
+            return Response(connection.status, decompress_body(body, encoding))
         finally:
             self._pool.release(connection, server)
 

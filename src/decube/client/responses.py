@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import re
+import zlib
 from contextlib import suppress
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Any, Final
@@ -20,11 +21,13 @@ from decube.kit.errors import (
     Unavailable,
     Unimplemented,
 )
+from decube.kit.http.negotiation import GZIP_WINDOW_BITS
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
 _ERRORS_BY_CODE: Final = {error_class.code: error_class for error_class in ERROR_MAPPINGS}
+_DECOMPRESSED_BYTES_MAX: Final = 1 << 30
 _ADDRESS_HINT: Final = (
     "is this the REST address of a DeCube server? --address or DECUBE_ADDRESS selects it"
 )
@@ -123,3 +126,15 @@ def failure_reason(error: Exception) -> str:
         return os.strerror(int(failed[1])).lower()
     reason = error.strerror if isinstance(error, OSError) else None
     return (reason or str(error) or type(error).__name__).lower()
+
+
+def decompress_body(body: bytes, content_encoding: str) -> bytes:
+    """Decompress the response to a request that accepted gzip. Raises `Unavailable`."""
+    if content_encoding.lower() != "gzip" or not body:
+        return body
+    decompressor = zlib.decompressobj(GZIP_WINDOW_BITS)
+    with suppress(zlib.error):
+        content = decompressor.decompress(body, _DECOMPRESSED_BYTES_MAX)
+        if decompressor.eof:
+            return content
+    raise unexpected_response("gzip data that is damaged, or expands to more than 1 GiB")

@@ -18,6 +18,7 @@ from urllib.parse import SplitResult, urlencode, urlsplit
 from decube.client.destination import Destination, FailoverList, ServerAddress
 from decube.client.responses import (
     decode_response,
+    decompress_body,
     error_from_response,
     failure_reason,
     unexpected_response,
@@ -50,6 +51,15 @@ class Upload(NamedTuple):
     content: Iterable[bytes]
     size: int
     media_type: str
+
+
+class _Request(NamedTuple):
+    method: str
+    path: str
+    query: Mapping[str, str] | None = None
+    body: object = None
+    """A JSON value, None for no body, or an `Upload`."""
+    headers: Mapping[str, str] = {}
 
 
 class RestClient:
@@ -144,7 +154,8 @@ class RestClient:
         body: object = None,
     ) -> Any:  # noqa: ANN401 - decoded JSON
         """Send a request, and return the decoded response. Raises the error that it reports."""
-        with self._open_response(method, path, query, body, self.timeout_s) as response:
+        request = _Request(method, path, query, body, {"Accept-Encoding": "gzip"})
+        with self._open_response(request, self.timeout_s) as response:
             return decode_response(self._read_body(response), response.status)
 
     def use_local_token(self) -> bool:
@@ -156,7 +167,7 @@ class RestClient:
 
     def health(self, query: Mapping[str, str]) -> Any:  # noqa: ANN401 - decoded JSON
         """Return the response of `/health`, without raising if the server is unhealthy."""
-        with self._send_and_receive("GET", "/health", query, None) as (response, _):
+        with self._send_and_receive(_Request("GET", "/health", query)) as (response, _):
             content = self._read_body(response)
             if response.status not in _HEALTH_STATUSES:
                 raise error_from_response(response.status, content)
@@ -173,13 +184,13 @@ class RestClient:
 
         It ends or raises `Unavailable` when the server stops, or is idle for `idle_timeout_s`.
         """
-        with self._open_response("GET", path, query, None, idle_timeout_s) as response:
+        with self._open_response(_Request("GET", path, query), idle_timeout_s) as response:
             yield self._decode_json_lines(response)
 
     def upload(self, path: str, upload: Upload) -> Any:  # noqa: ANN401 - decoded JSON
         """Stream a request body with PUT, and return the decoded response."""
         self.use_local_token()  # the bytes cannot be sent twice
-        with self._open_response("PUT", path, None, upload, self.timeout_s) as response:
+        with self._open_response(_Request("PUT", path, body=upload), self.timeout_s) as response:
             return decode_response(self._read_body(response), response.status)
 
     @contextlib.contextmanager
@@ -188,7 +199,7 @@ class RestClient:
 
         Raises `Unavailable` if bytes are missing.
         """
-        with self._open_response("GET", path, None, None, self.timeout_s) as response:
+        with self._open_response(_Request("GET", path), self.timeout_s) as response:
             if response.body_length is None and not is_chunked(response.headers):
                 raise Unavailable(
                     f"{self.address} sends the file without a length: its end cannot be checked",
@@ -205,7 +216,7 @@ class RestClient:
         Without a length, the chunks also end after the idle timeout. Raises `Unavailable` if the
         connection breaks.
         """
-        with self._open_response("GET", path, query, None, idle_timeout_s) as response:
+        with self._open_response(_Request("GET", path, query), idle_timeout_s) as response:
             is_endless = response.body_length is None
             yield response.headers, self._read_chunks(response, ends_when_idle=is_endless)
 
@@ -223,9 +234,8 @@ class RestClient:
                     if received == start or response.headers.get("accept-ranges") != "bytes":
                         raise
                     rest.close()
-                    client = self.with_headers({"Range": f"bytes={received}-"})
-                    opening = client._open_response("GET", path, None, None, self.timeout_s)  # noqa: SLF001
-                    response = rest.enter_context(opening)
+                    request = _Request("GET", path, headers={"Range": f"bytes={received}-"})
+                    response = rest.enter_context(self._open_response(request, self.timeout_s))
                     if response.status != HTTPStatus.PARTIAL_CONTENT:
                         raise
                 else:
@@ -243,7 +253,8 @@ class RestClient:
                 ) from error
 
     def _read_body(self, response: BlockingResponse) -> bytes:
-        return b"".join(self._read_chunks(response))
+        body = b"".join(self._read_chunks(response))
+        return decompress_body(body, response.headers.get("content-encoding", ""))
 
     def _decode_json_lines(self, response: BlockingResponse) -> Iterator[Any]:
         try:
@@ -256,43 +267,37 @@ class RestClient:
 
     @contextlib.contextmanager
     def _open_response(
-        self,
-        method: str,
-        path: str,
-        query: Mapping[str, str] | None,
-        body: object,
-        read_timeout_s: float,
+        self, request: _Request, read_timeout_s: float
     ) -> Iterator[BlockingResponse]:
         """Send a request, and yield a successful response. Raises the error in any other."""
-        with self._send_and_receive(method, path, query, body) as (response, sock):
+        with self._send_and_receive(request) as (response, sock):
             if response.is_success:
                 sock.settimeout(read_timeout_s)
                 yield response
                 return
             error = self.decode_error(response.status, self._read_body(response))
-        if isinstance(body, Upload) or not (
+        if isinstance(request.body, Upload) or not (
             _requires_local_token(error) and self.use_local_token()
         ):
             raise error
-        with self._open_response(method, path, query, body, read_timeout_s) as response:
+        with self._open_response(request, read_timeout_s) as response:
             yield response
 
     @contextlib.contextmanager
     def _send_and_receive(
-        self, method: str, path: str, query: Mapping[str, str] | None, body: object
+        self, request: _Request
     ) -> Iterator[tuple[BlockingResponse, socket.socket]]:
         """Send a request, and yield the response, whatever its status, and its socket."""
         prepare, self.prepare = self.prepare, None
         if prepare is not None:
             prepare(self)
-        target = self._base + path + ("?" + urlencode(query) if query else "")
         with contextlib.closing(self._connect_to_any_server()) as connection:
             try:
-                response = self._send_request(connection, method, target, body)
+                response = self._send_request(connection, request)
             except (OSError, EOFError) as error:
                 # In TLS 1.3 a server rejects a client certificate after the handshake.
                 self._raise_if_tls_failed(self.address, error)
-                unavailable = self._no_response_error(method, error)
+                unavailable = self._no_response_error(request.method, error)
                 self.skip_current_server()
                 raise unavailable from error
             except MalformedMessage as error:
@@ -357,12 +362,11 @@ class RestClient:
             hint=f"check the result before you repeat it; {_WAIT_LONGER}",
         )
 
-    def _send_request(
-        self, connection: BlockingConnection, method: str, target: str, body: object
-    ) -> BlockingResponse:
-        """Send a request; `body` is a JSON value, None for no body, or an `Upload`."""
+    def _send_request(self, connection: BlockingConnection, request: _Request) -> BlockingResponse:
+        method, path, query, body, _ = request
+        target = self._base + path + ("?" + urlencode(query) if query else "")
         headers = {"Authorization": f"Bearer {self.token}"} if self.token else {}
-        headers |= self._headers
+        headers |= {**self._headers, **request.headers}
         may_warn = self.token and not (self._context or self._socket)
         if may_warn and self.on_unencrypted_token and not Address(connection.host, 0).is_loopback:
             self.on_unencrypted_token()

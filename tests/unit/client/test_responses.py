@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+import gzip
 import socket
 
 import pytest
 
-from decube.client.responses import failure_reason
+from decube.client.responses import decompress_body, failure_reason
+from decube.kit.errors import Unavailable
 
 
 async def test_a_refused_connection_of_asyncio_is_called_refused() -> None:
@@ -19,3 +21,9 @@ async def test_a_refused_connection_of_asyncio_is_called_refused() -> None:
     assert failure_reason(caught.value) == "connection refused"
     of_two_addresses = OSError(f"Multiple exceptions: {caught.value}, {caught.value}")
     assert failure_reason(of_two_addresses) == "connection refused"
+
+
+@pytest.mark.parametrize("body", [gzip.compress(b"{}")[:-1], b"{}"], ids=["truncated", "plain"])
+def test_damaged_gzip_data_is_rejected(body: bytes) -> None:
+    with pytest.raises(Unavailable, match="gzip data that is damaged"):
+        decompress_body(body, "gzip")

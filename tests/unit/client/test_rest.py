@@ -11,7 +11,7 @@ import pytest
 from tests.support.network.http_server import responding, send
 from tests.support.waiting import WAIT_S_MAX
 
-from decube.client.rest import RestClient
+from decube.client.rest import RestClient, _Request
 from decube.kit.errors import Invalid, TooLarge, Unavailable
 
 if TYPE_CHECKING:
@@ -162,13 +162,11 @@ def test_a_download_whose_end_cannot_be_seen_is_rejected() -> None:
 class PatientClient(RestClient):
     """A client whose timeout begins after the head of the response."""
 
-    def _send_request(
-        self, connection: BlockingConnection, method: str, target: str, body: object
-    ) -> BlockingResponse:
+    def _send_request(self, connection: BlockingConnection, request: _Request) -> BlockingResponse:
         sock = connection.connect()
         timeout_s = sock.gettimeout()
         sock.settimeout(WAIT_S_MAX)
-        response = super()._send_request(connection, method, target, body)
+        response = super()._send_request(connection, request)
         sock.settimeout(timeout_s)
         return response
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from decube.kit.http.negotiation import media_type_quality
 from decube.serving.rest.errors import HttpError
 
 if TYPE_CHECKING:
@@ -50,24 +51,5 @@ def headers_of(scope: Scope) -> Mapping[bytes, bytes]:
 
 def prefers_html(headers: Mapping[bytes, bytes]) -> bool:
     """Return whether a client prefers HTML to JSON, as browsers do; `*/*` prefers neither."""
-    accept = headers.get(b"accept", b"*/*").decode("latin-1").lower()
-    return _accept_quality(accept, "text/html") > _accept_quality(accept, "application/json")
-
-
-def _accept_quality(accept: str, media_type: str) -> float:
-    """Return the `q` of the most specific media range that matches, or 0 (RFC 9110, 12.5.1)."""
-    ranges = ("*/*", f"{media_type.partition('/')[0]}/*", media_type)
-    best = (-1, 0.0)
-    for element in accept.split(","):
-        name, *parameters = (part.strip() for part in element.split(";"))
-        if name in ranges:
-            best = max(best, (ranges.index(name), _parse_q_value(parameters)))
-    return best[1]
-
-
-def _parse_q_value(parameters: list[str]) -> float:
-    quality = next((parameter[2:] for parameter in parameters if parameter.startswith("q=")), "1")
-    try:
-        return float(quality)
-    except ValueError:
-        return 0.0
+    accept = headers.get(b"accept", b"*/*").decode("latin-1")
+    return media_type_quality(accept, "text/html") > media_type_quality(accept, "application/json")

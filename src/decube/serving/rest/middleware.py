@@ -6,6 +6,7 @@ It handles:
 * header parsing, and validation of `Host`
 * authentication, while access control is on, and the audit entry
 * CORS, preconditions of a GET, and `OPTIONS *`
+* compression of large JSON responses
 * metrics: requests by method, route and status, and their duration, except for watches
 """
 
@@ -21,12 +22,13 @@ from decube.kit.errors import DecubeError
 from decube.kit.net.addresses import Address, strip_port
 from decube.model.names import quoted
 from decube.serving.rest.access import RestAccess
+from decube.serving.rest.compression import UNCOMPRESSED_BYTES_MAX, with_compression
 from decube.serving.rest.cors import Cors
 from decube.serving.rest.error_responses import error_response
 from decube.serving.rest.errors import REQUEST_ID_KEY, HttpError
 from decube.serving.rest.headers import HEADERS_KEY, join_repeated
 from decube.serving.rest.preconditions import IF_MATCH, IF_NONE_MATCH, ConditionalRead
-from decube.serving.rest.responses import STREAMED, Headers, Response
+from decube.serving.rest.responses import JSON, STREAMED, Headers, Response
 from decube.serving.rest.sessions import SESSIONS_PATH, set_session
 from decube.serving.rest.transport.connection import with_peer_identity
 from decube.serving.rest.websocket import (
@@ -168,6 +170,10 @@ async def _disconnected() -> Message:
     return {"type": "http.disconnect"}
 
 
+def _is_large_json(headers: Headers) -> bool:
+    return JSON in headers and int(dict(headers).get(b"content-length", 0)) > UNCOMPRESSED_BYTES_MAX
+
+
 class _ResponseRecorder:
     """Wraps `send`: adds the common headers, and records status and body for the audit log.
 
@@ -211,6 +217,8 @@ class _ResponseRecorder:
             message["headers"] = [*headers, *self._headers]
             if self.is_stream:
                 self._access.record(self.scope, self.status, stage="response-started")
+            elif _is_large_json(headers):
+                self._send = with_compression(self.scope, self._send)
         elif message["type"] == "http.response.body":
             if not self.is_stream:
                 self.body = b"" if message.get("more_body") else message["body"]

@@ -22,6 +22,7 @@ from decube.parts.orchestrator.apiserver.http.responses import (
     NO_SHARED_CACHING,
     ChunkedResponse,
     HijackedResponse,
+    RelayedResponse,
     Response,
     encode_watch_error_event,
     error_response,
@@ -33,6 +34,7 @@ from decube.parts.orchestrator.apiserver.request_metrics import RequestMetrics
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.schema.protobuf import MEDIA_TYPE
 from decube.serving.open_streams import OpenStreams, Revocation
+from decube.serving.rest.compression import UNCOMPRESSED_BYTES_MAX, with_compression
 from decube.serving.rest.streams import Drain, interruptible, until_stream_ends, wait_for_disconnect
 from decube.serving.rest.transport.connection import (
     abort_connection,
@@ -56,7 +58,7 @@ if TYPE_CHECKING:
     Send = Callable[[dict[str, Any]], Awaitable[None]]
 
 _OK, _INTERNAL = 200, 500
-_SLICE_BYTES: Final = 128 * 1024
+_SLICE_BYTES: Final = UNCOMPRESSED_BYTES_MAX
 _PROTOBUF_BYTES_PER_UNIT: Final = 200
 """For `kit.offload`: the conversion releases the GIL, so a thread pays from about 1 ms on."""
 _START: Final = "http.response.start"
@@ -112,6 +114,8 @@ class KubernetesApi:
             request.release_seat()
             status, body = response.status, response.body
             headers = [*response.headers, *added_headers]
+            if len(body) > UNCOMPRESSED_BYTES_MAX and not isinstance(response, RelayedResponse):
+                send = with_compression(cast("RestScope", scope), send)
             if len(body) > _SLICE_BYTES or not respond_in_one_write(
                 cast("RestScope", scope), status, headers, body
             ):
@@ -217,6 +221,7 @@ async def _send_chunked_or_hijacked_response(
         if isinstance(response, HijackedResponse):
             await response.run(scope, send)
             return
+        send = with_compression(cast("RestScope", scope), send)
         headers = [*_CHUNKED, *warning_headers(response.warnings), *request.flow_control_headers]
         await send({"type": _START, "status": _OK, "headers": headers})
         is_complete = await _send_chunked_body(response.content, scope, send)

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 from decube.access.users import ANONYMOUS
 from decube.access.web_sessions import CODE_S_MAX, Credential, WebSessions
 from decube.kit.errors import Conflict, Denied
+from decube.kit.http.negotiation import accepts_gzip
 from decube.parts.web.files import compressed, page_file
 from decube.parts.web.types import WebCode, WebSessionCreated, WebSignIn
 from decube.serving.rest.access import user_of
@@ -46,7 +47,7 @@ class WebRoutes:
             (b"vary", b"accept-encoding"),
             (b"x-content-type-options", b"nosniff"),
         ]
-        if b"gzip" in headers_of(scope).get(b"accept-encoding", b""):
+        if accepts_gzip(headers_of(scope).get(b"accept-encoding", b"").decode("latin-1")):
             return Response(200, compressed(asset), (*headers, (b"content-encoding", b"gzip")))
         return Response(200, asset.content, headers)
 

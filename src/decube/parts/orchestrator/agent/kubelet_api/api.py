@@ -6,13 +6,14 @@ import zlib
 from functools import cached_property
 from typing import TYPE_CHECKING, Final
 
+from decube.kit.http.negotiation import GZIP_WINDOW_BITS, accepts_gzip
+
 if TYPE_CHECKING:
     from decube.kit.http.server import Request, Response
     from decube.parts.orchestrator.agent.kubelet_api.handler import KubeletApiHandler
     from decube.parts.orchestrator.agent.kubelet_api.sources import KubeletApiDataSources
 
 _COMPRESSED_BYTES_MIN: Final = 16 << 10
-_GZIP_WINDOW_BITS: Final = 31
 
 
 class KubeletApi:
@@ -24,10 +25,10 @@ class KubeletApi:
     async def respond(self, request: Request) -> Response:
         """Return the response, compressed if the client accepts that. Raises `DecubeError`."""
         response = await self._handler.handle(request)
-        accepts_gzip = "gzip" in request.headers.get("accept-encoding", "")
-        if len(response.body) < _COMPRESSED_BYTES_MIN or not accepts_gzip or response.headers:
+        may_compress = accepts_gzip(request.headers.get("accept-encoding", ""))
+        if len(response.body) < _COMPRESSED_BYTES_MIN or not may_compress or response.headers:
             return response
-        body = zlib.compress(response.body, level=1, wbits=_GZIP_WINDOW_BITS)
+        body = zlib.compress(response.body, level=1, wbits=GZIP_WINDOW_BITS)
         return response._replace(body=body, headers=(("Content-Encoding", "gzip"),))
 
     @cached_property

@@ -8,7 +8,8 @@ from __future__ import annotations
 
 import base64
 import hashlib
-from typing import TYPE_CHECKING, Any, Final
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final, cast
 from weakref import WeakKeyDictionary
 
 import msgspec
@@ -18,6 +19,7 @@ from decube.parts.orchestrator.apiserver.http.responses import (
     Response,
     compute_etag,
     etag_conditional_response,
+    gzip_response,
     json_response,
 )
 from decube.parts.orchestrator.registry.custom.definitions import version_sort_key
@@ -26,6 +28,7 @@ from decube.parts.orchestrator.registry.strategies.apiregistration import (
     BUILT_IN_PRIORITY,
     CUSTOM_PRIORITY,
 )
+from decube.serving.rest.compression import wants_compression
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -35,6 +38,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.apiserver.http.request import ApiRequest
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.registry.cache.catalogue import ApiGroupKindIndex, KindCatalogue
+    from decube.serving.rest.asgi import Scope
 
 _SEGMENTS_MAX: Final = 2
 """The path segments after `/apis`: a group and a version."""
@@ -185,11 +189,13 @@ class DiscoveryHandler:
                 "items": items,
             }
         )
+        may_compress = wants_compression(cast("Scope", request.scope))
+        respond = gzip_response if may_compress else partial(Response, 200)
         return etag_conditional_response(
             request.header(b"if-none-match"),
             compute_etag(body),
             REVALIDATE,
-            lambda: Response(200, body, _AGGREGATED_CONTENT_TYPE),
+            lambda: respond(body, _AGGREGATED_CONTENT_TYPE),
         )
 
 

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import hashlib
+import zlib
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import msgspec
 from typing_extensions import override
 
+from decube.kit.http.negotiation import GZIP_WINDOW_BITS
 from decube.kit.offload import estimate_json_cost
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.schema import protobuf
@@ -17,6 +19,7 @@ from decube.parts.orchestrator.registry.storage.rows import (
     is_encoded_in_api_version,
     stored_object_to_response_json,
 )
+from decube.serving.rest.compression import DESCRIBE_EXACT_BYTES
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Sequence
@@ -37,7 +40,6 @@ _WARNINGS_CHARACTERS_MAX: Final = 4096
 _WARNING_CHARACTERS_MAX: Final = 256
 _INDENTED_VALUES_MAX: Final = 50_000
 """Each deeply nested value needs hundreds of spaces."""
-_DESCRIBE_EXACT_BYTES: Final = (b"content-encoding", b"etag")
 
 
 class Response:
@@ -64,7 +66,7 @@ class Response:
 
     def indent(self) -> None:
         """Indent the body, if it is JSON and no header depends on its exact bytes."""
-        if any(name in _DESCRIBE_EXACT_BYTES for name, _ in self.headers):
+        if any(name in DESCRIBE_EXACT_BYTES for name, _ in self.headers):
             return
         if self.body and self.headers[0][1] == _JSON:
             self._replace_body(indent_json(self.body), _JSON)
@@ -102,6 +104,12 @@ class HijackedResponse(NamedTuple):
 def json_response(value: Any, status: int = 200) -> Response:  # noqa: ANN401 - any JSON
     """Return a response with a JSON body."""
     return Response(status, msgspec.json.encode(value))
+
+
+def gzip_response(body: bytes, content_type: bytes) -> Response:
+    """Return a response with the body compressed."""
+    body = zlib.compress(body, zlib.Z_BEST_SPEED, GZIP_WINDOW_BITS)
+    return Response(200, body, content_type, [(b"content-encoding", b"gzip")])
 
 
 def indent_json(text: bytes) -> bytes:

@@ -10,6 +10,7 @@ import gzip
 from functools import cache
 from typing import TYPE_CHECKING, Final
 
+from decube.kit.http.negotiation import accepts_gzip
 from decube.parts.orchestrator.apiserver.http.responses import (
     REVALIDATE,
     Response,
@@ -72,7 +73,7 @@ def openapi_v3_response(
         if name not in built_in:
             return json_response(crd_openapi_document(catalogue, name))
         file = schema.DIRECTORY.joinpath("openapi", f"{name.replace('/', '_')}{_SUFFIX}")
-        if "gzip" in request.header(b"accept-encoding"):
+        if accepts_gzip(request.header(b"accept-encoding")):
             return Response(200, file.read_bytes(), headers=[(b"content-encoding", b"gzip")])
         return Response(200, gzip.decompress(file.read_bytes()))
 

@@ -19,12 +19,14 @@ from weakref import WeakKeyDictionary
 import msgspec
 import structlog
 
+from decube.kit.http.negotiation import accepts_gzip
 from decube.kit.offload import HUGE, offload
 from decube.parts.orchestrator.apiserver.http.responses import (
     REVALIDATE,
     Response,
     compute_etag,
     etag_conditional_response,
+    gzip_response,
 )
 from decube.parts.orchestrator.apiserver.openapi import v2_protobuf
 from decube.parts.orchestrator.apiserver.openapi.custom_resources import custom_resource_schemas
@@ -46,7 +48,6 @@ if TYPE_CHECKING:
 _DEFINITIONS_FILE: Final = "v2_definitions.gz"
 _HEAD: Final = {"swagger": "2.0", "info": {"title": "Kubernetes", "version": "v1.37"}}
 _SECTIONS: Final = ("paths", "definitions", "parameters")
-_FASTEST_COMPRESSION: Final = 1
 _log = structlog.get_logger("decube.kubernetes")
 
 _Fragment = tuple[bytes, ...]
@@ -96,7 +97,7 @@ async def openapi_v2_response(
     `aggregated` has the documents of extension API servers, in JSON.
     """
     wire_format = _PROTOBUF if "proto-openapi" in request.header(b"accept") else _JSON
-    may_compress = "gzip" in request.header(b"accept-encoding")
+    may_compress = accepts_gzip(request.header(b"accept-encoding"))
     cached_tags = request.header(b"if-none-match")
     served = tuple(kinds)
 
@@ -104,8 +105,7 @@ async def openapi_v2_response(
         body = _merge_partial_openapi_specs(wire_format, fragments)
         if not may_compress:
             return Response(200, body, wire_format.content_type)
-        body = gzip.compress(body, _FASTEST_COMPRESSION)
-        return Response(200, body, wire_format.content_type, [(b"content-encoding", b"gzip")])
+        return gzip_response(body, wire_format.content_type)
 
     def respond() -> Response:
         fragments = _collect_partial_openapi_specs(wire_format, served, aggregated)

@@ -1,7 +1,7 @@
 """Reads the related objects that a request needs, such as a pod's ServiceAccount.
 
 They come from the watch caches, so admission costs no store reads. A cache miss falls back to the
-store, because the object may be new. Lists include at least this server's own writes.
+store, because the object may be new. Lists include this server's own creates and updates.
 """
 
 from __future__ import annotations
