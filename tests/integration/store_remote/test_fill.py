@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+import asyncio
+import shlex
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING
 
 import pytest
+from tests.support.peers import PATIENT_ETCDCTL, peer
 from tests.support.store.backends import embedded, remote
 
-from decube.kit.errors import Conflict, Corrupt, TooLarge, Unavailable
+from decube.kit.errors import Conflict, Corrupt, Denied, TooLarge, Unavailable
+from decube.store.remote import Credentials
 from decube.store.remote.restore import PROGRESS_KEY, RemoteRestore, check_largest_key_fits
 from decube.store.types import Delete, KeyRange, Put, RangeRequest, Txn
 
@@ -177,3 +181,44 @@ async def test_a_store_is_incomplete_until_its_last_key(fresh_etcd: Callable[[],
         await resumed.fill(stream(pieces))
         await resumed.finish(Put(*resumed.omitted.popitem()))
         assert (await all_keys(store)).keys() & {PROGRESS_KEY, b"key-0001"} == {b"key-0001"}
+
+
+@pytest.mark.parametrize(
+    ("flag", "transactions_max"),
+    [("--max-txn-ops=128", 5), ("--max-txn-ops=32", 170), ("--max-request-bytes=4000", 45)],
+)
+async def test_small_keys_share_as_few_transactions_as_the_limits_allow(
+    fresh_etcd: Callable[..., str], flag: str, transactions_max: int
+) -> None:
+    """Each 127 keys took a round trip, and lower limits reduced the batches more than needed."""
+    values = {b"key-%04d" % n: b"%04d" % n for n in range(5000)}
+    pieces = await dump_of(*(Put(key, value) for key, value in values.items()))
+    async with etcd(fresh_etcd, flag) as store:
+        assert await restore(store, HASH, stream(pieces)) == len(values)
+        found = await all_keys(store)
+        assert {key: kv.value for key, kv in found.items()} == values
+        assert len({kv.mod_revision for kv in found.values()}) <= transactions_max
+
+
+async def test_a_user_restores_only_keys_that_it_may_write(fresh_etcd: Callable[[], str]) -> None:
+    """Older versions of etcd do not check permissions in nested transactions."""
+    address = fresh_etcd()
+    for command in (
+        "user add root:secret",
+        "user grant-role root root",
+        "user add ada:secret",
+        "role add limited",
+        "role grant-permission limited --from-key read ''",
+        "role grant-permission limited readwrite / key-0300",
+        "user grant-role ada limited",
+        "auth enable",
+    ):
+        arguments = (*PATIENT_ETCDCTL, "--endpoints", address, *shlex.split(command))
+        process = await asyncio.create_subprocess_exec(peer("etcdctl"), *arguments)
+        assert await process.wait() == 0
+    pieces = await dump_of(*(Put(b"key-%04d" % n, b"") for n in range(500)))
+    user = Credentials(username="ada", password="secret")  # noqa: S106 - of this test
+    async with remote(address, credentials=user) as store:
+        with pytest.raises(Denied):
+            await restore(store, HASH, stream(pieces))
+        assert max(await all_keys(store)) == b"key-0253"  # two batches without nesting

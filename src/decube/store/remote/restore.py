@@ -58,7 +58,10 @@ if TYPE_CHECKING:
 
 PROGRESS_KEY: Final = b"/decube/restore-in-progress"
 # One of etcd's 128 operations writes the position.
-BATCH_KEYS_MAX: Final = 127
+_FLAT_KEYS_MAX: Final = 127
+# That limit counts the operations of a transaction plus those of its longest nested one.
+_NESTED_KEYS_MAX: Final = 63
+BATCH_KEYS_MAX: Final = 32 * _NESTED_KEYS_MAX
 BATCH_BYTES_MAX: Final = 1 << 20
 TRIES_MAX: Final = 8
 
@@ -153,6 +156,7 @@ class RemoteRestore:
         self._resumed_after = b""
         self._batch: list[Put] = []
         self._batch_bytes = 0
+        self._may_nest = True
         # Reduced when etcd has lower limits.
         self._keys_max = BATCH_KEYS_MAX
         self._bytes_max = BATCH_BYTES_MAX
@@ -165,6 +169,9 @@ class RemoteRestore:
         dump: the store then has a part of it, and can be emptied.
         """
         await self.check_target()
+        if not await self._may_write_every_key():
+            # Older versions of etcd do not check permissions in nested transactions.
+            self._may_nest, self._keys_max = False, _FLAT_KEYS_MAX
         if self._progress_revision == _ABSENT:
             await self._write_batch_once((), self._position)
         keep_alive_task = asyncio.create_task(self._keep_leases_alive(), name="fill-leases")
@@ -207,6 +214,14 @@ class RemoteRestore:
         self._progress_revision, self._position = kv.mod_revision, position
         self._resumed_after = base64.b64decode(position.last_key)
 
+    async def _may_write_every_key(self) -> bool:
+        """Ask without writing: etcd also checks the permissions of a branch that it skips."""
+        try:
+            await self._store.txn(Txn(compares=(_NEVER,), success=(Delete(_EVERYTHING),)))
+        except (Denied, Unavailable):
+            return False
+        return True
+
     async def _restore_dump_item(self, item: Any) -> None:  # noqa: ANN401 - an item of the extension module
         match item:
             case ("lease", lease_id, ttl_s, _):
@@ -241,7 +256,8 @@ class RemoteRestore:
         try:
             await self._write_batch_once(puts, position)
         except TooLarge:
-            self._bytes_max = max(1, self._bytes_max // 2)
+            rejected_bytes = sum(len(put.key) + len(put.value) for put in puts)
+            self._bytes_max = min(self._bytes_max, rejected_bytes // 2)
         except Denied:
             kept = tuple(put for put in puts if not put.key.startswith(JOB_PREFIXES))
             if len(kept) == len(puts):
@@ -252,7 +268,7 @@ class RemoteRestore:
         except Invalid as error:
             if error.details.get("reason") != TOO_MANY_OPERATIONS:
                 raise
-            self._keys_max = max(1, self._keys_max // 2)
+            self._keys_max = max(1, len(puts) // 2)
         else:
             return
         if len(puts) == 1:
@@ -260,9 +276,11 @@ class RemoteRestore:
             await self._put_without_transaction(puts[0])
             await self._write_batch_once((), position)
             return
-        middle = len(puts) // 2
-        await self._put_keys(puts[:middle])
-        await self._put_keys(puts[middle:])
+        middle = (len(puts) + 1) // 2
+        while puts:
+            count = min(middle, self._keys_max)
+            await self._put_keys(puts[:count])
+            puts = puts[count:]
 
     @property
     def _last_restored_key(self) -> bytes:
@@ -290,7 +308,8 @@ class RemoteRestore:
             else Put(PROGRESS_KEY, msgspec.json.encode(position))
         )
         unchanged = has_revision(PROGRESS_KEY, int(self._progress_revision))
-        request = Txn(compares=(unchanged,), success=(*puts, operation))
+        writes = _nest_puts(puts) if self._may_nest else puts
+        request = Txn(compares=(unchanged,), success=(*writes, operation))
         backoff = Backoff(_BACKOFF, clock=self._clock)
         while True:
             try:
@@ -335,6 +354,14 @@ class RemoteRestore:
     async def _read_restore_progress(self) -> KeyValue | None:
         kvs = (await self._store.range(RangeRequest(range=_POSITION))).kvs
         return kvs[0] if kvs else None
+
+
+def _nest_puts(puts: tuple[Put, ...]) -> tuple[Put | Txn, ...]:
+    """Group many puts into nested transactions, so that one request can have all of them."""
+    if len(puts) <= _NESTED_KEYS_MAX:
+        return puts
+    starts = range(0, len(puts), _NESTED_KEYS_MAX)
+    return tuple(Txn(success=puts[start : start + _NESTED_KEYS_MAX]) for start in starts)
 
 
 def _decode_restore_progress(kv: KeyValue) -> RestoreProgress | None:
