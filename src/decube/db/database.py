@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import suppress
-from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, TypeVar
 
@@ -120,10 +119,15 @@ class Database:
         added: list[Row] = []
         pending = list(rows)
         size = _BATCH_ROWS
+
+        async def insert_batch(transaction: Transaction) -> list[Row]:
+            table = await self._tables.open(type(pending[0]))
+            table.numbers.expect(len(pending))
+            return await transaction.insert_many(pending[:size])
+
         while pending:
-            batch = pending[:size]
             try:
-                added += await self.retry(partial(Transaction.insert_many, rows=batch))
+                added += await self.retry(insert_batch)
             except (TooManyOperations, TooLarge):
                 if size == 1:
                     raise

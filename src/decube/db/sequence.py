@@ -34,6 +34,11 @@ class KeySequence:
         self._end = 1
         self._reserving = asyncio.Lock()
 
+    def expect(self, count: int) -> None:
+        """Enlarge the next block for `count` keys that are about to be taken."""
+        missing = count - (self._end - self._next)
+        self._block = max(self._block, min(missing, _BLOCK_MAX))
+
     def take(self) -> int | None:
         """Return the next reserved key without a request, or None if the block is used up."""
         if self._next >= self._end:
