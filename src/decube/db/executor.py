@@ -1,7 +1,7 @@
 """Executes a query on a snapshot, in pages.
 
-Rows that an index leads to are read a hundred at a time. In a transaction, its own changes replace
-the stored rows before anything is sorted or counted.
+Rows that an index leads to are read a hundred at a time, or more if all stay in memory anyway. In a
+transaction, its own changes replace the stored rows before anything is sorted or counted.
 """
 
 from __future__ import annotations
@@ -22,7 +22,8 @@ from decube.db.planner import (
     predicate,
     sort,
 )
-from decube.db.snapshot import RANGES_PER_READ
+from decube.db.snapshot import PAGE_BYTES, RANGES_PER_READ
+from decube.store.pages import next_page_key_limit
 from decube.store.types import KeyRange
 
 if TYPE_CHECKING:
@@ -43,6 +44,8 @@ class Query(msgspec.Struct, frozen=True):
     order: tuple[tuple[FieldInfo, bool], ...] = ()
     limit: int | None = None
     skip: int = 0
+    is_collected: bool = False
+    """Whether the caller keeps the whole result in memory."""
 
 
 class QueryExecution(Generic[Row]):
@@ -59,6 +62,10 @@ class QueryExecution(Generic[Row]):
             table, query.conditions, query.order, is_limited=is_limited
         )
         self._sorts = bool(self._changes) or not has_order(self._access, query.order)
+        # Pages are small because rows can be large. That saves no memory if all rows are kept.
+        self._keeps_rows = (
+            query.is_collected and self._access.covers and not query.skip and not is_limited
+        )
 
     def plan(self) -> Plan:
         """Return the query plan, for `explain`."""
@@ -138,10 +145,13 @@ class QueryExecution(Generic[Row]):
         async for row_keys in source:
             while row_keys:
                 kvs = await self.snapshot.get(table, row_keys[:size])
-                yield [kv for kv in kvs if kv is not None]
+                page = [kv for kv in kvs if kv is not None]
+                yield page
                 row_keys = row_keys[size:]  # noqa: PLW2901
                 # A filter rejects some, so that more are needed.
                 size = min(4 * size, RANGES_PER_READ)
+                if self._keeps_rows:
+                    size = max(size, next_page_key_limit(page, PAGE_BYTES))
 
     async def _point_lookups(self, *, is_descending: bool) -> AsyncGenerator[list[bytes], None]:
         """Yield the row keys of a primary key lookup."""

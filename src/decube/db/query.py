@@ -96,7 +96,7 @@ class Select(Generic[Row]):
 
     async def all(self) -> list[Row]:
         """Return all rows."""
-        return [row async for row in self]
+        return [row async for row in self._with(is_collected=True)]
 
     async def first(self) -> Row | None:
         """Return the first row, or None."""

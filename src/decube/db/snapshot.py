@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from decube.kit.errors import Conflict
+from decube.kit.tasks import run_all
 from decube.store.pages import FIRST_PAGE_KEYS, last_page, next_page_key_limit
 from decube.store.types import LATEST, KeyRange, RangeRequest, RangeResult, Txn
 
@@ -18,7 +19,7 @@ if TYPE_CHECKING:
 
 # etcd allows 128 operations in a transaction, and a fenced store needs one of them.
 RANGES_PER_READ: Final = 100
-_PAGE_BYTES: Final = 512 * 1024
+PAGE_BYTES: Final = 512 * 1024
 
 
 class SchemaChanged(Conflict):
@@ -44,9 +45,16 @@ class Snapshot:
         return {}
 
     async def get(self, table: OpenTable[Any], keys: Sequence[bytes]) -> list[KeyValue | None]:
-        """Read rows by their keys."""
+        """Read a page of rows by their keys."""
         del table
-        results = await self._read([KeyRange(key) for key in keys], 0)
+        ranges = [KeyRange(key) for key in keys]
+        # Only reads of a chosen revision can be concurrent.
+        if len(keys) > RANGES_PER_READ and self.revision and not self._is_local:
+            starts = range(0, len(keys), RANGES_PER_READ)
+            reads = (self._read(ranges[start : start + RANGES_PER_READ], 0) for start in starts)
+            results = [result for batch in await run_all(*reads) for result in batch]
+        else:
+            results = await self._read(ranges, 0)
         return [result.kvs[0] if result.kvs else None for result in results]
 
     async def first_pages(
@@ -79,7 +87,7 @@ class Snapshot:
             if page.kvs:
                 yield page.kvs
                 rest = KeyRange(page.kvs[-1].key + b"\0", keys.end)
-            limit = next_page_key_limit(page.kvs, _PAGE_BYTES)
+            limit = next_page_key_limit(page.kvs, PAGE_BYTES)
 
     async def last_page(
         self, table: OpenTable[Any], keys: KeyRange, size: int
@@ -95,7 +103,7 @@ class Snapshot:
             self.revision = self.revision or result.revision
             return result
 
-        return await last_page(read, keys, size)
+        return await last_page(read, keys, size, is_remote=not self._is_local)
 
     async def count(self, keys: KeyRange) -> int:
         """Count the keys of a range."""
