@@ -16,6 +16,7 @@ if TYPE_CHECKING:
     Outcome = Callable[[], None]
 
 T = TypeVar("T")
+R = TypeVar("R")
 
 
 async def run_in_network_thread(call: Callable[[], T]) -> T:
@@ -126,6 +127,22 @@ async def for_each_concurrently(
             await function(item)
 
     await run_all(*(work() for _ in first))
+
+
+async def map_in_batches(
+    items: Iterable[T], function: Callable[[T], Awaitable[R]], *, at_once: int = 16
+) -> AsyncIterator[tuple[T, asyncio.Future[R]]]:
+    """Yield each item in order with its finished call, whose `result()` returns or raises.
+
+    The calls of a batch are concurrent. None runs during a yield, so a caller that blocks, as on
+    output to a pager, causes no timeouts.
+    """
+    rest = iter(items)
+    while batch := list(islice(rest, at_once)):
+        calls = [asyncio.ensure_future(function(item)) for item in batch]
+        await asyncio.gather(*calls, return_exceptions=True)
+        for item, call in zip(batch, calls, strict=True):
+            yield item, call
 
 
 async def wait_until_readable(source: socket.socket | int) -> None:

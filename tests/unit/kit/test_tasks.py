@@ -8,6 +8,7 @@ from decube.kit.tasks import (
     cancel_and_wait,
     cooperative_batches,
     for_each_concurrently,
+    map_in_batches,
     wait_at_most,
     wait_for_any,
 )
@@ -65,3 +66,17 @@ async def test_concurrent_calls_start_in_order_within_their_limit_until_one_fail
     with pytest.raises(KeyError):
         await for_each_concurrently(range(9), call, at_once=3)
     assert (started, running) == ([0, 1, 2, 3, 4], set())
+
+
+async def test_a_batch_ends_before_its_results_and_errors_are_yielded_in_order() -> None:
+    ended = []
+
+    async def invert(turns: int) -> float:
+        for _ in range(turns):
+            await asyncio.sleep(0)
+        ended.append(turns)
+        return 1 / turns
+
+    calls = map_in_batches([9, 0, 1], invert, at_once=2)
+    seen = [(turns, bool(call.exception()), [*ended]) async for turns, call in calls]
+    assert seen == [(9, False, [0, 9]), (0, True, [0, 9]), (1, False, [0, 9, 1])]

@@ -1,6 +1,7 @@
 """`decube describe`: shows objects in detail, with their events."""
 
 from base64 import b64decode
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from decube.cli.options import Output
@@ -45,13 +46,19 @@ def describe(
     query = {"labelSelector": selector} if selector else {}
 
     async def work(session: Session) -> int:
+        from decube.kit.tasks import map_in_batches
+
         targets = parse_targets(await session.kinds(), resources)
         reader = TargetReader(session, targets, query, all_namespaces=False)
         described = []
-        for target in targets:
-            for obj in await reader.objects(target):
+        async for target, objects, _ in reader.objects():
+            async for obj, call in map_in_batches(objects, partial(_read_events_of, session)):
                 obj["metadata"].pop("managedFields", None)
-                events = await _read_events_of(session, obj)
+                try:
+                    events = call.result()
+                except Denied as error:
+                    report(f"warning: {error.message}")
+                    events = None
                 described.append({"object": obj, "events": events and events_from_table(events)})
                 if output == "name":
                     print_line(target.kind.reference(obj["metadata"]["name"]))
@@ -68,13 +75,9 @@ def describe(
     return cluster.run(work)
 
 
-async def _read_events_of(session: Session, obj: "Object") -> "ObjectTable | None":
+async def _read_events_of(session: Session, obj: "Object") -> "ObjectTable":
     fields = involved_object_fields(obj["kind"], obj["metadata"]["name"])
-    try:
-        return await read_events(session.api, obj["metadata"].get("namespace", ""), fields)
-    except Denied as error:
-        report(f"warning: {error.message}")
-        return None
+    return await read_events(session.api, obj["metadata"].get("namespace", ""), fields)
 
 
 def _print_description(obj: "Object", events: "ObjectTable | None") -> None:

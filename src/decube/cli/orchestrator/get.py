@@ -1,9 +1,9 @@
 """`decube get`: lists or watches objects, as server-side tables or in full."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import TYPE_CHECKING, Annotated, TypeVar
 
 from decube.cli.orchestrator.options import (
     AllNamespaces,
@@ -24,9 +24,11 @@ from decube.kit.errors import DecubeError, Invalid
 
 if TYPE_CHECKING:
     from decube.client.kubernetes.discovery import ApiResource
+    from decube.client.kubernetes.resource import Object
     from decube.client.kubernetes.tables import ObjectTable, Row
 
 app = App(name="get")
+T = TypeVar("T")
 EventPrinter = Callable[[str, "Row"], None]
 
 
@@ -123,6 +125,7 @@ class TargetReader:
         if query and any(target.names for target in targets):
             raise Invalid("give either names or a selector", field="selector")
         self._is_one_list = len(targets) == 1 and not targets[0].names
+        self._targets = targets
         self.session = session
         self.query = query
         self.all_namespaces = all_namespaces
@@ -135,35 +138,47 @@ class TargetReader:
             raise Invalid("objects of all namespaces cannot be chosen by name")
         return "" if self.all_namespaces else namespace
 
-    async def table(self, target: Target) -> "ObjectTable":
-        """Return a target's objects as a server-side table, reporting missing names."""
+    async def tables(self) -> "AsyncIterator[tuple[Target, ObjectTable]]":
+        """Yield each target with a server-side table of its objects, reporting missing names."""
         from decube.client.kubernetes.tables import ObjectTable, read_table
 
-        namespace, resource = self.namespace(target), target.kind.resource
-        table = ObjectTable([], [], [])
-        for name in target.names or [""]:
-            with self._reporting_failure(target):
-                read = await read_table(
-                    self.session.api, resource.path(namespace, name), self.query
-                )
-                table = read._replace(rows=table.rows + read.rows)
-        return table
+        async def read(target: Target, name: str) -> ObjectTable:
+            path = target.kind.resource.path(self.namespace(target), name)
+            return await read_table(self.session.api, path, self.query)
 
-    async def objects(self, target: Target) -> list[dict[str, Any]]:
-        """Return a target's full objects, reporting missing names."""
-        return (await self.objects_and_version(target))[0]
+        async for target, tables in self._read_targets(read):
+            rows = [row for table in tables for row in table.rows]
+            yield target, tables[-1]._replace(rows=rows) if tables else ObjectTable([], [], [])
 
-    async def objects_and_version(self, target: Target) -> tuple[list[dict[str, Any]], str]:
-        """Return full objects, and the `resourceVersion` of their list, if they were listed."""
-        namespace, kind, api = self.namespace(target), target.kind, self.session.api
-        if not target.names:
-            with self._reporting_failure(target):
-                return await api.list(kind.resource, self.query, namespace)
-        objects: list[dict[str, Any]] = []
-        for name in target.names:
-            with self._reporting_failure(target):
-                objects.append(await api.get(kind.resource, namespace, name))
-        return objects, ""
+    async def objects(self) -> "AsyncIterator[tuple[Target, list[Object], str]]":
+        """Yield each target with its full objects, and the `resourceVersion` of a list or ""."""
+
+        async def read(target: Target, name: str) -> "tuple[list[Object], str]":
+            api, resource = self.session.api, target.kind.resource
+            if target.names:
+                return [await api.get(resource, self.namespace(target), name)], ""
+            return await api.list(resource, self.query, self.namespace(target))
+
+        async for target, lists in self._read_targets(read):
+            version = lists[0][1] if lists else ""
+            yield target, [obj for objects, _ in lists for obj in objects], version
+
+    async def _read_targets(
+        self, read: Callable[[Target, str], Awaitable[T]]
+    ) -> AsyncIterator[tuple[Target, list[T]]]:
+        """Read lists and names concurrently; yield the results and report failures in order."""
+        from decube.kit.tasks import map_in_batches
+
+        requests = [(target, name) for target in self._targets for name in target.names or [""]]
+        calls = map_in_batches(requests, lambda request: read(*request))
+        for target in self._targets:
+            self.namespace(target)  # Its error ends the command, unlike that of a request.
+            results = []
+            for _ in target.names or [""]:
+                _, call = await anext(calls)
+                with self._reporting_failure(target):
+                    results.append(call.result())
+            yield target, results
 
     @contextmanager
     def _reporting_failure(self, target: Target) -> Iterator[None]:
@@ -187,8 +202,7 @@ class TableLayout:
 
 async def _print_tables(reader: TargetReader, targets: list[Target], layout: TableLayout) -> int:
     printed = 0
-    for target in targets:
-        table = await reader.table(target)
+    async for target, table in reader.tables():
         if not table.rows:
             continue
         if printed:
@@ -209,7 +223,7 @@ async def _print_tables(reader: TargetReader, targets: list[Target], layout: Tab
 
 
 async def _print_full_objects(reader: TargetReader, targets: list[Target], output: str) -> int:
-    objects = [(target.kind, obj) for target in targets for obj in await reader.objects(target)]
+    objects = [(target.kind, obj) async for target, found, _ in reader.objects() for obj in found]
     for _, obj in objects:
         # Only server-side apply needs them, and they are longer than the rest.
         obj["metadata"].pop("managedFields", None)
@@ -282,9 +296,9 @@ async def _watch_and_print_objects(
     (target,) = targets
     is_table = output in ("table", "wide")
     if is_table:
-        initial = await reader.table(target)
+        _, initial = await anext(reader.tables())
     else:
-        objects, version = await reader.objects_and_version(target)
+        _, objects, version = await anext(reader.objects())
         initial = ObjectTable([], [], [Row([], obj) for obj in objects], version)
     if reader.failures:
         return reader.failures[0]
