@@ -110,3 +110,9 @@ def test_a_wrong_file_is_neither_a_difference_nor_an_internal_error(
 ) -> None:
     done = cli(*command.split(), "-f", "-", typed=text)
     assert (done.returncode, message in done.stderr) == (2, True), done.stderr
+
+
+def test_a_repeated_object_is_read_after_its_first_write(cli: InnerCli) -> None:
+    text = "\n---\n".join(secret("repeated", key=value) for value in "aab")
+    results = cli("apply", "-f", "-", typed=text).stdout.split()[1::2]
+    assert results == ["created", "unchanged", "configured"]

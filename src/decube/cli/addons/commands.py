@@ -13,6 +13,7 @@ from decube.cli.orchestrator.apply import (
     error_with_manifest_source,
     get_or_none,
     read_and_apply,
+    versions_with_warning,
 )
 from decube.cli.orchestrator.options import Cluster, Session, WaitingCluster
 from decube.cli.parsing.declarations import App, Parameter
@@ -145,9 +146,8 @@ def disable(
 async def _apply(session: Session, addon: Addon, *, dry_run: bool, is_shown: bool) -> None:
     for manifest in addon.manifests:
         try:
-            current, applied = await read_and_apply(
-                session.api, manifest, force=True, dry_run=dry_run
-            )
+            versions = await read_and_apply(session.api, manifest, force=True, dry_run=dry_run)
+            current, applied = versions_with_warning(manifest, versions)
         except DecubeError as error:
             raise error_with_manifest_source(error, manifest) from error
         if is_shown:

@@ -2,8 +2,10 @@
 
 import json
 from base64 import b64encode
+from collections.abc import AsyncIterator, Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING, Annotated, Final, cast
+from itertools import zip_longest
+from typing import TYPE_CHECKING, Annotated, Final, NamedTuple, cast
 from urllib.parse import urlencode
 
 from decube.cli.options import Output
@@ -22,6 +24,8 @@ from decube.cli.terminal.output import print_line, print_object
 from decube.kit.errors import Conflict, DecubeError, Invalid, NotFound, Unavailable
 
 if TYPE_CHECKING:
+    from asyncio import Future
+
     from decube.client.kubernetes.client import KubernetesClient
     from decube.client.kubernetes.resource import Object
 
@@ -74,11 +78,11 @@ def apply(
 
     async def work(session: Session) -> None:
         kinds = await session.kinds()
-        for manifest in resolve_manifests(kinds, objects, cluster.namespace, session.namespace):
+        manifests = resolve_manifests(kinds, objects, cluster.namespace, session.namespace)
+        send = dry_run_concurrently if dry_run else _apply_in_order
+        async for manifest, call in send(session.api, manifests, force=force_conflicts):
             try:
-                current, obj = await read_and_apply(
-                    session.api, manifest, force=force_conflicts, dry_run=dry_run
-                )
+                current, obj = versions_with_warning(manifest, call.result())
             except DecubeError as error:
                 codes.append(report_error(error_with_manifest_source(error, manifest)))
                 continue
@@ -106,15 +110,76 @@ async def get_or_none(api: "KubernetesClient", path: str) -> "Object | None":
         return None
 
 
-async def read_and_apply(
-    api: "KubernetesClient", manifest: Manifest, *, force: bool, dry_run: bool
+class ApplyResult(NamedTuple):
+    """An object before and after an apply."""
+
+    old: "Object | None"
+    new: "Object"
+    keeps_changing: bool = False
+
+
+def versions_with_warning(
+    manifest: Manifest, result: ApplyResult
 ) -> "tuple[Object | None, Object]":
+    """Return the old and the new object, and warn if other writes may be between them."""
+    if result.keeps_changing:
+        report(f"warning: {manifest.reference} keeps changing: the result may show other writes")
+    return result.old, result.new
+
+
+def dry_run_concurrently(
+    api: "KubernetesClient", manifests: Sequence[Manifest], *, force: bool
+) -> "AsyncIterator[tuple[Manifest, Future[ApplyResult]]]":
+    """Yield each manifest, in order, with its finished dry run."""
+    from decube.kit.tasks import map_in_batches
+
+    return map_in_batches(
+        manifests, lambda manifest: read_and_apply(api, manifest, force=force, dry_run=True)
+    )
+
+
+async def _apply_in_order(
+    api: "KubernetesClient", manifests: Sequence[Manifest], *, force: bool
+) -> "AsyncIterator[tuple[Manifest, Future[ApplyResult]]]":
+    """Yield each manifest with its finished apply, during which the next object is read."""
+    import asyncio
+
+    read = None
+    for manifest, following in zip_longest(manifests, manifests[1:]):
+        write = asyncio.create_task(
+            read_and_apply(api, manifest, force=force, dry_run=False, early_read=read)
+        )
+        read = None
+        if following is not None and not _may_affect(manifest, following):
+            read = asyncio.create_task(get_or_none(api, following.path))
+        await asyncio.gather(*filter(None, (write, read)), return_exceptions=True)
+        yield manifest, write
+
+
+def _may_affect(written: Manifest, other: Manifest) -> bool:
+    """Return whether a write may change another object, as those of Namespaces and CRDs do."""
+    is_same = (written.kind.name, written.name) == (other.kind.name, other.name)
+    return is_same or not written.kind.is_namespaced
+
+
+async def read_and_apply(
+    api: "KubernetesClient",
+    manifest: Manifest,
+    *,
+    force: bool,
+    dry_run: bool,
+    early_read: "Future[Object | None] | None" = None,
+) -> ApplyResult:
     """Return an object before and after an apply.
 
     As in `kubectl diff`, the apply requires the version that was read, so that no other write is
     taken for its effect. The last attempt is unconditional.
     """
-    current = await get_or_none(api, manifest.path)
+    if early_read is None or early_read.exception():  # The last write may have granted access.
+        current = await get_or_none(api, manifest.path)
+    else:
+        current = early_read.result()
+    keeps_changing = False
     for _ in range(_CONDITIONAL_APPLIES_MAX):
         # The server would store the condition in the annotation of `kubectl apply`.
         if current is None or (
@@ -125,13 +190,15 @@ async def read_and_apply(
         metadata = {"resourceVersion": version, **manifest.obj["metadata"]}
         conditional = manifest._replace(obj={**manifest.obj, "metadata": metadata})
         with suppress(Conflict):
-            return current, await apply_manifest(api, conditional, force=force, dry_run=dry_run)
+            new = await apply_manifest(api, conditional, force=force, dry_run=dry_run)
+            return ApplyResult(current, new)
         current = await get_or_none(api, manifest.path)
         if _resource_version(current) == version:
             break  # the conflict has another cause, which the last attempt raises
     else:
-        report(f"warning: {manifest.reference} keeps changing: the result may show other writes")
-    return current, await apply_manifest(api, manifest, force=force, dry_run=dry_run)
+        keeps_changing = True
+    new = await apply_manifest(api, manifest, force=force, dry_run=dry_run)
+    return ApplyResult(current, new, keeps_changing)
 
 
 def _has_last_applied(obj: "Object") -> bool:

@@ -7,8 +7,9 @@ from typing import TYPE_CHECKING, Final
 from decube.cli.options import Output
 from decube.cli.orchestrator.apply import (
     comparable_json,
+    dry_run_concurrently,
     error_with_manifest_source,
-    read_and_apply,
+    versions_with_warning,
 )
 from decube.cli.orchestrator.job_definitions import bind_jobs, definition_of
 from decube.cli.orchestrator.manifests import Files, Recursive, read_definitions, resolve_manifests
@@ -50,9 +51,10 @@ def diff(
 
     async def work(session: Session) -> None:
         kinds = await session.kinds()
-        for manifest in resolve_manifests(kinds, objects, cluster.namespace, session.namespace):
+        manifests = resolve_manifests(kinds, objects, cluster.namespace, session.namespace)
+        async for manifest, call in dry_run_concurrently(session.api, manifests, force=True):
             try:
-                versions = await read_and_apply(session.api, manifest, force=True, dry_run=True)
+                versions = versions_with_warning(manifest, call.result())
             except DecubeError as error:
                 raise error_with_manifest_source(error, manifest) from error
             old, new = (json.loads(comparable_json(obj)) if obj else {} for obj in versions)
