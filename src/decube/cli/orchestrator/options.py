@@ -17,6 +17,7 @@ from decube.kit.errors import Invalid, Unavailable
 if TYPE_CHECKING:
     from decube.client.kubernetes.client import KubernetesClient
     from decube.client.kubernetes.discovery import ApiResource, ResourceMapper
+    from decube.client.kubernetes.resource import Object
 
 T = TypeVar("T")
 STRATEGIC_MERGE_PATCH = "application/strategic-merge-patch+json"
@@ -56,12 +57,14 @@ class Session:
 
     api: "KubernetesClient"
     namespace: str
+    is_connected: bool = False
+    """Whether the choice among several servers has opened a connection."""
 
     async def kinds(self) -> "ResourceMapper":
         """Discover the server's resources."""
         from decube.client.kubernetes.discovery import discover_resources
 
-        return await discover_resources(self.api)
+        return await discover_resources(self.api, is_connected=self.is_connected)
 
     def namespace_of(self, kind: "ApiResource") -> str:
         """Return the namespace for the objects of a kind; "" if it is cluster-scoped."""
@@ -72,9 +75,13 @@ class Session:
         namespace = self.namespace_of(target.kind)
         if target.names:
             return namespace, target.names
-        query = {"labelSelector": selector} if selector else {}
-        objects, _ = await self.api.list(target.kind.resource, query, namespace)
+        objects = await self.list_objects(target.kind, selector)
         return namespace, [obj["metadata"]["name"] for obj in objects]
+
+    async def list_objects(self, kind: "ApiResource", selector: str) -> "list[Object]":
+        """Return the objects of a kind that match a label selector."""
+        query = {"labelSelector": selector} if selector else {}
+        return (await self.api.list(kind.resource, query, self.namespace_of(kind)))[0]
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -112,12 +119,14 @@ class _ClusterOptions(Credentials):
 
         config = find_client_config(self.server(), self.kubeconfig)
         timeout_s = self.request_timeout().seconds
+        failover = config.destination.failover
+        is_connected = failover is not None and len(failover.all()) > 1
 
         async def main() -> T:
             api = KubernetesClient(config, timeout_s=timeout_s, repeats_writes=False)
             try:
                 await api.select_ready_server()
-                return await work(Session(api, self.namespace or config.namespace))
+                return await work(Session(api, self.namespace or config.namespace, is_connected))
             except Unavailable as error:
                 error.details = error.details or {"hint": NO_ORCHESTRATOR_HINT}
                 raise

@@ -62,9 +62,12 @@ def wait(
     async def work(session: Session) -> None:
         waits = []
         for target in parse_targets(await session.kinds(), resources):
-            namespace, names = await session.resolve(target, selector)
-            refs = (ObjectRef(target.kind, namespace, name) for name in names)
-            waits += [WaitCondition(ref, is_met, describe) for ref in refs]
+            namespace = session.namespace_of(target.kind)
+            listed = [] if target.names else await session.list_objects(target.kind, selector)
+            was_met = {obj["metadata"]["name"]: is_met(obj) for obj in listed}
+            for name in target.names or was_met:
+                ref = ObjectRef(target.kind, namespace, name)
+                waits.append(WaitCondition(ref, is_met, describe, was_met.get(name, False)))
         if not waits and until != "delete":
             raise NotFound("there are no such objects", hint="`decube get` shows what exists")
         met = []
@@ -192,6 +195,8 @@ class WaitCondition(NamedTuple):
     ref: ObjectRef
     is_met: Condition
     describe: Describer = _describe_deletion
+    was_met: bool = False
+    """Whether the object met it in a list, which is outdated after a wait for another object."""
 
 
 def deletion_condition(uid: str) -> Condition:
@@ -208,9 +213,14 @@ async def wait_for_conditions(
 
     deadline_s = asyncio.get_running_loop().time() + timeout_s
     reconnector = Reconnector(session.api, report)
+    has_waited = False
     with progress_bar(f"waiting until {state}", in_bytes=False) as show:
-        for index, (ref, is_met, describe) in enumerate(waits):
+        for index, (ref, is_met, describe, was_met) in enumerate(waits):
             show(index, len(waits))
+            if was_met and not has_waited:
+                yield ref
+                continue
+            has_waited = True
             versions = watch_object(
                 session.api, ref.kind.resource, ref.namespace, ref.name, reconnector
             )
