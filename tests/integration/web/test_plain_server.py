@@ -45,3 +45,13 @@ def test_empty_lists_name_the_command_that_fills_them(tmp_path: Path) -> None:
                 note = page.locator("main code", has_text="decube").locator("..")
                 page.get_by_role("heading", name=view).wait_for()
                 assert note.inner_text().endswith("s one.")
+
+
+def test_the_modules_of_a_list_are_requested_together(tmp_path: Path) -> None:
+    """A link to a list loaded four levels of imports, one after another."""
+    with NodeProcess(tmp_path) as node, browser() as running:
+        node.ensure_started()
+        page = running.new_page()
+        page.route("**/views/{objects,object,jobs}.js", lambda route: route.abort())
+        with page.expect_request("**/show/widths.js"):
+            page.goto(f"http://{node.rest_address}/#/kubernetes/core/pods")

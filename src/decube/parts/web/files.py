@@ -21,6 +21,7 @@ from typing import Final, NamedTuple
 PAGES: Final = Path(__file__).parent / "pages"
 LIBRARIES: Final = Path(__file__).parent / "libraries"
 START: Final = "start.js"
+_MAIN_VIEWS: Final = ("objects", "object", "jobs")
 _IMPORT: Final = re.compile(r'^(?:import|export|\}) .*from "([^"]+)";$', re.MULTILINE)
 _VERSION: Final = re.compile(r"v[0-9a-f]{8}")
 _MEDIA_TYPES: Final = {
@@ -52,8 +53,12 @@ def _file_paths() -> dict[str, Path]:
 
 @functools.cache
 def frame() -> Template:
-    """Return the HTML template of the navigation."""
-    return Template((PAGES / "frame.html").read_text(encoding="utf-8"))
+    """Return the HTML template of the navigation, with the lists for `preload` in `start.js`."""
+    html = (PAGES / "frame.html").read_text(encoding="utf-8")
+    for view in _MAIN_VIEWS:
+        names = (name for name in _with_imports(f"views/{view}.js") if name not in start_modules())
+        html += f'<template id="modules-of-{view}" data-names="{" ".join(names)}"></template>\n'
+    return Template(html)
 
 
 @functools.cache
@@ -66,8 +71,12 @@ def style() -> str:
 @functools.cache
 def start_modules() -> tuple[str, ...]:
     """Return the transitive imports of `start.js`, for `modulepreload` links."""
+    return _with_imports(START)
+
+
+def _with_imports(root: str) -> tuple[str, ...]:
     paths = _file_paths()
-    modules = [START]
+    modules = [root]
     for name in modules:
         for target in _IMPORT.findall(paths[name].read_text(encoding="utf-8")):
             module = normpath(f"{dirname(name)}/{target}").lstrip("/")

@@ -40,11 +40,29 @@ function later(load, name) {
   };
 }
 
-const jobs = () => import("./views/jobs.js");
+/**
+ * Requests all modules of a view at once. The browser would find one level per round trip.
+ * @template M
+ * @param {string} view
+ * @param {Promise<M>} loading
+ */
+function preload(view, loading) {
+  const list = document.getElementById(`modules-of-${view}`);
+  for (const name of list?.dataset.names?.split(" ") ?? []) {
+    const link = document.createElement("link");
+    link.rel = "modulepreload";
+    link.href = new URL(name, import.meta.url).href;
+    document.head.append(link);
+  }
+  list?.remove();
+  return loading;
+}
+
+const jobs = () => preload("jobs", import("./views/jobs.js"));
 const plainPods = () => import("./views/plain_pods.js");
 const keys = () => import("./views/keys.js");
-const object = () => import("./views/object.js");
-const objects = () => import("./views/objects.js");
+const object = () => preload("object", import("./views/object.js"));
+const objects = () => preload("objects", import("./views/objects.js"));
 
 /** The list view and the detail view, by the first segment of the path. */
 const VIEWS = {
