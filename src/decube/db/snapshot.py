@@ -103,7 +103,7 @@ class Snapshot:
             self.revision = self.revision or result.revision
             return result
 
-        return await last_page(read, keys, size, is_remote=not self._is_local)
+        return await last_page(read, keys, size)
 
     async def count(self, keys: KeyRange) -> int:
         """Count the keys of a range."""

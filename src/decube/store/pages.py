@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Final
 
-from decube.kit.tasks import run_all
 from decube.store.types import KeyRange, RangeRequest
 
 if TYPE_CHECKING:
@@ -22,10 +21,6 @@ PAGE_KEYS_MAX: Final = 500
 _PAGE_BYTES: Final = 512 * 1024
 # The search ends when a range has at most this number of keys.
 _KEYS_READ: Final = 500
-# Concurrent probes halve the round trips, but need 50% more reads, and etcd visits every key
-# that it counts. So they are only for small ranges.
-_CONCURRENT_PROBES: Final = 3
-_CONCURRENT_KEYS_MAX: Final = 10_000
 _BYTE_MAX: Final = 255
 
 
@@ -62,9 +57,7 @@ async def read_all(
         await asyncio.sleep(0)  # An embedded store responds without suspending.
 
 
-async def last_page(
-    read: Read, keys: KeyRange, size: int, *, is_remote: bool = False
-) -> tuple[list[KeyValue], KeyRange]:
+async def last_page(read: Read, keys: KeyRange, size: int) -> tuple[list[KeyValue], KeyRange]:
     """Return at least the last `size` keys of a range, ascending, and the range before them.
 
     etcd reads only forwards, but reports the count of a range. So this bisects the start key, byte
@@ -73,52 +66,40 @@ async def last_page(
     start, depth = keys.key, 0
     page = await read(keys, 1)
     while page.count > max(_KEYS_READ, 2 * size):
-        probes = _CONCURRENT_PROBES if is_remote and page.count <= _CONCURRENT_KEYS_MAX else 1
-        current = KeyRange(page.kvs[0].key, keys.end)
-        start, depth = await _narrow_range_start(read, current, size, depth, probes)
+        start, depth = await _narrow_range_start(read, keys.end, page.kvs[0].key, size, depth)
         page = await read(KeyRange(start, keys.end), 1)
     page = await read(KeyRange(start, keys.end), page.count)
     return list(page.kvs), KeyRange(keys.key, start)
 
 
 async def _narrow_range_start(
-    read: Read, keys: KeyRange, size: int, depth: int, probes: int
+    read: Read, end: bytes, first: bytes, size: int, depth: int
 ) -> tuple[bytes, int]:
     """Bisect for a later range start that leaves `size` keys; also return its fixed length.
 
-    `keys` begins at the first key of the current range, whose start has `depth` settled bytes.
+    `first` is the first key of the current range, whose start has `depth` settled bytes.
     """
-    first, end = keys.key, keys.end
 
     async def leaves_enough(start: bytes) -> bool:
         return start < end and (await read(KeyRange(start, end), 1)).count >= size
 
-    async def can_increase(index: int) -> bool:
-        return await leaves_enough(KeyRange.prefix(first[: index + 1]).end)
-
     # Find the first byte that can be increased. It is usually the next one.
-    if depth < len(first) and not await can_increase(depth):
-        depth = await _first_true(can_increase, depth + 1, len(first), probes)
-    if depth == len(first):
-        return first + b"\0", depth
-
-    async def is_largest(byte: int) -> bool:
-        return not await leaves_enough(first[:depth] + bytes((byte + 1,)))
-
-    largest = await _first_true(is_largest, first[depth] + 1, _BYTE_MAX, probes)
-    return first[:depth] + bytes((largest,)), depth + 1
-
-
-async def _first_true(
-    test: Callable[[int], Awaitable[bool]], low: int, high: int, probes: int
-) -> int:
-    """Return the first number from `low` that passes a monotonic test, at most `high`."""
+    low, high = depth, len(first)
+    index = low
     while low < high:
-        points = sorted({low + (high - low) * (n + 1) // (probes + 1) for n in range(probes)})
-        results = await run_all(*map(test, points)) if probes > 1 else [await test(points[0])]
-        for point, passed in zip(points, results, strict=True):
-            if passed:
-                high = point
-                break
-            low = point + 1
-    return low
+        if await leaves_enough(KeyRange.prefix(first[: index + 1]).end):
+            high = index
+        else:
+            low = index + 1
+        index = (low + high) // 2
+    if low == len(first):
+        return first + b"\0", low
+    # Find its largest value.
+    smallest, largest = first[low] + 1, _BYTE_MAX
+    while smallest < largest:
+        middle = (smallest + largest + 1) // 2
+        if await leaves_enough(first[:low] + bytes((middle,))):
+            smallest = middle
+        else:
+            largest = middle - 1
+    return first[:low] + bytes((smallest,)), low + 1

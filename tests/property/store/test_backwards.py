@@ -14,9 +14,9 @@ from decube.store.types import KeyRange, KeyValue, RangeResult, Revision
 KEYS = st.sets(st.binary(min_size=1, max_size=20) | st.integers(0, 400).map(lambda n: b"%05d" % n))
 
 
-@given(content=KEYS, start=st.binary(max_size=3), size=st.integers(1, 7), is_remote=st.booleans())
+@given(KEYS, st.binary(max_size=3), st.integers(1, 7))
 async def test_pages_from_the_end_are_the_whole_range(
-    content: set[bytes], start: bytes, size: int, *, is_remote: bool
+    content: set[bytes], start: bytes, size: int
 ) -> None:
     keys = sorted(content)
 
@@ -31,7 +31,7 @@ async def test_pages_from_the_end_are_the_whole_range(
     while rest.key < rest.end:
         with pytest.MonkeyPatch.context() as patch:
             patch.setattr(paging, "_KEYS_READ", 3)  # so that it has to search
-            page, rest = await paging.last_page(read, rest, size, is_remote=is_remote)
+            page, rest = await paging.last_page(read, rest, size)
         assert len(page) >= size or rest.key == rest.end
         pages = [*(kv.key for kv in page), *pages]
     assert pages == expected

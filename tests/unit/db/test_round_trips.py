@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from tests.support.store.backends import embedded, remote, serving
 from tests.support.store.round_trips import RoundTripCounter
 
-from decube.db import AutoIncrement, Database, Indexed, Table, field, open_store
+from decube.db import AutoIncrement, Database, Indexed, Table, open_store
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -47,10 +47,3 @@ async def test_iteration_has_small_pages_because_rows_can_be_large() -> None:
     async with visits(500) as (_, db, _):
         query = db.select(Visit).where(Visit.page == "home")
         assert {len(page) async for page in query.pages()} == {100}
-
-
-async def test_the_last_rows_are_searched_concurrently() -> None:
-    async with visits(ROWS) as (store, db, rows):
-        query = db.select(Visit).order_by(field(Visit.id).descending()).limit(10)
-        with store.at_most(15):
-            assert await query.all() == rows[:-11:-1]

@@ -57,14 +57,12 @@ class Session:
 
     api: "KubernetesClient"
     namespace: str
-    is_connected: bool = False
-    """Whether the choice among several servers has opened a connection."""
 
     async def kinds(self) -> "ResourceMapper":
         """Discover the server's resources."""
         from decube.client.kubernetes.discovery import discover_resources
 
-        return await discover_resources(self.api, is_connected=self.is_connected)
+        return await discover_resources(self.api)
 
     def namespace_of(self, kind: "ApiResource") -> str:
         """Return the namespace for the objects of a kind; "" if it is cluster-scoped."""
@@ -119,14 +117,12 @@ class _ClusterOptions(Credentials):
 
         config = find_client_config(self.server(), self.kubeconfig)
         timeout_s = self.request_timeout().seconds
-        failover = config.destination.failover
-        is_connected = failover is not None and len(failover.all()) > 1
 
         async def main() -> T:
             api = KubernetesClient(config, timeout_s=timeout_s, repeats_writes=False)
             try:
                 await api.select_ready_server()
-                return await work(Session(api, self.namespace or config.namespace, is_connected))
+                return await work(Session(api, self.namespace or config.namespace))
             except Unavailable as error:
                 error.details = error.details or {"hint": NO_ORCHESTRATOR_HINT}
                 raise

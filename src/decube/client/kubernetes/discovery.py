@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-from functools import partial
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from decube.client.kubernetes.resource import Object, Resource
 from decube.kit.errors import NotFound
-from decube.kit.tasks import map_in_batches
 from decube.kit.text import closest_match
 
 if TYPE_CHECKING:
@@ -85,17 +83,12 @@ class ResourceMapper:
         return iter(self._kinds)
 
 
-async def discover_resources(
-    api: KubernetesClient, *, is_connected: bool = False
-) -> ResourceMapper:
-    """Read a server's resources through aggregated discovery.
-
-    If the client is connected, two requests in turn are faster than a second TLS connection.
-    """
+async def discover_resources(api: KubernetesClient) -> ResourceMapper:
+    """Read a server's resources through aggregated discovery."""
     kinds = []
-    read = partial(api.call, "GET", accept=_ACCEPT)
-    async for _, call in map_in_batches(("/api", "/apis"), read, at_once=1 if is_connected else 2):
-        for group in call.result()["items"]:
+    for path in ("/api", "/apis"):
+        discovery = await api.call("GET", path, accept=_ACCEPT)
+        for group in discovery["items"]:
             for version in group["versions"]:
                 name = group["metadata"].get("name", "")
                 api_version = f"{name}/{version['version']}" if name else version["version"]

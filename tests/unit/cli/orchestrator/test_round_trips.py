@@ -57,7 +57,6 @@ def check(directory: Path, command: str, together: tuple[str, ...] = ()) -> list
 @pytest.mark.parametrize(
     ("command", "together"),
     [
-        ("get pods", ("GET api", "GET apis")),
         ("get pods a b", ("GET a", "GET b")),
         ("describe pods", ("GET events",)),
         ("diff -f {}", ("PATCH a", "PATCH b")),
