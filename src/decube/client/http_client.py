@@ -119,8 +119,10 @@ class HttpClient:
             response, server = None, self._current_server()
             connection = self._pool.take(server) if request.method == "GET" else None
             if connection is not None:
-                with suppress(ConnectionError, EOFError, ssl.SSLError):
-                    response = await start(connection, server)
+                # Only a new connection finds out that its server hangs, and fails over.
+                with suppress(OSError, EOFError):
+                    async with asyncio.timeout(self._destination.connect_timeout_s / 3):
+                        response = await start(connection, server)
             # The certificate of an older connection may have expired.
             if connection is None or response is None or response.status == HTTPStatus.UNAUTHORIZED:
                 stack.close()

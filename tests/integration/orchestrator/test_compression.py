@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 import httpx2
 import pytest
 from tests.support.network.tcp_proxy import TcpProxy
+from tests.support.network.websocket import websocket_to
 from tests.support.orchestrator.server import Orchestrator
 from tools.ports import free_port
 
@@ -87,6 +88,12 @@ def test_discovery_is_compressed_although_it_is_small(server: Orchestrator) -> N
     remote, local = (get(server, "/apis", ip, accept, "gzip") for ip in (CLIENT_IP, SERVER_IP))
     assert remote.json() == local.json()
     assert remote.num_bytes_downloaded < local.num_bytes_downloaded / 5
+
+
+async def test_a_websocket_has_no_content_encoding(server: Orchestrator) -> None:
+    headers = {"Accept-Encoding": "gzip", "Sec-WebSocket-Protocol": "decube.stream"}
+    async with websocket_to(f"http://{server.rest_address}/openapi.json", **headers) as client:
+        assert (await client.read()).payload.startswith(b"{")
 
 
 def test_kubectl_reads_a_compressed_list(server: Orchestrator) -> None:

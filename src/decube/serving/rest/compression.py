@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from decube.kit.http.negotiation import GZIP_WINDOW_BITS, accepts_gzip
 from decube.kit.offload import offload
+from decube.serving.rest.transport.connection import requested_upgrade
 
 if TYPE_CHECKING:
     from decube.serving.rest.asgi import Message, Scope, Send
@@ -23,7 +24,7 @@ _BYTES_PER_UNIT: Final = 50
 def wants_compression(scope: Scope) -> bool:
     """Return whether a client accepts gzip and is remote. Locally, sending is faster."""
     client, server = scope["client"], scope["server"]
-    if client is None or server is None or client[0] == server[0]:
+    if client is None or server is None or client[0] == server[0] or requested_upgrade(scope):
         return False
     accepted = b",".join(value for name, value in scope["headers"] if name == b"accept-encoding")
     return accepts_gzip(accepted.decode("latin-1"))
