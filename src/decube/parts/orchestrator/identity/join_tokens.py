@@ -12,6 +12,7 @@ import base64
 import hashlib
 import hmac
 import secrets
+from contextlib import suppress
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Annotated, Final
 
@@ -140,8 +141,8 @@ class JoinTokenManager:
             stored = _decode_join_token_secret(secret)
             if stored is not None and stored.expires <= self._clock.now():
                 options = DeleteOptions(preconditions={"uid": uid_of(secret)})
-                name = name_of(secret)
-                await self._registry.delete(SECRETS, _NAMESPACE, name, options)
+                with suppress(StatusError):  # A concurrent request may have deleted it.
+                    await self._registry.delete(SECRETS, _NAMESPACE, name_of(secret), options)
 
 
 def is_join_token_secret(secret: Secret | Object) -> bool:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from ipaddress import ip_address
 from typing import TYPE_CHECKING, Any
 
@@ -77,6 +78,14 @@ async def test_tokens_are_limited(api: OwnApi) -> None:
         "late": "the token has expired: create another with `decube nodes token create`",
     }
     assert "cannot be read" in texts["request"]
+
+
+async def test_concurrent_requests_delete_the_same_expired_token(api: OwnApi) -> None:
+    """All but one failed with 404."""
+    expired = await token(api, ttlSeconds=60)
+    await api.clock.advance(61)
+    assert len(set(await asyncio.gather(*(token(api) for _ in range(5))))) == 5
+    assert (await join(api, expired)).item["message"] == "the token is not valid"
 
 
 async def test_a_malformed_token_does_not_stop_the_others(api: OwnApi) -> None:
