@@ -163,7 +163,9 @@ class FreshnessChecker:
                 for cache in self._caches:
                     await cache.wait_until(revision)
                 return True
-        return (await self._compare_with_store())[0]
+        # A busy etcd reports the progress of idle caches late. The others may have new writes.
+        lagging = [cache for cache in self._caches if cache.revision < revision]
+        return not lagging or (await compare_with_store(self._store, lagging))[0]
 
     async def _compare_with_store(self) -> tuple[bool, Revision]:
         """Return whether the caches have all changes, and the revision of the store."""

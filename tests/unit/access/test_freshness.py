@@ -15,7 +15,7 @@ from decube.config.load import load
 from decube.kit.clock import ManualClock
 from decube.kit.errors import Unavailable
 from decube.objects.cache import Cache
-from decube.store.types import Delete, KeyRange, Put, Txn
+from decube.store.types import Delete, KeyRange, Put, Txn, TxnResult
 from decube.store.wrappers import DelegatingStore
 
 if TYPE_CHECKING:
@@ -155,3 +155,23 @@ async def test_requests_use_the_last_state_of_an_unreachable_store() -> None:
         for _ in range(2):
             await opened.freshness.compare()
             opened.freshness.check()
+
+
+async def test_constant_writes_do_not_make_a_current_cache_look_old() -> None:
+    """Valid tokens were rejected while the last use of hundreds of them was recorded."""
+
+    class Busy(DelegatingStore):
+        async def txn(self, request: Txn) -> TxnResult:
+            await self._store.txn(Txn(success=(Put(b"/tokens/a", b""),)))
+            return await self._store.txn(request)
+
+    async with scene() as opened, asyncio.TaskGroup() as tasks:
+        without_progress = Cache(opened.own, KeyRange.prefix(b"/roles/"), view=lambda _: None)
+        loading = tasks.create_task(without_progress.run())
+        await without_progress.wait_until_loaded()
+        loading.cancel()
+        freshness = FreshnessChecker(Busy(opened.own), [opened.cache, without_progress], 60)
+        running = tasks.create_task(freshness.run())
+        await asyncio.wait_for(freshness.wait_until_confirmed(), WAIT_S_MAX)
+        freshness.check()
+        running.cancel()
