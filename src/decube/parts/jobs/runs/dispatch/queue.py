@@ -41,6 +41,8 @@ if TYPE_CHECKING:
 
 _SLOT_CONFLICT_DELAY: Final = timedelta(seconds=0.1)
 _SHORT_RUN: Final = timedelta(seconds=1)
+_SHORT_STREAK_MIN: Final = 20
+"""Only then do a job's runs share executors. A long job can also end early, as when it fails."""
 """Runs that finish within this time of their assignment are batched onto one executor."""
 _USERS_KEPT_MAX: Final = 10_000
 _REQUEUE_BATCH_SIZE: Final = 500
@@ -71,8 +73,7 @@ class RunQueue:
         self._skipped: dict[str, int] = {}
         self._sessions: Counter[str] = Counter()
         self._finish_events: dict[str, asyncio.Event] = {}
-        # Jobs whose latest run was short.
-        self._short_jobs: set[str] = set()
+        self._short_streaks: Counter[str] = Counter()
         self._short_since = ""
         self._polls = LongPolls()
         self._delay_changed = asyncio.Event()
@@ -261,14 +262,14 @@ class RunQueue:
         constraints = RunConstraints(labels, tuple(sorted(self.limits.of(entry).items())))
         position = QueuePosition(constraints, spec.priority, spec.user)
         self._pending.add(run_id, position, is_first=status.attempt > 0)
-        self._polls.wake(labels, is_short=spec.job in self._short_jobs)
+        self._polls.wake(labels, is_short=self._short_streaks[spec.job] >= _SHORT_STREAK_MIN)
 
     def _record_duration(self, run: RunSummary) -> None:
-        """Record whether the latest run of a job finished quickly."""
+        """Count how many runs of a job in a row have finished quickly."""
         if run.status.assigned_at > self._short_since:
-            self._short_jobs.add(run.spec.job)
+            self._short_streaks[run.spec.job] += 1
         else:
-            self._short_jobs.discard(run.spec.job)
+            del self._short_streaks[run.spec.job]
 
     def _delay_run(self, until: str, run_id: str) -> None:
         heapq.heappush(self._delayed, (until, run_id))

@@ -64,6 +64,19 @@ async def test_idle_executors_share_the_runs(store: EmbeddedStore) -> None:
         assert [len((await work).assignments) for work in works] == [2, 2, 2, 2]
 
 
+async def test_one_short_run_does_not_pack_the_next_ones(store: EmbeddedStore) -> None:
+    """After a quick failure, 40 long runs went to 4 of 300 executors."""
+    async with dispatching(store) as dispatcher:
+        executors = [await FakeExecutor.connect(dispatcher, f"e{n}") for n in range(4)]
+        await queue(store)
+        (failed,) = (await executors[0].work(wait_s=20)).assignments
+        await executors[0].report(failed, "FAILED", 1)
+        works = [asyncio.create_task(executor.work(free=8, wait_s=20)) for executor in executors]
+        await asyncio.sleep(0)
+        await queue(store, 4)
+        assert [len((await work).assignments) for work in works] == [1, 1, 1, 1]
+
+
 async def test_a_newer_request_ends_the_one_that_waits(store: EmbeddedStore) -> None:
     """A stopping executor had to wait for its last request, which could still get runs."""
     async with dispatching(store) as dispatcher:
