@@ -321,3 +321,10 @@ def test_the_indexes_that_a_failing_job_stops_have_not_failed() -> None:
     stopped["metadata"]["deletionTimestamp"] = "2026-01-01T00:01:30Z"
     after = next_status(plan(item, stopped), item)
     assert (after["failedIndexes"], after["uncountedTerminatedPods"]) == ("0", {"failed": ["p1"]})
+
+
+def test_only_a_wide_job_batches_the_changes_of_its_pods() -> None:
+    item = job(completions=600, parallelism=600)
+    pods = [pod(item, f"p{number}", "Running") for number in range(600)]
+    assert plan(item, *pods[:3]).debounce_s < 0.01
+    assert plan(item, *pods).debounce_s == 1

@@ -88,6 +88,10 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.registry.service import Registry
 
 _JOB_CONTROLLER_NAME: Final = "kubernetes.io/job-controller"
+_DEBOUNCE_S_PER_POD: Final = 0.002
+"""Each reconciliation decodes all active pods, so a wide Job batches their changes."""
+_DEBOUNCE_S_MAX: Final = 1.0
+"""Upstream's `SyncJobBatchPeriod`, which applies to every Job."""
 _SUSPENDED: Final = "Suspended"
 _TRACKING_FINALIZER_NAME: Final = TRACKING_FINALIZER.rpartition("/")[2].encode()
 """Without the domain, because JSON may escape the slash."""
@@ -145,7 +149,9 @@ class JobController(Controller[Job]):
             update = replace(update, reports_other_writes=bool(actions.steps))
             steps.append(attach_events_to_api_write(update, on_success=event))
         deadline_s = None if outcome else seconds_until_active_deadline(tracker, snapshot.now)
-        return ReconcilePlan(steps, shortest_requeue_delay_s([actions.requeue_after_s, deadline_s]))
+        requeue_s = shortest_requeue_delay_s([actions.requeue_after_s, deadline_s])
+        debounce_s = min(len(tracker.active) * _DEBOUNCE_S_PER_POD, _DEBOUNCE_S_MAX)
+        return ReconcilePlan(steps, requeue_s, debounce_s=debounce_s)
 
     def _update_backoff_record(self, tracker: JobPodTracker) -> JobBackoffRecord:
         key, uid = key_of(tracker.job), uid_of(tracker.job)
