@@ -136,7 +136,15 @@ impl Established {
         let Self { mut stream, stall_timeout, certificate, is_http2 } = self;
         let is_http2 = is_http2 || server.limits.grpc.is_some();
         let shared = Arc::clone(&server.shared);
-        let Ok(_permit) = shared.connections.try_acquire() else {
+        let permit = shared.connections.try_acquire().or_else(|error| match endpoints {
+            // The owner must still be able to inspect a full server.
+            Endpoints::Unix { .. } => shared.owner_reserve.try_acquire(),
+            Endpoints::Tcp { server: address, .. } => {
+                server.warn_that_full(address);
+                Err(error)
+            }
+        });
+        let Ok(_permit) = permit else {
             let socket = Socket::new(stream);
             if !is_http2 {
                 socket.queue(&Rejection::unavailable("too many connections: try again").to_http1());

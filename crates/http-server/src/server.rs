@@ -2,10 +2,11 @@
 
 use std::cell::Cell;
 use std::io;
+use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use decube_tls::ListenerTls;
 use parking_lot::Mutex;
@@ -23,6 +24,8 @@ use crate::options::{Limits, Options};
 
 /// The pause after a failed `accept`, as when the process has no descriptors left.
 const ACCEPT_RETRY_TIME: Duration = Duration::from_secs(1);
+const FULL_WARNING_INTERVAL: Duration = Duration::from_secs(60);
+const OWNER_RESERVE_CONNECTIONS: usize = 64;
 
 /// A running server. Dropping it closes all connections.
 pub struct HttpServer {
@@ -34,6 +37,8 @@ pub struct HttpServer {
 pub(crate) struct Shared {
     mailbox: Arc<Mailbox>,
     pub(crate) connections: Semaphore,
+    /// For the Unix socket, when all other connections are taken.
+    pub(crate) owner_reserve: Semaphore,
     /// For connections that are not served: in their handshake, or being rejected.
     pub(crate) handshakes: Semaphore,
     connections_max: usize,
@@ -48,6 +53,7 @@ pub(crate) struct Server {
     pub(crate) tls: Option<Arc<ListenerTls>>,
     pub(crate) http2: decube_http2::Server,
     exchanges: Cell<u64>,
+    warned_at: Cell<Option<Instant>>,
 }
 
 impl HttpServer {
@@ -63,14 +69,21 @@ impl HttpServer {
         let shared = Arc::new(Shared {
             mailbox: Arc::default(),
             connections: Semaphore::new(connections_max),
+            owner_reserve: Semaphore::new(OWNER_RESERVE_CONNECTIONS),
             handshakes: Semaphore::new(connections_max),
             connections_max,
             draining: CancellationToken::new(),
             closing: CancellationToken::new(),
         });
         let http2 = http2::new_server(&limits);
-        let server =
-            Server { shared: Arc::clone(&shared), limits, tls, http2, exchanges: Cell::new(0) };
+        let server = Server {
+            shared: Arc::clone(&shared),
+            limits,
+            tls,
+            http2,
+            exchanges: Cell::new(0),
+            warned_at: Cell::new(None),
+        };
         let thread = thread::Builder::new().name("decube-http".into()).spawn(move || {
             let shared = Arc::clone(&server.shared);
             // Dropping the set ends all tasks, and so closes their exchanges.
@@ -130,6 +143,14 @@ impl Drop for HttpServer {
 }
 
 impl Server {
+    pub(crate) fn warn_that_full(&self, address: SocketAddr) {
+        if self.warned_at.get().is_none_or(|time| time.elapsed() >= FULL_WARNING_INTERVAL) {
+            self.warned_at.set(Some(Instant::now()));
+            let limit = self.limits.connections_max;
+            tracing::warn!(%address, limit, "too many connections: new ones are rejected");
+        }
+    }
+
     pub(crate) fn new_exchange(&self, permit: Option<OwnedSemaphorePermit>) -> Arc<Exchange> {
         let id = self.exchanges.replace(self.exchanges.get() + 1);
         Arc::new(Exchange::new(id, Arc::clone(&self.shared.mailbox), permit))

@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Any, Final, NoReturn
 from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import DecubeError, Internal
 from decube.kit.log_file import reopen_logs
+from decube.kit.process.open_files import raise_open_file_limit
 from decube.kit.process.service_manager import notify_systemd
 from decube.kit.tasks import first_error
 
@@ -34,6 +35,7 @@ _SYSTEM_CLOCK = SystemClock()
 
 async def run_until_signal(run: Run) -> None:
     """Run until a signal. Raises the error of the first part that failed."""
+    raise_open_file_limit()
     stop = asyncio.Event()
     ready = asyncio.Event()
     node = asyncio.create_task(run(ready, stop), name="node")

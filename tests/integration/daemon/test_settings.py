@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+import resource
 import socket
 import subprocess
 from typing import TYPE_CHECKING
@@ -17,6 +18,7 @@ from tests.support.node import NodeProcess
 from tests.support.peers import peer
 from tests.support.waiting import WAIT_S_MAX
 
+from decube.client.rest import RestClient
 from decube.pb.decube import decube_pb2, decube_pb2_grpc
 
 if TYPE_CHECKING:
@@ -103,9 +105,12 @@ def test_bodies_connections_and_slow_clients_of_rest_have_limits(
         # the idle ones after the timeout of a second.
         with socket.create_connection((host, int(port)), WAIT_S_MAX) as third:
             assert b" 503 " in third.recv(1024)
+        owner_socket = limited.directory / "data" / "rest.sock"
+        assert RestClient(f"unix:{owner_socket}", WAIT_S_MAX).call("GET", "/node/info")
         for waiting in (first, second):
             response = waiting.recv(1024)
             assert response == b"" or b" 408 " in response
+    assert "too many connections" in limited.last_output()
 
 
 def test_a_grpc_message_above_the_limit_is_rejected(limited: NodeProcess) -> None:
@@ -179,3 +184,11 @@ def test_connections_of_etcd_clients_have_a_limit(tmp_path: Path) -> None:
                 assert second.recv(1) == b"", "the server closes it immediately"
     finally:
         node.kill()
+
+
+def test_a_server_has_more_open_files_than_its_shell(tmp_path: Path) -> None:
+    """It stopped accepting at about 1,000 connections, and its store could not open files."""
+    with NodeProcess(tmp_path, DECUBE_STORE_ENGINE="memory") as node:
+        node.command[:0] = ["prlimit", "--nofile=1024:4096"]
+        node.ensure_started()
+        assert resource.prlimit(node.pid, resource.RLIMIT_NOFILE) == (4096, 4096)

@@ -62,7 +62,7 @@ class RestSettings(Section, frozen=True, kw_only=True):
         ),
     ] = ()
     max_body_bytes: Annotated[int, integer_setting("Maximum size of a request body.")] = _MIB
-    max_connections: Annotated[int, integer_setting("Maximum number of connections.")] = 1024
+    max_connections: Annotated[int, integer_setting("Maximum number of connections.")] = 20_000
     timeout: Annotated[
         Duration,
         Meta(description="Time that a client has to send a request, or to accept a chunk."),
