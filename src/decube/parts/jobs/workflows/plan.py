@@ -229,27 +229,47 @@ class _Planner:
             earlier = self._statuses[fan_out.machines_of].runs
             machines = {entry.executor for entry in earlier if entry.attempt and entry.executor}
         else:
-            spec, executors = self._run.spec, self._snapshot.executors
-            required = required_labels(
-                task_of_step(step, spec.task, spec.step_jobs).requires, "", ()
-            )
             machines = {name for name, entry in kept.items() if entry.state == "SUCCEEDED"}
-            machines |= {
-                name for name, offered in executors.items() if required.items() <= offered.items()
-            }
+            machines |= self._matching_machines(step)
             if len(machines) < fan_out.machines_min:
                 raise Unavailable(
-                    no_executor_reason(required, executors)
+                    no_executor_reason(self._required_labels(step), self._snapshot.executors)
                     or f"machines_min is {fan_out.machines_min}, but {len(machines)} match"
                 )
             machines |= kept.keys()
-        used = sum(len(status.runs) for status in self._statuses.values()) - len(kept)
-        if len(machines) > min(MACHINES_MAX, STEP_RUNS_MAX - used):
+        total = len(machines) + self._count_runs_of_other_steps(step)
+        if len(machines) > MACHINES_MAX or total > STEP_RUNS_MAX:
             raise Invalid(
-                f"{len(machines)} machines match: a step can have {MACHINES_MAX} runs, and a "
-                f"workflow {STEP_RUNS_MAX}"
+                f"{len(machines)} machines match, and all steps need {total} runs: a step can "
+                f"have {MACHINES_MAX} runs, and a workflow {STEP_RUNS_MAX}"
             )
         return sorted(machines)
+
+    def _count_runs_of_other_steps(self, current: Step) -> int:
+        """Count the existing runs, and at the first fan-out also those that will follow.
+
+        So a workflow that is too large fails before it has changed any machine.
+        """
+        counts = {name: len(status.runs) for name, status in self._statuses.items()}
+        if not any(step.fan_out and counts[name] for name, step in self._steps.items()):
+            for name, step in self._steps.items():
+                is_expected = self._statuses[name].state == "WAITING" and not step.conditions
+                if step.fan_out and (is_expected or step is current):
+                    earlier = step.fan_out.machines_of
+                    counts[name] = (
+                        counts[earlier] if earlier else len(self._matching_machines(step))
+                    )
+                elif is_expected and step.approval is None:
+                    counts[name] = 1
+        return sum(counts.values()) - counts[current.name]
+
+    def _matching_machines(self, step: Step) -> set[str]:
+        required, executors = self._required_labels(step).items(), self._snapshot.executors
+        return {name for name, offered in executors.items() if required <= offered.items()}
+
+    def _required_labels(self, step: Step) -> Mapping[str, str]:
+        spec = self._run.spec
+        return required_labels(task_of_step(step, spec.task, spec.step_jobs).requires, "", ())
 
     def _await_approval(self, approval: Approval, status: StepStatus) -> StepStatus:
         if self._run.status.cancelled_by:

@@ -398,3 +398,16 @@ def test_a_plan_with_many_files_and_inputs_is_left_to_a_thread() -> None:
     assert plan_weight(flow.run, Snapshot({}, {}, {}, flow.now)) < LARGE
     flow.end("a", files=tuple(StoredFile(f"r/{number}", "ab", 1) for number in range(100)))
     assert plan_weight(flow.run, Snapshot({}, {}, {}, flow.now)) >= LARGE
+
+
+@pytest.mark.parametrize(("steps", "state"), [(4, "RUNNING"), (5, "FAILED")])
+def test_too_many_runs_fail_the_first_fan_out(
+    steps: int, state: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Machines were left stopped, because only the steps after that exceeded the limit."""
+    monkeypatch.setattr("decube.parts.jobs.workflows.plan.STEP_RUNS_MAX", 20)
+    first = step("s0", fan_out={}, requires={"role": "web"})
+    later = (step(f"s{n}", "s0", fan_out={"machines_of": "s0"}) for n in range(1, steps))
+    flow = PlannedRun(workflow(first, *later))
+    assert flow.states["s0"] == state
+    assert bool(flow.active) == (state == "RUNNING")
