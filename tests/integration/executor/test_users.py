@@ -58,3 +58,14 @@ def test_a_directory_that_jobs_cannot_enter_is_rejected(
     executor.start("--user", "nobody")
     assert executor.wait() == 22
     assert "the user of the jobs cannot enter" in executor.output.read_text()
+
+
+def test_the_umask_and_file_limit_of_a_shell_do_not_stop_jobs(
+    server: JobServer, open_directory: Path, executor: ExecutorProcess
+) -> None:
+    wrapper = open_directory / "decube"
+    wrapper.write_text(f'#!/bin/sh\numask 077; ulimit -Sn 1024; exec {executor.program} "$@"\n')
+    wrapper.chmod(0o700)
+    executor.program, executor.directory = wrapper, open_directory / "new" / "executor"
+    executor.start("--user", "nobody", "--capacity", "600")
+    assert int(server.wait(server.submit("sh", "-c", "ulimit -Sn")).log) > 1024

@@ -43,7 +43,7 @@ class ExecutorProcess:
                 stdin=subprocess.DEVNULL,
                 stdout=output,
                 stderr=output,
-                cwd=self.directory.parent,
+                cwd=self.output.parent,
                 preexec_fn=restore_signals,  # noqa: PLW1509 - it only calls the system
             )
 

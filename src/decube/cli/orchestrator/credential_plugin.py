@@ -103,7 +103,9 @@ def _run_relay(relay: RelayConfig, listener: socket.socket) -> NoReturn:
         import asyncio
 
         from decube.client.kubernetes.relay import Relay
+        from decube.kit.process.open_files import raise_open_file_limit
 
+        raise_open_file_limit()
         asyncio.run(Relay(relay.servers, relay.ca, relay.cluster_id).run(listener, _IDLE_S_MAX))
     finally:
         os._exit(0)

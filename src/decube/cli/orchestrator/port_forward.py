@@ -73,7 +73,9 @@ def port_forward(
 
     async def work(session: Session) -> None:
         from decube.client.kubernetes.pod_streams import PortForwarder
+        from decube.kit.process.open_files import raise_open_file_limit
 
+        raise_open_file_limit()
         obj, (selected, *_) = await select_pods(session, pod)
         require_running(selected)
         resolved = [resolve_ports(mapping, obj, selected) for mapping in mappings]

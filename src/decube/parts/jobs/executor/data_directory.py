@@ -41,7 +41,10 @@ def lock_data_directory(path: Path, user: JobUser | None) -> Iterator[str]:
     `StartFailure` at the end, if the directory was deleted meanwhile.
     """
     try:
+        new_parents = [parent for parent in path.parents if not parent.exists()]
         path.mkdir(parents=True, exist_ok=True)
+        for parent in new_parents if user else ():
+            parent.chmod(0o755)  # Whatever the umask is, that user must enter them.
         _reject_foreign_files(path)
         path.chmod(0o700 if user is None else 0o711)
         file = path / _INSTANCE

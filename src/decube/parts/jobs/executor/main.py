@@ -15,6 +15,7 @@ from decube.kit import logging
 from decube.kit.backoff import Backoff
 from decube.kit.errors import Conflict, Unavailable
 from decube.kit.log_file import Rotation, reopen_logs
+from decube.kit.process.open_files import raise_open_file_limit
 from decube.kit.tasks import cancel_and_wait
 from decube.parts.jobs.executor.client import ExecutorClient, TokenSource
 from decube.parts.jobs.executor.data_directory import lock_data_directory, wait_until_deleted
@@ -38,6 +39,8 @@ if TYPE_CHECKING:
 
 _SIGNALS: Final = (signal.SIGTERM, signal.SIGINT)
 _ALL_FEATURES: Final = (OUTPUTS_FEATURE, FILES_FEATURE)
+_JOBS_WITH_DEFAULT_FILES_MAX: Final = 200
+"""These fit into 1,024 open files. Jobs inherit a higher limit, which `select` cannot handle."""
 _log = structlog.get_logger("decube.executor")
 
 
@@ -49,6 +52,8 @@ def run(options: ExecutorOptions) -> int:
         output=options.log_output,
         rotation=Rotation(max_size_bytes=options.log_bytes_max),
     )
+    if options.capacity * options.count > _JOBS_WITH_DEFAULT_FILES_MAX:
+        raise_open_file_limit()
     user = options.job_user()
     with (
         lock_data_directory(options.directory(), user) as instance,

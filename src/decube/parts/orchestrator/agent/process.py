@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import gc
+import os
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
@@ -99,6 +100,7 @@ def run(client_config: ClientConfig, options: AgentOptions, ready: Callable[[str
     gc.set_threshold(*GC_THRESHOLDS)
     use_single_malloc_arena()
     raise_open_file_limit()  # Each watch of a pod is a relayed connection.
+    os.umask(0o022)  # As under systemd: the users of pods must enter a new `hostPath`.
     with lock_directory(options.data, "an agent"):
         save_node_name(options.data, options.name)
         run_until_signal(_run_agent_components(client_config, options, ready))
