@@ -127,15 +127,6 @@ async def test_a_missing_log_differs_from_an_empty_one(api: Api) -> None:
     assert (await api.client.get(PATH)).headers["decube-log-missing"] == "false"
 
 
-async def test_a_missing_log_is_not_waited_for(api: Api, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Following a workflow took six seconds for each of its runs."""
-    monkeypatch.setattr("decube.parts.jobs.logs.reader.RUN_POLL_INTERVAL_S", 3600)
-    exited_at = SystemClock().now() - timedelta(hours=1)
-    api.runs[str(RUN)] = RunState(1, is_over=True, exited_at=exited_at)
-    response = await api.client.get(PATH, params={"follow": "true"})
-    assert (response.status_code, response.content) == (200, b"")
-
-
 async def test_an_executor_appends_to_many_logs_at_once(api: Api) -> None:
     appends = [
         {"run": str(RUN), "attempt": 1, "offset": 0, "content": "b25lCg==", "end": True},

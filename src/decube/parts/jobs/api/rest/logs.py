@@ -90,7 +90,6 @@ class _LogInfo(NamedTuple):
 
     size: int
     is_complete: bool
-    is_missing: bool
     headers: tuple[Header, ...]
 
 
@@ -217,7 +216,7 @@ class LogRoutes:
             (b"decube-log-missing", b"true" if is_missing else b"false"),
             (b"decube-run-over", b"true" if log.is_run_over else b"false"),
         )
-        return _LogInfo(size, is_complete, is_missing, headers)
+        return _LogInfo(size, is_complete, headers)
 
     async def _stream_log(self, log: SelectedLog, offset: int, *, has_events: bool) -> ASGIApp:
         """Return a response that follows a log, or a 204 that stops a browser from reconnecting."""
@@ -231,10 +230,7 @@ class LogRoutes:
                 sink = WebSocketSink(scope, send, self._cors, offset)
             elif has_events:
                 sink = ServerSentEventSink(send, log.id, offset)
-            reader = self._reader
-            chunks = (
-                reader.chunks(log.id, 0, 0) if info.is_missing else reader.follow(log.id, offset)
-            )
+            chunks = self._reader.follow(log.id, offset)
             await send_log(chunks, sink, AsgiExchange(scope, receive, send), self._streams)
 
         return stream
