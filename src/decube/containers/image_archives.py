@@ -44,6 +44,7 @@ def decompress_archive(file: Path, scratch: Path) -> Path:
             start = source.read(max(map(len, _OPENERS_BY_MAGIC)))
         for magic, open_compressed in _OPENERS_BY_MAGIC.items():
             if start.startswith(magic):
+                scratch.touch(mode=0o600)
                 with open_compressed(file) as compressed, scratch.open("wb") as target:
                     shutil.copyfileobj(compressed, target)
                 return scratch

@@ -31,6 +31,7 @@ from decube.kit.files import replace_file
 from decube.kit.net.addresses import Address, parse_address
 from decube.kit.net.ip_families import socket_family_of
 from decube.kit.net.unix_sockets import OWNER_SOCKET
+from decube.kit.process.open_files import open_file_limit
 from decube.kit.version import product_version
 from decube.model.reserved_keys import OWNER_TOKEN_FILE
 from decube.serving.listening import resolve_address
@@ -201,7 +202,7 @@ class Listeners:
             cors_headers=rest.cors_headers,
             allowed_hosts=rest.allowed_hosts,
             body_bytes_max=rest.max_body_bytes,
-            connections_max=rest.max_connections,
+            connections_max=min(rest.max_connections, open_file_limit() // 2),
             timeout_s=rest.timeout.seconds,
             certificate=self._certificates.for_listener("rest"),
             handshake_timeout_s=self._settings.security.handshake_timeout.seconds,

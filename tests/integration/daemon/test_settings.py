@@ -7,6 +7,7 @@ import re
 import resource
 import socket
 import subprocess
+from contextlib import ExitStack
 from typing import TYPE_CHECKING
 
 import grpc
@@ -189,6 +190,11 @@ def test_connections_of_etcd_clients_have_a_limit(tmp_path: Path) -> None:
 def test_a_server_has_more_open_files_than_its_shell(tmp_path: Path) -> None:
     """It stopped accepting at about 1,000 connections, and its store could not open files."""
     with NodeProcess(tmp_path, DECUBE_STORE_ENGINE="memory") as node:
-        node.command[:0] = ["prlimit", "--nofile=1024:4096"]
+        node.command[:0] = ["prlimit", "--nofile=256:512"]
         node.ensure_started()
-        assert resource.prlimit(node.pid, resource.RLIMIT_NOFILE) == (4096, 4096)
+        assert resource.prlimit(node.pid, resource.RLIMIT_NOFILE) == (512, 512)
+        address = "127.0.0.1", node.ports["rest"]
+        with ExitStack() as stack:
+            for _ in range(300):
+                last = stack.enter_context(socket.create_connection(address, WAIT_S_MAX))
+            assert b" 503 " in last.recv(1024)

@@ -62,7 +62,9 @@ class RestSettings(Section, frozen=True, kw_only=True):
         ),
     ] = ()
     max_body_bytes: Annotated[int, integer_setting("Maximum size of a request body.")] = _MIB
-    max_connections: Annotated[int, integer_setting("Maximum number of connections.")] = 20_000
+    max_connections: Annotated[
+        int, integer_setting("Maximum number of connections; at most half of the open files.")
+    ] = 8192
     timeout: Annotated[
         Duration,
         Meta(description="Time that a client has to send a request, or to accept a chunk."),

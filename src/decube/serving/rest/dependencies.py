@@ -48,7 +48,7 @@ class RestOptions:
     allowed_hosts: tuple[str, ...] = ()
     body_bytes_max: int = 1024 * 1024
     header_bytes_max: int = 32 * 1024
-    connections_max: int = 20_000
+    connections_max: int = 8192
     timeout_s: float = 15.0
     keep_alive_s: float = 75.0
     bookmark_interval_s: float = 30.0

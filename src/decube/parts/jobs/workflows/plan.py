@@ -30,6 +30,7 @@ from decube.parts.jobs.workflows.approvals import deadline_of
 from decube.parts.jobs.workflows.children import build_child
 from decube.parts.jobs.workflows.conditions import (
     FAILED_STATES,
+    is_satisfied,
     outcome_of,
     unmet_condition,
     unmet_when,
@@ -248,20 +249,35 @@ class _Planner:
     def _count_runs_of_other_steps(self, current: Step) -> int:
         """Count the existing runs, and at the first fan-out also those that will follow.
 
-        So a workflow that is too large fails before it has changed any machine.
+        So a workflow that is too large fails at its start, and not with its machines half changed.
         """
         counts = {name: len(status.runs) for name, status in self._statuses.items()}
         if not any(step.fan_out and counts[name] for name, step in self._steps.items()):
-            for name, step in self._steps.items():
-                is_expected = self._statuses[name].state == "WAITING" and not step.conditions
-                if step.fan_out and (is_expected or step is current):
-                    earlier = step.fan_out.machines_of
-                    counts[name] = (
-                        counts[earlier] if earlier else len(self._matching_machines(step))
-                    )
-                elif is_expected and step.approval is None:
-                    counts[name] = 1
+            for step in (current, *self._expected_steps()):
+                if step.fan_out is None:
+                    continue
+                earlier = step.fan_out.machines_of
+                counts[step.name] = (
+                    counts[earlier] if earlier else len(self._matching_machines(step))
+                )
         return sum(counts.values()) - counts[current.name]
+
+    def _expected_steps(self) -> Iterator[Step]:
+        """Yield the waiting steps that are certain to run, if no further step fails."""
+        succeeding: set[str] = set()
+        for name, step in self._steps.items():
+            status = self._statuses[name]
+            if status.state != "WAITING":
+                if not status.finished_at or is_satisfied(step, status):
+                    succeeding.add(name)
+            elif step.when == "always" or (
+                step.when == "success"
+                and succeeding.issuperset(step.needs)
+                and not self._run.status.cancelled_by
+            ):
+                succeeding.add(name)
+                if not step.conditions:
+                    yield step
 
     def _matching_machines(self, step: Step) -> set[str]:
         required, executors = self._required_labels(step).items(), self._snapshot.executors

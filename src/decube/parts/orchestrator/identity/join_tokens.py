@@ -141,7 +141,8 @@ class JoinTokenManager:
             stored = _decode_join_token_secret(secret)
             if stored is not None and stored.expires <= self._clock.now():
                 options = DeleteOptions(preconditions={"uid": uid_of(secret)})
-                with suppress(StatusError):  # A concurrent request may have deleted it.
+                # A concurrent request may have deleted it. Otherwise, the next one tries again.
+                with suppress(StatusError):
                     await self._registry.delete(SECRETS, _NAMESPACE, name_of(secret), options)
 
 

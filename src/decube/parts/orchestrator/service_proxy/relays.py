@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import resource
 import socket
 import struct
 from collections import Counter
@@ -11,6 +10,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.kit.net.ip_families import socket_family_of
+from decube.kit.process.open_files import open_file_limit
 from decube.kit.tasks import finish_or_cancel, run_all
 
 if TYPE_CHECKING:
@@ -39,7 +39,7 @@ class TcpRelay:
     """
 
     def __init__(self, on_rejection: Callable[[str], None] = lambda _: None) -> None:
-        descriptors_max = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
+        descriptors_max = open_file_limit()
         self.connections_max = min(_TCP_CONNECTIONS_MAX, descriptors_max // 4)
         self._on_rejection = on_rejection
         self._connections: dict[asyncio.Task[None], str] = {}

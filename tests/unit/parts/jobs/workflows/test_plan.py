@@ -408,6 +408,7 @@ def test_too_many_runs_fail_the_first_fan_out(
     monkeypatch.setattr("decube.parts.jobs.workflows.plan.STEP_RUNS_MAX", 20)
     first = step("s0", fan_out={}, requires={"role": "web"})
     later = (step(f"s{n}", "s0", fan_out={"machines_of": "s0"}) for n in range(1, steps))
-    flow = PlannedRun(workflow(first, *later))
+    undo = step("undo", "s0", when="failure", fan_out={"machines_of": "s0"})
+    flow = PlannedRun(workflow(first, *later, undo, step("check", "undo", fan_out={})))
     assert flow.states["s0"] == state
     assert bool(flow.active) == (state == "RUNNING")

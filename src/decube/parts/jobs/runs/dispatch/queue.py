@@ -41,9 +41,9 @@ if TYPE_CHECKING:
 
 _SLOT_CONFLICT_DELAY: Final = timedelta(seconds=0.1)
 _SHORT_RUN: Final = timedelta(seconds=1)
-_SHORT_STREAK_MIN: Final = 20
-"""Only then do a job's runs share executors. A long job can also end early, as when it fails."""
 """Runs that finish within this time of their assignment are batched onto one executor."""
+_SHORT_STREAK_MIN: Final = 20
+"""So many in a row must be short, because a long job can also end early, as when it fails."""
 _USERS_KEPT_MAX: Final = 10_000
 _REQUEUE_BATCH_SIZE: Final = 500
 

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import os
-import resource
 import time
 from collections import Counter
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from decube.kit.process.open_files import open_file_limit
 from decube.kit.prometheus_text import MetricsPage
 from decube.parts.orchestrator.agent.host_stats import read_boot_time_s
 from decube.parts.orchestrator.agent.kubelet_api.volume_stats import FilesystemStats
@@ -105,6 +105,6 @@ def _add_process_metrics(page: MetricsPage) -> None:
         ("virtual_memory_bytes", "Its virtual memory", int(fields[_VIRTUAL_BYTES_FIELD])),
         ("start_time_seconds", "Its start as a Unix time", started_s),
         ("open_fds", "Its open files", len(list(Path("/proc/self/fd").iterdir()))),
-        ("max_fds", "Its limit of open files", resource.getrlimit(resource.RLIMIT_NOFILE)[0]),
+        ("max_fds", "Its limit of open files", open_file_limit()),
     ):
         page.add(f"process_{name}", help_text, [("", value)])
