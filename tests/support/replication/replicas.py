@@ -116,12 +116,12 @@ class Replica(NodeProcess):
 def lone_standby(directory: Path, **settings: str) -> Iterator[Replica]:
     """Run a standby that has data, but no primary."""
     with Replica(directory, "alone", "standby", free_port()) as standby:
-        role = standby.environment
+        role = {**standby.environment, **settings}
         standby.environment = {**role, "DECUBE_REPLICATION_ROLE": "none"}
         standby.ensure_started()
         standby.put("kept")
         standby.stop()
-        standby.environment = {**role, **settings}
+        standby.environment = role
         standby.set_peers(f"127.0.0.1:{free_port()}")
         standby.ensure_started()
         yield standby
