@@ -47,14 +47,7 @@ class Snapshot:
     async def get(self, table: OpenTable[Any], keys: Sequence[bytes]) -> list[KeyValue | None]:
         """Read a page of rows by their keys."""
         del table
-        ranges = [KeyRange(key) for key in keys]
-        # Only reads of a chosen revision can be concurrent.
-        if len(keys) > RANGES_PER_READ and self.revision and not self._is_local:
-            starts = range(0, len(keys), RANGES_PER_READ)
-            reads = (self._read(ranges[start : start + RANGES_PER_READ], 0) for start in starts)
-            results = [result for batch in await run_all(*reads) for result in batch]
-        else:
-            results = await self._read(ranges, 0)
+        results = await self._read([KeyRange(key) for key in keys], 0)
         return [result.kvs[0] if result.kvs else None for result in results]
 
     async def first_pages(
@@ -117,16 +110,22 @@ class Snapshot:
 
         In this process, a read takes microseconds, but a transaction waits for earlier writes.
         """
-        results: list[RangeResult] = []
         size = 1 if self._is_local else RANGES_PER_READ
-        for start in range(0, len(ranges), size):
-            reads = [self._request(keys, limit) for keys in ranges[start : start + size]]
-            if len(reads) == 1:
-                results.append(await self._store.range(reads[0]))
-            else:
-                response = await self._store.txn(Txn(success=tuple(reads)))
-                results += [read for read in response.results if isinstance(read, RangeResult)]
-            self.revision = self.revision or results[-1].revision
+        batches = [ranges[start : start + size] for start in range(0, len(ranges), size)]
+        reads = (self._read_batch(batch, limit) for batch in batches)
+        # Only reads of a chosen revision can be concurrent.
+        if len(batches) > 1 and self.revision and not self._is_local:
+            return [result for batch in await run_all(*reads) for result in batch]
+        return [result for read in reads for result in await read]
+
+    async def _read_batch(self, ranges: Sequence[KeyRange], limit: int) -> list[RangeResult]:
+        reads = tuple(self._request(keys, limit) for keys in ranges)
+        if len(reads) == 1:
+            results = [await self._store.range(reads[0])]
+        else:
+            response = await self._store.txn(Txn(success=reads))
+            results = [read for read in response.results if isinstance(read, RangeResult)]
+        self.revision = self.revision or results[-1].revision
         return results
 
     def _request(self, keys: KeyRange, limit: int, *, keys_only: bool = False) -> RangeRequest:
