@@ -1,7 +1,7 @@
 """Blocking requests to third parties, such as identity providers, S3 and cloud APIs.
 
-They respect `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY`. They never follow redirects, so credentials
-reach only the intended server.
+They respect `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY`; as in Go, loopback addresses bypass the
+proxy. They never follow redirects, so credentials reach only the intended server.
 """
 
 from __future__ import annotations
@@ -11,8 +11,10 @@ from http.client import HTTPException
 from typing import TYPE_CHECKING
 from urllib import request
 from urllib.error import URLError
+from urllib.parse import urlsplit
 
 from decube.kit.crypto.trust import client_context
+from decube.kit.net.addresses import Address
 
 if TYPE_CHECKING:
     import ssl
@@ -36,7 +38,8 @@ def open_url(  # noqa: PLR0913 - the parts of a request
     `ValueError` for an invalid URL or header.
     """
     opener = request.OpenerDirector()
-    proxies = request.getproxies()
+    is_loopback = Address(urlsplit(url).hostname or "", 0).is_loopback
+    proxies = {} if is_loopback else request.getproxies()
     opener.add_handler(request.ProxyHandler(proxies))
     # Loading the system's CAs is slow, so plain HTTP does it only for a proxy with TLS.
     if _is_https(url) or (tls is None and _is_https(proxies.get("http", ""))):

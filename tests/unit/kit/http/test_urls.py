@@ -21,7 +21,7 @@ def test_plain_http_goes_through_a_proxy_with_tls(
         monkeypatch.setenv("SSL_CERT_FILE", str(ca.ca_file))
         monkeypatch.setenv("http_proxy", f"https://{proxy}")
         monkeypatch.setenv("no_proxy", "")
-        url = f"http://{proxy}/file"
+        url = "http://files.test/file"  # Only the proxy sees this name.
         with open_url(url, timeout_s=30) as response:
             assert response.read().decode() == url, "only a proxy gets the whole URL"
         required = client_context(ca_file=ca.ca_file)
@@ -30,3 +30,11 @@ def test_plain_http_goes_through_a_proxy_with_tls(
             open_url(url, timeout_s=30, tls=required),
         ):
             pass
+
+
+def test_a_loopback_address_bypasses_the_proxy(monkeypatch: pytest.MonkeyPatch) -> None:
+    with responding(lambda request: send(request, request.path.encode())) as server:
+        monkeypatch.setenv("http_proxy", f"http://{server}")
+        monkeypatch.setenv("no_proxy", "")
+        with open_url(f"http://{server}/file", timeout_s=30) as response:
+            assert response.read() == b"/file", "a proxy would get the whole URL"
