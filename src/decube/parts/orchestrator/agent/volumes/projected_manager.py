@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING, Final
 from decube.client.kubernetes.informer import Informer
 from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.errors import DecubeError, Denied, Exhausted
-from decube.kit.tasks import run_all, wait_at_most
+from decube.kit.tasks import map_in_batches, run_all, wait_at_most
 from decube.parts.orchestrator.agent.fs_group import pod_fs_group
 from decube.parts.orchestrator.agent.mounts import mount_tmpfs
 from decube.parts.orchestrator.agent.references import PodConfigError
@@ -139,8 +139,9 @@ class ProjectedVolumeManager:
         if managers := [manager for volume in volumes for manager in volume.certificates]:
             outcomes = run_all(*(manager.has_outcome.wait() for manager in managers))
             await wait_at_most(outcomes, _SIGNER_WAIT_S_MAX)
-        for volume in volumes:
-            await self._fetch_sources_and_write_volume(volume, is_in_use=False)
+        write = partial(self._fetch_sources_and_write_volume, is_in_use=False)
+        async for _, written in map_in_batches(volumes, write, at_once=_CONCURRENT_WRITES):
+            written.result()
 
     @asynccontextmanager
     async def write_volume_if_missing_and_block_updates(
