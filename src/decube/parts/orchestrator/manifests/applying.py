@@ -12,7 +12,7 @@ import msgspec
 
 from decube.kit.offload import estimate_json_cost
 from decube.parts.orchestrator.manifests.files import Manifest, ManifestSourceFileInfo
-from decube.parts.orchestrator.model.errors import StatusError, bad_request, conflict
+from decube.parts.orchestrator.model.errors import StatusError, bad_request, conflict, ignore_status
 from decube.parts.orchestrator.registry.apply import server_side_apply
 from decube.parts.orchestrator.registry.options import WriteOptions
 
@@ -95,9 +95,6 @@ def _resolve_manifest_kind(kinds: Iterable[ResourceKind], item: Object) -> Resou
 async def _read_applied_manifest_annotations(
     registry: Registry, kind: ResourceKind, key: ObjectKey
 ) -> ManifestSourceFileInfo:
-    try:
+    with ignore_status("NotFound"):
         return ManifestSourceFileInfo.from_annotations(await registry.get(kind, *key))
-    except StatusError as error:
-        if error.reason != "NotFound":
-            raise
-        return ManifestSourceFileInfo()
+    return ManifestSourceFileInfo()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING, Any, Final, Literal
 
 from decube.kit.documents.limits import shorten_for_message
@@ -75,6 +76,17 @@ class StatusError(Exception):
             **({"details": self.details} if self.details else {}),
             "code": self.code,
         }
+
+
+class ignore_status(AbstractContextManager[None]):  # noqa: N801 - like `contextlib.suppress`
+    """Suppresses a `StatusError` with one reason, like `client.IgnoreNotFound`."""
+
+    def __init__(self, reason: Reason) -> None:
+        self._reason = reason
+
+    def __exit__(self, _type: object, error: BaseException | None, _traceback: object) -> bool:
+        """Return whether the error has the reason."""
+        return isinstance(error, StatusError) and error.reason == self._reason
 
 
 def _status_details(kind: ResourceKind, name: str) -> dict[str, str]:

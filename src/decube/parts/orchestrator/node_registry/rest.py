@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final, TypeVar, cast
 
 import msgspec
 
-from decube.parts.orchestrator.model.errors import StatusError
+from decube.parts.orchestrator.model.errors import StatusError, ignore_status
 from decube.parts.orchestrator.model.kinds import LEASES, NODES, ResourceKind
 from decube.parts.orchestrator.model.namespaces import NODE_LEASE_NAMESPACE
 from decube.parts.orchestrator.node_registry.nodes import (
@@ -108,23 +108,17 @@ class LegacyNodeHeartbeatRoutes:
         return await self._registry.update(NODES, ("", sent.name), change, options)
 
     async def _create_node_if_missing(self, user: User, registered: AllowedHeartbeatNode) -> None:
-        try:
+        with ignore_status("AlreadyExists"):
             options = WriteOptions(user=user, manager=_MANAGER)
             await self._registry.create(NODES, new_tainted_node_from_config(registered), options)
-        except StatusError as error:
-            if error.reason != "AlreadyExists":
-                raise
 
     async def _get_object_or_empty(
         self, kind: ResourceKind[ObjectT], namespace: str, name: str
     ) -> ObjectT:
         """Return an object, or an empty one if it does not exist."""
-        try:
+        with ignore_status("NotFound"):
             return await self._registry.get(kind, namespace, name)
-        except StatusError as error:
-            if error.reason != "NotFound":
-                raise
-            return cast(ObjectT, {})
+        return cast(ObjectT, {})
 
     def _build_legacy_status_response(
         self, node: Node, registered: AllowedHeartbeatNode

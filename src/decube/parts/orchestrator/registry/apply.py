@@ -13,6 +13,7 @@ from decube.parts.orchestrator.model.errors import (
     apply_conflict_error,
     bad_request,
     conflict,
+    ignore_status,
 )
 from decube.parts.orchestrator.model.kinds import NODES
 from decube.parts.orchestrator.model.schema.json_values import deep_copy
@@ -96,11 +97,8 @@ async def server_side_apply(  # noqa: PLR0913 - the parts of a request
         new["metadata"].pop("resourceVersion", None)
         if kind is NODES and "TaintNodesByCondition" not in registry.disabled_plugins:
             new = with_not_ready_taint(new)
-        try:
+        with ignore_status("AlreadyExists"):
             return await registry.create(kind, new, options), True
-        except StatusError as create_error:
-            if create_error.reason != "AlreadyExists":
-                raise
     raise conflict(kind, key[1])
 
 

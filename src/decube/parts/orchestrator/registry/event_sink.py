@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, cast
 
-from decube.parts.orchestrator.model.errors import StatusError
+from decube.parts.orchestrator.model.errors import ignore_status
 from decube.parts.orchestrator.model.kinds import EVENTS
 from decube.parts.orchestrator.model.metadata import ObjectKey, name_of
 from decube.parts.orchestrator.registry.options import WriteOptions
@@ -41,13 +41,10 @@ class RegistryEventSink:
         def with_event_count(event: Event) -> Event:
             return {**event, "count": count, "lastTimestamp": last_timestamp}
 
-        try:
+        with ignore_status("NotFound"):
             await self._registry.update(EVENTS, key, with_event_count, WriteOptions())
-        except StatusError as error:
-            if error.reason != "NotFound":
-                raise
-            return False
-        return True
+            return True
+        return False
 
     def _with_generated_name_and_source(self, event: Event) -> Event:
         """Return an Event with its name, source and default values filled in."""

@@ -13,6 +13,7 @@ import re
 import zlib
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from decube.kit.http.negotiation import GZIP_WINDOW_BITS
 from decube.kit.offload import offload
 
 if TYPE_CHECKING:
@@ -59,7 +60,7 @@ _CORS_HEADERS: Final = frozenset(
 _ENCODING_HEADERS: Final = (b"content-encoding", b"content-length")
 _BYTES_PER_TAG: Final = 20
 """Estimates the cost of a page, so that a large one does not hold up other requests."""
-_WINDOW_BITS: Final[Mapping[bytes, int]] = {b"gzip": 31, b"deflate": 15}
+_WINDOW_BITS: Final[Mapping[bytes, int]] = {b"gzip": GZIP_WINDOW_BITS, b"deflate": zlib.MAX_WBITS}
 
 
 class LinkRewriter(NamedTuple):

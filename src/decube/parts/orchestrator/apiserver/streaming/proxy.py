@@ -20,7 +20,7 @@ from decube.parts.orchestrator.apiserver.streaming.agent_connections import (
     pod_reference_for_agent,
     relay_agent_response_to_client,
 )
-from decube.parts.orchestrator.model.errors import StatusError, bad_request
+from decube.parts.orchestrator.model.errors import StatusError, bad_request, ignore_status
 from decube.parts.orchestrator.model.kinds import ENDPOINTS, NODES, PODS, SERVICES
 from decube.parts.orchestrator.model.metadata import name_of
 from decube.parts.orchestrator.model.nodes import KUBELET_PORT, is_simulated, kubelet_port_of
@@ -174,12 +174,9 @@ class ProxyHandler:
 
     async def _get_endpoints(self, namespace: str, name: str) -> Endpoints:
         """Return a Service's Endpoints, or empty ones before its controller has written them."""
-        try:
+        with ignore_status("NotFound"):
             return await self._registry.get(ENDPOINTS, namespace, name)
-        except StatusError as error:
-            if error.reason != "NotFound":
-                raise
-            return {}
+        return {}
 
 
 def proxy_backend_path(target: ResourceRequest, request: ApiRequest) -> str:

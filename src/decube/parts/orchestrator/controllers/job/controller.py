@@ -62,7 +62,7 @@ from decube.parts.orchestrator.model.conditions import (
     is_condition_true,
     with_condition,
 )
-from decube.parts.orchestrator.model.errors import StatusError
+from decube.parts.orchestrator.model.errors import ignore_status
 from decube.parts.orchestrator.model.kinds import JOBS, PODS
 from decube.parts.orchestrator.model.metadata import (
     ObjectKey,
@@ -349,12 +349,9 @@ class JobPodFinalizerController(Controller[Pod]):
             )
 
         async def is_owner_job_gone_or_finished(registry: Registry) -> bool:
-            try:
+            with ignore_status("NotFound"):
                 return not is_owner_job_unfinished(await registry.get(JOBS, *job_key))
-            except StatusError as error:
-                if error.reason != "NotFound":
-                    raise
-                return True
+            return True
 
         if is_owner_job_unfinished(snapshot.get(JOBS, *job_key)):
             return ReconcilePlan()

@@ -15,7 +15,7 @@ from decube.parts.orchestrator.controllers.garbage_collector.aggregated import (
     aggregated_resource_clients,
 )
 from decube.parts.orchestrator.controllers.namespace.conditions import RemainingNamespaceContent
-from decube.parts.orchestrator.model.errors import StatusError
+from decube.parts.orchestrator.model.errors import StatusError, ignore_status
 from decube.parts.orchestrator.usage.kinds import METRICS_API_GROUPS
 
 if TYPE_CHECKING:
@@ -76,8 +76,5 @@ async def _delete_namespace_objects_of_kind(
 async def _delete_ignoring_not_found(
     remote: AggregatedResourceClient, namespace: str, name: str
 ) -> None:
-    try:
+    with ignore_status("NotFound"):
         await remote.delete(namespace, name, "Background", {})
-    except StatusError as error:
-        if error.reason != "NotFound":
-            raise
