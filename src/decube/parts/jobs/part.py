@@ -270,7 +270,6 @@ class JobsPart(Part):
             if is_leader():
                 await self._storage.free_slots()
                 await delete_expired_failures(self._needs.store, self._clock.now())
-            while is_leader() and await history.remove(self._clock.now() - retention):
-                pass
+                await history.remove(self._clock.now() - retention, is_leader)
             if is_leader():
                 await indexer.maintain()

@@ -32,7 +32,7 @@ from decube.store.pages import last_page
 from decube.store.types import Delete, KeyRange, KeyValue, RangeRequest, RangeResult, Revision, Txn
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Sequence
+    from collections.abc import AsyncIterator, Callable, Sequence
     from datetime import datetime
 
     from decube.objects.codec import UnreadableRows
@@ -211,19 +211,14 @@ class RunHistory:
                 rows = await self._storage.rows(run_ids[max(0, end - BATCH_MAX) : end])
                 yield [row for row in rows if row is not None]
 
-    async def remove(self, older_than: datetime) -> tuple[str, ...]:
-        """Delete one batch of the runs that finished before a time, and return their ids."""
+    async def remove(self, older_than: datetime, is_leader: Callable[[], bool]) -> None:
+        """Delete the runs that finished before a time, in batches, while this server leads."""
         cutoff = rfc3339_micro(older_than)
-        start, end = (
-            FINISHED_RUNS.scope().key,
-            f"{FINISHED_RUNS.root}{lowest_id_at(older_than)}".encode(),
-        )
-        while start < end:
-            page = await self._store.range(
-                RangeRequest(range=KeyRange(start, end), limit=_REMOVAL_PAGE_SIZE)
-            )
-            if not page.kvs:
-                break
+        end = f"{FINISHED_RUNS.root}{lowest_id_at(older_than)}".encode()
+        async for batch in self._removal_batches(FINISHED_RUNS.scope().key, end):
+            if not is_leader():
+                return
+            page = await self._store.range(RangeRequest(range=batch, limit=_REMOVAL_PAGE_SIZE))
             runs = [self._storage.decode_or_report(row) for row in page.kvs]
             old = [run for run in runs if run and run.status.finished_at < cutoff]
             if old:
@@ -231,9 +226,19 @@ class RunHistory:
                 keys += {idempotency_key(run.spec) for run in old if run.spec.idempotency_key}
                 keys += [key for run in old for key in index_entries(run, is_finished=True)]
                 await self._store.txn(Txn(success=tuple(Delete(KeyRange(key)) for key in keys)))
-                return tuple(run.metadata.name for run in old)
+
+    async def _removal_batches(self, start: bytes, end: bytes) -> AsyncIterator[KeyRange]:
+        """Split a key range, because etcd visits all keys of a range, whatever the read's limit."""
+        while start < end:
+            page = await self._store.range(
+                RangeRequest(range=KeyRange(start, end), limit=_KEY_PAGE_SIZE, keys_only=True)
+            )
+            for first in range(0, len(page.kvs), _REMOVAL_PAGE_SIZE):
+                rows = page.kvs[first : first + _REMOVAL_PAGE_SIZE]
+                yield KeyRange(rows[0].key, rows[-1].key + b"\0")
+            if not page.more or not page.kvs:
+                return
             start = page.kvs[-1].key + b"\0"
-        return ()
 
 
 async def _pages(read: RangeReader, keys: KeyRange, size: int) -> AsyncIterator[Sequence[KeyValue]]:

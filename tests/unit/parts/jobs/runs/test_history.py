@@ -1,38 +1,44 @@
-"""Lists of runs, the newest first."""
+"""Lists of runs, the newest first, and the removal of old ones."""
 
 from __future__ import annotations
 
+from datetime import timedelta
 from typing import TYPE_CHECKING
 
 import pytest
 from tests.support.jobs.queued_runs import IDS
 from tests.support.store.backends import embedded
 
+from decube.kit.clock import SystemClock
 from decube.model.metadata import ObjectMeta
+from decube.model.timestamps import rfc3339_micro
 from decube.objects.codec import Codec, UnreadableRows
 from decube.parts.jobs.runs.history import RunHistory, RunQuery
 from decube.parts.jobs.runs.storage import FINISHED_RUNS
 from decube.parts.jobs.runs.transactions import BATCH_MAX
-from decube.parts.jobs.runs.types import Run, RunSpec
-from decube.store.types import Put, Txn
+from decube.parts.jobs.runs.types import Run, RunSpec, RunStatus
+from decube.store.types import Put, RangeRequest, Txn
 from decube.store.wrappers import DelegatingStore
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
-    from decube.store.types import RangeRequest, RangeResult
+    from decube.store.types import RangeResult
 
 NUMBER = 2000
 
 
 class CountingStore(DelegatingStore):
-    """Counts the reads."""
+    """Counts the reads, and the keys in their ranges, which etcd visits whatever the limit."""
 
     reads = 0
+    keys_visited = 0
 
     async def range(self, request: RangeRequest) -> RangeResult:
         self.reads += 1
-        return await super().range(request)
+        result = await super().range(request)
+        self.keys_visited += result.count
+        return result
 
 
 @pytest.fixture
@@ -71,3 +77,29 @@ async def test_pages_of_a_filtered_list_have_each_run_once(store: CountingStore)
             break
     assert len(names) == NUMBER - 4
     assert names == sorted(set(names), reverse=True)
+
+
+async def test_removal_visits_each_run_a_few_times_and_keeps_those_that_finished_late(
+    store: CountingStore, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Each batch of 25 made etcd count all expired runs, and read the kept ones again."""
+    monkeypatch.setattr("decube.parts.jobs.runs.history._KEY_PAGE_SIZE", 710)
+    history, codec = RunHistory(store, UnreadableRows()), Codec(FINISHED_RUNS, UnreadableRows())
+    cutoff = SystemClock().now() + timedelta(days=1)
+    late = (await history.list(RunQuery(job="rare"))).runs
+    for run in late:
+        key = FINISHED_RUNS.key(run.metadata.namespace, run.metadata.name)
+        finished = Run(run.metadata, run.spec, RunStatus(finished_at=rfc3339_micro(cutoff)))
+        await store.txn(Txn(success=(Put(key, codec.encode(finished)),)))
+    store.keys_visited = 0
+    await history.remove(cutoff, lambda: True)
+    assert store.keys_visited <= 3 * NUMBER
+    kept = (await history.list(RunQuery())).runs
+    assert [run.metadata.name for run in kept] == [run.metadata.name for run in late]
+
+
+async def test_removal_stops_when_the_leadership_ends(store: CountingStore) -> None:
+    cutoff, is_leader = SystemClock().now() + timedelta(days=1), iter((True, False))
+    await RunHistory(store, UnreadableRows()).remove(cutoff, lambda: next(is_leader))
+    left = await store.range(RangeRequest(range=FINISHED_RUNS.scope(), count_only=True))
+    assert left.count == NUMBER - 25

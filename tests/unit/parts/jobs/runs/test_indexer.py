@@ -125,7 +125,8 @@ async def test_a_revision_is_deleted_after_its_last_run(store: Store) -> None:
     history = RunHistory(store, UnreadableRows())
     for run_id, copies in ((first, 1), (last, 0)):
         await fail(store, [run_id])
-        assert await history.remove(NOW + timedelta(days=1)) == (run_id,)
+        await history.remove(NOW + timedelta(days=1), lambda: True)
+        assert run_id not in await listed(store)
         await maintain(store)
         assert await copies_of_script(store) == copies
     assert not await rows(store)
