@@ -51,6 +51,8 @@ class SelectedLog(NamedTuple):
     """Whether more bytes can arrive, unless the log has its end."""
     has_exit_code: bool
     """Whether the job is known to have run, and so has had a log."""
+    was_assigned: bool
+    """Whether any executor has had the run."""
 
 
 class RunLogReader:
@@ -87,7 +89,8 @@ class RunLogReader:
             exited_at is not None
             and (self._clock.now() - exited_at).total_seconds() < _LAST_UPLOAD_S_MAX
         )
-        return SelectedLog(log, is_attempt_over, run.is_over, may_grow, exited_at is not None)
+        has_exit_code, was_assigned = exited_at is not None, run.attempt > 0
+        return SelectedLog(log, is_attempt_over, run.is_over, may_grow, has_exit_code, was_assigned)
 
     async def _require_log_readable_here(self, log: LogId, run: RunState) -> None:
         location = self._storage.location
