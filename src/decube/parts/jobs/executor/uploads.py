@@ -38,6 +38,8 @@ if TYPE_CHECKING:
 _CHUNK_BYTES: Final = 1 << 18
 _REQUEST_BYTES_MIN: Final = 1 << 10
 _REQUEST_BYTES: Final = 1 << 19
+_QUICK_REQUEST_S: Final = 2.0
+"""Requests halve after a failure, which a slow link can cause, and double after a quick success."""
 _LOGS_MAX: Final = 500
 _REQUESTS_MAX: Final = (1, 8)
 """The maximum concurrent requests for growing logs, and for last chunks."""
@@ -71,7 +73,7 @@ class LogUploader:
         self._sending: set[LocalAttempt] = set()
         # The requests in flight for growing logs, and for last chunks.
         self._requests = [0, 0]
-        self._request_bytes = _REQUEST_BYTES
+        self._request_bytes = self._request_bytes_max = _REQUEST_BYTES
         self._changed = asyncio.Event()
         self._backoff = Backoff()
         self._retry_at_s = 0.0
@@ -161,11 +163,14 @@ class LogUploader:
         try:
             outcomes = await self._client.append_logs(list(appends.values()))
         except DecubeError as error:
-            if isinstance(error, TooLarge) and self._request_bytes > _REQUEST_BYTES_MIN:
-                self._request_bytes //= 2
+            if isinstance(error, TooLarge) and self._request_bytes_max > _REQUEST_BYTES_MIN:
+                self._request_bytes_max //= 2
             else:
                 self._back_off_uploads(error.message)
+            self._request_bytes = max(self._request_bytes // 2, _REQUEST_BYTES_MIN)
         else:
+            if seconds_since_boot() - began_s < _QUICK_REQUEST_S:
+                self._request_bytes = min(self._request_bytes * 2, self._request_bytes_max)
             self._retry_at_s = 0.0
             for (attempt, append), outcome in zip(appends.items(), outcomes, strict=True):
                 self._handle_upload_outcome(attempt, append, outcome)

@@ -9,7 +9,7 @@ import pytest
 from structlog.testing import capture_logs
 
 from decube.kit.backoff import Backoff, BackoffPolicy
-from decube.kit.errors import NotFound, TooLarge
+from decube.kit.errors import NotFound, TooLarge, Unavailable
 from decube.parts.jobs.executor.attempts import LocalAttempt
 from decube.parts.jobs.executor.uploads import LogUploader
 from decube.parts.jobs.protocol import LogOutcome
@@ -145,3 +145,25 @@ async def test_uploads_back_off_if_even_the_smallest_is_too_large() -> None:
         await done.get()
     running.cancel()
     assert [entry["error"] for entry in logs] == ["for the proxy"]
+
+
+async def test_requests_shrink_on_a_slow_link_and_grow_again() -> None:
+    """A request that could not arrive before its timeout was repeated forever."""
+    sizes_kib: list[int] = []
+
+    class BrieflySlowLink:
+        async def append_logs(self, appends: Sequence[LogAppend]) -> list[LogOutcome]:
+            [append] = appends
+            if not sizes_kib and len(append.content) > 100_000:
+                raise Unavailable("the server did not respond in time")
+            sizes_kib.append(len(append.content) // 1024)
+            return [LogOutcome(append.offset + len(append.content))]
+
+    done: asyncio.Queue[LocalAttempt] = asyncio.Queue()
+    uploads = LogUploader(BrieflySlowLink(), lambda _: None, done.put_nowait)  # type: ignore[arg-type]
+    running, attempt = asyncio.create_task(uploads.run()), ended_attempt(1)
+    attempt.log_tail, attempt.log_bytes = bytes(1 << 19), 1 << 19
+    uploads.changed(attempt)
+    await asyncio.wait_for(done.get(), 20)
+    running.cancel()
+    assert sizes_kib == [64, 128, 256, 64]
