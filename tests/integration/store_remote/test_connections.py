@@ -14,7 +14,7 @@ from tests.support.waiting import WAIT_S_MAX
 
 from decube.kit.errors import NOT_SENT, Internal, Unavailable
 from decube.store.remote import RemoteOptions, RemoteStore
-from decube.store.types import Put, Txn
+from decube.store.types import KeyRange, Put, RangeRequest, Txn
 
 WRITE = Txn(success=(Put(b"a", b"1"),))
 
@@ -45,6 +45,35 @@ async def test_pings_move_a_watch_from_a_silent_connection_to_the_next_endpoint(
             revision = await far.put("a", b"1")
             assert near.describe(await take_events(batches, 1)) == [f"+a=1@{revision}"]
         await store.close()
+
+
+async def test_calls_and_watches_fail_back_to_the_first_endpoint() -> None:
+    probe = RangeRequest(range=KeyRange(b"a"))
+    async with (
+        embedded() as served,
+        serving(served) as address,
+        TcpProxy(address) as local,
+        TcpProxy(address) as other,
+    ):
+        local.cut()
+        endpoints = (local.address, other.address)
+        options = RemoteOptions(endpoints=endpoints, keep_alive_interval_s=3600)
+        scene = Scene(store := await RemoteStore.connect(options), "remote-decube")
+        async with scene.watch() as batches:
+            await store.fail_back(probe, WAIT_S_MAX)
+            written = [await scene.put("a", b"1")]
+            events = await take_events(batches, 1)
+            local.heal()
+            other.hold()
+            local.forwarded.clear()
+            async with asyncio.timeout(WAIT_S_MAX):
+                while not local.forwarded.is_set():
+                    await asyncio.sleep(0.01)
+                    await store.fail_back(probe, WAIT_S_MAX)
+            written.append(await scene.put("a", b"2"))
+            events += await take_events(batches, 1)
+        await store.close()
+    assert [event.kv.mod_revision for event in events] == written
 
 
 async def test_watches_that_are_not_read_delay_no_call_and_lose_no_event() -> None:

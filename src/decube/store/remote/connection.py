@@ -7,8 +7,9 @@ not be sent therefore differs from a write whose outcome is unknown.
 
 from __future__ import annotations
 
+import asyncio
 from operator import attrgetter
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, TypeVar
 
 from decube.kit.backoff import Backoff
 from decube.kit.errors import NOT_SENT, Closed, Unavailable
@@ -18,9 +19,12 @@ from decube.store.remote.options import Endpoint, TlsOptions
 from decube.store.remote.tls import ConnectionCertificates
 
 if TYPE_CHECKING:
+    from collections.abc import Awaitable
+
     from decube.kit.clock import Clock
     from decube.store.remote.options import RemoteOptions
 
+Result = TypeVar("Result")
 _CONNECT_COUNT: Final = attrgetter("connect_count")
 
 
@@ -45,6 +49,7 @@ class Connection:
             for endpoint in endpoints
         )
         self._current = 0
+        self._reads_elsewhere: set[asyncio.Timeout] = set()
         self.closed = False
 
     @property
@@ -74,6 +79,28 @@ class Connection:
         member.session.forget()
         if self._members[self._current] is member:
             self._current = (self._current + 1) % len(self._members)
+
+    @property
+    def unused_first_member(self) -> Member | None:
+        """The first endpoint, if calls or watches use another."""
+        return self._members[0] if self._current or self._reads_elsewhere else None
+
+    def fail_back(self) -> None:
+        """Select the first endpoint, and interrupt the watches that wait on another."""
+        self._current = 0
+        while self._reads_elsewhere:
+            self._reads_elsewhere.pop().reschedule(0)
+
+    async def until_fail_back(self, member: Member, read: Awaitable[Result]) -> Result:
+        """Wait for a read from a member's stream. Raises `TimeoutError` at `fail_back`."""
+        if member is self._members[0]:
+            return await read
+        async with asyncio.timeout(None) as timeout:
+            self._reads_elsewhere.add(timeout)
+            try:
+                return await read
+            finally:
+                self._reads_elsewhere.discard(timeout)
 
     async def close(self) -> None:
         """Close the connections; calls in progress raise `Closed`."""

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from typing import TYPE_CHECKING, Self
 
 import msgspec
 
 from decube.kit.clock import SystemClock
-from decube.kit.errors import Closed, NotFound, Unimplemented
+from decube.kit.errors import Closed, DecubeError, NotFound, Unimplemented
+from decube.kit.grpc.status import RpcError
 from decube.pb.etcd import rpc_pb2 as rpc
 from decube.store.remote import methods
 from decube.store.remote.calls import REQUIRE_LEADER, RpcCaller
@@ -79,6 +80,15 @@ class RemoteStore:
     def connect_count(self) -> int:
         """The number of connections that were opened so far. Each can lead to a restored etcd."""
         return self._connection.connect_count
+
+    async def fail_back(self, probe: RangeRequest, timeout_s: float) -> None:
+        """After a failover, use the first endpoint again if it serves a linearizable read."""
+        member = self._connection.unused_first_member
+        with suppress(RpcError, DecubeError):
+            if member is not None and await member.wait_until_connected(timeout_s):
+                metadata = await member.session.metadata(timeout_s)
+                await member.unary(methods.RANGE, probe, metadata, timeout_s)
+                self._connection.fail_back()
 
     def as_anonymous(self) -> Self:
         """Return a client for the same endpoints, without credentials or client certificate."""

@@ -170,7 +170,7 @@ class RemoteWatch:
                         progress = asyncio.create_task(self._request_progress(stream))
                 while True:
                     await self._handle_responses(responses)
-                    responses = await stream.read()
+                    responses = await self._connection.until_fail_back(member, stream.read())
         except RpcError as error:
             self._connection.fail_over(member)
             if member.session.is_stale_token_error(error):
