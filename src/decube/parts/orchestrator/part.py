@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from contextlib import suppress
 from functools import partial
+from importlib import import_module
 from typing import TYPE_CHECKING, cast
 
 from decube.kit.clock import SystemClock
@@ -37,7 +38,10 @@ from decube.parts.orchestrator.registry.service import Registry
 from decube.parts.orchestrator.registry.storage.encryption import EncryptingStore
 from decube.parts.orchestrator.registry.storage.node_leases import NodeLeaseStore
 from decube.parts.orchestrator.renewal_forwarding import LeaseRenewalForwarder
-from decube.parts.orchestrator.scheduler.start import run_scheduler_once_node_or_pod_exists
+from decube.parts.orchestrator.scheduler.start import (
+    preload_scheduler,
+    run_scheduler_once_node_or_pod_exists,
+)
 from decube.parts.orchestrator.usage.reports import ResourceUsageCache
 from decube.reconcile.supervisor import Supervisor
 from decube.serving.part import Part, Task
@@ -208,8 +212,15 @@ class KubernetesControlPlanePart(Part):
             Task("kubernetes-renewal-receiver", self._renewals.run_receiver),
             Task("kubernetes-open-streams", self.api.streams.run),
             Task("kubernetes-revision-times", self._revision_times.run),
+            Task("kubernetes-takeover", self._prepare_takeover),
             *self._manifest_tasks,
         )
+
+    async def _prepare_takeover(self) -> None:
+        """Load what a new leader needs first, as kube-scheduler does before it is elected."""
+        if self._is_store_remote() and self._options.is_controller_enabled(SCHEDULER):
+            await preload_scheduler(self._watch_caches)
+            await asyncio.to_thread(import_module, "decube.parts.orchestrator.controllers.manager")
 
     async def _run_api_aggregator(self) -> None:
         with self._drain.calls(self._aggregator.close):

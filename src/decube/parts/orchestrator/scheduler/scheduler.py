@@ -33,6 +33,8 @@ if TYPE_CHECKING:
     from decube.store.types import Revision
 
 _BATCH_SIZE: Final = 100
+_LOAD_BATCH_SIZE: Final = 1_000
+"""Large, because no pod is scheduled until all objects are read."""
 _YIELD_INTERVAL: Final = 16
 """The number of pods to schedule before yielding to other tasks of the event loop."""
 _log = structlog.get_logger("decube.scheduler")
@@ -82,7 +84,7 @@ class Scheduler:
         for kind in WATCHED_KINDS:
             watch_cache = self._watch_caches.for_kind(kind).cache
             revisions[kind] = watch_cache.revision
-            async for entries in cooperative_batches(watch_cache.entries(), _BATCH_SIZE):
+            async for entries in cooperative_batches(watch_cache.entries(), _LOAD_BATCH_SIZE):
                 for entry in entries:
                     self._handlers.handle_watch_event(kind, entry.row.key, entry.row)
         async with asyncio.TaskGroup() as tasks:

@@ -26,6 +26,14 @@ async def run_scheduler_once_node_or_pod_exists(
     status: ControllerStatus | None = None,
 ) -> None:
     """Wait until a Node or Pod exists, then run the scheduler until cancelled. Leader only."""
+    await preload_scheduler(caches)
+    from decube.parts.orchestrator.scheduler.scheduler import run_scheduler_with_restarts  # noqa: PLC0415
+
+    await run_scheduler_with_restarts(registry, caches, clock, status)
+
+
+async def preload_scheduler(caches: WatchCacheManager) -> None:
+    """Wait until a Node or Pod exists, then import the scheduler and start its watch caches."""
     async with asyncio.TaskGroup() as tasks:
         waiters = [
             tasks.create_task(_wait_for_first_cached_object(caches.for_kind(kind).cache))
@@ -36,9 +44,10 @@ async def run_scheduler_once_node_or_pod_exists(
             task.cancel()
     # In a thread, because the import would block the event loop for too long.
     await asyncio.to_thread(import_module, "decube.parts.orchestrator.scheduler.scheduler")
-    from decube.parts.orchestrator.scheduler.scheduler import run_scheduler_with_restarts  # noqa: PLC0415
+    from decube.parts.orchestrator.scheduler.event_handlers import WATCHED_KINDS  # noqa: PLC0415
 
-    await run_scheduler_with_restarts(registry, caches, clock, status)
+    for kind in WATCHED_KINDS:
+        caches.for_kind(kind)
 
 
 async def _wait_for_first_cached_object(cache: Cache[IndexedObjectFields]) -> None:
