@@ -25,16 +25,24 @@ OLD_AND_NEW: Final = attrgetter("before", "after")
 
 
 async def list_and_watch(
-    cache: Cache[V], handle: Callable[[Iterable[EntryChange[V]]], None]
+    cache: Cache[V],
+    handle: Callable[[Iterable[EntryChange[V]]], None],
+    handle_listed: Callable[[Iterable[EntryChange[V]]], None] | None = None,
 ) -> None:
     """Pass a cache's contents and then its changes to `handle`, in batches, until cancelled.
 
     All entries are listed again if the cache reloads, or if its history overflows meanwhile.
+    `handle_listed`, if given, gets the lists instead.
     """
     while True:
         await cache.wait_until_loaded()
         revision = cache.revision
-        async for entries in cooperative_batches(cache.entries(), LIST_BATCH_SIZE):
-            handle((None, entry) for entry in entries)
+        async for entries in cooperative_batches(_newest_first(cache), LIST_BATCH_SIZE):
+            (handle_listed or handle)((None, entry) for entry in entries)
         with suppress(Compacted):
             await cache.run_handler(revision, lambda events: handle(map(OLD_AND_NEW, events)))
+
+
+def _newest_first(cache: Cache[V]) -> list[Entry[V]]:
+    """Sort the entries so that a new leader starts with those that changed while there was none."""
+    return sorted(cache.entries(), key=attrgetter("row.mod_revision"), reverse=True)

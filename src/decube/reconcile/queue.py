@@ -8,6 +8,8 @@ from __future__ import annotations
 
 import asyncio
 import heapq
+import math
+from collections import OrderedDict
 from typing import TYPE_CHECKING, Final, Generic, TypeVar
 
 from decube.kit.errors import require
@@ -31,16 +33,20 @@ class WorkQueue(Generic[K]):
         self._heap: list[tuple[float, int, K]] = []
         self._sequence = 0
         self._processing: set[K] = set()
-        # Set whenever the head of the heap changes.
+        self._backlog: OrderedDict[K, None] = OrderedDict()
+        self._is_backlog_next = False
+        # Set whenever the head of the heap changes, or the backlog grows.
         self._changed = asyncio.Event()
 
     def __len__(self) -> int:
-        return len(self._due_s)
+        return len(self._due_s.keys() | self._backlog) if self._backlog else len(self._due_s)
 
     def depth(self) -> int:
         """Return the number of keys that are due, without those that wait for a requeue delay."""
         now_s = self._clock.monotonic_s()
-        return sum(due_s <= now_s for due_s in self._due_s.values())
+        return len(
+            {key for key, due_s in self._due_s.items() if due_s <= now_s}.union(self._backlog)
+        )
 
     def add(self, key: K, *, after_s: float = 0.0) -> None:
         """Add a key after a delay, like `AddAfter`. The earlier of two due times wins."""
@@ -51,12 +57,28 @@ class WorkQueue(Generic[K]):
         if key not in self._processing:
             self._push_to_heap(key)
 
+    def add_to_backlog(self, key: K) -> None:
+        """Add a key of an informer's list, like controller-runtime's `LowPriority`.
+
+        The backlog takes turns with the other keys, so a change does not wait for a whole list,
+        and constant changes do not starve the list.
+        """
+        if key in self._processing:
+            self.add(key)
+        else:
+            self._backlog[key] = None
+            self._changed.set()
+
     async def take(self) -> K:
         """Wait for the next due key. One task takes all keys, and each needs a call of `done`."""
-        while (wait_s := self._next_key_due_in_s()) is None or wait_s > 0:
+        while (wait_s := self._next_key_due_in_s()) > 0 and not self._backlog:
             await self._wait_for_queue_change(wait_s)
-        _, _, key = heapq.heappop(self._heap)
-        del self._due_s[key]
+        if self._backlog and (wait_s > 0 or self._is_backlog_next):
+            key, self._is_backlog_next = next(iter(self._backlog)), False
+        else:
+            key, self._is_backlog_next = heapq.heappop(self._heap)[2], True
+        self._backlog.pop(key, None)
+        self._due_s.pop(key, None)
         self._processing.add(key)
         return key
 
@@ -81,18 +103,18 @@ class WorkQueue(Generic[K]):
         due_s, _, key = entry
         return key not in self._processing and self._due_s.get(key) == due_s
 
-    def _next_key_due_in_s(self) -> float | None:
-        """Return the time until the next key is due; None for an empty queue."""
+    def _next_key_due_in_s(self) -> float:
+        """Return the time until the next key of the heap is due, infinite if it is empty."""
         while self._heap:
             if self._is_heap_entry_current(self._heap[0]):
                 return self._heap[0][0] - self._clock.monotonic_s()
             heapq.heappop(self._heap)
-        return None
+        return math.inf
 
-    async def _wait_for_queue_change(self, wait_s: float | None) -> None:
+    async def _wait_for_queue_change(self, wait_s: float) -> None:
         """Wait until another key becomes the first one due in the queue, at most for `wait_s`."""
         self._changed.clear()
-        if wait_s is None:
+        if wait_s == math.inf:
             await self._changed.wait()
             return
         timer = asyncio.create_task(self._wake_taker_after(wait_s), name="queue-timer")

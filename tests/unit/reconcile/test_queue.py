@@ -74,3 +74,28 @@ async def test_a_queue_stays_as_small_as_its_keys(queue: WorkQueue[str]) -> None
         queue.add("a")
         queue.done(await take(queue))
     assert len(queue._heap) < 2_000
+
+
+async def test_changes_take_turns_with_the_backlog(queue: WorkQueue[str]) -> None:
+    for key in "abcde":
+        queue.add_to_backlog(key)
+    for key in "xdy":
+        queue.add(key)
+    queue.add("e", after_s=60)
+    assert len(queue) == queue.depth() == 7
+    assert "".join([await take(queue) for _ in range(7)]) == "xadbyce"
+    assert len(queue) == 0
+
+
+async def test_the_backlog_wakes_the_taker_but_not_with_a_key_in_progress(
+    queue: WorkQueue[str],
+) -> None:
+    queue.add("a")
+    await take(queue)
+    taker = asyncio.create_task(take(queue))
+    await asyncio.sleep(0)
+    queue.add_to_backlog("a")
+    queue.add_to_backlog("b")
+    assert await taker == "b"
+    queue.done("a")
+    assert await take(queue) == "a"

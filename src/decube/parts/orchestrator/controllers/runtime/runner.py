@@ -47,7 +47,6 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
 
     from decube.kit.clock import Clock
-    from decube.objects.cache import Cache
     from decube.parts.orchestrator.controllers.runtime.watches import Watch
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
@@ -130,11 +129,9 @@ class ControllerRunner(CustomQueueController[ObjectKey]):
             watches_by_kind.setdefault(watch.kind, []).append(watch)
         async with asyncio.TaskGroup() as tasks:
             for kind, watches in watches_by_kind.items():
-                handler = partial(
-                    self._enqueue_affected_objects, context, queue, own_cache, watches
-                )
+                handler = partial(self._enqueue_affected_objects, context, queue, watches)
                 informer = (
-                    list_and_watch(own_cache, handler)
+                    list_and_watch(own_cache, handler, partial(handler, is_list=True))
                     if kind is self._controller.kind
                     else self._watch_related_kind(context, queue, kind, handler)
                 )
@@ -166,12 +163,13 @@ class ControllerRunner(CustomQueueController[ObjectKey]):
         self,
         context: ControllerContext,
         queue: WorkQueue[ObjectKey],
-        own_cache: Cache[IndexedObjectFields],
         watches: list[Watch],
         changes: Iterable[EntryChange[IndexedObjectFields]],
+        *,
+        is_list: bool = False,
     ) -> None:
         """Add the objects that a batch of watch events of one kind affects to the work queue."""
-        kind = watches[0].kind
+        kind, own_cache = watches[0].kind, context.watch_cache_of_kind(self._controller.kind)
         if not own_cache.row_count and kind is not self._controller.kind:
             return  # most controllers have no objects
         snapshot = context.new_cache_snapshot()
@@ -194,7 +192,11 @@ class ControllerRunner(CustomQueueController[ObjectKey]):
             for key in keys:
                 state = self._states.get(key, _INITIAL_STATE)
                 pause_s = state.paused_until_s - context.clock.monotonic_s()
-                queue.add(key, after_s=max(debounce_s, state.debounce_s, pause_s))
+                delay_s = max(debounce_s, state.debounce_s, pause_s)
+                if is_list and not delay_s:
+                    queue.add_to_backlog(key)
+                else:
+                    queue.add(key, after_s=delay_s)
 
     async def _resync_after_event_handler_errors(
         self, context: ControllerContext, queue: WorkQueue[ObjectKey]
@@ -213,7 +215,7 @@ class ControllerRunner(CustomQueueController[ObjectKey]):
         objects = context.new_cache_snapshot().list_undecoded_objects(self._controller.kind)
         async for batch in cooperative_batches(objects, LIST_BATCH_SIZE):
             for cached in batch:
-                queue.add(cached.key)
+                queue.add_to_backlog(cached.key)
 
     @override
     async def reconcile(self, key: ObjectKey, context: ControllerContext) -> float | None:

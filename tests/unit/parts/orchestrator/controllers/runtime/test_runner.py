@@ -253,3 +253,40 @@ async def test_a_rejected_write_keeps_the_timer_of_its_plan(timer_s: float, peri
 
 def with_phase(phase: str, pod: Object) -> Object:
     return {**pod, "status": {**pod["status"], "phase": phase}}
+
+
+async def test_recent_changes_do_not_wait_for_the_first_pass_over_all_objects() -> None:
+    reconciled: asyncio.Queue[str] = asyncio.Queue()
+    may_continue = asyncio.Event()
+
+    class Recording(ReplicaSetController):
+        workers = 1
+
+        async def reconcile(self, item: ReplicaSet, *_: object) -> ReconcilePlan:
+            reconciled.put_nowait(item["metadata"]["name"])
+            await may_continue.wait()
+            return ReconcilePlan([])
+
+    async def create(name: str) -> None:
+        item = replica_set(name, 0)
+        item["metadata"]["namespace"] = "default"
+        await registry.create(REPLICA_SETS, item, WriteOptions())
+
+    clock = ManualClock()
+    async with embedded() as store, asyncio.TaskGroup() as group, asyncio.timeout(60):
+        registry, caches = Registry(store, clock, SequentialIds()), WatchCacheManager(store)
+        await registry.create(NAMESPACES, {"metadata": {"name": "default"}}, WriteOptions())
+        for name in "abcd":
+            await create(name)
+        controller = run_controller(Recording(), registry, caches, clock)
+        tasks = [group.create_task(caches.run()), group.create_task(controller)]
+        order = [await reconciled.get()]
+        await create("new")
+        await caches.for_kind(REPLICA_SETS).cache.wait_until(
+            await registry.current_store_revision()
+        )
+        may_continue.set()
+        order += [await reconciled.get() for _ in range(4)]
+        for task in tasks:
+            task.cancel()
+    assert order == ["d", "new", "c", "b", "a"]
