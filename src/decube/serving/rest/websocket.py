@@ -15,6 +15,7 @@ import base64
 import contextlib
 import hashlib
 import re
+from functools import cache
 from typing import TYPE_CHECKING, Final, NamedTuple
 from urllib.parse import urlsplit
 
@@ -268,6 +269,18 @@ def _encode_frame(opcode: int, payload: bytes) -> bytes:
     return bytes([_FINAL | opcode]) + length + payload
 
 
+@cache
+def _xor_table(key: int) -> bytes:
+    return bytes(byte ^ key for byte in range(256))
+
+
+def _unmask(payload: bytearray, mask: bytearray) -> bytes:
+    """Apply a frame's mask. Four strided translations are faster than an XOR of integers."""
+    for index, key in enumerate(mask):
+        payload[index::4] = payload[index::4].translate(_xor_table(key))
+    return bytes(payload)
+
+
 def _pop_frames(content: bytearray) -> Iterator[_WebSocketFrame]:
     """Remove and yield the frames at the start of a buffer, a large one as several fragments."""
     while len(content) > 1:
@@ -283,8 +296,7 @@ def _pop_frames(content: bytearray) -> Iterator[_WebSocketFrame]:
         if received < size and (received < _FRAGMENT_BYTES_MIN or first & _CONTROL):
             return
         taken = size if received >= size else received // 4 * 4  # The rest has the same mask.
-        masks = int.from_bytes((mask * (taken // 4 + 1))[:taken])
-        payload = (int.from_bytes(content[start : start + taken]) ^ masks).to_bytes(taken)
+        payload = _unmask(content[start : start + taken], mask)
         del content[: start + taken]
         if rest := size - taken:
             content[:0] = bytes([first, _MASKED | _EIGHT_BYTES]) + rest.to_bytes(8) + mask
