@@ -111,5 +111,8 @@ class HttpExchange:
     def is_full(self) -> bool:
         """Return whether the response's buffer is full. If so, a change follows."""
 
+    def allow_pause(self, seconds: int) -> None:
+        """Let the client stop reading for this time beyond the timeout. Precedes the response."""
+
     def abort(self) -> None:
         """End an incomplete response after the written bytes, so that the client sees that."""

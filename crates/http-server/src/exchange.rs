@@ -6,6 +6,7 @@
 use std::mem;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
+use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use http::{HeaderMap, Response};
@@ -57,6 +58,7 @@ struct Outbound {
     progress: Progress,
     /// Whether the response needs no more bytes, as for HEAD.
     is_discarded: bool,
+    allowed_pause: Duration,
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
@@ -138,6 +140,11 @@ impl Exchange {
         is_full
     }
 
+    /// Lets the client stop reading for this time beyond the server's timeout. Precedes `start`.
+    pub fn allow_pause(&self, time: Duration) {
+        self.state.lock().outbound.allowed_pause = time;
+    }
+
     /// Ends an incomplete response after the written bytes, so that the client sees the failure.
     pub fn abort(&self) {
         let mut state = self.state.lock();
@@ -195,6 +202,10 @@ impl Exchange {
         let mut state = self.state.lock();
         state.register(context);
         state.outbound.is_open()
+    }
+
+    pub(crate) fn allowed_pause(&self) -> Duration {
+        self.state.lock().outbound.allowed_pause
     }
 
     pub(crate) fn receive(&self, bytes: &[u8]) {

@@ -87,15 +87,17 @@ pub(crate) async fn serve(socket: &Socket, client: Client) -> Duration {
         transfer.exchange().receive(&unparsed);
         drop(unparsed);
         let (exchange, stall_timeout) = (transfer.exchange(), &connection.client.stall_timeout);
+        let pause = exchange.allowed_pause();
         let tunnel = poll_fn(|context| {
             let is_open = exchange.is_response_open(context);
-            stall_timeout.set(if is_open { TUNNEL_STALL_TIME } else { limits.timeout });
+            stall_timeout.set(if is_open { TUNNEL_STALL_TIME } else { limits.timeout + pause });
             poll_tunnel(socket, exchange, context)
         });
         // An error only means that the client is gone.
         let _ = tunnel.await;
-        stall_timeout.set(limits.timeout);
-        return LINGER_TIME;
+        stall_timeout.set(limits.timeout + pause);
+        // A ping to a closed socket resets it, which discards what the client has yet to receive.
+        return LINGER_TIME + pause;
     }
     if transfer.is_some_and(|transfer| !transfer.is_request_complete()) {
         // Many clients read the response only after they have sent the whole body.
@@ -231,6 +233,8 @@ impl Connection {
             let head = ready!(transfer.poll_head(context));
             let mut head = head.ok_or(io::ErrorKind::ConnectionAborted)?;
             connection.half_close.borrow_mut().begin_response();
+            let Client { server, stall_timeout, .. } = &connection.client;
+            stall_timeout.set(server.limits.timeout + transfer.exchange().allowed_pause());
             // hyper chooses the framing.
             head.headers_mut().remove(TRANSFER_ENCODING);
             let then = if head.status() == StatusCode::SWITCHING_PROTOCOLS {

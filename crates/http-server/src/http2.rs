@@ -117,6 +117,10 @@ impl Responder for Reply {
             Chunk::Aborted => Part::Abort,
         })
     }
+
+    fn allowed_pause(&self) -> Duration {
+        self.transfer.exchange().allowed_pause()
+    }
 }
 
 impl RequestBody for Incoming {

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
+use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 use http::{HeaderMap, StatusCode};
@@ -20,6 +21,11 @@ pub trait Responder {
 
     /// The next part of the body. It is called only when the client has accepted the previous one.
     fn poll_part(&mut self, context: &mut Context<'_>) -> Poll<Part>;
+
+    /// How long flow control may block the response before the stall timeout begins.
+    fn allowed_pause(&self) -> Duration {
+        Duration::ZERO
+    }
 }
 
 /// The head of a response.
@@ -76,7 +82,7 @@ pub(crate) struct Stream<R> {
     unsent: Bytes,
     /// The send window is this plus the client's initial window, which can change at any time.
     window_offset: i64,
-    /// Since when flow control blocks `unsent`.
+    /// Since when flow control blocks `unsent`, not counting the allowed pause.
     pub(crate) stalled_since: Option<Instant>,
     /// The queue of `Streams` that has the stream.
     pub(crate) queued_for: Option<Progress>,
@@ -216,7 +222,8 @@ impl<R: Responder> Stream<R> {
         let (now, later) =
             self.unsent.split_at(self.unsent.len().min(window).min(PAYLOAD_BYTES_MAX));
         if now.is_empty() && !later.is_empty() {
-            self.stalled_since.get_or_insert_with(Instant::now);
+            self.stalled_since
+                .get_or_insert_with(|| Instant::now() + self.responder.allowed_pause());
             let is_own = stream_window <= 0;
             return Some(if is_own { Progress::StreamWindow } else { Progress::ConnectionWindow });
         }

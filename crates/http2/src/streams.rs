@@ -256,7 +256,7 @@ impl<R: Responder> Streams<R> {
     fn advance_stream(&mut self, id: StreamId, output: &mut Output) {
         let Some(stream) = self.open.get_mut(&id) else { return };
         let progress = stream.advance(output);
-        self.stalled_since = self.stalled_since.or(stream.stalled_since);
+        self.stalled_since = self.stalled_since.into_iter().chain(stream.stalled_since).min();
         let queue = match progress {
             Progress::Aborted => return self.reset(id, ErrorCode::Internal, output),
             Progress::Complete if stream.is_request_complete() => return self.close(id),

@@ -6,10 +6,14 @@ import asyncio
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING
 
+import pytest
 from tests.support.api import ANY_PORT, WAIT_S_MAX
 
 from decube.kit.tasks import wait_at_most
-from decube.serving.rest.transport.connection import abort_connection, take_over_connection
+from decube.serving.rest.transport.connection import (
+    abort_connection,
+    allow_pause,
+)
 from decube.serving.rest.transport.listener import ConnectionLimits, HttpListener, ListenerOptions
 
 if TYPE_CHECKING:
@@ -23,13 +27,15 @@ CONTENT = bytes(32 << 20)
 
 
 @asynccontextmanager
-async def tunnel(send_s_max: float) -> AsyncIterator[tuple[HttpListener, asyncio.StreamReader]]:
-    """Connect to an application that sends `CONTENT` for at most some time, and then aborts."""
+async def tunnel(
+    send_s_max: float, *, status: int = 101, pause_s: int = 0, content: bytes = CONTENT
+) -> AsyncIterator[tuple[HttpListener, asyncio.StreamReader, asyncio.StreamWriter]]:
+    """Connect to an application that sends `content` for at most some time, and then aborts."""
 
     async def application(scope: Scope, _: object, send: Send) -> None:
-        take_over_connection(scope)
-        await send({"type": "http.response.start", "status": 101, "headers": []})
-        for part in (CONTENT, b""):  # The second waits for room.
+        allow_pause(scope, pause_s)
+        await send({"type": "http.response.start", "status": status, "headers": []})
+        for part in (content, b""):  # The second waits for room.
             message = {"type": "http.response.body", "body": part, "more_body": True}
             await wait_at_most(send(message), send_s_max)
         abort_connection(scope)
@@ -42,7 +48,7 @@ async def tunnel(send_s_max: float) -> AsyncIterator[tuple[HttpListener, asyncio
         writer.write(b"GET / HTTP/1.1\r\nHost: a\r\nConnection: Upgrade\r\nUpgrade: a\r\n\r\n")
         async with asyncio.timeout(WAIT_S_MAX):
             await reader.readuntil(b"\r\n\r\n")
-            yield listener, reader
+            yield listener, reader, writer
     finally:
         writer.transport.abort()
         await listener.stop(0)
@@ -50,12 +56,28 @@ async def tunnel(send_s_max: float) -> AsyncIterator[tuple[HttpListener, asyncio
 
 async def test_a_tunnel_outlasts_a_pause_of_its_reader() -> None:
     """`kubectl exec -i` ended if its command read no input for a minute."""
-    async with tunnel(WAIT_S_MAX) as (_, reader):
+    async with tunnel(WAIT_S_MAX) as (_, reader, _):
         await asyncio.sleep(3 * TIMEOUT_S)
         await reader.readexactly(len(CONTENT))
 
 
 async def test_an_aborted_tunnel_does_not_wait_for_its_reader() -> None:
-    async with tunnel(TIMEOUT_S) as (listener, _):
+    async with tunnel(TIMEOUT_S) as (listener, *_):
         while listener.connections:  # noqa: ASYNC110 - the core has no event for this
             await asyncio.sleep(0.01)
+
+
+@pytest.mark.parametrize("status", [101, 200])
+async def test_the_end_of_a_response_waits_for_an_allowed_pause(status: int) -> None:
+    async with tunnel(0.1, status=status, pause_s=600) as (_, reader, _):
+        await asyncio.sleep(3 * TIMEOUT_S)
+        await reader.readexactly(len(CONTENT))
+
+
+async def test_a_late_ping_does_not_discard_the_end_of_a_tunnel() -> None:
+    """The server's kernel had the rest of the output, and answered the ping with a reset."""
+    content = bytes(1 << 20)
+    async with tunnel(WAIT_S_MAX, pause_s=600, content=content) as (_, reader, writer):
+        await asyncio.sleep(1.5)
+        writer.write(b"ping")
+        assert len(await reader.read()) == len(content)

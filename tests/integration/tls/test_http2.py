@@ -20,6 +20,7 @@ from decube.serving.certificate import ServerCertificate
 from decube.serving.rest.streams import wait_for_disconnect
 from decube.serving.rest.transport.connection import (
     abort_connection,
+    allow_pause,
     is_disconnected,
     respond_in_one_write,
 )
@@ -71,6 +72,8 @@ class Application:
 
     async def _stream(self, scope: Scope, receive: Receive, send: Send) -> None:
         headers = [(b"transfer-encoding", b"chunked"), (b"connection", b"keep-alive")]
+        if scope["query_string"] == b"pager":
+            allow_pause(scope, 600)
         await send({"type": "http.response.start", "status": 200, "headers": headers})
         await send({"type": "http.response.body", "body": b"first", "more_body": True})
         if scope["path"] == "/abort":
@@ -202,6 +205,9 @@ async def test_a_response_without_a_client_lets_other_tasks_run(served: Served) 
 
 async def test_stalled_streams_time_out_alone(tmp_path: Path) -> None:
     async with serving(tmp_path, HURRIED) as (app, client, _):
+        pager = client.open("/flood?pager")
+        pager.is_read = False
+        await client.until(lambda: len(pager.body) == 65_535)
         watch, flood = client.open("/watch"), client.open("/flood")
         flood.is_read = False
         unfinished = await client.finish(client.open("/", method="POST", has_body=True))
@@ -210,6 +216,7 @@ async def test_stalled_streams_time_out_alone(tmp_path: Path) -> None:
         await app.wait_until_disconnected()
         assert (await client.get("/")).status == 200
         assert not watch.is_reset
+        assert not pager.is_reset
 
 
 @pytest.mark.parametrize(

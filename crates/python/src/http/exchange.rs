@@ -2,6 +2,7 @@
 
 use std::fmt::Display;
 use std::sync::Arc;
+use std::time::Duration;
 
 use decube_http_server::Exchange;
 use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode};
@@ -44,6 +45,10 @@ impl PyHttpExchange {
 
     fn is_full(&self) -> bool {
         self.0.is_full()
+    }
+
+    fn allow_pause(&self, seconds: u32) {
+        self.0.allow_pause(Duration::from_secs(seconds.into()));
     }
 
     fn abort(&self) {

@@ -38,6 +38,13 @@ def abort_connection(scope: Scope) -> None:
     exchange.abort()
 
 
+def allow_pause(scope: Scope, seconds: int) -> None:
+    """Let the client stop reading for this time beyond the timeout. Precedes the response."""
+    exchange: Exchange | None = scope.get("extensions", _NO_EXTENSIONS).get(EXCHANGE)
+    if exchange is not None:
+        exchange.allow_pause(seconds)
+
+
 def respond_in_one_write(
     scope: Scope, status: int, headers: Iterable[tuple[bytes, bytes]], body: bytes
 ) -> bool:

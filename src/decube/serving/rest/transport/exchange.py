@@ -113,6 +113,10 @@ class Exchange:
             await self._wait_for_change()
         return received
 
+    def allow_pause(self, seconds: int) -> None:
+        """Let the client stop reading for this time beyond the timeout. Precedes the response."""
+        self._native.allow_pause(seconds)
+
     def abort(self) -> None:
         """End an incomplete response, so that the client sees the failure."""
         self._native.abort()
