@@ -217,6 +217,17 @@ class SpdyConnection:
             self._writer.write(struct.pack(">II", first, flags << 24 | len(body)) + body)
 
 
+async def read_frame(reader: _Reader) -> bytes:
+    """Read one frame, with its header. Raises `EOFError` and `OSError`."""
+    header = await reader.readexactly(8)
+    return header + await reader.readexactly(int.from_bytes(header[5:]))
+
+
+def is_ping(frame: bytes) -> bool:
+    """Return whether a frame is a ping."""
+    return frame.startswith(struct.pack(">II", _CONTROL | _PING, 4))
+
+
 def _length_prefixed(text: str) -> bytes:
     data = text.encode()
     return struct.pack(">I", len(data)) + data

@@ -42,7 +42,10 @@ async def test_only_a_complete_body_is_ended(
             sent.extend(message["body"] if message.get("more_body") else b"<end>")
 
     exchange = SimpleNamespace(
-        get=received.get, abort=lambda: sent.extend(b"<abort>"), set_on_disconnect=lambda _: None
+        get=received.get,
+        abort=lambda: sent.extend(b"<abort>"),
+        set_on_disconnect=lambda _: None,
+        allow_pause=lambda _: None,
     )
     scope = {"extensions": {EXCHANGE: exchange}}
     await relay_agent_response_to_client(AgentConnection(scope, send), scope, send)

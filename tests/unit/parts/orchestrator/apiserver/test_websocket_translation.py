@@ -35,6 +35,7 @@ class Peer:
     def __init__(self) -> None:
         self.input: asyncio.Queue[bytes] = asyncio.Queue()
         self.get = self.input.get
+        self.allow_pause = lambda _: None
         self.output = bytearray()
         self.is_reading = asyncio.Event()
         self.is_reading.set()

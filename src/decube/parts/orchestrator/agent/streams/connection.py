@@ -1,15 +1,14 @@
 """A `kubectl logs`, `exec` or proxy request, and the connection on which the agent responds.
 
-The response is one JSON line with the status and the headers, followed by raw bytes. The body of a
-proxied response is in frames instead, so that the API server can tell whether it is complete: each
-has its length in four bytes, and an empty one is the last.
+The response is one JSON line with the status and the headers, and then the body in frames,
+so that the API server can tell whether it is complete: each has its length in four bytes, and an
+empty one is the last. TCP tunnels, and API servers of earlier releases, get raw bytes.
 """
 
 from __future__ import annotations
 
 import asyncio
-import socket
-from contextlib import ExitStack, asynccontextmanager, suppress
+from contextlib import asynccontextmanager, suppress
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Final
 
@@ -17,10 +16,9 @@ import msgspec
 
 from decube.client.join import KUBERNETES_PORT
 from decube.kit.errors import DecubeError, NotFound, Unavailable, status_codes_for_error
-from decube.kit.http.messages import HEAD_BYTES_MAX, encode_request_head, read_response_head
+from decube.kit.http.messages import encode_request_head, read_response_head
 from decube.kit.net.addresses import Address
-from decube.kit.net.ip_families import socket_family_of
-from decube.kit.tasks import cancel_and_wait, wait_at_most
+from decube.kit.tasks import wait_at_most
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Sequence
@@ -29,10 +27,9 @@ if TYPE_CHECKING:
 
 _READ_BYTES: Final = 1 << 16
 _OPEN_S_MAX: Final = 10.0
-_SO_RCVBUFFORCE: Final = 33
-_RECEIVE_BUFFER_BYTES: Final = 4 << 20
 _LINGER_IDLE_S: Final = 1.0
 _LINGER_S_MAX: Final = 10.0
+_SLOW_READER_S_MAX: Final = 3600.0
 
 
 class PodStreamRequest(msgspec.Struct):
@@ -79,6 +76,8 @@ class ApiServerStreamConnection:
                 destination.port,
                 ssl=destination.context,
                 server_hostname=destination.name if destination.context else None,
+                # After this time, by default 30 s, `close` discards what is not sent yet.
+                ssl_shutdown_timeout=_SLOW_READER_S_MAX if destination.context else None,
             )
         try:
             authority = Address(destination.host, destination.port or KUBERNETES_PORT)
@@ -144,7 +143,7 @@ class ApiServerStreamConnection:
 
     async def send_end_of_body_frame(self) -> None:
         """If the response body is sent in length-prefixed frames, send the final empty frame."""
-        if self._is_framed:
+        if self._is_framed and not self.is_closed:
             self.writer.write(bytes(4))
             await self.writer.drain()
 
@@ -153,73 +152,10 @@ class ApiServerStreamConnection:
 
         Closing a socket with unread input resets it, and the peer loses what it has not read yet.
         """
+        if self._is_framed:  # The API server closes when it has read the last frame.
+            await wait_at_most(self.wait_until_closed(), _SLOW_READER_S_MAX)
+            return
         with suppress(OSError):  # including the timeout
             async with asyncio.timeout(_LINGER_IDLE_S):
                 await self.reader.read(_READ_BYTES)
             await wait_at_most(self.wait_until_closed(), _LINGER_S_MAX)
-
-
-class _TcpResetAsEofProtocol(asyncio.StreamReaderProtocol):
-    """An asyncio protocol that, after a TCP reset, delivers all received data and then EOF.
-
-    After a failed write, asyncio closes the socket without reading the rest, and its reader raises
-    instead of returning what it has buffered. So this keeps a duplicate of the socket.
-    """
-
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self._duplicate: socket.socket = transport.get_extra_info("socket").dup()
-        super().connection_made(transport)
-
-    def connection_lost(self, exc: Exception | None) -> None:
-        with self._duplicate, suppress(OSError):
-            while exc and (data := self._duplicate.recv(_READ_BYTES, socket.MSG_DONTWAIT)):
-                self.data_received(data)
-        super().connection_lost(None)
-
-
-async def open_reset_tolerant_connection(
-    host: str, port: int
-) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-    """Open a TCP connection that loses no received data on a reset. Raises `OSError`."""
-    loop, reader = asyncio.get_running_loop(), asyncio.StreamReader(HEAD_BYTES_MAX)
-    peer = socket.socket(socket_family_of(host))
-    with ExitStack() as on_error:
-        on_error.enter_context(peer).setblocking(False)  # noqa: FBT003 - it has no keyword
-        # The peer's kernel drops what it has not sent when it resets, so it should never wait.
-        with suppress(PermissionError):
-            peer.setsockopt(socket.SOL_SOCKET, _SO_RCVBUFFORCE, _RECEIVE_BUFFER_BYTES)
-        await loop.sock_connect(peer, (host, port))
-        transport, protocol = await loop.create_connection(
-            lambda: _TcpResetAsEofProtocol(reader), sock=peer
-        )
-        on_error.pop_all()
-    return reader, asyncio.StreamWriter(transport, protocol, reader, loop)
-
-
-async def relay_socket_to_api_server(
-    reader: asyncio.StreamReader,
-    writer: asyncio.StreamWriter,
-    connection: ApiServerStreamConnection,
-) -> None:
-    """Copy bytes both ways between a local socket and the API server, until either one's EOF."""
-
-    async def copy_socket_to_api_server() -> None:
-        while data := await reader.read(_READ_BYTES):
-            await connection.send_response_bytes(data)
-
-    async def copy_api_server_to_socket() -> None:
-        while data := await connection.reader.read(_READ_BYTES):
-            # A peer that no longer takes input may still have output on its way.
-            if not writer.is_closing():
-                writer.write(data)
-                with suppress(OSError):
-                    await writer.drain()
-
-    directions = {
-        asyncio.create_task(copy_socket_to_api_server(), name="agent-stream-down"),
-        asyncio.create_task(copy_api_server_to_socket(), name="agent-stream-up"),
-    }
-    try:
-        await asyncio.wait(directions, return_when=asyncio.FIRST_COMPLETED)
-    finally:
-        await cancel_and_wait(*directions)

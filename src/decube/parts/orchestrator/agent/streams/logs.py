@@ -6,6 +6,7 @@ import asyncio
 import os
 from contextlib import ExitStack, suppress
 from datetime import UTC, datetime, timedelta
+from functools import partial
 from typing import TYPE_CHECKING, BinaryIO, Final, NamedTuple
 from urllib.parse import parse_qs
 
@@ -13,6 +14,7 @@ from decube.kit.errors import Invalid, NotFound
 from decube.parts.orchestrator.agent.runtime.logs import offset_of_last_lines, pod_log_directory
 
 if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
     from pathlib import Path
 
     from decube.parts.orchestrator.agent.pods.context import PodWorkerDependencies
@@ -92,7 +94,20 @@ async def stream_container_log(
     directory = pod_log_directory({"metadata": request.pod}, node.config.log_root)
     path = directory / request.container / f"{instance.attempt}.log"
 
-    await connection.send_response_headers(200, _RESPONSE_HEADERS)
+    await connection.send_response_headers(200, _RESPONSE_HEADERS, is_framed=request.accepts_frames)
+    with suppress(FileNotFoundError):  # The container has not started, or was just removed.
+        await _send_log_file(
+            path, options, partial(_is_container_running, node, instance.id), connection
+        )
+    await connection.send_end_of_body_frame()
+
+
+async def _send_log_file(
+    path: Path,
+    options: LogOptions,
+    is_running: Callable[[], Awaitable[bool]],
+    connection: ApiServerStreamConnection,
+) -> None:
     formatter, remaining_bytes = LogFormatter(options), options.limit_bytes
     with ExitStack() as files:
         file = files.enter_context(path.open("rb"))
@@ -114,7 +129,7 @@ async def stream_container_log(
                     files.close()
                     file = files.enter_context(path.open("rb"))
                     continue
-                is_done = connection.is_closed or not await _is_container_running(node, instance.id)
+                is_done = connection.is_closed or not await is_running()
                 await asyncio.sleep(0 if is_done else _POLL_INTERVAL_S)
 
 

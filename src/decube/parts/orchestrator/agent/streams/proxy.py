@@ -24,15 +24,17 @@ from decube.kit.http.messages import (
     read_response_head,
 )
 from decube.kit.tasks import wait_for_any
-from decube.parts.orchestrator.agent.streams.connection import (
-    ApiServerStreamConnection,
-    PodStreamRequest,
+from decube.parts.orchestrator.agent.streams.relay import (
+    SocketRelay,
     open_reset_tolerant_connection,
-    relay_socket_to_api_server,
 )
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.agent.pods.context import PodWorkerDependencies
+    from decube.parts.orchestrator.agent.streams.connection import (
+        ApiServerStreamConnection,
+        PodStreamRequest,
+    )
 
 _CONNECT_S_MAX: Final = 10.0
 _HEAD_S_MAX: Final = 300.0
@@ -55,7 +57,7 @@ async def proxy_http_to_pod_or_node(
         dropped = _PER_HOP_HEADERS if request.method == "HEAD" else _DROPPED_HEADERS
         if status == HTTPStatus.SWITCHING_PROTOCOLS:
             await connection.send_response_headers(status, _without_headers(headers, dropped))
-            await relay_socket_to_api_server(reader, writer, connection)
+            await SocketRelay(reader, writer, connection).run()
             return
         dropped += ("connection", "keep-alive", "trailer", "upgrade")
         has_body = request.method != "HEAD" and status not in _STATUSES_WITHOUT_BODY
@@ -133,7 +135,7 @@ async def tunnel_tcp_to_pod(
     reader, writer = await _connect_to_pod_or_node_port(request, node)
     try:
         await connection.send_response_headers(HTTPStatus.SWITCHING_PROTOCOLS, ())
-        await relay_socket_to_api_server(reader, writer, connection)
+        await SocketRelay(reader, writer, connection).run()
     finally:
         with suppress(OSError):
             writer.close()
@@ -187,11 +189,15 @@ async def proxy_to_cri_streaming_server(
     try:
         writer.write(encode_request_head(request.method, target, headers))
         status, fields = await read_response_head(reader)
-        await connection.send_response_headers(status, _without_headers(fields, _DROPPED_HEADERS))
-        await relay_socket_to_api_server(reader, writer, connection)
+        await connection.send_response_headers(
+            status, _without_headers(fields, _DROPPED_HEADERS), is_framed=request.accepts_frames
+        )
+        relay = SocketRelay(reader, writer, connection)
+        await (relay.run() if is_websocket or request.kind == "portforward" else relay.run_spdy())
     finally:
         with suppress(OSError):
             writer.close()
+    await connection.send_end_of_body_frame()
     await connection.drain_input_before_close()
 
 

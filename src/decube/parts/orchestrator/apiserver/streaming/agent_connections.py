@@ -22,6 +22,7 @@ from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.metadata import name_of, namespace_of, uid_of
 from decube.serving.rest.transport.connection import (
     abort_connection,
+    allow_pause,
     on_disconnect,
     take_over_connection,
 )
@@ -39,11 +40,14 @@ if TYPE_CHECKING:
 
 SLOW_READER_S_MAX: Final = 300.0
 """How long one end of an upgraded connection may go on reading after the other has ended."""
+_PAUSE_S_MAX: Final = 3600
+"""How long a client may stop reading, as in `kubectl logs | less`."""
 _SWITCHING: Final = 101
 _OPEN_S_MAX: Final = 8.0
 """Below the default `--timeout` of `decube exec`, which would otherwise blame the server."""
 _KEEPALIVE_S: Final = 15.0
-_TASKS_MAX: Final = 100
+_TASKS_MAX: Final = 500
+"""As many as an agent serves at once."""
 _FRAME_LENGTH_BYTES: Final = 4
 _START: Final = "http.response.start"
 _BODY: Final = "http.response.body"
@@ -153,9 +157,11 @@ class AgentConnectionBroker:
     ) -> AgentConnection:
         """Ask a node's agent to connect back, and return that connection. Raises `StatusError`."""
         queues = self._agents.get(node)
-        if not queues or (queue := queues[-1]).full():
+        if not queues:
             message = f'the agent of node "{node}" is not connected to this server'
             raise _agent_unreachable_error(message)
+        if (queue := queues[-1]).full():
+            raise _agent_unreachable_error(f'too many requests wait for the agent of node "{node}"')
         link_id = self._ids.uid()
         pending: asyncio.Future[AgentConnection] = asyncio.get_running_loop().create_future()
         self._pending[link_id] = pending
@@ -201,6 +207,7 @@ async def relay_agent_response_to_client(
         head = await link.read_response_headers()
         fields = [(name.encode("latin-1"), value.encode("latin-1")) for name, value in head.headers]
         rest_scope = cast("RestScope", scope)
+        allow_pause(rest_scope, _PAUSE_S_MAX)
         if head.status == _SWITCHING:
             serve = on_upgrade or partial(_relay_upgraded_connection, fields)
             await _serve_client_after_protocol_upgrade(serve, link, scope, send)

@@ -125,6 +125,7 @@ class PodStreamHandler:
             "container": container,
             "query": _canonical_query_for_node_agent(request),
             "headers": headers,
+            "accepts_frames": True,
         }
         if translation := select_websocket_translation(target.subresource, request):
             task["method"] = "POST"
