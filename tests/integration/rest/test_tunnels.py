@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import socket
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING
 
@@ -44,6 +45,7 @@ async def tunnel(
     listener = HttpListener(application, ListenerOptions(listen=ANY_PORT, limits=limits))
     address = await listener.start()
     reader, writer = await asyncio.open_connection(address.host, address.port)
+    writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1 << 16)
     try:
         writer.write(b"GET / HTTP/1.1\r\nHost: a\r\nConnection: Upgrade\r\nUpgrade: a\r\n\r\n")
         async with asyncio.timeout(WAIT_S_MAX):
