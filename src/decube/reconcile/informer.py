@@ -32,17 +32,19 @@ async def list_and_watch(
     """Pass a cache's contents and then its changes to `handle`, in batches, until cancelled.
 
     All entries are listed again if the cache reloads, or if its history overflows meanwhile.
-    `handle_listed`, if given, gets the lists instead.
+    `handle_listed`, if given, gets the lists instead, with the most recently changed entry first:
+    a new leader should start with what changed while there was none.
     """
     while True:
         await cache.wait_until_loaded()
         revision = cache.revision
-        async for entries in cooperative_batches(_newest_first(cache), LIST_BATCH_SIZE):
+        async for entries in cooperative_batches(
+            _newest_first(cache) if handle_listed else cache.entries(), LIST_BATCH_SIZE
+        ):
             (handle_listed or handle)((None, entry) for entry in entries)
         with suppress(Compacted):
             await cache.run_handler(revision, lambda events: handle(map(OLD_AND_NEW, events)))
 
 
 def _newest_first(cache: Cache[V]) -> list[Entry[V]]:
-    """Sort the entries so that a new leader starts with those that changed while there was none."""
     return sorted(cache.entries(), key=attrgetter("row.mod_revision"), reverse=True)
