@@ -39,7 +39,7 @@ _CHUNK_BYTES: Final = 1 << 18
 _REQUEST_BYTES_MIN: Final = 1 << 10
 _REQUEST_BYTES: Final = 1 << 19
 _QUICK_REQUEST_S: Final = 2.0
-"""Requests halve after a failure, which a slow link can cause, and double after a quick success."""
+"""Requests halve after a slow failure, as on a slow link, and double after a quick success."""
 _LOGS_MAX: Final = 500
 _REQUESTS_MAX: Final = (1, 8)
 """The maximum concurrent requests for growing logs, and for last chunks."""
@@ -167,7 +167,8 @@ class LogUploader:
                 self._request_bytes_max //= 2
             else:
                 self._back_off_uploads(error.message)
-            self._request_bytes = max(self._request_bytes // 2, _REQUEST_BYTES_MIN)
+            if isinstance(error, TooLarge) or seconds_since_boot() - began_s >= _QUICK_REQUEST_S:
+                self._request_bytes = max(self._request_bytes // 2, _REQUEST_BYTES_MIN)
         else:
             if seconds_since_boot() - began_s < _QUICK_REQUEST_S:
                 self._request_bytes = min(self._request_bytes * 2, self._request_bytes_max)

@@ -9,6 +9,7 @@ import pytest
 from structlog.testing import capture_logs
 
 from decube.kit.backoff import Backoff, BackoffPolicy
+from decube.kit.boot_clock import seconds_since_boot
 from decube.kit.errors import NotFound, TooLarge, Unavailable
 from decube.parts.jobs.executor.attempts import LocalAttempt
 from decube.parts.jobs.executor.uploads import LogUploader
@@ -147,14 +148,23 @@ async def test_uploads_back_off_if_even_the_smallest_is_too_large() -> None:
     assert [entry["error"] for entry in logs] == ["for the proxy"]
 
 
-async def test_requests_shrink_on_a_slow_link_and_grow_again() -> None:
+@pytest.mark.parametrize(("failure_s", "expected_kib"), [(20, [64, 128, 256, 64]), (0, [256, 256])])
+async def test_requests_shrink_only_after_slow_failures_and_grow_again(
+    monkeypatch: pytest.MonkeyPatch, failure_s: int, expected_kib: list[int]
+) -> None:
     """A request that could not arrive before its timeout was repeated forever."""
     sizes_kib: list[int] = []
+    failures_s: list[int] = []
+    monkeypatch.setattr(
+        "decube.parts.jobs.executor.uploads.seconds_since_boot",
+        lambda: seconds_since_boot() + sum(failures_s),
+    )
 
     class BrieflySlowLink:
         async def append_logs(self, appends: Sequence[LogAppend]) -> list[LogOutcome]:
             [append] = appends
-            if not sizes_kib and len(append.content) > 100_000:
+            if len(failures_s) < 3:
+                failures_s.append(failure_s)
                 raise Unavailable("the server did not respond in time")
             sizes_kib.append(len(append.content) // 1024)
             return [LogOutcome(append.offset + len(append.content))]
@@ -166,4 +176,4 @@ async def test_requests_shrink_on_a_slow_link_and_grow_again() -> None:
     uploads.changed(attempt)
     await asyncio.wait_for(done.get(), 20)
     running.cancel()
-    assert sizes_kib == [64, 128, 256, 64]
+    assert sizes_kib == expected_kib
