@@ -112,7 +112,7 @@ async fn handshake(
     };
     let socket = Socket::new(Box::new(stream));
     socket.queue(&reply);
-    socket.close(LINGER_TIME).await;
+    socket.close(LINGER_TIME, &server.shared.draining).await;
     Err(error)
 }
 
@@ -150,7 +150,8 @@ impl Established {
                 socket.queue(&Rejection::unavailable("too many connections: try again").to_http1());
             }
             let permit = shared.handshakes.try_acquire();
-            return socket.close(if permit.is_ok() { LINGER_TIME } else { Duration::ZERO }).await;
+            let linger = if permit.is_ok() { LINGER_TIME } else { Duration::ZERO };
+            return socket.close(linger, &shared.draining).await;
         };
         let peer = Arc::new(Peer { endpoints, has_tls, certificate });
         let client = Client { server, peer, stall_timeout };
@@ -161,6 +162,6 @@ impl Established {
             let socket = Socket::new(stream);
             (Box::pin(http1::serve(&socket, client)).await, socket)
         };
-        socket.close(if shared.draining.is_cancelled() { Duration::ZERO } else { linger }).await;
+        socket.close(linger, &shared.draining).await;
     }
 }

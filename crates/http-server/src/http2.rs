@@ -3,6 +3,7 @@
 //! A stream takes bytes from its exchange only as the client's window allows, so a slow reader holds
 //! up only its own handler. An abort or a stalled reader resets only the stream.
 
+use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
@@ -18,7 +19,7 @@ use crate::connection::Client;
 use crate::exchange::Chunk;
 use crate::options::Limits;
 use crate::rejection::{Rejection, date};
-use crate::socket::{LINGER_TIME, Stream};
+use crate::socket::{LINGER_TIME, StallTimeout, Stream};
 use crate::transfer::{RequestBody, Transfer};
 
 /// Open streams of a connection, as in Go's server. client-go opens another connection for more.
@@ -70,7 +71,7 @@ pub(crate) async fn serve(stream: &mut impl Stream, client: Client) -> Duration 
     let accept = |request| {
         let permit = Arc::clone(&handlers).try_acquire_owned().ok()?;
         let transfer = Transfer::new(request, &client, Instant::now(), Some(permit));
-        Some(Reply { transfer, trailers: None })
+        Some(Reply { transfer, trailers: None, stall_timeout: Rc::clone(&client.stall_timeout) })
     };
     let ended = server.http2.serve(stream, &[], server.shared.draining.cancelled(), accept).await;
     if let Err(error) = ended {
@@ -83,6 +84,7 @@ struct Reply {
     transfer: Transfer<Incoming>,
     /// They follow the last chunk.
     trailers: Option<Box<http::HeaderMap>>,
+    stall_timeout: StallTimeout,
 }
 
 impl Responder for Reply {
@@ -99,6 +101,8 @@ impl Responder for Reply {
         if let Ok(date) = date().try_into() {
             headers.entry(DATE).or_insert(date);
         }
+        // curl pauses by not reading the socket, rather than by flow control.
+        self.stall_timeout.set(self.stall_timeout.get().max(self.allowed_pause()));
         // gRPC's "Trailers-Only" response must be a single frame.
         let has_body = !headers.contains_key(&GRPC_STATUS);
         Poll::Ready(Some(Head { status, headers, has_body }))

@@ -13,6 +13,7 @@ use bytes::Bytes;
 use decube_http2::{SendBuffer, Timer};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf, copy, sink};
 use tokio::time::{Instant, timeout};
+use tokio_util::sync::CancellationToken;
 
 /// How long a client may still send after an error.
 pub(crate) const LINGER_TIME: Duration = Duration::from_secs(1);
@@ -72,11 +73,12 @@ impl Socket {
 
     /// Sends the buffer and closes. Until the client closes too, and at most for `linger`, its bytes
     /// are discarded: unread ones would reset the connection, and the client would lose ours.
-    pub(crate) async fn close(mut self, linger: Duration) {
+    pub(crate) async fn close(mut self, linger: Duration, draining: &CancellationToken) {
         let sent = poll_fn(|context| self.poll_send(context)).await;
         if sent.is_ok() && self.shutdown().await.is_ok() && !linger.is_zero() {
             // The connection ends in any case.
-            let _ = timeout(linger, copy(&mut self, &mut sink())).await;
+            let _ =
+                draining.run_until_cancelled(timeout(linger, copy(&mut self, &mut sink()))).await;
         }
     }
 }

@@ -83,3 +83,10 @@ async def test_a_late_ping_does_not_discard_the_end_of_a_tunnel() -> None:
         await asyncio.sleep(1.5)
         writer.write(b"ping")
         assert len(await reader.read()) == len(content)
+
+
+async def test_a_finished_tunnel_does_not_delay_the_shutdown() -> None:
+    async with tunnel(WAIT_S_MAX, pause_s=600, content=b"all") as (listener, reader, _):
+        assert await reader.read() == b"all"
+        await listener.stop(2 * WAIT_S_MAX)
+        assert not listener.connections
