@@ -19,6 +19,7 @@ from decube.objects.cache import Cache
 from decube.objects.cache_compression import EntryCompressor
 from decube.objects.cache_history import CacheHistory
 from decube.objects.cache_storage import CacheEvent, Entry
+from decube.reconcile.informer import list_and_watch
 from decube.store.embedded import EmbeddedOptions, EmbeddedStore
 from decube.store.forwarding import ForwardingStore
 from decube.store.remote import RemoteOptions, RemoteStore
@@ -372,3 +373,15 @@ async def test_a_handler_ends_when_the_cache_reloads() -> None:
     history.restart(Revision(10))
     with pytest.raises(Compacted):
         await asyncio.wait_for(handler, WAIT_S_MAX)
+
+
+async def test_an_informer_lists_a_loaded_cache_in_the_order_of_its_keys() -> None:
+    """Queued workflows and notifications start in that order."""
+    async with embedded() as store, asyncio.TaskGroup() as tasks:
+        for name in "abc":
+            await put(store, **{name: name})
+        async with cached(store) as cache:
+            batches = asyncio.Queue()
+            informer = tasks.create_task(list_and_watch(cache, batches.put_nowait))
+            assert [entry.view for _, entry in await batches.get()] == ["a", "b", "c"]
+            informer.cancel()
