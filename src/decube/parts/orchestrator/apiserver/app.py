@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from contextlib import aclosing
+from contextlib import aclosing, nullcontext
 from typing import TYPE_CHECKING, Any, Final, cast
 
 import structlog
@@ -150,7 +150,9 @@ class KubernetesApi:
             send = wrap_send_for_websocket_watch(request, send)
             await self._stream_watch_response(request, response, revocation, send)
         else:
-            await _send_chunked_or_hijacked_response(response, revocation, request, send)
+            await _send_chunked_or_hijacked_response(
+                response, revocation, self._drain, request, send
+            )
         if revocation.done():
             request.failure_reason = revocation.result().message
 
@@ -211,6 +213,7 @@ async def _send_body_with_backpressure(
 async def _send_chunked_or_hijacked_response(
     response: ChunkedResponse | HijackedResponse,
     revocation: Revocation,
+    drain: Drain,
     request: ApiRequest,
     send: Send,
 ) -> None:
@@ -219,7 +222,8 @@ async def _send_chunked_or_hijacked_response(
     with interruptible() as end:
         revocation.add_done_callback(lambda _: end())
         if isinstance(response, HijackedResponse):
-            await response.run(scope, send)
+            with drain.calls(end) if response.is_endless else nullcontext():
+                await response.run(scope, send)
             return
         send = with_compression(cast("RestScope", scope), send)
         headers = [*_CHUNKED, *warning_headers(response.warnings), *request.flow_control_headers]

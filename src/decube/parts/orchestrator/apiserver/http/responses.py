@@ -99,6 +99,8 @@ class HijackedResponse(NamedTuple):
     """A response whose `run` callback takes over the connection, like Go's `http.Hijacker`."""
 
     run: Callable[[dict[str, Any], Callable[[dict[str, Any]], Awaitable[None]]], Awaitable[None]]
+    is_endless: bool = False
+    """Whether a shutdown aborts it at once, instead of waiting for its end."""
 
 
 def json_response(value: Any, status: int = 200) -> Response:  # noqa: ANN401 - any JSON

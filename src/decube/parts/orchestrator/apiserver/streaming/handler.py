@@ -135,7 +135,8 @@ class PodStreamHandler:
             return HijackedResponse(
                 lambda scope, send: relay_agent_response_to_client(
                     link, scope, wrap_send_for_websocket_log(request, send)
-                )
+                ),
+                is_endless=request.query.get_bool("follow"),
             )
         serve = translation.serve if translation else None
         return HijackedResponse(partial(relay_agent_response_to_client, link, on_upgrade=serve))
