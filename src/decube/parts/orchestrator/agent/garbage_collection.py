@@ -13,7 +13,7 @@ import structlog
 from decube.kit.errors import DecubeError
 from decube.parts.orchestrator.agent.host_stats import has_inode_pressure, image_gc_bytes_to_free
 from decube.parts.orchestrator.agent.runtime.cri_config import POD_UID_LABEL, NodeConfig
-from decube.parts.orchestrator.agent.runtime.logs import remove_dangling_log_symlinks
+from decube.parts.orchestrator.agent.runtime.logs import remove_dangling_log_symlinks, rotated_logs
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -188,9 +188,7 @@ def _find_oversized_logs(logs: Path) -> list[Path]:
 
 def _rotate_log_file(file: Path) -> Path:
     """Rename a log to the next numbered suffix, and delete the oldest rotated files."""
-    numbered = (path for path in file.parent.glob(f"{file.name}.*") if path.suffix[1:].isdecimal())
-    old = sorted(numbered, key=lambda rotated: int(rotated.suffix[1:]))
-    last = int(old[-1].suffix[1:]) if old else 0
-    for rotated in old[: max(0, len(old) + 2 - _LOG_FILES_MAX)]:
+    old = rotated_logs(file)
+    for rotated in list(old.values())[: max(0, len(old) + 2 - _LOG_FILES_MAX)]:
         rotated.unlink(missing_ok=True)
-    return file.rename(file.with_name(f"{file.name}.{last + 1}"))
+    return file.rename(file.with_name(f"{file.name}.{max(old, default=0) + 1}"))

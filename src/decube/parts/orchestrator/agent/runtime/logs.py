@@ -70,3 +70,9 @@ def offset_of_last_lines(file: BinaryIO, lines: int | None) -> int:
             if count == lines:
                 return offset + index + 1
     return 0 if lines else end
+
+
+def rotated_logs(log: Path) -> dict[int, Path]:
+    """Return the rotated files of a container's log by their number, oldest first."""
+    files = (file for file in log.parent.glob(f"{log.name}.*") if file.suffix[1:].isdecimal())
+    return dict(sorted((int(file.suffix[1:]), file) for file in files))

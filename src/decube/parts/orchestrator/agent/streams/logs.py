@@ -11,7 +11,11 @@ from typing import TYPE_CHECKING, BinaryIO, Final, NamedTuple
 from urllib.parse import parse_qs
 
 from decube.kit.errors import Invalid, NotFound
-from decube.parts.orchestrator.agent.runtime.logs import offset_of_last_lines, pod_log_directory
+from decube.parts.orchestrator.agent.runtime.logs import (
+    offset_of_last_lines,
+    pod_log_directory,
+    rotated_logs,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -112,6 +116,7 @@ async def _send_log_file(
     with ExitStack() as files:
         file = files.enter_context(path.open("rb"))
         file.seek(offset_of_last_lines(file, options.tail_lines))
+        number = max(rotated_logs(path), default=0) + 1  # The open file gets it when rotated.
         partial_line, is_done = b"", False
         while True:
             data = file.read(_READ_BYTES)
@@ -127,7 +132,10 @@ async def _send_log_file(
             if not data:
                 if _is_log_rotated_and_fully_read(file, path):
                     files.close()
-                    file = files.enter_context(path.open("rb"))
+                    # A slow reader can be several rotations behind.
+                    later = (entry for entry in rotated_logs(path).items() if entry[0] > number)
+                    number, next_path = next(later, (number + 1, path))
+                    file = files.enter_context(next_path.open("rb"))
                     continue
                 is_done = connection.is_closed or not await is_running()
                 await asyncio.sleep(0 if is_done else _POLL_INTERVAL_S)

@@ -2,14 +2,26 @@
 
 from __future__ import annotations
 
+import asyncio
 import io
 from datetime import UTC, datetime
+from functools import partial
+from types import SimpleNamespace
+from typing import TYPE_CHECKING
 
 import pytest
 
 from decube.kit.errors import Invalid
+from decube.parts.orchestrator.agent.garbage_collection import _rotate_log_file
 from decube.parts.orchestrator.agent.runtime.logs import offset_of_last_lines
-from decube.parts.orchestrator.agent.streams.logs import LogFormatter, parse_log_options
+from decube.parts.orchestrator.agent.streams.logs import (
+    LogFormatter,
+    _send_log_file,
+    parse_log_options,
+)
+
+if TYPE_CHECKING:
+    from pathlib import Path
 
 NOW = datetime(2026, 1, 2, 3, 4, 5, tzinfo=UTC)
 LINES = [
@@ -65,3 +77,24 @@ def test_a_line_has_one_timestamp_of_a_fixed_width() -> None:
     assert b"".join(map(formatter.format, reads)) == (
         b"2026-01-02T03:04:01.500000000Z ab\n2026-01-02T05:04:03.000000000+02:00 c\n"
     )
+
+
+async def test_a_slow_follower_gets_each_rotated_file(tmp_path: Path) -> None:
+    log, output = tmp_path / "0.log", bytearray()
+
+    def start_log(text: object) -> None:
+        if log.exists():
+            _rotate_log_file(log)
+        log.write_text(f"2026-01-01T00:00:00Z stdout F {text}\n")
+
+    async def send_slowly(data: bytes) -> None:
+        for number in () if output else (2, 3, 4):
+            start_log(number)
+        output.extend(data)
+
+    start_log("before the request")
+    start_log(1)
+    client = SimpleNamespace(send_response_bytes=send_slowly, is_closed=False)
+    options = parse_log_options("follow=true", datetime(2026, 1, 1, tzinfo=UTC))
+    await _send_log_file(log, options, partial(asyncio.sleep, 0, result=False), client)
+    assert output == b"1\n2\n3\n4\n"
