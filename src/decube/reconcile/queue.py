@@ -39,7 +39,7 @@ class WorkQueue(Generic[K]):
         self._changed = asyncio.Event()
 
     def __len__(self) -> int:
-        return len(self._due_s.keys() | self._backlog) if self._backlog else len(self._due_s)
+        return len(self._due_s.keys() | self._backlog)
 
     def depth(self) -> int:
         """Return the number of keys that are due, without those that wait for a requeue delay."""

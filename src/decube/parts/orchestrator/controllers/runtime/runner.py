@@ -47,6 +47,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
 
     from decube.kit.clock import Clock
+    from decube.objects.cache import Cache
     from decube.parts.orchestrator.controllers.runtime.watches import Watch
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
@@ -129,7 +130,9 @@ class ControllerRunner(CustomQueueController[ObjectKey]):
             watches_by_kind.setdefault(watch.kind, []).append(watch)
         async with asyncio.TaskGroup() as tasks:
             for kind, watches in watches_by_kind.items():
-                handler = partial(self._enqueue_affected_objects, context, queue, watches)
+                handler = partial(
+                    self._enqueue_affected_objects, context, queue, own_cache, watches
+                )
                 informer = (
                     list_and_watch(own_cache, handler, partial(handler, is_list=True))
                     if kind is self._controller.kind
@@ -159,17 +162,18 @@ class ControllerRunner(CustomQueueController[ObjectKey]):
             seen = cache.revision
             await self._enqueue_all_objects(context, queue)
 
-    def _enqueue_affected_objects(
+    def _enqueue_affected_objects(  # noqa: PLR0913 - all but `changes` are bound once
         self,
         context: ControllerContext,
         queue: WorkQueue[ObjectKey],
+        own_cache: Cache[IndexedObjectFields],
         watches: list[Watch],
         changes: Iterable[EntryChange[IndexedObjectFields]],
         *,
         is_list: bool = False,
     ) -> None:
         """Add the objects that a batch of watch events of one kind affects to the work queue."""
-        kind, own_cache = watches[0].kind, context.watch_cache_of_kind(self._controller.kind)
+        kind = watches[0].kind
         if not own_cache.row_count and kind is not self._controller.kind:
             return  # most controllers have no objects
         snapshot = context.new_cache_snapshot()
