@@ -1,7 +1,8 @@
-"""Relays a socket of a pod or of the container runtime to the API server, without losing output.
+"""Relays a socket of a pod or of the container runtime to the API server.
 
 A runtime closes its socket as soon as its kernel has a command's last output. Any input then resets
-the connection, which discards the output that is still unsent.
+the connection, which discards the output that is still unsent. Pings are therefore deferred, but
+stdin is not: Ctrl-C must arrive while output is blocked.
 """
 
 from __future__ import annotations
