@@ -7,7 +7,6 @@ records its reconciliations and failing keys in its `ControllerStatus`.
 from __future__ import annotations
 
 import asyncio
-import bisect
 import math
 from itertools import accumulate
 from typing import TYPE_CHECKING, Final
@@ -20,6 +19,7 @@ from prometheus_client.metrics_core import (
 from prometheus_client.registry import Collector
 
 from decube.kit.errors import DecubeError, Invalid, NotLeader
+from decube.kit.prometheus_text import Histogram
 from decube.kit.supervision import run_supervised
 from decube.kit.tasks import first_error
 
@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 
 _STABLE_S: Final = 10.0
 """How long a restarted controller must run until it counts as recovered."""
-_DURATION_BUCKETS_S: Final = (0.001, 0.005, 0.025, 0.1, 0.5, 2.5, 10.0, math.inf)
+_DURATION_BUCKETS_S: Final = (0.001, 0.005, 0.025, 0.1, 0.5, 2.5, 10.0)
 
 
 class ControllerStatus:
@@ -53,13 +53,11 @@ class ControllerStatus:
         self.crash = ""
         self.started_s = math.inf
         self.queue_depth: Callable[[], int] | None = None
-        self.duration_counts = [0] * len(_DURATION_BUCKETS_S)
-        self.duration_sum_s = 0.0
+        self.durations = Histogram(_DURATION_BUCKETS_S)
 
     def record_duration(self, duration_s: float) -> None:
         """Record the duration of a reconciliation, whether it succeeded or not."""
-        self.duration_counts[bisect.bisect_left(_DURATION_BUCKETS_S, duration_s)] += 1
-        self.duration_sum_s += duration_s
+        self.durations.observe(duration_s)
 
     def record_error(self, key: Hashable, error: BaseException) -> None:
         """Record that reconciling a key failed."""
@@ -150,15 +148,13 @@ class Supervisor(Collector):
             "Duration of a reconciliation",
             labels=labels,
         )
-        bounds = [
-            "+Inf" if bound_s == math.inf else f"{bound_s}" for bound_s in _DURATION_BUCKETS_S
-        ]
+        bounds = [*map(str, _DURATION_BUCKETS_S), "+Inf"]
         for name, status in self._statuses.items():
             if status.queue_depth is not None:
-                buckets = list(zip(bounds, accumulate(status.duration_counts), strict=True))
+                buckets = list(zip(bounds, accumulate(status.durations.counts), strict=True))
                 depth.add_metric([name], status.queue_depth())
-                reconciles.add_metric([name], sum(status.duration_counts))
-                duration.add_metric([name], buckets, status.duration_sum_s)
+                reconciles.add_metric([name], sum(status.durations.counts))
+                duration.add_metric([name], buckets, status.durations.total)
         yield from (depth, reconciles, duration)
 
 

@@ -6,11 +6,12 @@ from typing import TYPE_CHECKING, Annotated, Literal
 
 import msgspec
 from msgspec import UNSET, UnsetType
-from prometheus_client import CONTENT_TYPE_LATEST, generate_latest
+from prometheus_client import CONTENT_TYPE_LATEST
 
 from decube.daemon.api.page import index_page
 from decube.daemon.health.checks import degraded_reason, unhealthy_reason
 from decube.kit.clock import Clock, SystemClock
+from decube.kit.metrics import render_metrics
 from decube.model.timestamps import rfc3339
 from decube.serving.node_info import ALARMS, NodeInfo, NodeInfoSource
 from decube.serving.rest.asgi import ASGIApp, Scope
@@ -132,4 +133,4 @@ class NodeRoutes:
     async def get_metrics(self) -> ASGIApp:
         """Get the metrics in Prometheus' text format."""
         content_type = (b"content-type", CONTENT_TYPE_LATEST.encode())
-        return Response(200, generate_latest(self._metrics), (content_type,))
+        return Response(200, render_metrics(self._metrics), (content_type,))

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 from decube.kit.clock import Clock, SystemClock
 from decube.kit.grpc.status import StatusCode
 from decube.kit.metrics import CounterVector, HistogramVector
+from decube.kit.prometheus_text import Histogram
 from decube.serving.grpc.wire import CallError
 
 if TYPE_CHECKING:
@@ -35,8 +36,8 @@ class GrpcMetrics:
             _BUCKETS_S,
         )
         for method in methods:
-            self._calls.series.ensure((method, "OK"))
-            self._durations.series.ensure((method,))
+            self._calls.series[method, "OK"] = 0
+            self._durations.series[method,] = Histogram(_BUCKETS_S)
         registry.register(self._calls)
         registry.register(self._durations)
 

@@ -15,10 +15,9 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Final
 
-from prometheus_client import CollectorRegistry, Counter, Histogram, disable_created_metrics
-
 from decube.access.web_sessions import SESSION_START
 from decube.kit.errors import DecubeError
+from decube.kit.metrics import CounterVector, HistogramVector
 from decube.kit.net.addresses import Address, strip_port
 from decube.model.names import quoted
 from decube.serving.rest.access import RestAccess
@@ -41,6 +40,8 @@ from decube.serving.rest.websocket import (
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
+    from prometheus_client import CollectorRegistry
+
     from decube.serving.rest.asgi import ASGIApp, Message, Receive, Scope, Send
     from decube.serving.rest.dependencies import RestDependencies, RestOptions
 
@@ -54,9 +55,6 @@ _HOST: Final = re.compile(rb"(\[[0-9A-Fa-f:.]+\]|[A-Za-z0-9._~!$&'()*+;=%-]*)(:[
 _METHODS = frozenset({"GET", "POST", "PUT", "DELETE", "OPTIONS", "HEAD", "PATCH"})
 _BUCKETS_S = (0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 10.0)
 _NO_ROUTE = "none"
-
-# The creation time of each series would double the size of /metrics.
-disable_created_metrics()  # type: ignore[no-untyped-call]
 
 
 class RestMiddleware:
@@ -288,38 +286,25 @@ class HostValidator:
 
 
 class RestMetrics:
-    """Request counts and durations. Labelled children are cached, because a lookup is slow."""
+    """Request counts and durations."""
 
     def __init__(self, registry: CollectorRegistry) -> None:
         labels = ("status", "method", "route")
-        self._requests = Counter(
-            "decube_http_requests", "Completed requests", labels, registry=registry
-        )
-        self._durations = Histogram(
+        self._requests = CounterVector("decube_http_requests", "Completed requests", labels)
+        self._durations = HistogramVector(
             "decube_http_request_duration_seconds",
             "Time from a request's headers to the end of its response, watches left out",
             ("method", "route"),
-            registry=registry,
-            buckets=_BUCKETS_S,
+            _BUCKETS_S,
         )
-        self._counters: dict[tuple[int, str, str], Counter] = {}
-        self._timers: dict[tuple[str, str], Histogram] = {}
+        registry.register(self._requests)
+        registry.register(self._durations)
 
     def count(self, scope: Scope, status: int, duration_s: float | None) -> None:
         """Count one request, and its duration if there is one."""
         method = scope["method"]
         # The router adds the template of the route, like "/api/v1/pods/{name}".
         route = scope.get("path_template") or _NO_ROUTE
-        counter = self._counters.get((status, method, route))
-        if counter is None:
-            label = method if method in _METHODS else "other"
-            counter = self._requests.labels(str(status), label, route)
-            if label == method:
-                self._counters[status, method, route] = counter
-        counter.inc()
-        if duration_s is None or method not in _METHODS:
-            return
-        timer = self._timers.get((method, route))
-        if timer is None:
-            timer = self._timers[method, route] = self._durations.labels(method, route)
-        timer.observe(duration_s)
+        self._requests.series[status, method if method in _METHODS else "other", route] += 1
+        if duration_s is not None and method in _METHODS:
+            self._durations.series[method, route].observe(duration_s)

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from prometheus_client import CollectorRegistry, generate_latest
+from prometheus_client import CollectorRegistry
 
+from decube.kit.metrics import render_metrics
 from decube.kit.prometheus_text import MEDIA_TYPE, MetricsPage
 from decube.parts.orchestrator.apiserver.handlers.probes import health_endpoint_response
 from decube.parts.orchestrator.apiserver.http.responses import Response
@@ -37,13 +38,13 @@ class MetricsHandler:
         return Response(_OK, body, MEDIA_TYPE.encode())
 
     def _render_metrics(self) -> bytes:
-        text, page = generate_latest(self.registry), MetricsPage()
+        text, page = render_metrics(self.registry), MetricsPage()
         page.add("kubernetes_build_info", "The version of Kubernetes", [(BUILD_INFO_LABELS, 1)])
         self._flow_control.add_priority_level_metrics(page)
         # Rules for availability read the durations under a second name. A copy costs requests
         # nothing, but includes the time in webhooks, which upstream leaves out.
-        durations = b"".join(line for line in text.splitlines(keepends=True) if _DURATION in line)
-        return text + durations.replace(_DURATION, _SLI_DURATION) + page.encode()
+        durations = _lines_of_metric(text, _DURATION).replace(_DURATION, _SLI_DURATION)
+        return b"".join((text, durations, page.encode()))
 
     def _render_health_check_metrics(self) -> bytes:
         page, probes = MetricsPage(), ("healthz", "livez", "readyz")
@@ -56,3 +57,10 @@ class MetricsHandler:
 
     def _health_check_gauge_value(self, probe: str) -> int:
         return int(health_endpoint_response(f"/{probe}", self._readiness).status == _OK)
+
+
+def _lines_of_metric(text: bytes, name: bytes) -> bytes:
+    """Return the comments and samples of one metric, which are adjacent."""
+    if (start := text.find(b"# HELP %s " % name)) < 0:
+        return b""
+    return text[start : text.find(b"\n# HELP ", start) + 1 or None]
