@@ -12,6 +12,9 @@ BIN        := $(VENV)/bin
 # An installed uv, otherwise a pinned one from PyPI in its own venv.
 UV         := $(or $(shell command -v uv 2>/dev/null),.tools/uv/bin/uv)
 RUST_FILES := $(shell find crates proto/etcd proto/grpc proto/tikv -type f 2>/dev/null) Cargo.toml Cargo.lock .cargo/config.toml
+# Debug builds share their features, so that each crate compiles once. `broken` has no effect without
+# DECUBE_DEFECT.
+CRATES     := --workspace --locked --features decube-etcd-api/broken
 PEERS      := tools/peers/bin/benchmark
 GO_FILES   := $(wildcard tools/peers/*/*.go)
 # Without separate modules, which tests build or a generator runs.
@@ -64,9 +67,7 @@ check: build venv ## format, lint, types, layers, licences, generated files, siz
 	$(BIN)/stubtest decube._native
 	$(BIN)/lint-imports --no-logo
 	cargo fmt --all --check
-	cargo clippy --workspace --all-targets --locked -- -D warnings
-	cargo clippy --workspace --locked --features decube-etcd-api/broken \
-	  --example store_under_test -- -D warnings
+	cargo clippy $(CRATES) --all-targets -- -D warnings
 	@if ! command -v go >/dev/null; then \
 	  echo "check: go is not installed, so the programs of tools/peers are not checked"; $(UNLESS_GATE); \
 	else \
@@ -87,7 +88,7 @@ test: $(PYTHON_TEST_NEEDS) ## run everything that a change must pass, or one par
 ifdef PART
 	@$(MAKE) --no-print-directory python-test
 else
-	cargo test --workspace --locked --no-run
+	cargo test $(CRATES) --no-run
 	@log=$$(mktemp); trap 'rm -f "$$log"' EXIT; status=0; \
 	$(MAKE) --no-print-directory rust-test >"$$log" 2>&1 & \
 	$(MAKE) --no-print-directory python-test || status=1; \
@@ -96,14 +97,14 @@ else
 endif
 
 test-programs: $(TEST_PROGRAMS)
-	cargo test --workspace --locked --no-run
+	cargo test $(CRATES) --no-run
 
 # The tests of TiKV's client need the stand-in, so plain `cargo test` lists them as ignored. The one
 # other ignored test is for `make test-slow`.
 rust-test: $(VENV)/.synced peers
 	@test -x tools/peers/bin/tikv || { \
 	  echo "rust-test: go is not installed, so TiKV's client is not tested"; $(UNLESS_GATE); }
-	cargo test --workspace --locked -- --skip members_that_are_killed_often \
+	cargo test $(CRATES) -- --skip members_that_are_killed_often \
 	  $$(test -x tools/peers/bin/tikv && echo --include-ignored)
 
 # Tests often wait for their servers, so three processes per core are faster than one. `make check`
@@ -120,10 +121,9 @@ test-slow: build venv peers tools/peers/bin/prometheus tools/peers/bin/metrics-s
 	TEST_EFFORT=20 cargo test --workspace --release --locked -- --include-ignored
 	TEST_EFFORT=20 TEST_COLD_START=1 $(BIN)/pytest -m "slow or effort" --timeout 7200
 
-# A store with faults on request, for the robustness tests. The features are those of the whole
-# workspace, so that the build reuses the results of `cargo test`.
+# A store with faults on request, for the robustness tests.
 store-under-test:
-	cargo build --workspace --locked --features decube-etcd-api/broken --example store_under_test
+	cargo build $(CRATES) --example store_under_test
 
 bench: build venv peers kine redis kubernetes tools/peers/bin/envtest-start tools/peers/bin/kubesim ## compare with etcd and Kubernetes; writes docs/benchmarks.md
 	$(UV) sync --frozen --no-install-project --inexact --group bench --python $(BIN)/python
