@@ -3,6 +3,10 @@
 An address is a URL, or `unix:PATH` for the socket in a server's data directory, whose owner has
 all permissions. Several URLs, separated by commas, are servers of one store: a request goes to the
 first one that accepts the connection.
+
+Reads and uploads reuse the connection of a recent request. If that turns out to be dead, a read is
+repeated on a new one, and an upload fails. Other writes always open a connection: only that shows
+that a server is gone while it is still safe to try another one.
 """
 
 from __future__ import annotations
@@ -16,6 +20,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from urllib.parse import SplitResult, urlencode, urlsplit
 
 from decube.client.destination import Destination, FailoverList, ServerAddress
+from decube.client.idle_connections import IdleConnections
 from decube.client.responses import (
     decode_response,
     decompress_body,
@@ -63,9 +68,9 @@ class _Request(NamedTuple):
 
 
 class RestClient:
-    """A client of one store's servers. Each request has its own connection, and is not retried.
+    """A client of one store's servers. Threads can share it.
 
-    The exception: if a route requires the owner's local token, the request is repeated with it.
+    If a route requires the owner's local token, the request is repeated with it.
     """
 
     def __init__(
@@ -90,6 +95,7 @@ class RestClient:
         self.timeout_s = timeout_s
         self._context: ssl.SSLContext | None = None
         self._socket: Path | None = None
+        self._idle = IdleConnections()
         if address.startswith(_UNIX):
             self._socket = expand_home(Path(address.removeprefix(_UNIX)))
             self.address = f"{_UNIX}{self._socket}"
@@ -139,6 +145,10 @@ class RestClient:
         """Try the other servers first from now on."""
         if self.failover is not None:
             self.failover.put_last(self.failover.all()[0])
+
+    def close(self) -> None:
+        """Close the idle connections now, instead of with the last copy. It stays usable."""
+        self._idle.close()
 
     @property
     def is_local(self) -> bool:
@@ -291,20 +301,49 @@ class RestClient:
         prepare, self.prepare = self.prepare, None
         if prepare is not None:
             prepare(self)
-        with contextlib.closing(self._connect_to_any_server()) as connection:
-            try:
-                response = self._send_request(connection, request)
-            except (OSError, EOFError) as error:
-                # In TLS 1.3 a server rejects a client certificate after the handshake.
-                self._raise_if_tls_failed(self.address, error)
-                unavailable = self._no_response_error(request.method, error)
-                self.skip_current_server()
-                raise unavailable from error
-            except MalformedMessage as error:
-                raise unexpected_response("something that is not HTTP") from error
+        try:
+            connection, response = self._send_on_any_connection(request)
+        except (OSError, EOFError) as error:
+            # In TLS 1.3 a server rejects a client certificate after the handshake.
+            self._raise_if_tls_failed(self.address, error)
+            unavailable = self._no_response_error(request.method, error)
+            self.skip_current_server()
+            raise unavailable from error
+        except MalformedMessage as error:
+            raise unexpected_response("something that is not HTTP") from error
+        try:
             if response.status == HTTPStatus.SERVICE_UNAVAILABLE:
                 self.skip_current_server()
             yield response, connection.connect()
+        finally:
+            self._idle.release(connection)
+
+    def _send_on_any_connection(
+        self, request: _Request
+    ) -> tuple[BlockingConnection, BlockingResponse]:
+        is_read = request.method == "GET"
+        server = None if self.failover is None else self.failover.all()[0]
+        idle = self._idle.take(server)
+        if idle is not None and (is_read or isinstance(request.body, Upload)):
+            try:
+                return idle, self._send_or_close(idle, request)
+            except (OSError, EOFError) as error:
+                # After a timeout, a new connection helps only by failing over.
+                if not is_read or (isinstance(error, TimeoutError) and len(self.urls) == 1):
+                    raise
+        elif idle is not None:
+            idle.close()  # otherwise a series of writes would fill the pool
+        connection = self._connect_to_any_server()
+        return connection, self._send_or_close(connection, request)
+
+    def _send_or_close(self, connection: BlockingConnection, request: _Request) -> BlockingResponse:
+        try:
+            connection.connect().settimeout(self.timeout_s)
+            self.peer = connection.peer
+            return self._send_request(connection, request)
+        except BaseException:
+            connection.close()
+            raise
 
     def _connect_to_any_server(self) -> BlockingConnection:
         """Connect to the first server that accepts, and prefer it. Raises `Unavailable`."""
@@ -322,10 +361,7 @@ class RestClient:
     def _connect(self, host: str | Path, port: int | None, timeout_s: float) -> BlockingConnection:
         connection = BlockingConnection(host, port, timeout_s=timeout_s, tls=self._context)
         try:
-            sock = connection.connect()
-            sock.settimeout(self.timeout_s)
-            if self._socket is None:
-                self.peer = sock.getpeername()[:2]
+            connection.connect()
         except OSError as error:
             connection.close()
             self._raise_if_tls_failed(self.urls[0], error)

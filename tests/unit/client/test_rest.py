@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import socket
 import threading
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from typing import TYPE_CHECKING
 
 import pytest
@@ -43,7 +43,8 @@ def client_receiving(
 
         thread = threading.Thread(target=respond)
         thread.start()
-        yield RestClient(f"127.0.0.1:{listener.getsockname()[1]}", timeout_s)
+        with closing(RestClient(f"127.0.0.1:{listener.getsockname()[1]}", timeout_s)) as client:
+            yield client
         thread.join()
 
 

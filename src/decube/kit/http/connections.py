@@ -7,6 +7,7 @@ They share their parser with the asyncio client. Importing asyncio, or `http.cli
 from __future__ import annotations
 
 import re
+import select
 import socket
 from contextlib import suppress
 from pathlib import Path
@@ -35,7 +36,7 @@ _TARGET: Final = re.compile(r"[!-~]+")
 
 
 class BlockingConnection:
-    """A connection to a host or a Unix socket, for one request. Raises `CONNECTION_ERRORS`."""
+    """A connection to a host or a Unix socket. Raises `CONNECTION_ERRORS`."""
 
     def __init__(
         self,
@@ -48,11 +49,14 @@ class BlockingConnection:
         self.host = "localhost" if isinstance(host, Path) else host
         self._path = host if isinstance(host, Path) else None
         self._default_port = HTTP_PORT if tls is None else HTTPS_PORT
-        self._port = port or self._default_port
+        self.port = port or self._default_port
+        self.peer: tuple[str, int] | None = None
+        """The IP address and port that it has reached; None for a Unix socket."""
         self._timeout_s = timeout_s
         self._tls = tls
         self._socket: socket.socket | None = None
         self._reader: _Reader | None = None
+        self._response: BlockingResponse | None = None
 
     def connect(self) -> socket.socket:
         """Return the socket. The first call connects it."""
@@ -64,8 +68,9 @@ class BlockingConnection:
             with short_socket_path(self._path) as address:
                 self._socket.connect(address)
             return self._socket
-        self._socket = socket.create_connection((self.host, self._port), self._timeout_s)
+        self._socket = socket.create_connection((self.host, self.port), self._timeout_s)
         self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        self.peer = self._socket.getpeername()[:2]
         if self._tls is not None:
             self._socket = self._tls.wrap_socket(self._socket, server_hostname=self.host)
         return self._socket
@@ -86,14 +91,25 @@ class BlockingConnection:
             fields["Content-Length"] = str(len(body))
         if not _TARGET.fullmatch(target) or not "".join(fields.values()).isprintable():
             raise MalformedMessage("the request has a character that HTTP does not allow")
-        sock = self.connect()
+        sock, self._response = self.connect(), None
         sock.sendall(encode_request_head(method, target, fields.items()))
         # A server that rejects the body can close early; its response has the reason.
         with suppress(*self._closed_by_peer_errors()):
             for piece in filter(None, [body] if isinstance(body, bytes) else body):
                 sock.sendall(piece)
+        if self._reader is not None:
+            self._reader.file.close()
         self._reader = _Reader(sock)
-        return BlockingResponse(self._reader)
+        self._response = BlockingResponse(self._reader)
+        return self._response
+
+    def is_reusable(self) -> bool:
+        """Return whether the last response allows another request, and nothing has followed it."""
+        if self._response is None or not self._response.allows_next_request:
+            return False
+        poll = select.poll()
+        poll.register(self.connect(), select.POLLIN)
+        return not poll.poll(0)
 
     def abort(self) -> None:
         """Wake another thread that is blocked on this connection."""
@@ -119,16 +135,22 @@ class BlockingConnection:
         name = self.host if self.host.isascii() else self.host.encode("idna").decode()
         if ":" in name:
             name = f"[{name.partition('%')[0]}]"  # the zone has a meaning only on this machine
-        return name if self._port == self._default_port else f"{name}:{self._port}"
+        return name if self.port == self._default_port else f"{name}:{self.port}"
 
 
 class BlockingResponse:
     """A response whose body is read on demand. The names of `headers` are in lower case."""
 
     def __init__(self, reader: _Reader) -> None:
-        self.status, headers, _ = _complete(read_final_response_head(reader))
+        self.status, headers, self._keeps_alive = _complete(read_final_response_head(reader))
         self.headers = dict(headers)
         self._reader = reader
+        self._is_read = False
+
+    @property
+    def allows_next_request(self) -> bool:
+        """Whether it was read to its end. After an error, a server may have left a body unread."""
+        return self._keeps_alive and self._is_read and self.is_success
 
     @property
     def is_success(self) -> bool:
@@ -146,6 +168,7 @@ class BlockingResponse:
             body = read_response_body(self._reader, list(self.headers.items()))
             while chunk := _complete(anext(body, b"")):
                 yield chunk
+        self._is_read = True
 
     def lines(self) -> Iterator[bytes]:
         """Yield the lines of the body that are not blank, as they arrive."""
