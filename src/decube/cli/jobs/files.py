@@ -2,7 +2,9 @@
 
 import hashlib
 import os
+import threading
 from collections.abc import Callable, Iterator, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Annotated, BinaryIO, Final
 from urllib.parse import quote
@@ -67,6 +69,8 @@ def download(
         decube jobs download 1851234567890123456 'reports/*.xml'
         decube jobs download 1851234567890123456 summary.txt --to -
     """
+    from decube.client.file_batches import transfer_in_batches
+
     client = job_client(server)
     entries = _select_files(_list_files(client, run), names, RUN.parse(run))
     if str(to) == "-":
@@ -77,10 +81,10 @@ def download(
     for file in entries:
         if not force and os.path.lexists(to / file["name"]):
             raise AlreadyExists(f"{to / file['name']} exists", hint="--force replaces it")
-    for file in entries:
-        _save_file(client, run, file, to / file["name"])
+    save = partial(_save_file, client, run, to)
+    for path in transfer_in_batches(save, entries, lambda file: file["size_bytes"]):
         if output == "table":
-            print_line(str(to / file["name"]))
+            print_line(str(path))
     if output != "table":
         _print_files([file | {"path": str(to / file["name"])} for file in entries], output)
 
@@ -118,20 +122,22 @@ def _select_files(entries: list[Object], patterns: Sequence[str], run: str) -> l
     return [file for file in entries if any(selects(pattern, file["name"]) for pattern in patterns)]
 
 
-def _save_file(client: RestClient, run: str, file: Object, path: Path) -> None:
-    """Download a file under another name, so that `path` never has a part of it."""
-    partial = path.with_name(f".decube-download-{os.getpid()}")
+def _save_file(client: RestClient, run: str, directory: Path, file: Object) -> Path:
+    """Download a file under another name, so that the returned path never has a part of it."""
+    path = directory / str(file["name"])
+    temporary = path.with_name(f".decube-download-{threading.get_native_id()}")
     try:
         path.parent.mkdir(parents=True, exist_ok=True)
-        partial.touch(0o777 if file["is_executable"] else 0o666, exist_ok=False)
+        temporary.touch(0o777 if file["is_executable"] else 0o666, exist_ok=False)
         try:
-            with partial.open("wb") as target:
+            with temporary.open("wb") as target:
                 _copy_file(client, run, file, target.write)
-            partial.replace(path)
+            temporary.replace(path)
         finally:
-            partial.unlink(missing_ok=True)
+            temporary.unlink(missing_ok=True)
     except OSError as error:
         raise translate_file_error("write", path, error) from error
+    return path
 
 
 def _copy_file(

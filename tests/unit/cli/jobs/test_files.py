@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 def test_a_file_without_room_ends_the_download_as_exhausted(tmp_path: Path) -> None:
     """It had the exit code of a wrong command line."""
-    listing = {"files": [{"name": "a", "is_executable": False, "sha256": ""}]}
+    listing = {"files": [{"name": "a", "size_bytes": 1, "is_executable": False, "sha256": ""}]}
 
     def respond(request: BaseHTTPRequestHandler) -> None:
         is_listing = request.path.endswith("/files")

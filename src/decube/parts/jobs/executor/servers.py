@@ -72,7 +72,7 @@ class ServerTracker:
         return with_token(client, options.token_file)
 
     def copy_client(self) -> RestClient:
-        """Return a client without a token. It shares the TLS context, which is slow to create."""
+        """Return a client without a token. All share the TLS context and idle connections."""
         return copy.copy(self._client)
 
     async def run(self) -> None:

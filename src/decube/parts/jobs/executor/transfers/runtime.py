@@ -152,6 +152,7 @@ class TransferringRuntime:
     def _begin_transfer(self, key: str, run: Callable[[FileTransfer], Awaitable[None]]) -> None:
         transfer = FileTransfer(self._server, key, self._exchange_of(key), self._recent_files)
         task = asyncio.ensure_future(run(transfer))
+        task.add_done_callback(lambda _: transfer.close())
         self._active[key] = _ActiveTransfer(transfer, task)
 
     async def _prepare_and_start(

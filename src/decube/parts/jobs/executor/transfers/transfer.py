@@ -16,6 +16,7 @@ from urllib.parse import quote
 
 import msgspec
 
+from decube.client.file_batches import transfer_in_batches
 from decube.client.rest import Upload
 from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.boot_clock import seconds_since_boot
@@ -56,7 +57,7 @@ _REJECTION_S_MAX: Final = 60.0
 
 
 class FileServer(NamedTuple):
-    """How an executor reaches its server for files. `connect` returns a new client."""
+    """How an executor reaches its server for files. `connect` copies one client."""
 
     executor: str
     connect: Callable[[], RestClient]
@@ -79,15 +80,14 @@ class FileTransfer:
         self._directory = directory
         self._recent = recent
         self._path = f"/api/v1/executors/{quote(server.executor, safe='')}/runs/{run}"
-        self._client: RestClient | None = None
 
     def download(self, inputs: Sequence[InputFile]) -> str:
         """Download the inputs. Returns why that failed, or ""."""
-        for entry in inputs:
-            try:
-                self._retry(partial(self._download_file, entry))
-            except (DecubeError, OSError) as error:
-                return f"cannot get the input {quoted(entry.path)}: {_describe_error(error)}"
+        by_path = {entry.path: entry for entry in inputs}  # no two threads may write one file
+        try:
+            list(transfer_in_batches(self._download_input, by_path.values(), _size_of_input))
+        except Unavailable as error:
+            return error.message
         return ""
 
     def upload(self, state: ExchangeState, secrets: Sequence[str], *, has_succeeded: bool) -> str:
@@ -120,6 +120,10 @@ class FileTransfer:
             problems += _missing_artifacts(state, outputs, files)
         return problems[0] if problems else ""
 
+    def close(self) -> None:
+        """Close the idle connections, because a server has room for few of each executor."""
+        self._server.connect().close()
+
     def _measure_valid_results(self, problems: list[str]) -> dict[str, int]:
         """Return the size of each valid result file, and add a problem for each other one."""
         sizes = {}
@@ -137,21 +141,23 @@ class FileTransfer:
             raise Invalid(
                 f"$DECUBE_RESULTS has {total} bytes, and jobs.file_max_bytes allows {bytes_max}"
             )
-        for name in sizes:
-            with self._directory.open_result(name) as file:
-                status, digest = os.fstat(file.fileno()), hashlib.sha256()
-                for chunk in self._read_chunks(file, status.st_size):
-                    digest.update(chunk)
-                    if len(chunk) == status.st_size <= SMALL_FILE_BYTES_MAX:
-                        self._recent.add(digest.hexdigest(), chunk)
-                is_executable = bool(status.st_mode & stat.S_IXUSR)
-                stored = StoredFile(name, digest.hexdigest(), status.st_size, is_executable)
-                try:
-                    self._retry(partial(self._upload_file, file, stored))
-                except DecubeError as error:
-                    message = f"cannot store the result {quoted(name)}: {error.message}"
-                    raise Unavailable(message) from error
-            yield stored
+        return transfer_in_batches(self._upload_result, sizes, lambda name: sizes[name])
+
+    def _upload_result(self, name: str) -> StoredFile:
+        with self._directory.open_result(name) as file:
+            status, digest = os.fstat(file.fileno()), hashlib.sha256()
+            for chunk in self._read_chunks(file, status.st_size):
+                digest.update(chunk)
+                if len(chunk) == status.st_size <= SMALL_FILE_BYTES_MAX:
+                    self._recent.add(digest.hexdigest(), chunk)
+            is_executable = bool(status.st_mode & stat.S_IXUSR)
+            stored = StoredFile(name, digest.hexdigest(), status.st_size, is_executable)
+            try:
+                self._retry(partial(self._upload_file, file, stored))
+            except DecubeError as error:
+                message = f"cannot store the result {quoted(name)}: {error.message}"
+                raise Unavailable(message) from error
+        return stored
 
     def _upload_file(self, file: BinaryIO, stored: StoredFile, client: RestClient) -> None:
         chunks = self._read_chunks(file, stored.size_bytes)
@@ -167,6 +173,13 @@ class FileTransfer:
                 raise Invalid("a result became shorter while it was read")
             size_bytes -= len(chunk)
             yield chunk
+
+    def _download_input(self, entry: InputFile) -> None:
+        try:
+            self._retry(partial(self._download_file, entry))
+        except (DecubeError, OSError) as error:
+            message = f"cannot get the input {quoted(entry.path)}: {_describe_error(error)}"
+            raise Unavailable(message) from error
 
     def _download_file(self, entry: InputFile, client: RestClient) -> None:
         digest, stored = hashlib.sha256(), entry.file
@@ -202,13 +215,17 @@ class FileTransfer:
                 return
 
     def _client_with(self, token: str) -> RestClient:
-        client = self._client = self._client or self._server.connect()
+        client = self._server.connect()
         client.token, client.find_local_token, client.timeout_s = token, None, _TIMEOUT_S
         return client
 
     def _raise_if_aborted(self) -> None:
         if self.aborted.is_set():
             raise Closed("the run was stopped")
+
+
+def _size_of_input(entry: InputFile) -> int:
+    return entry.file.size_bytes
 
 
 def _patience_s(error: DecubeError) -> float:

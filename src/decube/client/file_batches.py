@@ -1,0 +1,58 @@
+"""Transfers small files concurrently, because their time is that of a round trip.
+
+A large file goes alone, in the caller's thread: it fills the link by itself, and can be
+interrupted. `concurrent.futures` is slow to import, and its threads delay the exit of a process.
+"""
+
+from __future__ import annotations
+
+from threading import Semaphore, Thread
+from typing import TYPE_CHECKING, Final, TypeVar
+
+from decube.client.idle_connections import CONNECTIONS_MAX
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable, Iterator
+
+File = TypeVar("File")
+Result = TypeVar("Result")
+_BATCH_BYTES_MAX: Final = 1 << 20
+
+
+def transfer_in_batches(
+    transfer: Callable[[File], Result], files: Iterable[File], size_of: Callable[[File], int]
+) -> Iterator[Result]:
+    """Yield the result of each file in order, up to the first error. No transfer outlasts that."""
+    batch: list[File] = []
+    for file in files:
+        if len(batch) == CONNECTIONS_MAX or sum(map(size_of, (*batch, file))) > _BATCH_BYTES_MAX:
+            yield from _transfer_batch(transfer, batch)
+            batch = []
+        batch.append(file)
+    yield from _transfer_batch(transfer, batch)
+
+
+def _transfer_batch(transfer: Callable[[File], Result], batch: list[File]) -> Iterator[Result]:
+    if len(batch) <= 1:
+        yield from map(transfer, batch)
+        return
+    outcomes: dict[int, Result | Exception] = {}
+    ended = Semaphore(0)  # an interrupted `join` would mark its thread as ended
+
+    def run(index: int, file: File) -> None:
+        try:
+            outcomes[index] = transfer(file)
+        except Exception as error:  # noqa: BLE001 - raised in the caller's thread
+            outcomes[index] = error
+        finally:
+            ended.release()
+
+    # They are daemons only if the caller is one. So after Ctrl-C, a command leaves no partial file.
+    for index, file in enumerate(batch):
+        Thread(target=run, args=(index, file), name="decube-transfer").start()
+    for _ in batch:
+        ended.acquire()
+    for index in range(len(batch)):
+        if isinstance(outcome := outcomes[index], Exception):
+            raise outcome
+        yield outcome
