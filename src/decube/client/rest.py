@@ -301,19 +301,10 @@ class RestClient:
         prepare, self.prepare = self.prepare, None
         if prepare is not None:
             prepare(self)
-        try:
-            connection, response = self._send_on_any_connection(request)
-        except (OSError, EOFError) as error:
-            # In TLS 1.3 a server rejects a client certificate after the handshake.
-            self._raise_if_tls_failed(self.address, error)
-            unavailable = self._no_response_error(request.method, error)
-            self.skip_current_server()
-            raise unavailable from error
-        except MalformedMessage as error:
-            raise unexpected_response("something that is not HTTP") from error
+        connection, response = self._send_on_any_connection(request)
         try:
             if response.status == HTTPStatus.SERVICE_UNAVAILABLE:
-                self.skip_current_server()
+                self._skip_server_of(connection)
             yield response, connection.connect()
         finally:
             self._idle.release(connection)
@@ -321,20 +312,31 @@ class RestClient:
     def _send_on_any_connection(
         self, request: _Request
     ) -> tuple[BlockingConnection, BlockingResponse]:
-        is_read = request.method == "GET"
-        server = None if self.failover is None else self.failover.all()[0]
-        idle = self._idle.take(server)
-        if idle is not None and (is_read or isinstance(request.body, Upload)):
+        idle = self._take_idle_connection(request)
+        connection = idle or self._connect_to_any_server()
+        while True:
             try:
-                return idle, self._send_or_close(idle, request)
+                return connection, self._send_or_close(connection, request)
+            except MalformedMessage as error:
+                raise unexpected_response("something that is not HTTP") from error
             except (OSError, EOFError) as error:
                 # After a timeout, a new connection helps only by failing over.
-                if not is_read or (isinstance(error, TimeoutError) and len(self.urls) == 1):
-                    raise
-        elif idle is not None:
-            idle.close()  # otherwise a series of writes would fill the pool
-        connection = self._connect_to_any_server()
-        return connection, self._send_or_close(connection, request)
+                may_help = not isinstance(error, TimeoutError) or len(self.urls) > 1
+                if connection is idle and request.method == "GET" and may_help:
+                    connection = self._connect_to_any_server()
+                    continue
+                # In TLS 1.3 a server rejects a client certificate after the handshake.
+                self._raise_if_tls_failed(self.address, error)
+                unavailable = self._no_response_error(request.method, error)
+                self._skip_server_of(connection)
+                raise unavailable from error
+
+    def _take_idle_connection(self, request: _Request) -> BlockingConnection | None:
+        idle = self._idle.take(None if self.failover is None else self.failover.all()[0])
+        if idle is None or request.method == "GET" or isinstance(request.body, Upload):
+            return idle
+        idle.close()  # otherwise a series of writes would fill the pool
+        return None
 
     def _send_or_close(self, connection: BlockingConnection, request: _Request) -> BlockingResponse:
         try:
@@ -344,6 +346,11 @@ class RestClient:
         except BaseException:
             connection.close()
             raise
+
+    def _skip_server_of(self, connection: BlockingConnection) -> None:
+        """Try a server last. It need not be the current one: another thread may have switched."""
+        if self.failover is not None:
+            self.failover.put_last(ServerAddress(connection.host, connection.port))
 
     def _connect_to_any_server(self) -> BlockingConnection:
         """Connect to the first server that accepts, and prefer it. Raises `Unavailable`."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import socket
 import threading
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
 from typing import TYPE_CHECKING
 
@@ -221,3 +222,19 @@ def test_a_name_that_starts_like_a_loopback_address_is_not_local() -> None:
     """`decube login` did not warn that the token travels without encryption."""
     assert not RestClient("http://127.example.com", 1.0).is_local
     assert RestClient("http://127.0.0.2", 1.0).is_local
+
+
+def test_requests_that_fail_together_skip_only_their_server() -> None:
+    """The second one skipped the healthy server, and so returned to the failed one."""
+    together = threading.Barrier(2, timeout=WAIT_S_MAX)
+
+    def reject(request: BaseHTTPRequestHandler) -> None:
+        together.wait()
+        send(request, b"", 503)
+
+    with responding(reject) as failed, responding(lambda request: send(request, b"{}")) as healthy:
+        client = RestClient(f"{failed},{healthy}", WAIT_S_MAX)
+        with ThreadPoolExecutor() as threads:
+            for _ in range(2):
+                threads.submit(client.call, "GET", "/")
+    assert client.urls[0] == f"http://{healthy}"
