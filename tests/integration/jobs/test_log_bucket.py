@@ -36,7 +36,8 @@ def server_of() -> LogService:
 
 async def follow(logs: LogService) -> bytes:
     async with asyncio.timeout(WAIT_S_MAX):
-        return b"".join([chunk async for chunk in logs.reader.follow(LOG, 0)])
+        log = await logs.reader.select(str(LOG.run), LOG.attempt)
+        return b"".join([chunk async for chunk in logs.reader.follow(log, 0)])
 
 
 async def send(logs: LogService, content: bytes, offset: int, *, is_end: bool) -> int:

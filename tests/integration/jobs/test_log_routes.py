@@ -114,27 +114,17 @@ async def test_a_log_is_not_complete_before_the_last_upload_of_a_finished_run(ap
         (now + timedelta(hours=1), "false"),
         (now - timedelta(hours=1), "true"),
     ):
-        api.runs[str(RUN)] = RunState(1, is_over=True, exited_at=exited_at)
+        api.runs[str(RUN)] = RunState(1, is_over=True, finished_at=exited_at, has_exit_code=True)
         assert (await api.client.get(PATH)).headers["decube-log-complete"] == is_complete
 
 
 async def test_a_missing_log_differs_from_an_empty_one(api: Api) -> None:
     """After a restore on a new machine, all jobs seemed to have printed nothing."""
     exited_at = SystemClock().now() - timedelta(hours=1)
-    api.runs[str(RUN)] = RunState(1, is_over=True, exited_at=exited_at)
+    api.runs[str(RUN)] = RunState(1, is_over=True, finished_at=exited_at, has_exit_code=True)
     assert (await api.client.get(PATH)).headers["decube-log-missing"] == "true"
     await api.append(0, b"", end="true")
     assert (await api.client.get(PATH)).headers["decube-log-missing"] == "false"
-
-
-async def test_the_log_of_a_run_that_ended_in_the_queue_is_not_waited_for(
-    api: Api, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """Following it took two poll intervals, although no executor had anything to upload."""
-    monkeypatch.setattr("decube.parts.jobs.logs.reader.RUN_POLL_INTERVAL_S", 3600)
-    api.runs[str(RUN)] = RunState(0, is_over=True)
-    response = await api.client.get(PATH, params={"follow": "true"})
-    assert (response.status_code, response.content) == (200, b"")
 
 
 async def test_an_executor_appends_to_many_logs_at_once(api: Api) -> None:

@@ -188,16 +188,16 @@ class RunRpcHandlers:
         for field in ("attempt", "offset", "tail"):
             _validate_count(field, getattr(request, field))
         reader = self._services.logs.reader
-        log = (await reader.select(request.id, request.attempt)).id
+        log = await reader.select(request.id, request.attempt)
         offset = request.offset
         if request.HasField("tail"):
-            offset = await reader.offset_of_tail(log, request.tail)
+            offset = await reader.offset_of_tail(log.id, request.tail)
         if request.follow:
             chunks = reader.follow(log, offset)
         else:
-            chunks = reader.chunks(log, offset, (await reader.state(log)).size)
+            chunks = reader.chunks(log.id, offset, (await reader.state(log.id)).size)
         async for chunk in chunks:
-            yield pb.LogPiece(content=chunk, offset=offset, attempt=log.attempt)
+            yield pb.LogPiece(content=chunk, offset=offset, attempt=log.id.attempt)
             offset += len(chunk)
 
     async def list_executors(

@@ -5,7 +5,8 @@ from their peers (`DistributedLocation`), or else name the right server.
 
 A reader that follows a log wakes on local appends, and polls a shared location every second, since
 the executor may use another server. It stops at the end of the log. If that never comes because the
-executor was lost, it stops a few seconds after the run has finished or begun another attempt.
+executor was lost, it stops a few seconds after the run has finished or begun another attempt. It
+does not wait at all if no upload can be on its way.
 """
 
 from __future__ import annotations
@@ -22,6 +23,7 @@ from decube.parts.jobs.logs.storage import LISTING_S_MAX, LogStorage
 if TYPE_CHECKING:
     import asyncio
     from collections.abc import AsyncIterator
+    from datetime import datetime
 
     from decube.kit.clock import Clock
     from decube.parts.jobs.logs.run_lookup import RunLookup, RunState
@@ -32,6 +34,8 @@ RUN_POLL_INTERVAL_S: Final = 3.0
 """After this time without new bytes, a following reader checks whether the run has finished."""
 _LAST_UPLOAD_S_MAX: Final = 60.0
 """An executor reports an exit code without waiting for the upload of the log's last bytes."""
+_OUTAGE_S_MAX: Final = 24 * 60 * 60.0
+"""After an outage, a result is already old when it arrives, and its log is still on its way."""
 
 
 class LogState(NamedTuple):
@@ -51,8 +55,8 @@ class SelectedLog(NamedTuple):
     """Whether more bytes can arrive, unless the log has its end."""
     has_exit_code: bool
     """Whether the job is known to have run, and so has had a log."""
-    was_assigned: bool
-    """Whether any executor has had the run."""
+    is_final: bool
+    """Whether no bytes are expected even from an executor that returns after an outage."""
 
 
 class RunLogReader:
@@ -84,13 +88,19 @@ class RunLogReader:
             if not is_growing_here:
                 await self._require_log_readable_here(log, run)
         is_attempt_over = run.is_over or run.attempt > log.attempt
-        exited_at = run.exited_at if run.attempt == log.attempt else None
-        may_grow = not is_attempt_over or (
-            exited_at is not None
-            and (self._clock.now() - exited_at).total_seconds() < _LAST_UPLOAD_S_MAX
+        has_exit_code = run.has_exit_code and run.attempt == log.attempt
+        finished_s = self._seconds_since(run.finished_at)
+        may_grow = not is_attempt_over or (has_exit_code and finished_s < _LAST_UPLOAD_S_MAX)
+        is_final = (
+            (run.is_over and not run.attempt)  # it ended in the queue
+            or finished_s >= _OUTAGE_S_MAX
+            # An executor that stops reports the loss while it uploads the rest.
+            or self._seconds_since(run.lost_at.get(log.attempt)) >= RUN_POLL_INTERVAL_S
         )
-        has_exit_code, was_assigned = exited_at is not None, run.attempt > 0
-        return SelectedLog(log, is_attempt_over, run.is_over, may_grow, has_exit_code, was_assigned)
+        return SelectedLog(log, is_attempt_over, run.is_over, may_grow, has_exit_code, is_final)
+
+    def _seconds_since(self, time: datetime | None) -> float:
+        return 0.0 if time is None else (self._clock.now() - time).total_seconds()
 
     async def _require_log_readable_here(self, log: LogId, run: RunState) -> None:
         location = self._storage.location
@@ -141,28 +151,27 @@ class RunLogReader:
             offset += len(chunk)
             yield chunk
 
-    async def follow(self, log_id: LogId, offset: int) -> AsyncIterator[bytes]:
+    async def follow(self, log: SelectedLog, offset: int) -> AsyncIterator[bytes]:
         """Yield all bytes from `offset`, and new ones as they arrive, until the end of the log."""
         idle_since_s = self._clock.monotonic_s()
-        is_attempt_over = False
+        is_last_wait = False
         while True:
-            change = self._writer.next_append(log_id)
-            if chunk := await self.read(log_id, offset):
+            change = self._writer.next_append(log.id)
+            if chunk := await self.read(log.id, offset):
                 offset += len(chunk)
                 yield chunk
                 idle_since_s = self._clock.monotonic_s()
                 continue
-            state = await self.state(log_id)
-            if state.is_complete and offset >= state.size:
+            state = await self.state(log.id)
+            if (state.is_complete or log.is_final) and offset >= state.size:
                 return
-            if self._clock.monotonic_s() - idle_since_s >= RUN_POLL_INTERVAL_S:
-                if is_attempt_over:
-                    return
-                is_attempt_over = (
-                    await self.select(str(log_id.run), log_id.attempt)
-                ).is_attempt_over
-                idle_since_s = self._clock.monotonic_s()
-            await self._wait_for_new_output(change)
+            if self._clock.monotonic_s() - idle_since_s < RUN_POLL_INTERVAL_S:
+                await self._wait_for_new_output(change)
+            elif is_last_wait:
+                return
+            else:
+                log = await self.select(str(log.id.run), log.id.attempt)
+                is_last_wait, idle_since_s = log.is_attempt_over, self._clock.monotonic_s()
 
     async def _wait_for_new_output(self, change: asyncio.Event) -> None:
         """Wait until a log grows on this server, or until it is time to poll storage again."""

@@ -14,6 +14,7 @@ if TYPE_CHECKING:
     from decube.parts.jobs.runs.storage import RunStorage
 
 _NO_EXECUTORS: Final[Mapping[int, str]] = MappingProxyType({})
+_NO_LOSSES: Final[Mapping[int, datetime]] = MappingProxyType({})
 
 
 class RunState(NamedTuple):
@@ -21,7 +22,7 @@ class RunState(NamedTuple):
 
     `server` is the `node.id` of the server that its executor used last, or "". `log_bytes_max` is
     the job's log limit, or 0. `executors` maps attempt numbers to executor names.
-    `exited_at` is when the run finished, if its job returned an exit code.
+    `lost_at` says when attempts ended as lost, by a server's clock.
     """
 
     attempt: int
@@ -29,7 +30,9 @@ class RunState(NamedTuple):
     server: str = ""
     log_bytes_max: int = 0
     executors: Mapping[int, str] = _NO_EXECUTORS
-    exited_at: datetime | None = None
+    finished_at: datetime | None = None
+    has_exit_code: bool = False
+    lost_at: Mapping[int, datetime] = _NO_LOSSES
 
 
 class RunLookup(Protocol):
@@ -51,13 +54,23 @@ class StoredRunLookup:
         run = await self._storage.get(run_id)
         status = run.status
         # After an attempt, `status` can have its number without its executor.
-        earlier = {attempt.number: attempt.executor for attempt in status.attempts}
-        has_exited = status.exit_code is not None and status.finished_at
+        attempts = {status.attempt: status} | {
+            earlier.number: earlier for earlier in status.attempts
+        }
+        lost_at = {
+            number: datetime.fromisoformat(attempt.finished_at)
+            for number, attempt in attempts.items()
+            if attempt.state == "LOST" and attempt.finished_at
+        }
+        # The executor's clock can be behind.
+        finished_at = status.finished_at and max(status.finished_at, status.assigned_at)
         return RunState(
             status.attempt,
             is_finished(run),
             status.server,
             run.spec.task.log_bytes_max,
-            {status.attempt: status.executor, **earlier},
-            datetime.fromisoformat(status.finished_at) if has_exited else None,
+            {number: attempt.executor for number, attempt in attempts.items()},
+            datetime.fromisoformat(finished_at) if finished_at else None,
+            status.exit_code is not None,
+            lost_at,
         )

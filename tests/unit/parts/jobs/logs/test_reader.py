@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from datetime import timedelta
 from typing import TYPE_CHECKING
 
 import pytest
@@ -28,12 +29,13 @@ def location(tmp_path: Path) -> DirectoryLocation:
 
 async def followed(logs: LogService, offset: int = 0) -> bytes:
     async with asyncio.timeout(WAIT_S_MAX):
-        return b"".join([chunk async for chunk in logs.reader.follow(LOG, offset)])
+        log = await logs.reader.select(str(LOG.run), LOG.attempt)
+        return b"".join([chunk async for chunk in logs.reader.follow(log, offset)])
 
 
 async def test_a_follower_sees_appends_before_they_are_saved(location: DirectoryLocation) -> None:
     logs = logs_in(location)
-    chunks = logs.reader.follow(LOG, 0)
+    chunks = logs.reader.follow(await logs.reader.select(str(RUN)), 0)
     for number in range(3):
         reading = asyncio.ensure_future(anext(chunks))
         await asyncio.sleep(0)
@@ -109,6 +111,35 @@ async def test_a_follower_ends_when_a_lost_run_has_no_end_in_its_log(
         await clock.advance(3)
         await asyncio.sleep(0)
     assert await following == b"unfinished"
+
+
+async def test_a_follower_does_not_wait_if_no_upload_can_come(location: DirectoryLocation) -> None:
+    """It waited for two poll intervals. This clock stands still."""
+    clock = ManualClock()
+    for run in (
+        RunState(0, is_over=True),
+        RunState(2, is_over=False, lost_at={1: clock.now() - timedelta(seconds=3)}),
+        RunState(1, is_over=True, finished_at=clock.now() - timedelta(days=1), has_exit_code=True),
+    ):
+        logs = logs_in(location, runs=KnownRuns({str(RUN): run}), clock=clock)
+        assert await followed(logs) == b""
+
+
+async def test_a_follower_waits_for_a_log_that_a_report_has_overtaken(
+    location: DirectoryLocation,
+) -> None:
+    clock = ManualClock()
+    for run in (
+        RunState(1, is_over=True, lost_at={1: clock.now()}),
+        RunState(1, is_over=True, finished_at=clock.now() - timedelta(hours=1), has_exit_code=True),
+    ):
+        logs = logs_in(location, runs=KnownRuns({str(RUN): run}), clock=clock)
+        reading = asyncio.ensure_future(
+            anext(logs.reader.follow(await logs.reader.select(str(RUN)), 0))
+        )
+        await wait_until_asleep(clock)
+        await logs.writer.append(LOG, 0, b"late")
+        assert await reading == b"late"
 
 
 @pytest.mark.parametrize(

@@ -230,10 +230,7 @@ class LogRoutes:
                 sink = WebSocketSink(scope, send, self._cors, offset)
             elif has_events:
                 sink = ServerSentEventSink(send, log.id, offset)
-            if log.is_run_over and not log.was_assigned:
-                chunks = self._reader.chunks(log.id, offset, info.size)
-            else:  # even a log that looks missing can be on its way, after an outage
-                chunks = self._reader.follow(log.id, offset)
+            chunks = self._reader.follow(log, offset)
             await send_log(chunks, sink, AsgiExchange(scope, receive, send), self._streams)
 
         return stream

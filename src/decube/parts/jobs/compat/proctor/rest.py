@@ -138,7 +138,7 @@ class ProctorRoutes:
 
     def _stream_log(self, selected: SelectedLog) -> ASGIApp:
         async def stream(scope: Scope, receive: Receive, send: Send) -> None:
-            chunks = self._services.logs.reader.follow(selected.id, 0)
+            chunks = self._services.logs.reader.follow(selected, 0)
             sink = LineSink(scope, send, self._cors)
             await send_log(chunks, sink, AsgiExchange(scope, receive, send), self._streams)
 
