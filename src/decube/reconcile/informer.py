@@ -31,6 +31,7 @@ async def list_and_watch(
 ) -> None:
     """Pass a cache's contents and then its changes to `handle`, in batches, until cancelled.
 
+    A list is in the order of keys, which for runs and notifications is that of their age.
     All entries are listed again if the cache reloads, or if its history overflows meanwhile.
     `handle_listed`, if given, gets the lists instead, with the most recently changed entry first:
     a new leader should start with what changed while there was none.
@@ -39,11 +40,15 @@ async def list_and_watch(
         await cache.wait_until_loaded()
         revision = cache.revision
         async for entries in cooperative_batches(
-            _newest_first(cache) if handle_listed else cache.entries(), LIST_BATCH_SIZE
+            _newest_first(cache) if handle_listed else _in_key_order(cache), LIST_BATCH_SIZE
         ):
             (handle_listed or handle)((None, entry) for entry in entries)
         with suppress(Compacted):
             await cache.run_handler(revision, lambda events: handle(map(OLD_AND_NEW, events)))
+
+
+def _in_key_order(cache: Cache[V]) -> list[Entry[V]]:
+    return sorted(cache.entries(), key=attrgetter("row.key"))
 
 
 def _newest_first(cache: Cache[V]) -> list[Entry[V]]:

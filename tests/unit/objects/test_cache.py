@@ -375,12 +375,12 @@ async def test_a_handler_ends_when_the_cache_reloads() -> None:
         await asyncio.wait_for(handler, WAIT_S_MAX)
 
 
-async def test_an_informer_lists_a_loaded_cache_in_the_order_of_its_keys() -> None:
+async def test_an_informer_lists_a_cache_in_the_order_of_its_keys() -> None:
     """Queued workflows and notifications start in that order."""
     async with embedded() as store, asyncio.TaskGroup() as tasks:
-        for name in "abc":
-            await put(store, **{name: name})
+        await put(store, b="b", c="c")
         async with cached(store) as cache:
+            await cache.wait_until(await put(store, a="a"))
             batches = asyncio.Queue()
             informer = tasks.create_task(list_and_watch(cache, batches.put_nowait))
             assert [entry.view for _, entry in await batches.get()] == ["a", "b", "c"]
