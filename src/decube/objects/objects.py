@@ -18,7 +18,7 @@ from decube.model.names import Name, Namespace
 from decube.model.timestamps import rfc3339
 from decube.objects.codec import Codec, may_be_in_a_key, stamped
 from decube.objects.kind import T
-from decube.objects.pagination import Lister
+from decube.objects.pagination import Lister, ListQuery
 from decube.objects.watch import Watcher
 from decube.store.types import (
     NO_LEASE,
@@ -43,7 +43,7 @@ if TYPE_CHECKING:
     from decube.kit.ids import Ids
     from decube.objects.codec import UnreadableRows
     from decube.objects.kind import Kind
-    from decube.objects.pagination import ListQuery, Page
+    from decube.objects.pagination import Page
     from decube.objects.watch import ObjectEventBatch, WatchQuery
     from decube.store.protocol import Store
     from decube.store.types import KeyValue, TxnResult
@@ -149,6 +149,15 @@ class Objects(Generic[T]):
     async def list(self, query: ListQuery) -> Page[T]:
         """List a page of the objects that match a query."""
         return await self._lister.page(query)
+
+    async def pages(self) -> AsyncIterator[Sequence[T]]:
+        """Yield the objects of all namespaces, reading one page at a time."""
+        token = ""
+        while True:
+            page = await self.list(ListQuery(namespace=None, continue_token=token))
+            yield page.items
+            if not (token := page.continue_token):
+                return
 
     def watch(
         self, query: WatchQuery

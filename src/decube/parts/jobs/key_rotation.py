@@ -18,7 +18,6 @@ from decube.kit.ids import RandomIds
 from decube.kit.tasks import for_each_concurrently
 from decube.model.names import Namespace
 from decube.objects.objects import Objects
-from decube.objects.pagination import ListQuery
 from decube.parts.jobs.compat.octavius.registrations import OCTAVIUS_EXECUTORS, OctaviusExecutor
 from decube.parts.jobs.definitions.secrets import JOB_SECRETS, JobSecrets, SecretService
 from decube.parts.jobs.runs.storage import FINISHED_RUNS, RUNS
@@ -54,7 +53,7 @@ class KeyRotation:
 
     async def _reencrypt_all(self, kind: Any, reencrypt: Any) -> int:  # noqa: ANN401 - one kind after another
         objects = Objects(self._store, kind, self._unreadable, clock=SystemClock(), ids=RandomIds())
-        count, token = 0, ""
+        count = 0
 
         async def update(name: str) -> None:
             nonlocal count
@@ -62,13 +61,10 @@ class KeyRotation:
                 await objects.update(Namespace(""), name, reencrypt)
                 count += 1
 
-        while True:
-            page = await objects.list(ListQuery(namespace=None, continue_token=token))
-            stale = [item.metadata.name for item in page.items if reencrypt(item) is not item]
+        async for page in objects.pages():
+            stale = [item.metadata.name for item in page if reencrypt(item) is not item]
             await for_each_concurrently(stale, update)
-            token = page.continue_token
-            if not token:
-                return count
+        return count
 
     def _reencrypt_secrets(self, secrets: JobSecrets) -> JobSecrets:
         values = self._secrets.reencrypt_values(secrets.metadata.name, secrets.spec.values)

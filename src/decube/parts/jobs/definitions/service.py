@@ -30,6 +30,8 @@ from decube.parts.jobs.types import Job, JobSpec
 from decube.store.types import Delete, KeyRange
 
 if TYPE_CHECKING:
+    from collections.abc import AsyncIterator
+
     from decube.objects.codec import UnreadableRows
     from decube.store.protocol import Store
 
@@ -73,6 +75,12 @@ class DefinitionService:
         return await self._objects.list(
             ListQuery(namespace=None, selector=selector, limit=limit, continue_token=continue_token)
         )
+
+    async def scan(self) -> AsyncIterator[Job]:
+        """Yield all jobs, reading one page at a time."""
+        async for jobs in self._objects.pages():
+            for job in jobs:
+                yield job
 
     async def update(
         self, name: str, spec: JobSpec, labels: dict[str, str], *, resource_version: str = ""

@@ -14,7 +14,7 @@ from decube.kit.tasks import cooperative_batches
 from decube.model.metadata import ObjectMeta, ResourceVersion
 from decube.model.names import Name, validate_name
 from decube.model.timestamps import rfc3339
-from decube.objects.pagination import ListQuery, Page
+from decube.objects.pagination import ListQuery
 from decube.parts.jobs.schedules.recurrence import parse_date, parse_zone, validate_cron_steps
 from decube.parts.jobs.schedules.types import (
     SCHEDULES,
@@ -109,18 +109,10 @@ class ScheduleService:
 
     async def scan(self) -> AsyncIterator[Schedule]:
         """Yield all schedules, reading one page at a time. Other tasks run in between."""
-        async for schedules in self._pages():
+        async for schedules in self._objects.pages():
             async for batch in cooperative_batches(schedules, _SCHEDULES_PER_YIELD):
                 for schedule in batch:
                     yield schedule
-
-    async def _pages(self) -> AsyncIterator[Sequence[Schedule]]:
-        token = ""
-        while True:
-            page = await self.list(continue_token=token)
-            yield page.items
-            if not (token := page.continue_token):
-                return
 
     async def update(
         self,
@@ -165,7 +157,7 @@ class ScheduleService:
         warnings: list[str] = []
         now = rfc3339(self._clock.now())
         try:
-            async for schedules in self._pages():
+            async for schedules in self._objects.pages():
                 upcoming = [item for item in schedules if not item.spec.at or item.spec.at > now]
                 for schedule, reason in await self._runs.obstacles(upcoming, job):
                     name, spec = schedule.metadata.name, schedule.spec

@@ -197,20 +197,18 @@ class TriggerService:
     async def warnings_for(self, job: Job) -> Sequence[str]:
         """Return a warning for each trigger that cannot start with this definition of a job."""
         warnings: list[str] = []
-        token = ""
         try:
-            while len(warnings) < _WARNINGS_MAX:
-                page = await self.list(continue_token=token)
+            async for triggers in self._objects.pages():
                 catalog = self._catalog.cached(job)
-                jobs = (trigger.spec.job for trigger in page.items)
+                jobs = (trigger.spec.job for trigger in triggers)
                 affected = await catalog.jobs_reaching(job.metadata.name, jobs)
-                for trigger in (item for item in page.items if item.spec.job in affected):
+                for trigger in (item for item in triggers if item.spec.job in affected):
                     if reason := await self._obstacle(trigger.spec, catalog):
                         name = trigger.metadata.name
                         warnings.append(
                             f"trigger {name} cannot start job {trigger.spec.job}: {reason}"
                         )
-                if not (token := page.continue_token):
+                if len(warnings) >= _WARNINGS_MAX:
                     break
         except DecubeError as error:
             # The job is stored already, so its request must not fail.

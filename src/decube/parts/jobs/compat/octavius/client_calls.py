@@ -53,14 +53,7 @@ class OctaviusClientCalls:
     async def list(self, _request: pb.RequestToGetJobList, caller: Caller) -> pb.JobList:
         """List the names of all jobs."""
         self._access.caller_of(caller)
-        names: list[str] = []
-        token = ""
-        while True:
-            page = await self._jobs.list(continue_token=token)
-            names += [job.metadata.name for job in page.items]
-            token = page.continue_token
-            if not token:
-                return pb.JobList(jobs=names)
+        return pb.JobList(jobs=[job.metadata.name async for job in self._jobs.scan()])
 
     async def execute(self, request: pb.RequestToExecute, caller: Caller) -> pb.Response:
         """Queue a run, and return its id."""

@@ -149,14 +149,8 @@ class ProctorRoutes:
     async def list_metadata(self, scope: Scope) -> ASGIApp:
         """Read the jobs that the user may run."""
         user = self._user_of(scope)
-        jobs: list[ProctorMetadata] = []
-        token = ""
-        while True:
-            page = await self._services.jobs.list(continue_token=token)
-            jobs += [metadata_of(job) for job in page.items if may_run(job, user)]
-            token = page.continue_token
-            if not token:
-                return json_response(OK, jobs)
+        jobs = [metadata_of(job) async for job in self._services.jobs.scan() if may_run(job, user)]
+        return json_response(OK, jobs)
 
     @proctor_post("/metadata", needs("update", "jobs"))
     @proctor_post("/jobs/metadata", needs("update", "jobs"))
