@@ -55,47 +55,41 @@ class KeyRotation:
         objects = Objects(self._store, kind, self._unreadable, clock=SystemClock(), ids=RandomIds())
         count = 0
 
+        def change(item: object) -> object:
+            changed = reencrypt(item)
+            return item if changed == item else changed  # the same object is not written
+
         async def update(name: str) -> None:
             nonlocal count
             with suppress(NotFound):
-                await objects.update(Namespace(""), name, reencrypt)
+                await objects.update(Namespace(""), name, change)
                 count += 1
 
         async for page in objects.pages():
-            stale = [item.metadata.name for item in page if reencrypt(item) is not item]
+            stale = [item.metadata.name for item in page if change(item) is not item]
             await for_each_concurrently(stale, update)
         return count
 
     def _reencrypt_secrets(self, secrets: JobSecrets) -> JobSecrets:
         values = self._secrets.reencrypt_values(secrets.metadata.name, secrets.spec.values)
-        if values == secrets.spec.values:
-            return secrets
         return replace(secrets, spec=replace(secrets.spec, values=values))
 
     def _reencrypt_token(self, executor: OctaviusExecutor) -> OctaviusExecutor:
         ciphertext = self._secrets.reencrypt(executor.spec.token)
-        if ciphertext == executor.spec.token:
-            return executor
         return replace(executor, spec=replace(executor.spec, token=ciphertext))
 
     def _reencrypt_schedule(self, schedule: Schedule) -> Schedule:
         arguments = schedule.spec.arguments
         ciphertext = self._secrets.reencrypt(arguments.secret)
-        if ciphertext == arguments.secret:
-            return schedule
         arguments = replace(arguments, secret=ciphertext)
         spec = replace(schedule.spec, arguments=arguments)
         return replace(schedule, spec=spec)
 
     def _reencrypt_trigger(self, trigger: Trigger) -> Trigger:
         ciphertext = self._secrets.reencrypt(trigger.spec.secrets)
-        if ciphertext == trigger.spec.secrets:
-            return trigger
         return replace(trigger, spec=replace(trigger.spec, secrets=ciphertext))
 
     def _reencrypt_run(self, run: Run) -> Run:
         ciphertext = self._secrets.reencrypt(run.spec.secret_arguments)
-        if ciphertext == run.spec.secret_arguments:
-            return run
         spec = replace(run.spec, secret_arguments=ciphertext)
         return replace(run, spec=spec)
