@@ -16,12 +16,7 @@ from decube.kit.errors import DecubeError, Invalid, NotFound
 from decube.model.names import quoted
 from decube.parts.jobs.artifacts.storage import validate_digest
 from decube.parts.jobs.file_names import file_name_error
-from decube.parts.jobs.runs.states import (
-    DISPATCHED_STATES,
-    StaleAttempt,
-    can_be_adopted,
-    is_finished,
-)
+from decube.parts.jobs.runs.states import StaleAttempt, can_be_adopted, is_dispatched
 from decube.parts.jobs.runs.storage import RunUpdate
 from decube.parts.jobs.types import (
     FILES_MAX,
@@ -211,8 +206,7 @@ def _producers_of(workflow: Run) -> Iterator[tuple[str, str]]:
 
 
 def _require_executor(run: Run, executor: str) -> None:
-    status = run.status
-    if is_finished(run) or status.state not in DISPATCHED_STATES or status.executor != executor:
+    if not is_dispatched(run) or run.status.executor != executor:
         raise StaleAttempt(f"run {run.metadata.name} is not active on executor {executor}")
 
 

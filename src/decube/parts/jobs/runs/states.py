@@ -46,6 +46,11 @@ def is_finished(run: Run) -> bool:
     return bool(run.status.finished_at)
 
 
+def is_dispatched(run: Run) -> bool:
+    """Return whether an executor has a run, or may still have it."""
+    return run.status.state in DISPATCHED_STATES and not is_finished(run)
+
+
 def is_kept_as_lost(run: Run) -> bool:
     """Return whether a run is LOST, but still waits for its executor."""
     return run.status.state == "LOST" and not is_finished(run)
@@ -94,7 +99,7 @@ def apply_report(run: Run, report: Report, session: str, now: datetime, server: 
         raise StaleAttempt(f"attempt {report.attempt} of run {run.metadata.name} is over")
     if report.state == status.state:
         return run
-    if is_finished(run) or status.state not in DISPATCHED_STATES:
+    if not is_dispatched(run):
         raise StaleAttempt(f"run {run.metadata.name} is {status.state}")
     if server and server != status.server:
         run = _with_status(run, replace(status, server=server))
@@ -222,7 +227,7 @@ def resume(run: Run, session: str) -> Run:
     status = run.status
     if status.state in _REPORTED_STATES:
         return run
-    if is_finished(run) or status.state not in DISPATCHED_STATES:
+    if not is_dispatched(run):
         raise StaleAttempt(f"run {run.metadata.name} is {status.state}")
     state = "RUNNING" if status.state == "LOST" else status.state
     return _with_status(
@@ -232,8 +237,8 @@ def resume(run: Run, session: str) -> Run:
 
 def mark_restored(run: Run) -> Run:
     """Mark a dispatched run as waiting for its executor to reconnect after a store rollback."""
-    is_dispatched = run.status.state in DISPATCHED_STATES and not run.spec.is_workflow
-    return _with_status(run, replace(run.status, is_restored=is_dispatched))
+    is_restored = run.status.state in DISPATCHED_STATES and not run.spec.is_workflow
+    return _with_status(run, replace(run.status, is_restored=is_restored))
 
 
 def mark_in_doubt(run: Run, cause: str) -> Run:
