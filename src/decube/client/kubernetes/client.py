@@ -15,6 +15,7 @@ import msgspec
 from decube.client.http_client import HttpClient, Request, Response, split_lines
 from decube.client.kubernetes.errors import error_from_response, error_from_status
 from decube.kit.errors import Unavailable
+from decube.kit.http.messages import is_success
 
 if TYPE_CHECKING:
     import builtins
@@ -155,7 +156,7 @@ class KubernetesClient:
         path = f"{resource.path(namespace)}?{urlencode({**query, **options})}"
         request = Request("GET", path, accept=accept)
         async with self.stream(request, _WATCH_IDLE_TIMEOUT_S) as (response, chunks):
-            if response.status >= HTTPStatus.MULTIPLE_CHOICES:
+            if not is_success(response.status):
                 raise error_from_response(response.status, response.body)
             yield []
             async for lines in split_lines(chunks):
@@ -177,7 +178,7 @@ class KubernetesClient:
         """Send a request to any path, and return the decoded response."""
         content = b"" if body is None else msgspec.json.encode(body)
         response = await self.send(Request(method, path, content, media_type, accept))
-        if response.status >= HTTPStatus.MULTIPLE_CHOICES:
+        if not is_success(response.status):
             raise error_from_response(response.status, response.body)
         return msgspec.json.decode(response.body)
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from http import HTTPStatus
 from typing import TYPE_CHECKING, Final, TypeVar
 from urllib.parse import quote
 
@@ -12,6 +13,7 @@ from decube.client.http_client import HttpClient, Request
 from decube.client.responses import error_from_response, unexpected_response
 from decube.kit.boot_clock import seconds_since_boot
 from decube.kit.errors import Unauthenticated
+from decube.kit.http.messages import is_success
 from decube.parts.jobs.protocol import (
     LogAppends,
     LogOutcomes,
@@ -30,8 +32,6 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
-_FIRST_ERROR_STATUS: Final = 300
-_UNAUTHENTICATED: Final = 401
 _TIMEOUT_S: Final = 10.0
 _FAILOVER_S: Final = 3.0
 """How late a long poll may be while there are other servers, and any heartbeat."""
@@ -146,9 +146,9 @@ class ExecutorClient:
         with self._http.failing_over_on(Unauthenticated):
             request, token = Request(method, path, body), await self._token.current()
             response = await self._http.send(request, token=token, timeout_s=timeout_s)
-            if response.status == _UNAUTHENTICATED:
+            if response.status == HTTPStatus.UNAUTHORIZED:
                 token = await self._token.replace_rejected(token)
                 response = await self._http.send(request, token=token, timeout_s=timeout_s)
-            if response.status >= _FIRST_ERROR_STATUS:
+            if not is_success(response.status):
                 raise error_from_response(response.status, response.body)
         return response.body

@@ -19,7 +19,12 @@ from aiodns.error import DNSError
 
 from decube.kit.crypto.trust import client_context
 from decube.kit.errors import Denied, Unavailable, system_reason
-from decube.kit.http.messages import MalformedMessage, encode_request_head, read_response_head
+from decube.kit.http.messages import (
+    MalformedMessage,
+    encode_request_head,
+    is_success,
+    read_response_head,
+)
 from decube.kit.net.denied_addresses import denial_reason, read_address
 from decube.kit.version import product_version
 from decube.model.names import quoted
@@ -37,7 +42,6 @@ if TYPE_CHECKING:
 
 TIMEOUT_S: Final = 15.0
 _INTERIM: Final = (100, 102, 103)
-_SUCCESS: Final = range(200, 300)
 _REDIRECTS: Final = range(300, 400)
 _CLIENT_ERRORS: Final = range(400, 500)
 _TRANSIENT_CLIENT_ERRORS: Final = frozenset({408, 429})
@@ -150,7 +154,7 @@ def _raise_for_status(url: WebhookUrl, response: tuple[int, str]) -> None:
     if status in _REDIRECTS:
         message = f"{url.host} redirects to {_redirect_origin(location)}: use the URL there"
         raise ReceiverUnavailable(message, status=status)
-    if status not in _SUCCESS:
+    if not is_success(status):
         message = f"{url.host} responded with status {status}"
         is_specific_to_url = status in _CLIENT_ERRORS and status not in _TRANSIENT_CLIENT_ERRORS
         raise (ReceiverUnavailable if is_specific_to_url else Unavailable)(message, status=status)
