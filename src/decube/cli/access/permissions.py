@@ -8,7 +8,7 @@ from decube.cli.access.lookups import is_namespace_missing, warn_about_kubeconfi
 from decube.cli.options import Output, Server
 from decube.cli.parsing.declarations import Parameter
 from decube.cli.terminal.errors import exit_code_for_error, report
-from decube.cli.terminal.output import OutputFormat, print_line, print_object
+from decube.cli.terminal.output import OutputFormat, print_line, print_list, print_object
 from decube.cli.terminal.table import print_table
 from decube.client.routes import ACCESS
 from decube.kit.errors import Denied, Invalid
@@ -105,7 +105,7 @@ def who_can(
     action = access_review_query(verb, resource, name, namespace, server)
     subjects = server.client().call("GET", f"{ACCESS}/who-can", query=action)["subjects"]
     if output in ("json", "yaml"):
-        print_object({"subjects": subjects, "count": len(subjects)}, output)
+        print_list("subjects", subjects, output)
         return
     for entry in subjects:
         if account_namespace := entry.get("subject_namespace"):
@@ -209,7 +209,7 @@ def _print_grant_change(  # noqa: PLR0917 - the fields of a grant
 
 def _print_rules(rules: list[dict[str, Any]], output: OutputFormat) -> None:
     if output in ("json", "yaml"):
-        print_object({"rules": rules, "count": len(rules)}, output)
+        print_list("rules", rules, output)
         return
     rows = []
     for rule in rules:

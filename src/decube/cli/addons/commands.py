@@ -18,7 +18,7 @@ from decube.cli.orchestrator.apply import (
 from decube.cli.orchestrator.options import Cluster, Session, WaitingCluster
 from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.errors import report
-from decube.cli.terminal.output import print_line, print_object
+from decube.cli.terminal.output import print_line, print_list, print_object
 from decube.cli.terminal.table import print_table
 from decube.kit.clock import SystemClock
 from decube.kit.errors import DecubeError, Invalid, NotFound, Unavailable
@@ -45,7 +45,7 @@ def list_addons(*, cluster: Cluster = Cluster(), output: Output = "table") -> No
     statuses = list(zip(cluster.run(work), DESCRIPTIONS.values(), strict=True))
     if output in ("json", "yaml"):
         items = [{**_as_object(status), "description": text} for status, text in statuses]
-        print_object({"addons": items, "count": len(items)}, output)
+        print_list("addons", items, output)
     elif output == "name":
         print_line("\n".join(DESCRIPTIONS))
     else:
@@ -135,7 +135,7 @@ def disable(
 
     deleted = cluster.run(work)
     if output in ("json", "yaml"):
-        print_object({"deleted": deleted, "count": len(deleted)}, output)
+        print_list("deleted", deleted, output)
         return
     for reference in deleted:
         print_line(reference + (" deleted" + " (dry run)" * dry_run) * (output == "table"))

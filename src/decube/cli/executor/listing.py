@@ -5,12 +5,13 @@ from typing import Final
 from decube.cli.jobs.client import job_client
 from decube.cli.options import Output, Server
 from decube.cli.resources import Listing, Object, RestResource
+from decube.cli.terminal.output import format_pairs
 from decube.cli.terminal.table import Columns
 from decube.client.routes import EXECUTORS
 
 
 def _executor_table_row(executor: Object) -> tuple[str, ...]:
-    labels = ",".join(f"{name}={value}" for name, value in sorted(executor["labels"].items()))
+    labels = format_pairs(executor["labels"])
     return (
         executor["name"],
         f"{executor['running']}/{executor['capacity']}",

@@ -17,7 +17,12 @@ from decube.cli.options import Output, Server
 from decube.cli.parsing.declarations import Parameter
 from decube.cli.resources import Object
 from decube.cli.terminal.errors import report, translate_file_error
-from decube.cli.terminal.output import format_size, print_line, print_object, write_bytes
+from decube.cli.terminal.output import (
+    format_size,
+    print_line,
+    print_list,
+    write_bytes,
+)
 from decube.cli.terminal.table import print_table
 from decube.client.rest import RestClient, Upload
 from decube.kit.errors import AlreadyExists, Corrupt, Invalid, NotFound, system_reason
@@ -104,7 +109,7 @@ def _print_files(entries: Sequence[Object], output: str) -> None:
         for file in entries:
             print_line(file["name"])
     else:
-        print_object({"files": entries, "count": len(entries)}, output)
+        print_list("files", entries, output)
 
 
 def _select_files(entries: list[Object], patterns: Sequence[str], run: str) -> list[Object]:

@@ -12,7 +12,7 @@ from decube.cli.jobs.runs import RUN
 from decube.cli.options import Output, Server
 from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.resources import Object, RestResource, read_all_pages
-from decube.cli.terminal.output import OutputFormat, print_line, print_object
+from decube.cli.terminal.output import OutputFormat, format_pairs, print_line, print_object
 from decube.cli.terminal.table import Columns, print_table
 from decube.client.rest import RestClient
 from decube.client.routes import SCHEDULES
@@ -147,7 +147,7 @@ def describe(schedule: str, /, *, server: Server = Server(), output: Output = "t
     if output != "table":
         SCHEDULE.print_item(details, output)
         return
-    arguments = " ".join(f"{key}={value}" for key, value in sorted(details["arguments"].items()))
+    arguments = format_pairs(details["arguments"], " ")
     rows = [
         ("name", details["name"]),
         ("job", f"{details['job']} {arguments}".strip()),

@@ -14,7 +14,7 @@ from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.resources import Object, RestResource, read_all_pages
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.inputs import InputFile
-from decube.cli.terminal.output import OutputFormat, print_line, print_object
+from decube.cli.terminal.output import OutputFormat, format_pairs, print_line, print_object
 from decube.cli.terminal.table import Columns, print_table
 from decube.client.rest import RestClient
 from decube.client.routes import TRIGGERS
@@ -143,7 +143,7 @@ def describe(trigger: str, /, *, server: Server = Server(), output: Output = "ta
     if output != "table":
         TRIGGER.print_item(details, output)
         return
-    arguments = " ".join(f"{key}={value}" for key, value in sorted(details["arguments"].items()))
+    arguments = format_pairs(details["arguments"], " ")
     last = (details["last_time"], details["last_result"], details["last_reason"])
     rows = [
         ("name", details["name"]),

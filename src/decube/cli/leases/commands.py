@@ -8,6 +8,7 @@ from decube.cli.options import Metadata, Output, Server, Timeout, parse_metadata
 from decube.cli.other_meanings import report_empty_list
 from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.resources import Object, RestResource, read_all_pages
+from decube.cli.terminal.output import format_pairs
 from decube.cli.terminal.table import Columns
 from decube.client.routes import LEASES
 from decube.kit.durations import Duration
@@ -204,7 +205,7 @@ def run(
 
 
 def _lease_table_row(lease: Object) -> tuple[str, ...]:
-    metadata = ",".join(f"{key}={value}" for key, value in sorted(lease["metadata"].items()))
+    metadata = format_pairs(lease["metadata"])
     return (
         lease["id"],
         lease["name"] or "-",

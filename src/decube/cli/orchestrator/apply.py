@@ -20,7 +20,7 @@ from decube.cli.orchestrator.manifests import (
 from decube.cli.orchestrator.options import Cluster, Session
 from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.errors import report, report_error
-from decube.cli.terminal.output import print_line, print_object
+from decube.cli.terminal.output import print_line, print_list
 from decube.kit.errors import Conflict, DecubeError, Invalid, NotFound, Unavailable
 
 if TYPE_CHECKING:
@@ -98,7 +98,7 @@ def apply(
             continue
         record(job.reference, _describe_job_result(old, new), new)
     if output in ("json", "yaml"):
-        print_object({"applied": applied, "count": len(applied)}, output)
+        print_list("applied", applied, output)
     return codes[0] if codes else 0
 
 

@@ -15,7 +15,7 @@ from decube.cli.orchestrator.get import TargetReader
 from decube.cli.orchestrator.options import Cluster, Selector, Session, Targets, parse_targets
 from decube.cli.parsing.declarations import App
 from decube.cli.terminal.errors import report
-from decube.cli.terminal.output import as_yaml, print_line, print_object
+from decube.cli.terminal.output import as_yaml, print_line, print_list
 from decube.kit.errors import Denied
 
 if TYPE_CHECKING:
@@ -67,7 +67,7 @@ def describe(
                         print_line("")
                     _print_description(obj, events)
         if output in ("json", "yaml"):
-            print_object({"described": described, "count": len(described)}, output)
+            print_list("described", described, output)
         elif not described and not reader.failures:
             report("there are no such objects")
         return reader.failures[0] if reader.failures else 0

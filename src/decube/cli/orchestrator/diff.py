@@ -16,7 +16,7 @@ from decube.cli.orchestrator.manifests import Files, Recursive, read_definitions
 from decube.cli.orchestrator.options import Cluster, Session
 from decube.cli.parsing.declarations import App
 from decube.cli.terminal.diffs import color_diff_line
-from decube.cli.terminal.output import as_yaml, print_line, print_object
+from decube.cli.terminal.output import as_yaml, print_line, print_list
 from decube.kit.errors import DecubeError
 
 if TYPE_CHECKING:
@@ -68,7 +68,7 @@ def diff(
         old, new = job.apply(dry_run=True)
         compare(job.reference, definition_of(old) if old else {}, definition_of(new))
     if output in ("json", "yaml"):
-        print_object({"changed": changed, "count": len(changed)}, output)
+        print_list("changed", changed, output)
     return DIFFERENT if changed else 0
 
 

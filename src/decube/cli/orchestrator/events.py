@@ -7,7 +7,7 @@ from decube.cli.options import Output
 from decube.cli.orchestrator.options import AllNamespaces, Cluster, Session, parse_one_target
 from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.errors import report
-from decube.cli.terminal.output import print_line, print_object
+from decube.cli.terminal.output import print_line, print_list
 from decube.cli.terminal.table import print_table
 
 if TYPE_CHECKING:
@@ -50,7 +50,7 @@ def events(
         table = await read_events(session.api, namespace, fields)
         if output in ("json", "yaml"):
             items = events_from_table(table)
-            print_object({"events": items, "count": len(items)}, output)
+            print_list("events", items, output)
         elif output == "name":
             for row in table.rows:
                 print_line(f"event/{row.item['metadata']['name']}")

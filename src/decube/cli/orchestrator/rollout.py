@@ -16,7 +16,7 @@ from decube.cli.orchestrator.options import (
 from decube.cli.orchestrator.wait import ObjectRef, WaitCondition, wait_for_conditions
 from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.errors import report
-from decube.cli.terminal.output import print_line, print_object
+from decube.cli.terminal.output import print_line, print_list, print_object
 from decube.cli.terminal.table import print_table
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Invalid, NotFound, Unavailable
@@ -62,7 +62,7 @@ def status(
             if output == "name":
                 print_line(ref.reference)
         if output in ("json", "yaml"):
-            print_object({"rolled_out": done, "count": len(done)}, output)
+            print_list("rolled_out", done, output)
 
     cluster.run(work)
 

@@ -6,7 +6,7 @@ from decube.cli.options import Output
 from decube.cli.orchestrator.options import Cluster, Session, Targets, parse_named_targets
 from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.errors import report_error
-from decube.cli.terminal.output import print_line, print_object
+from decube.cli.terminal.output import print_line, print_list
 from decube.kit.errors import DecubeError, Invalid
 
 app = App(name="scale")
@@ -50,7 +50,7 @@ def scale(
                 if output in ("table", "name"):
                     print_line(kind.reference(name) + " scaled" * (output == "table"))
         if output in ("json", "yaml"):
-            print_object({"scaled": scaled, "count": len(scaled)}, output)
+            print_list("scaled", scaled, output)
         return codes[0] if codes else 0
 
     return cluster.run(work)

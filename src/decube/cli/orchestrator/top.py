@@ -7,7 +7,7 @@ from decube.cli.options import Output, Server
 from decube.cli.orchestrator.options import AllNamespaces, Cluster, Selector, Session
 from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.errors import report
-from decube.cli.terminal.output import print_line, print_object
+from decube.cli.terminal.output import print_line, print_list, print_object
 from decube.cli.terminal.table import print_table
 from decube.kit.errors import NotFound, Unimplemented
 
@@ -123,7 +123,7 @@ async def _read_usages(  # noqa: PLR0917 - the options of both commands
     items = sort_metrics(metrics, sort_by)
     usages = [*map(usage_from_metrics, items)]
     if output in ("json", "yaml"):
-        print_object({plural: items, "count": len(items)}, output)
+        print_list(plural, items, output)
         return []
     if output == "name":
         for usage in usages:

@@ -7,7 +7,7 @@ from decube.cli.options import Output
 from decube.cli.orchestrator.options import Cluster, Session
 from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.confirmation import Yes, confirm
-from decube.cli.terminal.output import print_line, print_object
+from decube.cli.terminal.output import print_line, print_list, print_object
 from decube.cli.terminal.table import print_table
 from decube.kit.errors import Conflict, Invalid, NotFound
 
@@ -49,7 +49,7 @@ def list_(*, cluster: Cluster = Cluster(), output: Output = "table") -> None:
         for local in cluster.run(lambda session: read_inventory(session.api))
     ]
     if output in ("json", "yaml"):
-        print_object({"volumes": rows, "count": len(rows)}, output)
+        print_list("volumes", rows, output)
     elif output == "name":
         for row in rows:
             print_line(row["name"])

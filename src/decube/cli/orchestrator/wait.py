@@ -16,7 +16,7 @@ from decube.cli.orchestrator.options import (
 )
 from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.errors import report
-from decube.cli.terminal.output import print_line, print_object
+from decube.cli.terminal.output import print_line, print_list
 from decube.cli.terminal.progress import progress_bar
 from decube.cli.terminal.table import escape_controls, truncate
 from decube.kit.errors import Invalid, NotFound, Unavailable
@@ -76,7 +76,7 @@ def wait(
             if output in ("table", "name"):
                 print_line(ref.reference + f": {state}" * (output == "table"))
         if output in ("json", "yaml"):
-            print_object({"met": met, "count": len(met)}, output)
+            print_list("met", met, output)
 
     cluster.run(work)
 

@@ -8,7 +8,7 @@ from decube.cli.pods.file import read_pods, validate_pod
 from decube.cli.pods.options import NamespaceOption, PodFields, PodFile, merge_options_into_pod
 from decube.cli.pods.output import POD, Pod
 from decube.cli.terminal.errors import report_error
-from decube.cli.terminal.output import print_object
+from decube.cli.terminal.output import print_list
 from decube.client.rest import RestClient
 from decube.client.routes import PODS
 from decube.kit.errors import AlreadyExists, Conflict, Invalid, NotFound
@@ -60,7 +60,7 @@ def apply(
         if output in ("table", "name"):
             POD.print_done(result, outcome, output)
     if output in ("json", "yaml"):
-        print_object({"applied": applied, "count": len(applied)}, output)
+        print_list("applied", applied, output)
     return codes[0] if codes else 0
 
 

@@ -8,7 +8,7 @@ from decube.cli.pods.options import PodSelection
 from decube.cli.pods.output import POD, Pod
 from decube.cli.resources import read_all_pages
 from decube.cli.terminal.confirmation import Yes, confirm
-from decube.cli.terminal.output import OutputFormat, print_line, print_object
+from decube.cli.terminal.output import OutputFormat, print_line, print_list
 from decube.client.rest import RestClient
 from decube.client.routes import PODS
 from decube.kit.errors import Conflict, DecubeError, Invalid
@@ -93,7 +93,7 @@ def _delete_pods_by_selector(
         error.message = f"{error.message} ({count_of(len(deleted), 'pod')} deleted before)"
         raise
     if output in ("json", "yaml"):
-        print_object({"deleted": deleted, "count": len(deleted)}, output)
+        print_list("deleted", deleted, output)
     elif output == "table":
         print_line(f"{count_of(len(deleted), 'pod')} deleted")
 

@@ -3,6 +3,7 @@
 from typing import Final
 
 from decube.cli.resources import Object, RestResource
+from decube.cli.terminal.output import format_pairs
 from decube.cli.terminal.table import Columns
 from decube.client.routes import PODS
 
@@ -13,7 +14,7 @@ _COLUMNS: Final = ("NAMESPACE", "NAME", "STATUS", "NODE", "LABELS", "UPDATED", "
 
 def pod_table_cells(pod: Pod) -> dict[str, str]:
     """Return a pod's cells by column."""
-    labels = ",".join(f"{key}={value}" for key, value in sorted((pod.get("labels") or {}).items()))
+    labels = format_pairs(pod.get("labels") or {})
     cells = {
         "NAMESPACE": pod.get("namespace"),
         "NAME": pod.get("name"),

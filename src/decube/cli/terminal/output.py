@@ -2,6 +2,7 @@
 
 import json
 import sys
+from collections.abc import Mapping, Sized
 from typing import Any, Literal
 
 OutputFormat = Literal["table", "json", "yaml", "name"]
@@ -41,6 +42,11 @@ def print_object(value: Any, output: str) -> None:  # noqa: ANN401 - what JSON h
     sys.stdout.flush()
 
 
+def print_list(field: str, items: Sized, output: str) -> None:
+    """Print items as JSON or YAML, in an object with their `count`."""
+    print_object({field: items, "count": len(items)}, output)
+
+
 def print_stream_item(value: Any, output: str) -> None:  # noqa: ANN401 - what JSON holds
     """Print one of several objects, as a line of JSON or a YAML document."""
     print_line(f"---\n{as_yaml(value)[:-1]}" if output == "yaml" else as_json(value))
@@ -50,6 +56,11 @@ def print_separator(output: str, count: int) -> None:
     """Start the next of `count` objects, if they are several YAML documents."""
     if output == "yaml" and count > 1:
         print_line("---")
+
+
+def format_pairs(pairs: Mapping[str, str], separator: str = ",") -> str:
+    """Format labels or arguments in the order of their names: `app=web,tier=1`."""
+    return separator.join(f"{name}={value}" for name, value in sorted(pairs.items()))
 
 
 def format_size(size_bytes: int) -> str:
