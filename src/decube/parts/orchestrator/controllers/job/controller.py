@@ -89,7 +89,8 @@ if TYPE_CHECKING:
 
 _JOB_CONTROLLER_NAME: Final = "kubernetes.io/job-controller"
 _DEBOUNCE_S_PER_POD: Final = 0.002
-"""Each reconciliation decodes all active pods, so a wide Job batches their changes."""
+"""Each reconciliation decodes all active pods, so a wide Job batches their changes. With the
+runner's shorter pause alone, a trickle of changes takes several times the CPU time."""
 _DEBOUNCE_S_MAX: Final = 1.0
 """Upstream's `SyncJobBatchPeriod`, which applies to every Job."""
 _SUSPENDED: Final = "Suspended"
