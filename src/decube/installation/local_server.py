@@ -16,6 +16,10 @@ from decube.client.responses import failure_reason
 from decube.client.rest import RestClient
 from decube.client.routes import EXECUTORS
 from decube.client.tls import insecure_tls_context
+from decube.config.cluster_paths import (
+    MANAGER_SOCKET,
+    SERVER_MANAGER_DIRECTORY,
+)
 from decube.installation.server_list import read_server_state
 from decube.kit.errors import Unavailable, Unimplemented
 from decube.kit.http.connections import BlockingConnection
@@ -29,7 +33,6 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 TIMEOUT_S: Final = 5.0
-_MANAGER_SOCKET: Final = "cluster/manager/manager.sock"
 _BODY_BYTES_MAX: Final = 1 << 16
 
 
@@ -64,7 +67,7 @@ class LocalServer:
 
     def cluster(self) -> ClusterStatus | None:
         """Return the status of its etcd cluster, also without a quorum; None if it has none."""
-        socket = self.directory / _MANAGER_SOCKET
+        socket = self.directory / SERVER_MANAGER_DIRECTORY / MANAGER_SOCKET
         # A first server has a manager before it has an etcd member, to find the other servers.
         state = read_server_state(self.directory)
         if not socket.is_socket() or (state is not None and state.backend == "embedded"):

@@ -9,6 +9,11 @@ from typing import Any, Final
 
 from decube.cli.cluster.file import FILE_DEFAULT, read_config_file
 from decube.client.responses import decode_response, error_from_response
+from decube.config.cluster_paths import (
+    MANAGER_DIRECTORY,
+    MANAGER_SOCKET,
+    SERVER_MANAGER_DIRECTORY,
+)
 from decube.kit.errors import DecubeError, Denied, Invalid, Unavailable, system_reason
 from decube.kit.http.connections import BlockingConnection, BlockingResponse
 from decube.kit.http.messages import MalformedMessage
@@ -17,8 +22,6 @@ from decube.kit.text import expand_home
 _READ_S_MAX: Final = 60.0
 # A change can begin with a backup.
 CHANGE_S_MAX: Final = 3600.0
-# In the data directory of `decube cluster run`, and of `decube up` with the backend `cluster`.
-_SOCKETS: Final = ("manager/manager.sock", "cluster/manager/manager.sock")
 _SYSTEM_FILE: Final = Path("/etc/decube/cluster.yaml")
 _FAILED_HINT: Final = "read its log; `decube cluster status` on another machine shows the cluster"
 
@@ -31,10 +34,11 @@ def find_manager(config: str, data_dir: Path | None) -> "ManagerClient":
     directories = list(dict.fromkeys(_candidate_data_directories(config, data_dir)))
     forbidden: list[Path] = []
     for directory in directories:
-        for name in _SOCKETS:
+        for name in (MANAGER_DIRECTORY, SERVER_MANAGER_DIRECTORY):
+            socket = directory / name / MANAGER_SOCKET
             try:
-                if (directory / name).is_socket():
-                    return ManagerClient(directory / name)
+                if socket.is_socket():
+                    return ManagerClient(socket)
             except PermissionError:
                 forbidden.append(directory)
             except OSError:  # an impossible name
@@ -103,7 +107,7 @@ class ManagerClient:
     @property
     def is_of_server(self) -> bool:
         """Whether the manager is a part of `decube up`, so that its etcd has DeCube's data."""
-        return self._path.match(_SOCKETS[1])
+        return self._path.parent.match(SERVER_MANAGER_DIRECTORY)
 
     def with_timeout(self, timeout_s: float) -> "ManagerClient":
         """Return a copy of this client with another timeout."""

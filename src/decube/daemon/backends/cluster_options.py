@@ -5,6 +5,10 @@ from __future__ import annotations
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from decube.config.cluster_paths import (
+    CLUSTER_DIRECTORY,
+    SERVER_MANAGER_DIRECTORY,
+)
 from decube.config.clusters import gossip_address, member_listen_address, uses_derived_certificates
 from decube.config.listeners import ListenerName, listener_tls_settings
 from decube.keyring.sources import configured_secrets
@@ -28,11 +32,9 @@ if TYPE_CHECKING:
     from decube.config.settings import Settings
     from decube.daemon.backends.local_member import LocalMember
 
-# Below the data directory: etcd's data and the manager's files.
-DIRECTORY: Final = "cluster"
 # Below the location of the snapshots, which are of DeCube's objects in any store.
 BACKUPS: Final = "etcd"
-CERTIFICATES_DIRECTORY: Final = "cluster/certificates"
+CERTIFICATES_DIRECTORY: Final = f"{CLUSTER_DIRECTORY}/certificates"
 _LOCAL: Final = ("localhost", "127.0.0.1")
 
 
@@ -81,7 +83,7 @@ def manager_options(
         if listen.is_any
         else listen
     )
-    directory = data_directory / DIRECTORY
+    directory = data_directory / CLUSTER_DIRECTORY
     etcd = settings.etcd
     member = MemberOptions(
         name=local.name,
@@ -96,7 +98,7 @@ def manager_options(
         tuning=_etcd_tuning(settings),
     )
     return ManagerOptions(
-        directory=directory / "manager",
+        directory=data_directory / SERVER_MANAGER_DIRECTORY,
         member=member,
         local_url=member.client_url
         if has_tls
@@ -143,7 +145,7 @@ def manager_dependencies(
         etcd=EtcdGatewayClient(Gateway(tls), user),
         backups=open_backups(
             backups,
-            data_directory / DIRECTORY / "manager",
+            data_directory / SERVER_MANAGER_DIRECTORY,
             None,
             parent=BACKUPS if snapshots.location else "",
         ),

@@ -21,7 +21,9 @@ import structlog
 
 from decube.access.server_secrets import ServerSecrets
 from decube.access.state import KEPT_FILE as KEPT_ACCESS_FILE
-from decube.daemon.backends.cluster_options import DIRECTORY
+from decube.config.cluster_paths import (
+    CLUSTER_DIRECTORY,
+)
 from decube.daemon.backends.stores import open_embedded
 from decube.daemon.growth.member import plan_own_member
 from decube.daemon.recovery.server import PENDING_FILE
@@ -58,7 +60,7 @@ if TYPE_CHECKING:
     from decube.parts.etcd_clusters.process.binary import EtcdBinary
     from decube.store.embedded import EmbeddedStore
 
-_WORK_DIRECTORY: Final = f"{DIRECTORY}/conversion"
+_WORK_DIRECTORY: Final = f"{CLUSTER_DIRECTORY}/conversion"
 _OLD_DIRECTORY: Final = f"{EMBEDDED_DIRECTORY}.before-growth"
 # The format of the snapshots that the embedded store writes.
 _ETCD_MIN: Final = Version(3, 7)
@@ -223,7 +225,7 @@ def finish_conversion(directory: Path) -> None:
             hint="move it away; to start a new cluster with it, use a data directory of its own",
         )
     moves = (
-        (work / "data" / MEMBER, directory / DIRECTORY / MEMBER),
+        (work / "data" / MEMBER, directory / CLUSTER_DIRECTORY / MEMBER),
         (directory / EMBEDDED_DIRECTORY, directory / _OLD_DIRECTORY),
     )
     for source, target in moves:

@@ -12,8 +12,10 @@ from typing import TYPE_CHECKING, Final
 
 import structlog
 
+from decube.config.cluster_paths import (
+    SERVER_MANAGER_DIRECTORY,
+)
 from decube.config.clusters import gossip_address
-from decube.daemon.backends.cluster_options import DIRECTORY
 from decube.daemon.growth.conversion import etcd_problem, prepare_conversion
 from decube.daemon.growth.member import (
     cluster_size,
@@ -183,7 +185,7 @@ class EmbeddedStage:
             {**dict.fromkeys(_READS_OF_CLUSTERS, reject), **reads},
             {**dict.fromkeys(_CHANGES_OF_CLUSTERS, reject), "/remove": remove},
         )
-        directory = self._directory / DIRECTORY / "manager"
+        directory = self._directory / SERVER_MANAGER_DIRECTORY
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         await serve(ManagerListeners.open(directory, "").unix, routes)
 

@@ -9,6 +9,9 @@ import msgspec
 from msgspec.structs import replace
 
 from decube.client.routes import SNAPSHOTS
+from decube.config.cluster_paths import (
+    SERVER_MANAGER_DIRECTORY,
+)
 from decube.config.local_files import describe_local_files
 from decube.config.store_directories import log_directories
 from decube.doctor.checks.secret import secret_sources
@@ -107,7 +110,7 @@ def _stored_cluster_id(settings: Settings, directory: Path) -> int:
         case "embedded":
             return cluster_id_of_log(log_directories(settings, directory)[0])
         case "cluster":
-            return ManagerStateFile(directory / "cluster/manager").current.cluster_id
+            return ManagerStateFile(directory / SERVER_MANAGER_DIRECTORY).current.cluster_id
     return 0
 
 

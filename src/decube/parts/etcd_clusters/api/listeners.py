@@ -4,8 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import socket
-from typing import TYPE_CHECKING, Final, NamedTuple, Self
+from typing import TYPE_CHECKING, NamedTuple, Self
 
+from decube.config.cluster_paths import (
+    MANAGER_SOCKET,
+)
 from decube.kit.errors import Invalid, system_reason
 from decube.kit.http.server import HttpServer
 from decube.kit.net.addresses import parse_address
@@ -16,8 +19,6 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from decube.parts.etcd_clusters.api.routes import ManagerRouter
-
-SOCKET_FILE: Final = "manager.sock"
 
 
 class ManagerListeners(NamedTuple):
@@ -41,7 +42,7 @@ class ManagerListeners(NamedTuple):
 
 def _bind_unix(directory: Path) -> socket.socket:
     """Bind the Unix socket in the manager's directory, accessible only to its owner."""
-    path = directory / SOCKET_FILE
+    path = directory / MANAGER_SOCKET
     try:
         listener = bind_private_socket(path)
         # Listen at once, so that early commands queue instead of failing to connect.

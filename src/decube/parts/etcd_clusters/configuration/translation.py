@@ -7,6 +7,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 from urllib.parse import quote
 
+from decube.config.cluster_paths import (
+    MANAGER_DIRECTORY,
+)
 from decube.kit.errors import Invalid
 from decube.kit.net.addresses import Address
 from decube.kit.net.local_addresses import default_route_host
@@ -30,8 +33,6 @@ if TYPE_CHECKING:
 
     from decube.parts.etcd_clusters.options import RestorePolicy
 
-# The manager's own files, in the data directory.
-DIRECTORY: Final = "manager"
 _DEFAULT_PEER_PORT: Final = 2380
 
 
@@ -66,7 +67,7 @@ def translate(file: ClusterFile) -> ManagerConfig:
         tuning=_etcd_tuning_options(file),
     )
     options = ManagerOptions(
-        directory=data / DIRECTORY,
+        directory=data / MANAGER_DIRECTORY,
         member=member,
         # A certificate from another issuer is rarely valid for 127.0.0.1.
         local_url=f"{scheme}://{client if tls else Address('127.0.0.1', client.port)}",
