@@ -207,3 +207,7 @@ def test_a_stopped_server_has_only_its_own_complete_snapshots(tmp_path: Path) ->
         damaged, none = doctor(server, "backups/snapshots")[1]["backups/snapshots"]
         assert "bytes short" in damaged["message"]
         assert none["message"] == "there is no undamaged snapshot"
+    newest = max(tmp_path.glob("shared/snapshots/*/manifest*"))
+    newest.write_text("{")
+    (finding,) = doctor(server, "backups/snapshots")[1]["backups/snapshots"]
+    assert (finding["severity"], newest.parent.name in finding["message"]) == ("error", True)

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import os
+import sys
 from typing import TYPE_CHECKING, Final
 
 import msgspec
@@ -24,7 +26,7 @@ from decube.kit.errors import DecubeError, Invalid, NotFound, Unavailable
 from decube.parts.etcd_clusters.machine.state_file import ManagerStateFile
 from decube.parts.snapshots.activity import view_of
 from decube.parts.snapshots.damage import DamagedSnapshots
-from decube.parts.snapshots.offline import find_snapshots
+from decube.parts.snapshots.locations import SnapshotIndex, open_location
 from decube.parts.snapshots.problems import (
     RECENT_COUNT,
     BackupState,
@@ -89,13 +91,16 @@ def _list_from_server(client: RestClient) -> list[SnapshotView]:
 
 async def _list_from_directory(settings: Settings, directory: Path) -> list[SnapshotView]:
     """Return the store's snapshots, from the newest to the first one that has all its chunks."""
-    try:
-        index, _ = await find_snapshots(settings.snapshot.location or str(directory))
-    except NotFound:
-        return []
+    location = open_location(settings.snapshot.location or str(directory), {})
+    index = SnapshotIndex(location)
+    manifests, _, unreadable = await index.page(limit=sys.maxsize)
+    if not await asyncio.to_thread(os.path.exists, location.url):
+        raise NotFound(f"the directory {location.url} does not exist")
+    if unreadable and all(manifest.id < max(unreadable) for manifest in manifests):
+        raise unreadable[max(unreadable)]  # A restore of the newest one fails too.
     cluster_id = _stored_cluster_id(settings, directory)
     damaged, views = DamagedSnapshots(index), []
-    for manifest in await index.all():
+    for manifest in manifests:
         if not cluster_id or manifest.cluster_id == f"{cluster_id:016x}":
             await damaged.check_chunk_sizes(manifest)
             views.append(view_of(manifest, damaged.error_of(manifest.id)))
