@@ -70,9 +70,9 @@ if TYPE_CHECKING:
     from decube.archives.location.distributed import Peers
     from decube.config.sections.access import AuditSettings
     from decube.config.sections.logging import LoggingSettings
-    from decube.config.settings import Settings
     from decube.daemon.backends.backend import Backend
     from decube.daemon.certificates import Certificates
+    from decube.daemon.data_directory import DataDirectory
     from decube.daemon.listeners import Listeners
     from decube.daemon.node_state import NodeState
     from decube.daemon.orchestrator import Orchestrator
@@ -108,10 +108,10 @@ async def open_application(
     backend: Backend,
     listeners: Listeners,
     certificates: Certificates,
-    data_directory: Path,
+    directory: DataDirectory,
 ) -> Application:
     """Create the parts and open their listeners."""
-    settings = node.settings
+    settings, data_directory = node.settings, directory.path
     _configure_logs(settings.logging, backend)
     quota_bytes = settings.etcd.quota_backend_bytes
     metrics = node_metrics(backend.statistics, node, data_directory, quota_bytes=quota_bytes)
@@ -169,7 +169,7 @@ async def open_application(
     node.part_problems += [part.health_problem for part in parts]
     tasks = [task for part in parts for task in part.background_tasks()]
     tasks += _process_tasks(node, certificates, orchestrator, metrics)
-    tasks += _store_tasks(node, backend, dependencies, orchestrator)
+    tasks += _store_tasks(node, backend, dependencies, orchestrator, directory)
     tasks.append(Task("health", HealthSocket(data_directory, node).run))
     tasks += [Task("access", access.run), Task("keyring", keys.run)]
     return Application(parts, tuple(tasks), access)
@@ -316,13 +316,14 @@ def _store_tasks(
     backend: Backend,
     dependencies: _PartDependencies,
     orchestrator: Orchestrator | None,
+    directory: DataDirectory,
 ) -> list[Task]:
     """Return the tasks that depend on the store backend, such as leader election."""
     settings, store = node.settings, dependencies.store
     tasks = [*dependencies.recovery.tasks(lambda: dependencies.guard.is_on), *backend.tasks]
     if settings.store.backend != "embedded":
         work = () if orchestrator is None else (orchestrator.lead_on_shared_store,)
-        tasks.append(_leader_election_task(settings, node, store, work))
+        tasks.append(_leader_election_task(node, directory, store, work))
         tasks += () if orchestrator is None else orchestrator.shared_store_tasks(store)
     elif orchestrator is not None:
         tasks.append(orchestrator.work_on_primary(backend.own, backend.is_standby))
@@ -382,16 +383,17 @@ def _open_audit_log(
 
 
 def _leader_election_task(
-    settings: Settings, node: NodeState, store: Store, work: tuple[LeaderWork, ...]
+    node: NodeState, directory: DataDirectory, store: Store, work: tuple[LeaderWork, ...]
 ) -> Task:
+    settings, incarnation = node.settings, directory.begin_incarnation(RandomIds())
     leadership = Leadership(
         store,
-        Candidate(settings.node.id, node.rest_address, node.optional_parts),
+        Candidate(settings.node.id, node.rest_address, node.optional_parts, incarnation.current),
         ttl_s=settings.store.leader_ttl.seconds,
         work=work,
     )
     node.leadership = leadership
-    return Task("leadership", leadership.run)
+    return Task("leadership", lambda: leadership.run(incarnation.ended))
 
 
 def _configure_logs(config: LoggingSettings, backend: Backend) -> None:

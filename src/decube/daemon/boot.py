@@ -69,7 +69,7 @@ async def run_server(
         from decube.daemon.application import open_application  # noqa: PLC0415 - preloaded
         from decube.kit.supervision import run_supervised  # noqa: PLC0415 - preloaded
 
-        application = await open_application(node, backend, listeners, certificates, directory.path)
+        application = await open_application(node, backend, listeners, certificates, directory)
         # Last, so that the audit log has all requests.
         resources.push_async_callback(application.access.close)
         resources.push_async_callback(application.close)

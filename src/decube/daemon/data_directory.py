@@ -4,6 +4,7 @@ It contains, next to the store's own files:
 
 * `decube.lock`: locked (flock) while the server runs; contains its pid. The lock ends with the
   process, also after `kill -9`. The file stays.
+* `incarnation`: with a shared store, identifies the last server process that held the lock.
 * `node.json`: pid and bound addresses of the running server, written when it is ready and removed
   when it stops. After `kill -9` it is stale.
 * `store-location`: the directory of the embedded store's log, if that is not the default one.
@@ -20,17 +21,21 @@ import fcntl
 import json
 import os
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, Self
+from typing import TYPE_CHECKING, Final, NamedTuple, Self
 
 from decube.kit.errors import DISK_FULL_ERRNOS, system_reason
 from decube.kit.exit_codes import ExitCode, StartFailure
+from decube.kit.process.boot import read_boot_id
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
     from types import TracebackType
 
+    from decube.kit.ids import Ids
+
 SYSTEM_DIRECTORY: Final = Path("/var/lib/decube")
 LOCK_FILE: Final = "decube.lock"
+INCARNATION_FILE: Final = "incarnation"
 NODE_FILE: Final = "node.json"
 UNFINISHED_RESTORE_MARKER: Final = "unfinished-restore"
 
@@ -69,6 +74,13 @@ def choose_path(configured: str, environment: Mapping[str, str]) -> Path:
 def list_entries(path: Path) -> Iterator[Path]:
     """Return the entries of a directory, except `lost+found` and the like."""
     return (entry for entry in path.iterdir() if entry.name not in _FILE_SYSTEM_NAMES)
+
+
+class Incarnation(NamedTuple):
+    """The ids of this server process, and of an earlier one that has certainly ended, or ""."""
+
+    current: str = ""
+    ended: str = ""
 
 
 class DataDirectory:
@@ -126,6 +138,26 @@ class DataDirectory:
             partial.replace(path)
         except OSError as error:
             raise directory_failure(self.path, error) from error
+
+    def begin_incarnation(self, ids: Ids) -> Incarnation:
+        """Record a new id for this process, and return it with that of the lock's last holder.
+
+        An id names the boot and the locked inode. A running or paused server still has its lock,
+        so the same lock proves its end; a copy of the directory has another. The random suffix
+        separates machines that were cloned from one memory image, which share the rest.
+        """
+        if self._lock is None:
+            return Incarnation()
+        path = self.path / INCARNATION_FILE
+        try:
+            lock = os.fstat(self._lock)
+            prefix = f"{read_boot_id()}/{lock.st_dev}/{lock.st_ino}/"
+            previous = path.read_text("ascii", errors="replace") if path.exists() else ""
+            current = prefix + ids.uid()
+            path.write_text(current, "ascii")  # No sync: it is void after a reboot.
+        except OSError:
+            return Incarnation()  # An election then waits for the lease.
+        return Incarnation(current, previous if previous.startswith(prefix) else "")
 
     def _remove_created_directories(self) -> None:
         """Remove the directories that this start created, if there is nothing in them."""

@@ -56,6 +56,8 @@ class Candidate(msgspec.Struct, frozen=True):
     address: str
     parts: tuple[str, ...] | None = None
     """The optional parts whose background work it runs. Older servers do not publish them."""
+    incarnation: str = ""
+    """The id of its process, by which its successor recognizes the key; "" if it has none."""
 
 
 class Leader(msgspec.Struct, frozen=True):

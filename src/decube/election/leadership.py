@@ -107,11 +107,15 @@ class Leadership:
         leader = self.leader
         return "" if leader is None else leader.address
 
-    async def run(self) -> None:
-        """Follow the leader, and lead when there is none. Ends when the store is closed."""
+    async def run(self, ended_incarnation: str = "") -> None:
+        """Follow the leader, and lead when there is none. Ends when the store is closed.
+
+        `ended_incarnation` is a process that has certainly ended. If the key is still its own, its
+        lease is revoked, so that nobody waits for the TTL.
+        """
         while True:
             try:
-                await self._follow()
+                await self._follow(ended_incarnation)
                 await self._campaign()
                 self._backoff.reset()
             except Closed:
@@ -121,7 +125,7 @@ class Leadership:
                     _log.warning("cannot take part in the election", error=error.message)
                 await self._backoff.pause()
 
-    async def _follow(self) -> None:
+    async def _follow(self, ended_incarnation: str) -> None:
         """Follow the leader until there is none."""
         while True:
             sent_at_s = self._clock.monotonic_s()
@@ -130,7 +134,8 @@ class Leadership:
             if leader is None:
                 self._forget()
                 return
-            if leader.lease in (NO_LEASE, self._lease):
+            has_ended = ended_incarnation and leader.candidate.incarnation == ended_incarnation
+            if has_ended or leader.lease in (NO_LEASE, self._lease):
                 await self._remove_abandoned(leader)
                 continue
             self._log_leader(leader)
@@ -156,7 +161,7 @@ class Leadership:
             _log.warning("the election key has no lease and would never expire: deleting it")
             await self._election.clear(leader)
             return
-        # The key is of our last term. Its lease could not be revoked then.
+        # The key is of our last term or process, which could not revoke its lease.
         with suppress(NotFound):
             await self._store.lease_revoke(leader.lease)
 

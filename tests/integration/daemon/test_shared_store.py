@@ -123,6 +123,17 @@ def test_when_the_leader_is_killed_the_other_leads(
 
 
 @pytest.mark.parametrize("leader_ttl", ["1h"])
+def test_the_restart_of_a_killed_leader_ends_its_term(
+    pair: tuple[NodeProcess, NodeProcess],
+) -> None:
+    """All servers waited until the lease of the dead process had expired."""
+    first, second = pair
+    first.kill()
+    first.ensure_started()
+    wait_until_they_agree(first, second)
+
+
+@pytest.mark.parametrize("leader_ttl", ["1h"])
 def test_a_leader_that_stops_normally_is_replaced_immediately(
     pair: tuple[NodeProcess, NodeProcess],
 ) -> None:

@@ -6,6 +6,7 @@ import errno
 import fcntl
 import json
 import os
+import shutil
 import subprocess
 import sys
 import threading
@@ -17,13 +18,17 @@ import pytest
 
 from decube.daemon import data_directory
 from decube.daemon.data_directory import (
+    INCARNATION_FILE,
     LOCK_FILE,
     NODE_FILE,
     DataDirectory,
+    Incarnation,
     choose_path,
     list_entries,
 )
 from decube.kit.exit_codes import ExitCode, StartFailure
+from decube.kit.ids import RandomIds
+from decube.kit.process.boot import read_boot_id
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -183,3 +188,21 @@ def test_a_full_disk_has_its_own_error(tmp_path: Path) -> None:
     failure = data_directory.directory_failure(tmp_path, error)
     assert failure.exit_code == ExitCode.DISK_FULL
     assert "no room in the data directory" in failure.message
+
+
+def test_only_the_same_lock_in_the_same_boot_proves_that_a_server_ended(tmp_path: Path) -> None:
+    def start(path: Path) -> Incarnation:
+        with DataDirectory(path) as directory:
+            return directory.begin_incarnation(RandomIds())
+
+    data = tmp_path / "data"
+    first, second = start(data), start(data)
+    assert first.ended == ""
+    assert second.ended == first.current != second.current
+
+    (data / INCARNATION_FILE).write_text(second.current.replace(read_boot_id(), "another"))
+    with DataDirectory(data) as running:
+        assert running.begin_incarnation(RandomIds()).ended == ""
+        assert start(shutil.copytree(data, tmp_path / "clone")).ended == ""
+        (data / LOCK_FILE).unlink()
+        assert start(data).ended == ""

@@ -74,9 +74,9 @@ class Member:
 
 
 @asynccontextmanager
-async def running(node: Member) -> AsyncIterator[asyncio.Task[None]]:
+async def running(node: Member, ended: str = "") -> AsyncIterator[asyncio.Task[None]]:
     """Run a candidate until the context ends; it then resigns."""
-    task = asyncio.create_task(node.leadership.run())
+    task = asyncio.create_task(node.leadership.run(ended))
     try:
         yield task
     finally:
@@ -258,13 +258,14 @@ async def test_cancelling_while_a_term_ends_stops_the_run(store: EmbeddedStore) 
     assert await store.leases() == ()
 
 
+@pytest.mark.parametrize(("holder", "ended"), [("", ""), ("clone", "killed")])
 async def test_the_election_key_of_an_earlier_process_with_this_name_is_not_a_leader(
-    store: EmbeddedStore,
+    store: EmbeddedStore, holder: str, ended: str
 ) -> None:
     earlier = await store.lease_grant(600)
     node = Member(store, "a")
-    await Election(store).claim(Candidate("a", "a:8080"), earlier.id)
-    async with running(node):
+    await Election(store).claim(Candidate("a", "a:8080", incarnation=holder), earlier.id)
+    async with running(node, ended):
         await wait_until(lambda: node.leadership._leader, "it found the key")
         assert not node.leadership.is_leader
         assert node.leadership.leader_address == ""
