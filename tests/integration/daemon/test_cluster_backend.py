@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 import socket
 import subprocess
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from typing import TYPE_CHECKING, Any
 
@@ -66,6 +67,30 @@ def test_any_machine_may_fail_and_all_may_lose_power(tmp_path: Path) -> None:
             server.wait_until_healthy()
         assert {pod["name"] for pod in read(second, PODS)[1]["pods"]} == {"a", "b"}
         assert second.stop() == 0
+
+
+def test_writes_succeed_while_the_server_that_leads_etcd_stops(tmp_path: Path) -> None:
+    """Raft dropped the proposals that arrived during its transfer, and they timed out."""
+
+    def leads_etcd(server: ClusteredServer) -> bool:
+        _, status = call_rest(f"http://{server.etcd_address}/v3/maintenance/status", {})
+        return bool(status["leader"] == status["header"]["member_id"])
+
+    with three_machines(tmp_path) as servers, ThreadPoolExecutor(9) as threads:
+        *others, leader = sorted(servers, key=leads_etcd)
+        stopping = threads.submit(leader.stop)
+
+        def write(writer: int) -> set[int]:
+            statuses: list[int] = []
+            while not stopping.done():
+                pod = {"name": f"pod-{writer}-{len(statuses)}"}
+                statuses.append(others[writer % 2].call(PODS, pod)[0])
+            return set(statuses)
+
+        assert set().union(*threads.map(write, range(8))) == {201}
+        assert stopping.result() == 0
+        # Only some unannounced transfers drop a write.
+        assert "hands the leadership over" in leader.log.read_text()
 
 
 def test_alarms_are_polled_without_writes_to_the_raft_log(tmp_path: Path) -> None:

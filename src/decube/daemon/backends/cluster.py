@@ -18,6 +18,7 @@ from decube.daemon.backends.cluster_options import (
     manager_dependencies,
     manager_options,
 )
+from decube.daemon.backends.cluster_store import ClusterStore
 from decube.daemon.backends.local_member import LocalMember, find_local_member
 from decube.daemon.backends.stores import has_log_segments
 from decube.daemon.cluster_metrics import ClusterMetrics
@@ -106,7 +107,7 @@ async def connect_to_cluster(
     future_members: Sequence[str] = (),
 ) -> RemoteStore:
     """Connect to the running member and the others, also to those that will join later."""
-    store = RemoteStore(
+    store = ClusterStore(
         await _etcd_client_options(node.settings, manager, plan.tls, future_members)
     )
     resources.push_async_callback(store.close)
@@ -125,6 +126,8 @@ async def connect_to_cluster(
     resources.callback(polling.cancel)
     returning = group.create_task(_prefer_local_member(store), name="cluster-local-member")
     resources.callback(returning.cancel)
+    following = group.create_task(store.follow_transfers(), name="cluster-leader-transfers")
+    resources.callback(following.cancel)
     return store
 
 

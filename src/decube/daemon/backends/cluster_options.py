@@ -108,6 +108,7 @@ def manager_options(
         binaries=(settings.cluster.etcd_binaries,) if settings.cluster.etcd_binaries else (),
         restore=settings.cluster.restore,
         dead_after_s=settings.cluster.replace_after.seconds,
+        announces_transfers=True,
         has_peers=len(settings.node.peer_addresses) > 1,
         ca=derived.authority if derived else None,
         quota_setting="etcd.quota_backend_bytes",

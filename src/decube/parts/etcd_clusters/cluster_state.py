@@ -98,6 +98,18 @@ async def fetch_cluster_state(context: ManagerContext) -> ClusterState:
     )
 
 
+async def fetch_member_statuses(context: ManagerContext) -> tuple[MemberState, ...]:
+    """Return the members with only their status. Needs no quorum. Raises `DecubeError`."""
+    listed = await context.etcd.list_members(context.options.local_url, linearizable=False)
+    statuses = await asyncio.gather(
+        *(_status_or_none(context, member) for member in listed.members)
+    )
+    return tuple(
+        _build_member_state(member, status, {})
+        for member, status in zip(listed.members, statuses, strict=True)
+    )
+
+
 def _build_member_state(
     member: Member, status: StatusResponse | None, metadata_by_url: Mapping[str, MemberMetadata]
 ) -> MemberState:

@@ -22,6 +22,7 @@ from decube.kit.errors import Conflict, DecubeError
 from decube.parts.etcd_clusters.cluster_state import reason_to_keep_data
 from decube.parts.etcd_clusters.etcd_api.gateway import TlsFailure
 from decube.parts.etcd_clusters.etcd_api.messages import NO_MEMBER
+from decube.parts.etcd_clusters.leader_transfer import transfer_before_stop
 from decube.parts.etcd_clusters.overview import fetch_overview
 from decube.parts.etcd_clusters.process.binary import Version
 from decube.parts.etcd_clusters.process.etcd_process import LOG_FILE, STOP_S_MAX, EtcdProcess
@@ -123,9 +124,7 @@ class MemberLifecycle:
                 await self._supervise_etcd(process)
             except asyncio.CancelledError:
                 if not self._options.keep_running:
-                    await process.stop(
-                        within_s=STOP_S_MAX if self._has_leader else _LEADERLESS_STOP_S
-                    )
+                    await self._stop_etcd(process)
                     self._logs.forward(stopping=True)
                 raise
             self._logs.forward(stopping=self._restart is not None)
@@ -255,6 +254,13 @@ class MemberLifecycle:
         if self._restart is None:
             _log.warning("starts etcd again", reason=reason)
             self._restart = _RestartRequest()
+            await self._stop_etcd(process)
+
+    async def _stop_etcd(self, process: EtcdProcess) -> None:
+        try:
+            if self._has_leader and self._options.announces_transfers:
+                await transfer_before_stop(self._context)
+        finally:
             await process.stop(within_s=STOP_S_MAX if self._has_leader else _LEADERLESS_STOP_S)
 
     async def _supervise_etcd(self, process: EtcdProcess) -> None:

@@ -48,6 +48,8 @@ class ManagerOptions(msgspec.Struct, frozen=True, kw_only=True):
     dead_after_s: float = 300.0
     # Whether etcd keeps running when the manager stops.
     keep_running: bool = False
+    # Whether etcd's clients are servers, which hold their requests during a leadership transfer.
+    announces_transfers: bool = False
     # Whether discovery is configured, so that even a cluster of one must look for peers first.
     has_peers: bool = False
     # Whether the cluster began on a single machine. Then an empty machine never bootstraps one.

@@ -15,6 +15,7 @@ from decube.kit.errors import Conflict, Invalid, NotFound, Unavailable
 from decube.model.timestamps import rfc3339
 from decube.parts.etcd_clusters.etcd_api.client import quorum
 from decube.parts.etcd_clusters.etcd_api.shared_keys import SharedKeys, SharedSettings, cluster_lock
+from decube.parts.etcd_clusters.leader_transfer import move_leader
 from decube.parts.etcd_clusters.overview import fetch_overview, unhealthy_reason
 from decube.parts.etcd_clusters.process.binary import Version
 from decube.parts.etcd_clusters.types import ChangePlan
@@ -73,7 +74,7 @@ class MemberChanges:
         target, leader = next_leader(overview, request.to), overview.leader
         steps = (f"{target.name} leads instead of {leader.name if leader else 'none'}",)
         if not request.dry_run and leader is not None:
-            await self._context.etcd.move_leader(leader.url, target.member.id)
+            await move_leader(self._context, leader.url, target.member.id)
             await self._context.events.record(f"{target.name} leads", "an administrator chose it")
         return ChangePlan(steps=steps, done=not request.dry_run)
 
@@ -92,7 +93,7 @@ class MemberChanges:
         if not request.dry_run:
             await self._back_up()
             if successor is not None:
-                await self._context.etcd.move_leader(target.url, successor.member.id)
+                await move_leader(self._context, target.url, successor.member.id)
             others = (
                 probed for probed in overview.voters if probed.status and probed is not target
             )

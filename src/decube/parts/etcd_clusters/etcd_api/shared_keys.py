@@ -31,6 +31,7 @@ if TYPE_CHECKING:
 PREFIX: Final = b"/decube/cluster/"
 SETTINGS: Final = PREFIX + b"settings"
 LOCK: Final = PREFIX + b"lock"
+LEADER_TRANSFER: Final = PREFIX + b"leader-transfer"
 
 _TRIES_MAX: Final = 10
 TTL_S: Final = 10

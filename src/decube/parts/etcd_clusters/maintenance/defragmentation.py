@@ -10,9 +10,9 @@ from datetime import datetime
 from typing import TYPE_CHECKING
 
 from decube.parts.etcd_clusters.cluster_state import disruption_blocker, fetch_cluster_state
+from decube.parts.etcd_clusters.leader_transfer import transfer_leadership
 from decube.parts.etcd_clusters.maintenance.rolling import (
     run_under_lock,
-    transfer_leadership,
     wait_until_in_sync,
 )
 

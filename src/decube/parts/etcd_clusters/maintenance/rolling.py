@@ -9,8 +9,6 @@ import asyncio
 import contextlib
 from typing import TYPE_CHECKING, Final
 
-import structlog
-
 from decube.kit.errors import DecubeError, Unavailable
 from decube.parts.etcd_clusters.etcd_api.messages import NO_MEMBER
 from decube.parts.etcd_clusters.etcd_api.shared_keys import SharedKeys, cluster_lock
@@ -18,13 +16,11 @@ from decube.parts.etcd_clusters.etcd_api.shared_keys import SharedKeys, cluster_
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine
 
-    from decube.parts.etcd_clusters.cluster_state import ClusterState, MemberState
     from decube.parts.etcd_clusters.machine.context import ManagerContext
 
 _POLL_S: Final = 0.2
 # The number of Raft entries by which a caught-up member may trail while clients write.
 _LAG_MAX: Final = 1000
-_log = structlog.get_logger("decube.cluster")
 
 
 async def run_under_lock(
@@ -50,26 +46,6 @@ async def run_under_lock(
         if work is not None and not work.done():
             work.cancel()
             await asyncio.wait({work})
-
-
-async def transfer_leadership(context: ManagerContext, state: ClusterState) -> None:
-    """If the local member is the leader, transfer leadership to the most up-to-date voter."""
-    candidates = [
-        member for member in state.others if member.status is not None and not member.is_learner
-    ]
-    if not state.is_leader or not candidates:
-        return
-    newest = max(candidates, key=_applied_index_sort_key)
-    _log.info("hands the leadership over", to=newest.name)
-    try:
-        await context.etcd.move_leader(context.options.local_url, newest.id)
-    except DecubeError as error:
-        # The others elect a leader when this one stops, which only takes longer.
-        _log.warning("cannot hand the leadership over", error=error.message)
-
-
-def _applied_index_sort_key(member: MemberState) -> tuple[int, str]:
-    return member.status.raft_applied_index if member.status else 0, member.name
 
 
 async def wait_until_in_sync(context: ManagerContext, within_s: float) -> None:

@@ -16,9 +16,9 @@ from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.errors import DecubeError, Unavailable
 from decube.parts.etcd_clusters.cluster_state import disruption_blocker, fetch_cluster_state
 from decube.parts.etcd_clusters.etcd_api.client import first_response
+from decube.parts.etcd_clusters.leader_transfer import transfer_leadership
 from decube.parts.etcd_clusters.maintenance.rolling import (
     run_under_lock,
-    transfer_leadership,
     wait_until_in_sync,
 )
 from decube.parts.etcd_clusters.maintenance.version_plan import (

@@ -1,0 +1,82 @@
+"""The client of the backend `cluster`, which holds requests while etcd's leadership is transferred.
+
+`parts/etcd_clusters/leader_transfer.py` announces a transfer, and gives the reason.
+Only changes of its key count, and only briefly, so a key that a dead manager left is harmless.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+from typing import TYPE_CHECKING, Final
+
+from decube.kit.errors import DecubeError
+from decube.parts.etcd_clusters.etcd_api.shared_keys import LEADER_TRANSFER
+from decube.store.remote import RemoteStore
+from decube.store.types import KeyRange, WatchRequest
+
+if TYPE_CHECKING:
+    from decube.store.remote import RemoteOptions
+    from decube.store.types import (
+        LeaseGrant,
+        LeaseId,
+        RangeRequest,
+        RangeResult,
+        Revision,
+        Txn,
+        TxnResult,
+    )
+
+# Raft abandons a transfer after its election timeout, by default also one second.
+HOLD_S_MAX: Final = 1.0
+_RETRY_S: Final = 1.0
+_ANNOUNCEMENTS: Final = WatchRequest(range=KeyRange(LEADER_TRANSFER))
+
+
+class ClusterStore(RemoteStore):
+    """A `RemoteStore` that waits for announced transfers while `follow_transfers` runs."""
+
+    def __init__(self, options: RemoteOptions) -> None:
+        super().__init__(options)
+        self._may_send = asyncio.Event()
+        self._may_send.set()
+        self._hold_limit: asyncio.TimerHandle | None = None
+
+    async def follow_transfers(self) -> None:
+        """Watch the announcements until cancelled."""
+        while True:
+            with suppress(DecubeError):
+                async with self.watch(_ANNOUNCEMENTS) as batches:
+                    async for batch in batches:
+                        for event in batch.events:
+                            self._on_announcement(has_ended=event.deleted)
+            await self._clock.sleep(_RETRY_S)
+
+    def _on_announcement(self, *, has_ended: bool) -> None:
+        if self._hold_limit is not None:
+            self._hold_limit.cancel()
+        # Also at a new announcement, so that no request waits for more than one.
+        self._may_send.set()
+        if not has_ended:
+            self._may_send.clear()
+            self._hold_limit = asyncio.get_running_loop().call_later(HOLD_S_MAX, self._may_send.set)
+
+    async def range(self, request: RangeRequest) -> RangeResult:
+        """Read keys. A read that a transfer interrupts could fail over to the stopping member."""
+        await self._may_send.wait()
+        return await super().range(request)
+
+    async def txn(self, request: Txn) -> TxnResult:
+        """Evaluate a transaction; see `Store.txn`."""
+        await self._may_send.wait()
+        return await super().txn(request)
+
+    async def lease_grant(self, ttl_s: int, lease_id: LeaseId | None = None) -> LeaseGrant:
+        """Grant a lease; see `Store.lease_grant`."""
+        await self._may_send.wait()
+        return await super().lease_grant(ttl_s, lease_id)
+
+    async def lease_revoke(self, lease_id: LeaseId) -> Revision:
+        """End a lease; see `Store.lease_revoke`."""
+        await self._may_send.wait()
+        return await super().lease_revoke(lease_id)
