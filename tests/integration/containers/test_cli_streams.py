@@ -21,6 +21,7 @@ from tests.support.cli import COMMAND_SECONDS_MAX, Cli, InnerCli
 from tests.support.effort import tries
 from tests.support.nodes.agent import Agent, Cluster
 from tests.support.nodes.containerd import IMAGE, Containerd
+from tests.support.tools import require
 from tests.support.waiting import wait_until
 
 from decube.client.kubernetes.client import KubernetesClient
@@ -65,6 +66,7 @@ def cluster(containerd: Containerd, tmp_path_factory: pytest.TempPathFactory) ->
     with containerd.network.entered(), Cluster(tmp_path_factory.mktemp("cluster")) as running:
         running.ensure_started()
         agent = Agent(running, containerd, "one", "127.0.0.1")
+        running.agents.append(agent)
         agent.start()
         yield running
         agent.stop()
@@ -319,3 +321,30 @@ def test_a_log_is_followed_across_a_restart(cluster: Cluster, cli: InnerCli, end
         touch = ("exec", end, "--", "sh", "-c", "touch /tmp/end")
         wait_until(lambda: cli(*touch).returncode == 0, "the agent has connected again")
         assert (logs.communicate(timeout=COMMAND_SECONDS_MAX)[0], logs.returncode) == ("last\n", 0)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("lost", ["server", "agent"])
+def test_a_command_that_breaks_off_fails(
+    cluster: Cluster, cli: InnerCli, web: str, lost: str
+) -> None:
+    """Over SPDY, `kubectl exec` exited with 0."""
+    wait_until(lambda: cli("exec", web, "--", "true").returncode == 0, "the agent is connected")
+    command = ("exec", web, "--", "sh", "-c", "echo started; exec sleep 60")
+    spdy = cluster.client_environment() | {"KUBECTL_REMOTE_COMMAND_WEBSOCKETS": "false"}
+    with (
+        subprocess.Popen(
+            [require("kubectl"), *command], env=spdy, stdout=subprocess.PIPE, text=True
+        ) as kubectl,
+        cli.start(*command) as own,
+    ):
+        assert kubectl.stdout is not None
+        assert kubectl.stdout.readline() == own.stdout.readline() == "started\n"
+        if lost == "server":
+            cluster.kill()
+            cluster.ensure_started()
+        else:
+            cluster.agents[0].stop()
+            cluster.agents[0].start()
+        assert "may still run" in own.communicate(timeout=COMMAND_SECONDS_MAX)[1]
+        assert (kubectl.wait(COMMAND_SECONDS_MAX), own.returncode) == (1, 7)

@@ -207,17 +207,17 @@ async def _receive_chunks(stream: SpdyStream, write: Callable[[bytes], None]) ->
 
 def _exit_code(result: bytes) -> int:
     """Return the exit code in the final `Status` of a command. Raises `DecubeError`."""
-    if not result:
-        raise Unavailable(
-            "the connection was lost before the command ended",
-            hint="the command may still run in the container",
-        )
+    hint = "the command may still run in the container"
+    if not result.strip():
+        raise Unavailable("the connection was lost before the command ended", hint=hint)
     try:
         status = msgspec.json.decode(result, type=dict)
     except msgspec.DecodeError as error:
         raise unexpected_response("a result that is not a Status") from error
     if status.get("status") == "Success":
         return 0
+    if status.get("reason") == "ServiceUnavailable":
+        raise Unavailable(str(status.get("message", "")), hint=hint)
     for cause in (status.get("details") or {}).get("causes") or ():
         if cause.get("reason") == "ExitCode":
             return int(cause["message"])

@@ -10,10 +10,11 @@ import asyncio
 import itertools
 import struct
 import zlib
+from contextlib import suppress
 from typing import TYPE_CHECKING, Final, Protocol
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Mapping
+    from collections.abc import AsyncIterator, Iterator, Mapping
 
 UPGRADE_HEADERS: Final = (("connection", "Upgrade"), ("upgrade", "SPDY/3.1"))
 _SYN_STREAM, _SYN_REPLY, _RESET, _PING = 1, 2, 3, 6
@@ -182,7 +183,8 @@ class SpdyConnection:
 
     def _accept_stream(self, body: bytes, flags: int) -> SpdyStream:
         (stream_id,) = struct.unpack_from(">I", body)
-        stream = SpdyStream(self, stream_id, self._parse_header_block(body[10:]))
+        headers = _parse_header_block(self._decompressor.decompress(body[10:]))
+        stream = SpdyStream(self, stream_id, headers)
         self._streams[stream_id] = stream
         self._send_frame(_CONTROL | _SYN_REPLY, 0, body[:4] + self._encode_header_block({}))
         if flags & _FIN:
@@ -198,15 +200,6 @@ class SpdyConnection:
         if flags & _FIN:
             stream.end()
 
-    def _parse_header_block(self, data: bytes) -> dict[str, str]:
-        """Decompress and parse a header block."""
-        data, strings, offset = self._decompressor.decompress(data), [], 4
-        for _ in range(2 * struct.unpack_from(">I", data)[0]):
-            (length,) = struct.unpack_from(">I", data, offset)
-            strings.append(data[offset + 4 : offset + 4 + length].decode("latin-1"))
-            offset += 4 + length
-        return dict(zip(strings[::2], strings[1::2], strict=True))
-
     def _encode_header_block(self, headers: Mapping[str, str]) -> bytes:
         strings = itertools.chain.from_iterable(headers.items())
         block = struct.pack(">I", len(headers)) + b"".join(map(_length_prefixed, strings))
@@ -214,7 +207,19 @@ class SpdyConnection:
 
     def _send_frame(self, first: int, flags: int, body: bytes) -> None:
         if not self._writer.is_closing():
-            self._writer.write(struct.pack(">II", first, flags << 24 | len(body)) + body)
+            self._writer.write(encode_frame(first, body, flags))
+
+
+def encode_frame(first: int, body: bytes, flags: int = 0) -> bytes:
+    """Return a frame. The `first` word of a data frame is the id of its stream."""
+    return struct.pack(">II", first, flags << 24 | len(body)) + body
+
+
+def pop_frames(content: bytearray) -> Iterator[bytearray]:
+    """Remove and yield the complete frames at the start of a buffer."""
+    while len(content) >= (size := 8 + int.from_bytes(content[5:8])):
+        yield content[:size]
+        del content[:size]
 
 
 async def read_frame(reader: _Reader) -> bytes:
@@ -226,6 +231,31 @@ async def read_frame(reader: _Reader) -> bytes:
 def is_ping(frame: bytes) -> bool:
     """Return whether a frame is a ping."""
     return frame.startswith(struct.pack(">II", _CONTROL | _PING, 4))
+
+
+def accepted_stream_id(frame: bytearray) -> int | None:
+    """Return the stream that a `SYN_REPLY` accepts, None for any other frame."""
+    is_reply = int.from_bytes(frame[:4]) == _CONTROL | _SYN_REPLY
+    return int.from_bytes(frame[8:12]) if is_reply else None
+
+
+def parse_first_stream(start: bytes) -> tuple[int, dict[str, str]]:
+    """Return the id and headers of the first stream in a client's first bytes, or 0 and none."""
+    with suppress(zlib.error, struct.error):
+        for frame in pop_frames(bytearray(start)):
+            if int.from_bytes(frame[:4]) == _CONTROL | _SYN_STREAM:
+                block = zlib.decompressobj(zdict=_DICTIONARY).decompress(frame[18:], _DATA_MAX)
+                return int.from_bytes(frame[8:12]), _parse_header_block(block)
+    return 0, {}
+
+
+def _parse_header_block(block: bytes) -> dict[str, str]:
+    strings, offset = [], 4
+    for _ in range(2 * struct.unpack_from(">I", block)[0]):
+        (length,) = struct.unpack_from(">I", block, offset)
+        strings.append(block[offset + 4 : offset + 4 + length].decode("latin-1"))
+        offset += 4 + length
+    return dict(zip(strings[::2], strings[1::2], strict=True))
 
 
 def _length_prefixed(text: str) -> bytes:

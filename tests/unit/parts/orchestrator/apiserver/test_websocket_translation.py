@@ -1,32 +1,37 @@
-"""A command over a WebSocket copes with clients that read slowly, or leave."""
+"""A command copes with clients that read slowly or leave, and with the loss of its agent."""
 
 from __future__ import annotations
 
 import asyncio
 import struct
+import zlib
 from contextlib import asynccontextmanager
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
+import pytest
 from tests.support.network.websocket import KEY
 
+from decube.kit.http.spdy import encode_frame
 from decube.kit.tasks import cancel_and_wait
 from decube.parts.orchestrator.apiserver.streaming import agent_connections, websocket_translation
 from decube.parts.orchestrator.apiserver.streaming.agent_connections import (
     AgentConnection,
     relay_agent_response_to_client,
 )
+from decube.parts.orchestrator.apiserver.streaming.command_status import CONNECTION_LOST_STATUS
 from decube.serving.rest import websocket
 from decube.serving.rest.transport.connection import EXCHANGE
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
 
-    import pytest
-
 STDIN, STDOUT, ERROR = 0, 1, 3
 SPDY_PING = bytes.fromhex("80030006")
 CLOSE_FRAME = b"\x88\x02\x03\xe8"
+ERROR_STREAM_HEADERS = zlib.compress(b"\0\0\0\1\0\0\0\x0astreamtype\0\0\0\5error")
+SPACE, STATUS, OUTPUT = encode_frame(1, b" "), encode_frame(1, b"{}"), encode_frame(3, b"output")
+FAILURE = encode_frame(1, CONNECTION_LOST_STATUS)
 
 
 class Peer:
@@ -123,6 +128,33 @@ async def test_unread_input_does_not_keep_the_command_of_a_lost_client(
         client.disconnect()
         await settle()
         assert link.closed.is_set()
+
+
+@pytest.mark.parametrize(
+    ("version", "headers", "output", "expected"),
+    [
+        (4, ERROR_STREAM_HEADERS, OUTPUT + STATUS, SPACE + OUTPUT + STATUS),
+        (4, ERROR_STREAM_HEADERS, OUTPUT + OUTPUT[:-1], SPACE + OUTPUT + FAILURE),
+        (3, ERROR_STREAM_HEADERS, OUTPUT, OUTPUT),
+        (4, b"not compressed", OUTPUT, OUTPUT),
+    ],
+    ids=["complete", "broken within a frame", "protocol without a status", "malformed"],
+)
+async def test_a_command_over_spdy_never_ends_with_an_empty_status(
+    version: int, headers: bytes, output: bytes, expected: bytes
+) -> None:
+    """client-go reported success for a command that broke off."""
+    client, agent = Peer(), Peer()
+    link, reply = AgentConnection(agent.scope, agent.send), encode_frame(0x80030002, b"\0\0\0\1")
+    client.input.put_nowait(encode_frame(0x80030001, struct.pack(">IIH", 1, 0, 0) + headers))
+    agent.input.put_nowait(
+        b'[101,[["X-Stream-Protocol-Version","v%d.channel.k8s.io"]]]\n' % version
+    )
+    for byte in reply + output:
+        agent.input.put_nowait(bytes([byte]))
+    agent.abort()
+    await relay_agent_response_to_client(link, client.scope, client.send, is_command=True)
+    assert client.output == reply + expected
 
 
 def test_a_large_frame_is_unmasked_while_it_arrives() -> None:

@@ -18,6 +18,10 @@ import msgspec
 
 from decube.client.kubernetes.errors import AGENT_UNREACHABLE
 from decube.kit.tasks import wait_for_any
+from decube.parts.orchestrator.apiserver.streaming.command_status import (
+    SpdyStatusGuard,
+    expects_spdy_status,
+)
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.metadata import name_of, namespace_of, uid_of
 from decube.serving.rest.transport.connection import (
@@ -197,7 +201,12 @@ class AgentConnectionBroker:
 
 
 async def relay_agent_response_to_client(
-    link: AgentConnection, scope: Scope, send: Send, *, on_upgrade: UpgradeHandler | None = None
+    link: AgentConnection,
+    scope: Scope,
+    send: Send,
+    *,
+    on_upgrade: UpgradeHandler | None = None,
+    is_command: bool = False,
 ) -> None:
     """Relay a node agent's response to the client; after a protocol upgrade, relay both ways.
 
@@ -209,7 +218,8 @@ async def relay_agent_response_to_client(
         rest_scope = cast("RestScope", scope)
         allow_pause(rest_scope, _PAUSE_S_MAX)
         if head.status == _SWITCHING:
-            serve = on_upgrade or partial(_relay_upgraded_connection, fields)
+            guard = SpdyStatusGuard() if is_command and expects_spdy_status(fields) else None
+            serve = on_upgrade or partial(_relay_upgraded_connection, fields, guard)
             await _serve_client_after_protocol_upgrade(serve, link, scope, send)
             return
         on_disconnect(rest_scope, link.close)
@@ -243,7 +253,11 @@ async def _serve_client_after_protocol_upgrade(
 
 
 async def _relay_upgraded_connection(
-    headers: list[tuple[bytes, bytes]], link: AgentConnection, scope: Scope, send: Send
+    headers: list[tuple[bytes, bytes]],
+    guard: SpdyStatusGuard | None,
+    link: AgentConnection,
+    scope: Scope,
+    send: Send,
 ) -> None:
     rest_scope = cast("RestScope", scope)
     received = take_over_connection(rest_scope)
@@ -251,13 +265,19 @@ async def _relay_upgraded_connection(
 
     async def relay_to_agent() -> None:
         while data := await received.get():
+            if guard:
+                guard.observe_input(data)
             await link.write(data)
 
-    await wait_for_any(_relay_agent_bytes_to_client(link, send), relay_to_agent())
+    await wait_for_any(_relay_agent_bytes_to_client(link, send, guard), relay_to_agent())
+    if guard and (failure := guard.end_output()):
+        await send({"type": _BODY, "body": failure, "more_body": True})
     abort_connection(rest_scope)
 
 
-async def _relay_agent_bytes_to_client(link: AgentConnection, send: Send) -> None:
+async def _relay_agent_bytes_to_client(
+    link: AgentConnection, send: Send, guard: SpdyStatusGuard | None = None
+) -> None:
     """Relay bytes from the agent to the client until either side closes."""
     closed = asyncio.create_task(link.closed.wait(), name="link-over")
     try:
@@ -269,7 +289,8 @@ async def _relay_agent_bytes_to_client(link: AgentConnection, send: Send) -> Non
                 is_unfinished = reading.cancel()
             if is_unfinished or not (data := reading.result()):
                 return
-            await send({"type": _BODY, "body": data, "more_body": True})
+            if body := guard.filter_output(data) if guard else data:
+                await send({"type": _BODY, "body": body, "more_body": True})
     finally:
         closed.cancel()
 

@@ -139,7 +139,10 @@ class PodStreamHandler:
                 is_endless=request.query.get_bool("follow"),
             )
         serve = translation.serve if translation else None
-        return HijackedResponse(partial(relay_agent_response_to_client, link, on_upgrade=serve))
+        is_command = target.subresource != "portforward"
+        return HijackedResponse(
+            partial(relay_agent_response_to_client, link, on_upgrade=serve, is_command=is_command)
+        )
 
     async def _reject_pod_on_simulated_node(self, name: str, target: ResourceRequest) -> None:
         """Raise a 503 `StatusError` if the pod's node is simulated, like a KWOK node."""

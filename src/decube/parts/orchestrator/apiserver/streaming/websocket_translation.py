@@ -11,12 +11,11 @@ import asyncio
 from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple, cast
 
-import msgspec
-
 from decube.kit.http.spdy import SpdyConnection, SpdyStream
 from decube.kit.tasks import cancel_and_wait, run_all, wait_at_most, wait_for_any
 from decube.parts.orchestrator.apiserver.http.websockets import offered_websocket_subprotocols
 from decube.parts.orchestrator.apiserver.streaming.agent_connections import SLOW_READER_S_MAX
+from decube.parts.orchestrator.apiserver.streaming.command_status import CONNECTION_LOST_STATUS
 from decube.serving.rest.websocket import NORMAL, WebSocket
 
 if TYPE_CHECKING:
@@ -37,12 +36,6 @@ _STDIN, _STDOUT, _STDERR, _ERROR, _RESIZE = range(len(_STREAM_TYPES))
 _CLOSE_SIGNAL: Final = 255
 _PING_INTERVAL_S: Final = 15.0
 _LINGER_S_MAX: Final = 5.0
-_CONNECTION_LOST: Final = {
-    "metadata": {},
-    "status": "Failure",
-    "reason": "InternalError",
-    "message": "the connection to the node was lost before the command ended",
-}
 
 
 class WebSocketTranslation(NamedTuple):
@@ -163,7 +156,7 @@ async def _relay_output_streams_to_websocket(
     await socket.send_bytes(bytes([min(outputs)]))  # Clients can wait for this empty message.
     await run_all(*(relay(channel) for channel in outputs if channel != _ERROR))
     # Without a status, client-go would report success.
-    status = await outputs[_ERROR].receive_all() or msgspec.json.encode(_CONNECTION_LOST)
+    status = await outputs[_ERROR].receive_all() or CONNECTION_LOST_STATUS
     await socket.send_bytes(bytes([_ERROR]) + status)
 
 
