@@ -126,6 +126,10 @@ class WebSocket:
         """Send a ping, so that proxies and the client keep the connection open."""
         await self._write_frame(_encode_frame(_PING, b""))
 
+    async def pong(self) -> None:
+        """Send an unsolicited pong: a heartbeat without a response (RFC 6455, 5.5.3)."""
+        await self._write_frame(_encode_frame(_PONG, b""))
+
     async def close(self, code: int, reason: str = "", *, wait_s_max: float | None = None) -> None:
         """Close the connection, and wait for the client to do the same, by default a moment."""
         encoded = reason.encode()[:_REASON_BYTES_MAX].decode(errors="ignore").encode()

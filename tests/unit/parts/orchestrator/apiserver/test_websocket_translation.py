@@ -115,6 +115,14 @@ async def test_a_slow_client_gets_time_for_the_end_of_the_output(
         assert client.is_aborted
 
 
+async def test_a_long_output_has_pongs_between_its_messages() -> None:
+    """`kubectl exec` timed out if it took a minute to read the output before a pong."""
+    async with command() as (client, agent, _):
+        agent.input.put_nowait(encode_frame(1, bytes(16 << 10)) * 6)
+        await settle()
+        assert client.output.count(b"\x8a\0\x82") == 2
+
+
 async def test_unread_input_does_not_keep_the_command_of_a_lost_client(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

@@ -36,6 +36,8 @@ _STDIN, _STDOUT, _STDERR, _ERROR, _RESIZE = range(len(_STREAM_TYPES))
 _CLOSE_SIGNAL: Final = 255
 _PING_INTERVAL_S: Final = 15.0
 _LINGER_S_MAX: Final = 5.0
+_BYTES_BETWEEN_PONGS: Final = 32 << 10
+"""client-go gives up after a minute without a pong, and those for its pings queue behind output."""
 
 
 class WebSocketTranslation(NamedTuple):
@@ -148,9 +150,15 @@ async def _relay_output_streams_to_websocket(
     outputs: dict[int, SpdyStream], socket: WebSocket
 ) -> None:
     """Send a command's output to the client, and then its `Status`."""
+    bytes_since_pong = 0
 
     async def relay(channel: int) -> None:
+        nonlocal bytes_since_pong
         while data := await outputs[channel].receive():
+            if bytes_since_pong >= _BYTES_BETWEEN_PONGS:
+                bytes_since_pong = 0
+                await socket.pong()
+            bytes_since_pong += len(data)
             await socket.send_bytes(bytes([channel]) + data)
 
     await socket.send_bytes(bytes([min(outputs)]))  # Clients can wait for this empty message.
