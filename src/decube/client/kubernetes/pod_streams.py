@@ -76,7 +76,7 @@ async def follow_log(
             if cursor.timestamp or options.get("tailLines") == "0":
                 options.pop("tailLines", None)
                 options["sinceTime"] = cursor.since_time or start.isoformat()
-        async with reconnector.attempt(is_first=not attempt):
+        async with reconnector.attempt(is_first=not attempt, is_relayed=True):
             if attempt and "previous" not in options:
                 seen = datetime.fromisoformat(cursor.timestamp.decode() or start.isoformat())
                 if await _has_restarted(api, pod, options, seen):

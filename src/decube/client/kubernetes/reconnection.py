@@ -33,16 +33,22 @@ class Reconnector:
         self._api = api.with_timeout(_PROBE_TIMEOUT_S)
         self._notify = notify
         self._deadline_s: float | None = None
+        self._has_notified = False
         self._opened_s = math.inf
         self.current_outage: DecubeError | None = None
         """The error of the last attempt, until a server is ready."""
 
     @asynccontextmanager
-    async def attempt(self, *, is_first: bool = False) -> AsyncGenerator[None]:
+    async def attempt(
+        self, *, is_first: bool = False, is_relayed: bool = False
+    ) -> AsyncGenerator[None]:
         """End a block that fails temporarily without an error, once a server is ready.
 
         Raises the block's error if the outage lasts too long. With `is_first`, it also raises an
         error response of a ready server, which then is about the request.
+
+        A stream that `is_relayed` also breaks when its source fails. So if a server is ready, only
+        the error of the next attempt is reported, which names the cause.
         """
         now_s = asyncio.get_running_loop().time
         self._opened_s = math.inf
@@ -59,7 +65,11 @@ class Reconnector:
             if is_first and await self.is_from_ready_server(error):
                 raise
             self.current_outage = error
-            await self._wait_until_ready(error)
+            if self._deadline_s is None:
+                self._deadline_s, self._has_notified = now_s() + _OUTAGE_S_MAX, False
+            if not is_relayed or self._opened_s == math.inf:
+                self._notify_once(error)
+            await self._wait_until_ready(error, self._deadline_s)
             self.current_outage = None
 
     async def is_from_ready_server(self, error: DecubeError) -> bool:
@@ -71,19 +81,22 @@ class Reconnector:
         """Note that the server has accepted the stream of this attempt."""
         self._opened_s = min(self._opened_s, asyncio.get_running_loop().time())
 
-    async def _wait_until_ready(self, error: DecubeError) -> None:
+    def _notify_once(self, error: DecubeError) -> None:
+        if not self._has_notified:
+            self._has_notified = True
+            self._notify(f"{error.message}; trying again")
+
+    async def _wait_until_ready(self, error: DecubeError, deadline_s: float) -> None:
         """Wait, as a starting server may deny requests, or not know a custom resource yet."""
         now_s = asyncio.get_running_loop().time
-        if self._deadline_s is None:
-            self._deadline_s = now_s() + _OUTAGE_S_MAX
-            self._notify(f"{error.message}; trying again")
         denials = 0
-        while now_s() < self._deadline_s:
+        while now_s() < deadline_s:
             await asyncio.sleep(_RETRY_S)
             status = await self._api.probe_readiness()
             denials += status == HTTPStatus.FORBIDDEN
             if status in (HTTPStatus.OK, HTTPStatus.UNAUTHORIZED) or denials > _DENIED_PROBES_MAX:
                 return
+            self._notify_once(error)
         raise error
 
     async def _leave_hanging_servers(self) -> None:

@@ -92,6 +92,18 @@ async def test_a_log_can_break_after_any_byte(query: dict[str, str]) -> None:
     assert queries[-1]["sinceTime"] == "2025-12-31T23:59:59.000003+00:00"
 
 
+async def test_the_loss_of_an_agent_is_reported_as_such(capsys: pytest.CaptureFixture[str]) -> None:
+    """`decube logs -f` said that it could not reach the server."""
+    sizes = iter([1, 0, 0, len(LOG)])
+    failure = b'{"kind":"Status","reason":"ServiceUnavailable","message":"no agent"}'
+
+    def respond(request: BaseHTTPRequestHandler) -> None:
+        return send_log(request, size) if (size := next(sizes)) else send(request, failure, 503)
+
+    await follow(respond)
+    assert capsys.readouterr().out == "no agent; trying again\n"
+
+
 async def test_an_outage_has_a_limit(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(reconnection, "_OUTAGE_S_MAX", 0.05)
     with pytest.raises(Unavailable, match="cannot reach"):
@@ -111,7 +123,7 @@ async def test_a_log_must_open_in_time(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.parametrize("is_log", [True, False], ids=["log", "watch"])
-@pytest.mark.parametrize(("status", "outages"), [(503, 1), (200, 3)])
+@pytest.mark.parametrize(("status", "outages"), [(503, 1), (200, 2)])
 async def test_only_an_open_stream_ends_an_outage(
     monkeypatch: pytest.MonkeyPatch,
     capsys: pytest.CaptureFixture[str],
@@ -122,7 +134,7 @@ async def test_only_an_open_stream_ends_an_outage(
 ) -> None:
     """Each attempt that was slow to fail began a new outage, so they had no limit."""
     monkeypatch.setattr(reconnection, "_STABLE_S", -1)
-    statuses = iter([200, status, status, 403])
+    statuses = iter([200, 503, status, 503, 403])
 
     def respond(request: BaseHTTPRequestHandler) -> None:
         if (status := next(statuses)) == 200:
