@@ -40,7 +40,8 @@ class Peer:
     def __init__(self) -> None:
         self.input: asyncio.Queue[bytes] = asyncio.Queue()
         self.get = self.input.get
-        self.allow_pause = lambda _: None
+        self.pauses_s: list[int] = []
+        self.allow_pause = self.pauses_s.append
         self.output = bytearray()
         self.is_reading = asyncio.Event()
         self.is_reading.set()
@@ -113,6 +114,7 @@ async def test_a_slow_client_gets_time_for_the_end_of_the_output(
         client.input.put_nowait(b"\x88\x80\0\0\0\0")
         await settle()
         assert client.is_aborted
+        assert not client.pauses_s, "the connection would linger after the closing handshake"
 
 
 async def test_a_long_output_has_pongs_between_its_messages() -> None:

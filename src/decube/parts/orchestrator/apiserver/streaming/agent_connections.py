@@ -43,8 +43,8 @@ if TYPE_CHECKING:
     UpgradeHandler = Callable[["AgentConnection", Scope, Send], Awaitable[None]]
 
 SLOW_READER_S_MAX: Final = 300.0
-"""How long one end of an upgraded connection may go on reading after the other has ended."""
-_PAUSE_S_MAX: Final = 3600
+"""How long a pod may go on reading an upgraded connection after its client has left."""
+PAUSE_S_MAX: Final = 3600
 """How long a client may stop reading, as in `kubectl logs | less`."""
 _SWITCHING: Final = 101
 _OPEN_S_MAX: Final = 8.0
@@ -216,7 +216,8 @@ async def relay_agent_response_to_client(
         head = await link.read_response_headers()
         fields = [(name.encode("latin-1"), value.encode("latin-1")) for name, value in head.headers]
         rest_scope = cast("RestScope", scope)
-        allow_pause(rest_scope, _PAUSE_S_MAX)
+        if on_upgrade is None:  # A closed tunnel lingers as long. A translation awaits its client.
+            allow_pause(rest_scope, PAUSE_S_MAX)
         if head.status == _SWITCHING:
             guard = SpdyStatusGuard() if is_command and expects_spdy_status(fields) else None
             serve = on_upgrade or partial(_relay_upgraded_connection, fields, guard)

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, cast
 from decube.kit.http.spdy import SpdyConnection, SpdyStream
 from decube.kit.tasks import cancel_and_wait, run_all, wait_at_most, wait_for_any
 from decube.parts.orchestrator.apiserver.http.websockets import offered_websocket_subprotocols
-from decube.parts.orchestrator.apiserver.streaming.agent_connections import SLOW_READER_S_MAX
+from decube.parts.orchestrator.apiserver.streaming.agent_connections import PAUSE_S_MAX
 from decube.parts.orchestrator.apiserver.streaming.command_status import CONNECTION_LOST_STATUS
 from decube.serving.rest.websocket import NORMAL, WebSocket
 
@@ -134,7 +134,7 @@ async def _close_agent_connection_and_websocket(link: AgentConnection, socket: W
     If it closed earlier, a ping from the client would cause a TCP reset and lose unsent output.
     """
     link.close()
-    await socket.close(NORMAL, wait_s_max=SLOW_READER_S_MAX)
+    await socket.close(NORMAL, wait_s_max=PAUSE_S_MAX)
 
 
 async def _relay_stdin_or_resize_message(inputs: dict[int, SpdyStream], message: bytes) -> None:
