@@ -192,7 +192,7 @@ async def proxy_to_cri_streaming_server(
         await connection.send_response_headers(
             status, _without_headers(fields, _DROPPED_HEADERS), is_framed=request.accepts_frames
         )
-        relay = SocketRelay(reader, writer, connection)
+        relay = SocketRelay(reader, writer, connection, is_runtime=True)
         await (relay.run() if is_websocket or request.kind == "portforward" else relay.run_spdy())
     finally:
         with suppress(OSError):

@@ -1,7 +1,8 @@
 """Relays a socket of a pod or of the container runtime to the API server.
 
 A runtime closes its socket as soon as its kernel has a command's last output. Any input then resets
-the connection, which discards the output that is still unsent. Pings are therefore deferred, but
+the connection, which discards the output that is still unsent. So input is dropped once the runtime
+has closed. Input that it has not read when it closes resets too. Pings are therefore deferred, but
 stdin is not: Ctrl-C must arrive while output is blocked.
 """
 
@@ -17,6 +18,7 @@ from decube.kit.boot_clock import seconds_since_boot
 from decube.kit.http.messages import HEAD_BYTES_MAX
 from decube.kit.http.spdy import is_ping, read_frame
 from decube.kit.net.ip_families import socket_family_of
+from decube.kit.net.socket_diagnostics import is_local_peer_closing
 from decube.kit.tasks import cancel_and_wait
 
 if TYPE_CHECKING:
@@ -77,7 +79,10 @@ class SocketRelay:
         reader: asyncio.StreamReader,
         writer: asyncio.StreamWriter,
         connection: ApiServerStreamConnection,
+        *,
+        is_runtime: bool = False,
     ) -> None:
+        self._is_runtime = is_runtime
         self._reader = reader
         self._writer = writer
         self._connection = connection
@@ -119,10 +124,13 @@ class SocketRelay:
 
     async def _write(self, data: bytes) -> None:
         # A peer that no longer takes input may still have output on its way.
-        if not self._writer.is_closing():
+        if not (self._writer.is_closing() or self._has_runtime_closed()):
             self._writer.write(data)
             with suppress(OSError):
                 await self._writer.drain()
+
+    def _has_runtime_closed(self) -> bool:
+        return self._is_runtime and is_local_peer_closing(self._writer.get_extra_info("socket"))
 
 
 async def _run_until_one_ends(*directions: Coroutine[None, None, None]) -> None:

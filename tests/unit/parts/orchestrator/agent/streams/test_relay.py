@@ -1,14 +1,17 @@
-"""A client's ping does not reach a runtime that may have closed its socket with unsent output."""
+"""A client's input does not reach a runtime that may have closed its socket with unsent output."""
 
 import asyncio
 import socket
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, suppress
 
 from tests.support.waiting import WAIT_S_MAX
 
 from decube.kit.http.spdy import read_frame
 from decube.parts.orchestrator.agent.streams.connection import ApiServerStreamConnection
-from decube.parts.orchestrator.agent.streams.relay import SocketRelay
+from decube.parts.orchestrator.agent.streams.relay import (
+    SocketRelay,
+    open_reset_tolerant_connection,
+)
 
 PING = bytes.fromhex("80030006 00000004 00000001")
 STDIN = bytes.fromhex("00000003 0000000c") + PING
@@ -33,3 +36,24 @@ async def test_a_ping_waits_until_the_output_is_read_but_input_does_not() -> Non
             await client_output.readexactly(len(OUTPUT))
             assert await read_frame(runtime_input) == PING
             runtime.close()
+
+
+async def test_input_after_the_end_of_a_command_does_not_discard_its_output() -> None:
+    """`exec -i` lost the last megabytes."""
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        reader, writer = await open_reset_tolerant_connection(*listener.getsockname())
+        sent_bytes = 0
+        with listener.accept()[0] as runtime, suppress(BlockingIOError):
+            while True:
+                sent_bytes += runtime.send(OUTPUT, socket.MSG_DONTWAIT)
+    to_server, (output, client) = [
+        await asyncio.open_connection(sock=end) for end in socket.socketpair()
+    ]
+    with closing(writer), closing(client), closing(to_server[1]):
+        client.write(STDIN)
+        relay = SocketRelay(reader, writer, ApiServerStreamConnection(*to_server), is_runtime=True)
+        async with asyncio.timeout(WAIT_S_MAX), asyncio.TaskGroup() as tasks:
+            received = tasks.create_task(output.read())
+            await relay.run_spdy()
+            to_server[1].close()
+    assert len(received.result()) == sent_bytes
