@@ -27,7 +27,6 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.agent.streams.connection import ApiServerStreamConnection
 
 _READ_BYTES: Final = 1 << 16
-_SO_RCVBUFFORCE: Final = 33
 _RECEIVE_BUFFER_BYTES: Final = 4 << 20
 _QUIET_S: Final = 0.2
 """A peer that has sent nothing for this time, although it could, has no unsent output."""
@@ -61,8 +60,10 @@ async def open_reset_tolerant_connection(
     with ExitStack() as on_error:
         on_error.enter_context(peer).setblocking(False)  # noqa: FBT003 - it has no keyword
         # The peer's kernel drops what it has not sent when it resets, so it should never wait.
-        with suppress(PermissionError):
-            peer.setsockopt(socket.SOL_SOCKET, _SO_RCVBUFFORCE, _RECEIVE_BUFFER_BYTES)
+        # A low-water mark grows the buffer without fixing its size, as `SO_RCVBUF` would. Small
+        # segments overflow a fixed buffer, and after a pause their retransmission takes minutes.
+        peer.setsockopt(socket.SOL_SOCKET, socket.SO_RCVLOWAT, _RECEIVE_BUFFER_BYTES)
+        peer.setsockopt(socket.SOL_SOCKET, socket.SO_RCVLOWAT, 1)
         await loop.sock_connect(peer, (host, port))
         transport, protocol = await loop.create_connection(
             lambda: _TcpResetAsEofProtocol(reader), sock=peer

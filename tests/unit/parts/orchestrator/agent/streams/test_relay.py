@@ -16,6 +16,7 @@ from decube.parts.orchestrator.agent.streams.relay import (
 PING = bytes.fromhex("80030006 00000004 00000001")
 STDIN = bytes.fromhex("00000003 0000000c") + PING
 OUTPUT = bytes(8 << 20)
+SO_BUF_LOCK = 72
 
 
 async def test_a_ping_waits_until_the_output_is_read_but_input_does_not() -> None:
@@ -57,3 +58,13 @@ async def test_input_after_the_end_of_a_command_does_not_discard_its_output() ->
             await relay.run_spdy()
             to_server[1].close()
     assert len(received.result()) == sent_bytes
+
+
+async def test_the_receive_buffer_is_large_and_can_grow() -> None:
+    """With a fixed size it dropped segments, so output froze after a reader's pause."""
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        _, writer = await open_reset_tolerant_connection(*listener.getsockname())
+        with closing(writer):
+            option = writer.get_extra_info("socket").getsockopt
+            assert option(socket.SOL_SOCKET, socket.SO_RCVBUF) > 2 << 20
+            assert not option(socket.SOL_SOCKET, SO_BUF_LOCK)
