@@ -63,11 +63,11 @@ impl Change {
     /// Applies the change.
     pub(super) fn apply(&self, content: &mut Vec<u8>) {
         match self {
-            Self::Resize(length) => content.resize(position(*length), 0),
+            Self::Resize(length) => resize(content, position(*length)),
             Self::Write(_, bytes) if bytes.is_empty() => {}
             Self::Write(offset, bytes) => {
                 let (start, end) = (position(*offset), position(*offset) + bytes.len());
-                content.resize(content.len().max(end), 0);
+                resize(content, content.len().max(end));
                 if let Some(slots) = content.get_mut(start..end) {
                     slots.copy_from_slice(bytes);
                 }
@@ -92,4 +92,10 @@ fn sectors(offset: u64, bytes: &[u8]) -> Vec<(u64, &[u8])> {
 /// Converts an offset to an index.
 pub(super) fn position(offset: u64) -> usize {
     usize::try_from(offset).expect("a simulated disk fits into memory")
+}
+
+/// Like `Vec::resize` with zeroes, which writes single bytes in a debug build.
+fn resize(content: &mut Vec<u8>, length: usize) {
+    content.truncate(length);
+    content.append(&mut vec![0; length - content.len()]);
 }
