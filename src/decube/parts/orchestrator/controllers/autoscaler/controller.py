@@ -26,6 +26,7 @@ from decube.parts.orchestrator.controllers.autoscaler.metrics_client import (
     MetricQueryScope,
     MetricsClient,
 )
+from decube.parts.orchestrator.controllers.autoscaler.pods import list_target_pods
 from decube.parts.orchestrator.controllers.runtime.controller import (
     ControllerContext,
     ObjectController,
@@ -57,7 +58,6 @@ from decube.parts.orchestrator.model.metadata import (
     labels_of,
     namespace_of,
 )
-from decube.parts.orchestrator.model.pods import has_no_containers
 from decube.parts.orchestrator.registry.options import WriteOptions
 from decube.parts.orchestrator.registry.scale import to_scale_subresource, with_replicas
 
@@ -139,8 +139,7 @@ class HorizontalPodAutoscalerController(ObjectController[HorizontalPodAutoscaler
         replicas = scale["spec"]["replicas"]
         if history.has_no_recommendations:
             history.add_recommendation(decision.now_s, replicas)
-        selected = snapshot.list_by_selector(PODS, namespace_of(autoscaler), selector)
-        pods = [pod for pod in selected if not has_no_containers(pod)]
+        pods = await list_target_pods(snapshot, namespace_of(autoscaler), selector)
         readings, selector_error = [], None
         self._selectors.pop(key, None)  # Only an active autoscaler competes for pods.
         if decision.should_scale_by_metrics(replicas):
@@ -172,8 +171,11 @@ class HorizontalPodAutoscalerController(ObjectController[HorizontalPodAutoscaler
             )
         self._selectors[key] = selector
         pod_labels = [labels_of(pod) for pod in pods]
+        present = {label for labels in pod_labels for label in labels.items()}
         for rival, rival_selector in self._selectors.items():
-            if rival != key and rival[0] == key[0] and any(map(rival_selector.matches, pod_labels)):
+            # This rules out nearly all rivals without a comparison for each pod.
+            may_match = rival[0] == key[0] and present.issuperset(rival_selector.required_labels)
+            if may_match and rival != key and any(map(rival_selector.matches, pod_labels)):
                 names = " ".join(f"{{{name} {namespace}}}" for namespace, name in (key, rival))
                 message = f"pods by selector {selector} are controlled by more than one HPA"
                 return ConditionReasonAndMessage("AmbiguousSelector", f"{message} (e.g. [{names}])")

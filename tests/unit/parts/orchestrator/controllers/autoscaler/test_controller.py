@@ -8,6 +8,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 import pytest
+from tests.support.cost import calls_on_loop
 from tests.support.orchestrator.controllers import cluster, new_aggregator
 from tests.support.orchestrator.sample_objects import kind_named, sample
 from tests.support.store.backends import embedded
@@ -292,3 +293,20 @@ async def test_a_changed_spec_is_evaluated_at_once(monkeypatch: pytest.MonkeyPat
             HORIZONTAL_POD_AUTOSCALERS, "a", lambda item: item["spec"].update(minReplicas=2)
         )
         await running.until(lambda: observed() == 2, "the second evaluation")
+
+
+async def test_autoscalers_of_other_pods_add_no_work_for_each_pod() -> None:
+    """Each autoscaler matched its pods against the selectors of all others."""
+    count = 30
+    async with scene() as it:
+        for number in range(count):
+            await it.add_pod(f"pod-{number}")
+        await it.reconcile()
+        alone = await calls_on_loop(it.reconcile)
+        for name in map("other-{}".format, range(count)):
+            template = {"metadata": {"labels": {"app": name}}, "spec": {"containers": [CONTAINER]}}
+            spec = {"selector": {"matchLabels": {"app": name}}, "template": template}
+            await it.create(DEPLOYMENTS, name, spec=spec)
+            await it.autoscale("apps/v1", "Deployment", name)
+        await it.reconcile()
+        assert await calls_on_loop(it.reconcile) < alone + 2 * count * count
