@@ -2,18 +2,22 @@
 
 from __future__ import annotations
 
+import asyncio
 import gc
 import sys
 import time
 import tracemalloc
+from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
+    from collections.abc import Awaitable, Callable, Iterator
 
     Work = Callable[[], Awaitable[object]]
 
 _TRIES = 3
+_IDLE_CALLS_MAX = 200
+"""An iteration of the loop with fewer calls only waits."""
 
 
 async def cpu_ratio(small: Work, large: Work, *, expected_below: float) -> float:
@@ -52,17 +56,34 @@ async def peak_bytes(work: Work) -> int:
 
 async def calls_on_loop(work: Work) -> int:
     """Return the number of calls and returns in the thread of the event loop."""
-    count = 0
+    with _counted_calls() as counts:
+        await work()
+    return counts[0]
+
+
+async def longest_stall(work: Work) -> float:
+    """Return the largest share of the calls of some work that run without yielding the loop."""
+    with _counted_calls() as counts:
+        task = asyncio.ensure_future(work())
+        while not task.done():
+            counts.append(0)
+            await asyncio.sleep(0)
+    await task
+    return max(counts) / sum(count for count in counts if count > _IDLE_CALLS_MAX)
+
+
+@contextmanager
+def _counted_calls() -> Iterator[list[int]]:
+    """Add each call and return to the last item of a list."""
+    counts = [0]
 
     def count_event(*_: object) -> None:
-        nonlocal count
-        count += 1
+        counts[-1] += 1
 
     gc.disable()  # a collection calls the finalizers of what other tests have left
     sys.setprofile(count_event)
     try:
-        await work()
+        yield counts
     finally:
         sys.setprofile(None)
         gc.enable()
-    return count

@@ -30,6 +30,11 @@ class LazyIndex(Generic[EntryT]):
         self._values_by_key: dict[bytes, Collection[Hashable]] = {}
         self._last_values: Collection[Hashable] = ()
 
+    @property
+    def stale_count(self) -> int:
+        """The number of entries that `refresh` has yet to index."""
+        return len(self._stale)
+
     def refresh(self, count_max: int | None = None) -> bool:
         """Index the stale entries, at most `count_max`. Return whether none is left."""
         for key in list(islice(self._stale, count_max)):

@@ -135,6 +135,8 @@ class ResourceQuotaController(Controller[ResourceQuota]):
     async def reconcile(
         self, quota: ResourceQuota, snapshot: CacheSnapshot, context: ControllerContext
     ) -> ReconcilePlan:
+        for index in _OBJECTS_BY_CHARGE:
+            await index.warm_up(snapshot, namespace_of(quota))
         if not (plan := self.plan(quota, snapshot)).steps:
             return plan
         recount = partial(self._recalculate_quota_usage, quota, snapshot, context)

@@ -5,9 +5,12 @@ from __future__ import annotations
 from datetime import UTC, datetime
 
 import pytest
+from tests.support.cost import longest_stall
 from tests.support.orchestrator.controllers import Cluster, Json, cluster, snapshot_of
 
+from decube.kit.clock import ManualClock
 from decube.parts.orchestrator.controllers.resource_quota import ResourceQuotaController
+from decube.parts.orchestrator.controllers.runtime.controller import ControllerContext
 from decube.parts.orchestrator.controllers.runtime.plan import ReconcilePlan
 from decube.parts.orchestrator.model.kinds import PODS, RESOURCE_QUOTAS, SECRETS
 
@@ -85,3 +88,17 @@ async def test_a_stuck_pod_releases_its_quota_after_the_grace_period(
         quota["status"] = {"hard": hard, "used": {"memory": memory, "count/pods": "1"}}
         snapshot = snapshot_of(datetime(2026, 1, 1, second=second, tzinfo=UTC), stuck)
         assert not ResourceQuotaController(running.caches).plan(quota, snapshot).steps
+
+
+async def test_the_first_count_of_many_pods_does_not_stall_the_server() -> None:
+    pods = [
+        {"apiVersion": "v1", "kind": "Pod", **pod(f"p{number}", "1Gi")} for number in range(500)
+    ]
+    for new in pods:
+        new["metadata"]["namespace"] = "default"
+    snapshot = snapshot_of(datetime(2026, 1, 1, tzinfo=UTC), *pods)
+    async with cluster() as running:
+        quota: Json = await running.create(RESOURCE_QUOTAS, {"metadata": {"name": "a"}})
+    context = ControllerContext(running.registry, running.caches, ManualClock(), "test")
+    reconcile = ResourceQuotaController(running.caches).reconcile
+    assert await longest_stall(lambda: reconcile(quota, snapshot, context)) < 0.5

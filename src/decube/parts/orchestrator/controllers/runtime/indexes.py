@@ -11,7 +11,8 @@ The caches build an index at its first use, separately for each namespace.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Generic, TypeVar, cast
+import asyncio
+from typing import TYPE_CHECKING, Final, Generic, TypeVar, cast
 
 import msgspec
 
@@ -28,10 +29,12 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Hashable, Iterator
 
     from decube.objects.cache_storage import Entry
+    from decube.objects.lazy_index import LazyIndex
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.registry.storage.selection import IndexedObjectFields
 
 _ValueT = TypeVar("_ValueT", bound="Hashable")
+_BATCH_SIZE: Final = 100
 
 
 class ObjectIndex(Generic[AnyObjectT, _ValueT]):
@@ -52,9 +55,8 @@ class ObjectIndex(Generic[AnyObjectT, _ValueT]):
         self, snapshot: CacheSnapshot, value: _ValueT, namespace: str = ""
     ) -> list[CachedObject[AnyObjectT]]:
         """Return the objects that are indexed under a value, without decoding them."""
-        index = snapshot.get_refreshed_index(
-            self.kind, self._index_values_of_cache_entry, namespace
-        )
+        index = self._lazy_index(snapshot, namespace)
+        index.refresh()
         return [CachedObject(self.kind, entry) for entry in index.select(value)]
 
     def find_keys(
@@ -65,10 +67,21 @@ class ObjectIndex(Generic[AnyObjectT, _ValueT]):
 
     def count_by_value(self, snapshot: CacheSnapshot, namespace: str = "") -> dict[_ValueT, int]:
         """Return the number of objects that are indexed under each value."""
-        index = snapshot.get_refreshed_index(
-            self.kind, self._index_values_of_cache_entry, namespace
-        )
+        index = self._lazy_index(snapshot, namespace)
+        index.refresh()
         return {cast("_ValueT", value): index.count(value) for value in index.values()}
+
+    async def warm_up(self, snapshot: CacheSnapshot, namespace: str = "") -> None:
+        """Index the backlog in batches, which the next read would do without yielding the loop."""
+        # The bound ends this even if objects change faster than they are indexed.
+        for _ in range(self._lazy_index(snapshot, namespace).stale_count // _BATCH_SIZE):
+            self._lazy_index(snapshot, namespace).refresh(_BATCH_SIZE)  # A reload replaces it.
+            await asyncio.sleep(0)
+
+    def _lazy_index(
+        self, snapshot: CacheSnapshot, namespace: str
+    ) -> LazyIndex[Entry[IndexedObjectFields]]:
+        return snapshot.lazy_index(self.kind, self._index_values_of_cache_entry, namespace)
 
     def _index_values_of_cache_entry(
         self, entry: Entry[IndexedObjectFields]

@@ -254,13 +254,11 @@ class CacheSnapshot:
         """Return the objects under one key of an index, without decoding them, like `ByIndex`."""
         return [CachedObject(kind, entry) for entry in self._indexer_of(kind).select(index, value)]
 
-    def get_refreshed_index(
+    def lazy_index(
         self, kind: ResourceKind, values_of: IndexFunction[IndexedObjectFields], namespace: str
     ) -> LazyIndex[Entry[IndexedObjectFields]]:
-        """Return an up-to-date index of a namespace ("" for all). Controllers use `ObjectIndex`."""
-        index = self._indexer_of(kind).lazy_index(values_of, _namespace_index_scope(namespace))
-        index.refresh()
-        return index
+        """Return an index of a namespace ("" for all). Controllers use `ObjectIndex`."""
+        return self._indexer_of(kind).lazy_index(values_of, _namespace_index_scope(namespace))
 
     def list_owned_undecoded_objects(
         self, kind: ResourceKind[AnyObjectT], owner_uid: str

@@ -9,6 +9,7 @@ from __future__ import annotations
 from operator import attrgetter
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from decube.kit.tasks import cooperative_batches
 from decube.parts.orchestrator.model.kinds import LEASES
 from decube.parts.orchestrator.registry.storage.rows import decode_stored_object
 from decube.parts.orchestrator.registry.storage.unreadable import require_readable_object
@@ -18,6 +19,8 @@ from decube.parts.orchestrator.registry.webhooks.conversion import CustomResourc
 from decube.store.types import KeyRange, KeyValue, RangeRequest, Revision
 
 if TYPE_CHECKING:
+    from collections.abc import AsyncIterator
+
     from decube.kit.clock import Clock
     from decube.objects.cache import Cache
     from decube.objects.cache_storage import Entry
@@ -30,6 +33,7 @@ if TYPE_CHECKING:
 
 _LISTS_MAX: Final = 10_000
 _POLL_INTERVAL_S: Final = 0.05
+_BATCH_SIZE: Final = 25
 _ROW_KEY: Final = attrgetter("key")
 
 
@@ -124,15 +128,17 @@ class ObjectLister:
             await self._wait_for_cache_to_see_last_write(kind, cache)
         return await self.get_raw_from_cache_or_store(kind, namespace, name)
 
-    async def list_in_namespace_with_limit(
+    async def iterate_namespace(
         self, kind: ResourceKind[ObjectT], namespace: str, count_max: int
-    ) -> list[ObjectT]:
-        """Return up to `count_max` objects of a built-in kind in a namespace, sorted by name."""
+    ) -> AsyncIterator[ObjectT]:
+        """Yield up to `count_max` objects of a built-in kind in a namespace, sorted by name."""
         cache = self._watch_caches.for_kind(kind).cache
         if not self._has_cache_seen_this_servers_writes(kind, cache):
             await self._wait_for_cache_to_see_last_write(kind, cache)
         rows = sorted((entry.row for entry in cache.select("namespace", namespace)), key=_ROW_KEY)
-        return [decode_stored_object(kind, row.value, row.mod_revision) for row in rows[:count_max]]
+        async for batch in cooperative_batches(rows[:count_max], _BATCH_SIZE):
+            for row in batch:
+                yield decode_stored_object(kind, row.value, row.mod_revision)
 
     async def get_from_cache_or_store(
         self, kind: ResourceKind[ObjectT], namespace: str, name: str, *, wait_s: float = 0.0

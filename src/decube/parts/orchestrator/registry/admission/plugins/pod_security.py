@@ -26,7 +26,7 @@ from decube.parts.orchestrator.registry.cpu_cost import estimate_validation_cpu_
 from decube.parts.orchestrator.registry.storage.rows import decode_stored_object
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
+    from collections.abc import AsyncIterator, Mapping
 
     from decube.parts.orchestrator.model.api import Pod
     from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
@@ -145,8 +145,8 @@ async def _validate_namespace_security_labels(
     old_standard = _pod_security_level_for_mode(old_labels, "enforce")
     if attributes.old is None or standard in (old_standard, ("privileged", "latest")):
         return
-    pods = await listers.list_in_namespace_with_limit(PODS, attributes.name, _EXISTING_PODS_MAX)
-    if warnings := sorted(_existing_pod_violation_warnings(standard, pods)):
+    pods = listers.iterate_namespace(PODS, attributes.name, _EXISTING_PODS_MAX)
+    if warnings := await _existing_pod_violation_warnings(standard, pods):
         heading = (
             f'existing pods in namespace "{attributes.name}" violate the new PodSecurity enforce '
             f"level {standard}"
@@ -165,18 +165,20 @@ def _validate_pod_security_label(key: str, value: str, errors: FieldErrorList) -
         errors.invalid(field, value, 'must be "latest" or "v1.x"')
 
 
-def _existing_pod_violation_warnings(
-    standard: _PodSecurityLevelVersion, pods: list[Pod]
-) -> Iterator[str]:
-    """Yield warnings about existing pods that violate a namespace's new Pod Security level."""
+async def _existing_pod_violation_warnings(
+    standard: _PodSecurityLevelVersion, pods: AsyncIterator[Pod]
+) -> list[str]:
+    """Return warnings about existing pods that violate a namespace's new Pod Security level."""
     names: dict[str, list[str]] = {}
-    for pod in pods:
+    async for pod in pods:
         if pod["spec"].get("containers") and (violations := standard.find_violations(pod)):
             reasons = ", ".join(violation.reason for violation in violations)
             names.setdefault(reasons, []).append(name_of(pod))
+    warnings = []
     for reasons, (first, *others) in names.items():
         more = f" (and {len(others)} other pod{'s' * (len(others) > 1)})" if others else ""
-        yield f"{first}{more}: {reasons}"
+        warnings.append(f"{first}{more}: {reasons}")
+    return sorted(warnings)
 
 
 def _pod_security_level_for_mode(labels: Mapping[str, str], mode: str) -> _PodSecurityLevelVersion:
