@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 File = TypeVar("File")
 Result = TypeVar("Result")
-_BATCH_BYTES_MAX: Final = 1 << 20
+BATCH_BYTES_MAX: Final = 1 << 20
 
 
 def transfer_in_batches(
@@ -25,7 +25,7 @@ def transfer_in_batches(
     """Yield the result of each file in order, up to the first error. No transfer outlasts that."""
     batch: list[File] = []
     for file in files:
-        if len(batch) == CONNECTIONS_MAX or sum(map(size_of, (*batch, file))) > _BATCH_BYTES_MAX:
+        if len(batch) == CONNECTIONS_MAX or sum(map(size_of, (*batch, file))) > BATCH_BYTES_MAX:
             yield from _transfer_batch(transfer, batch)
             batch = []
         batch.append(file)
@@ -47,9 +47,8 @@ def _transfer_batch(transfer: Callable[[File], Result], batch: list[File]) -> It
         finally:
             ended.release()
 
-    # They are daemons only if the caller is one. So after Ctrl-C, a command leaves no partial file.
     for index, file in enumerate(batch):
-        Thread(target=run, args=(index, file), name="decube-transfer").start()
+        Thread(target=run, args=(index, file), name="decube-transfer", daemon=True).start()
     for _ in batch:
         ended.acquire()
     for index in range(len(batch)):

@@ -323,6 +323,8 @@ class RestClient:
                 # After a timeout, a new connection helps only by failing over.
                 may_help = not isinstance(error, TimeoutError) or len(self.urls) > 1
                 if connection is idle and request.method == "GET" and may_help:
+                    if isinstance(error, TimeoutError):
+                        self._skip_server_of(connection)
                     connection = self._connect_to_any_server()
                     continue
                 # In TLS 1.3 a server rejects a client certificate after the handshake.

@@ -96,9 +96,8 @@ def test_an_idle_connection_does_not_keep_a_client_at_a_skipped_server() -> None
 
 
 def test_a_read_fails_over_from_a_silent_connection() -> None:
-    with server() as (second, connections):
-        with server() as (first, _):
-            client = used_client(f"{first},{second}")
+    with server() as (first, _), server() as (second, connections):
+        client = used_client(f"{first},{second}")
         client.timeout_s = 0.5
         assert client.call("GET", "/hang") == {}
     assert connections

@@ -2,9 +2,7 @@
 
 import hashlib
 import os
-import threading
-from collections.abc import Callable, Iterator, Sequence
-from functools import partial
+from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Annotated, BinaryIO, Final
 from urllib.parse import quote
@@ -74,20 +72,28 @@ def download(
         decube jobs download 1851234567890123456 'reports/*.xml'
         decube jobs download 1851234567890123456 summary.txt --to -
     """
-    from decube.client.file_batches import transfer_in_batches
+    from decube.client.file_batches import BATCH_BYTES_MAX, transfer_in_batches
 
     client = job_client(server)
     entries = _select_files(_list_files(client, run), names, RUN.parse(run))
     if str(to) == "-":
         if len(entries) != 1 or output != "table":
             raise Invalid("--to - needs the name of one file, and no -o", field="to")
-        _copy_file(client, run, entries[0], write_bytes)
+        for chunk in _download_chunks(client, run, entries[0]):
+            write_bytes(chunk)
         return
     for file in entries:
         if not force and os.path.lexists(to / file["name"]):
             raise AlreadyExists(f"{to / file['name']} exists", hint="--force replaces it")
-    save = partial(_save_file, client, run, to)
-    for path in transfer_in_batches(save, entries, lambda file: file["size_bytes"]):
+
+    # Only this thread writes, so that Ctrl-C leaves no partial file.
+    def fetch(file: Object) -> Iterable[bytes]:
+        chunks = _download_chunks(client, run, file)
+        return list(chunks) if file["size_bytes"] <= BATCH_BYTES_MAX else chunks
+
+    contents = transfer_in_batches(fetch, entries, lambda file: file["size_bytes"])
+    for file, content in zip(entries, contents, strict=True):
+        path = _save_file(to, file, content)
         if output == "table":
             print_line(str(path))
     if output != "table":
@@ -127,16 +133,16 @@ def _select_files(entries: list[Object], patterns: Sequence[str], run: str) -> l
     return [file for file in entries if any(selects(pattern, file["name"]) for pattern in patterns)]
 
 
-def _save_file(client: RestClient, run: str, directory: Path, file: Object) -> Path:
-    """Download a file under another name, so that the returned path never has a part of it."""
+def _save_file(directory: Path, file: Object, content: Iterable[bytes]) -> Path:
+    """Write a file under another name, so that the returned path never has a part of it."""
     path = directory / str(file["name"])
-    temporary = path.with_name(f".decube-download-{threading.get_native_id()}")
+    temporary = path.with_name(f".decube-download-{os.getpid()}")
     try:
         path.parent.mkdir(parents=True, exist_ok=True)
         temporary.touch(0o777 if file["is_executable"] else 0o666, exist_ok=False)
         try:
             with temporary.open("wb") as target:
-                _copy_file(client, run, file, target.write)
+                target.writelines(content)
             temporary.replace(path)
         finally:
             temporary.unlink(missing_ok=True)
@@ -145,14 +151,12 @@ def _save_file(client: RestClient, run: str, directory: Path, file: Object) -> P
     return path
 
 
-def _copy_file(
-    client: RestClient, run: str, file: Object, write: Callable[[bytes], object]
-) -> None:
+def _download_chunks(client: RestClient, run: str, file: Object) -> Iterator[bytes]:
     digest = hashlib.sha256()
     with client.download(f"{RUN.path(run)}/files/{quote(file['name'])}") as (_, chunks):
         for chunk in chunks:
             digest.update(chunk)
-            write(chunk)
+            yield chunk
     if digest.hexdigest() != file["sha256"]:
         raise Corrupt(f"the stored file {file['name']} is damaged: it has another SHA-256")
 

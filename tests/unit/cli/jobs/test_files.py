@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import hashlib
 import json
 import os
 import subprocess
 from typing import TYPE_CHECKING
 
+import pytest
 from tests.support.cli import COMMAND_SECONDS_MAX, Cli
 from tests.support.network.http_server import responding, send
 
@@ -15,13 +17,16 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 
-def test_a_file_without_room_ends_the_download_as_exhausted(tmp_path: Path) -> None:
+@pytest.mark.parametrize("size", [100_000, 1_100_000], ids=["buffered", "streamed"])
+def test_a_file_without_room_ends_the_download_as_exhausted(tmp_path: Path, size: int) -> None:
     """It had the exit code of a wrong command line."""
-    listing = {"files": [{"name": "a", "size_bytes": 1, "is_executable": False, "sha256": ""}]}
+    content = bytes(size)
+    file = {"name": "a", "size_bytes": size, "sha256": hashlib.sha256(content).hexdigest()}
+    listing = {"files": [{**file, "is_executable": False}]}
 
     def respond(request: BaseHTTPRequestHandler) -> None:
         is_listing = request.path.endswith("/files")
-        send(request, json.dumps(listing).encode() if is_listing else bytes(100_000))
+        send(request, json.dumps(listing).encode() if is_listing else content)
 
     with responding(respond) as address:
         command = [Cli.program(), "jobs", "download", "1", "--to", tmp_path, "--address", address]
