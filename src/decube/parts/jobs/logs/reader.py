@@ -34,6 +34,8 @@ RUN_POLL_INTERVAL_S: Final = 3.0
 """After this time without new bytes, a following reader checks whether the run has finished."""
 _LAST_UPLOAD_S_MAX: Final = 60.0
 """An executor reports an exit code without waiting for the upload of the log's last bytes."""
+_UPLOAD_AFTER_LOSS_S_MAX: Final = 15.0
+"""An executor that stops reports the loss, and then uploads the rest for up to 10 s."""
 _OUTAGE_S_MAX: Final = 24 * 60 * 60.0
 """After an outage, a result is already old when it arrives, and its log is still on its way."""
 
@@ -94,8 +96,7 @@ class RunLogReader:
         is_final = (
             (run.is_over and not run.attempt)  # it ended in the queue
             or finished_s >= _OUTAGE_S_MAX
-            # An executor that stops reports the loss while it uploads the rest.
-            or self._seconds_since(run.lost_at.get(log.attempt)) >= RUN_POLL_INTERVAL_S
+            or self._seconds_since(run.lost_at.get(log.attempt)) >= _UPLOAD_AFTER_LOSS_S_MAX
         )
         return SelectedLog(log, is_attempt_over, run.is_over, may_grow, has_exit_code, is_final)
 

@@ -118,7 +118,7 @@ async def test_a_follower_does_not_wait_if_no_upload_can_come(location: Director
     clock = ManualClock()
     for run in (
         RunState(0, is_over=True),
-        RunState(2, is_over=False, lost_at={1: clock.now() - timedelta(seconds=3)}),
+        RunState(2, is_over=False, lost_at={1: clock.now() - timedelta(seconds=15)}),
         RunState(1, is_over=True, finished_at=clock.now() - timedelta(days=1), has_exit_code=True),
     ):
         logs = logs_in(location, runs=KnownRuns({str(RUN): run}), clock=clock)
@@ -130,7 +130,7 @@ async def test_a_follower_waits_for_a_log_that_a_report_has_overtaken(
 ) -> None:
     clock = ManualClock()
     for run in (
-        RunState(1, is_over=True, lost_at={1: clock.now()}),
+        RunState(1, is_over=True, lost_at={1: clock.now() - timedelta(seconds=10)}),
         RunState(1, is_over=True, finished_at=clock.now() - timedelta(hours=1), has_exit_code=True),
     ):
         logs = logs_in(location, runs=KnownRuns({str(RUN): run}), clock=clock)
