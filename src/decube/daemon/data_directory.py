@@ -162,7 +162,9 @@ class DataDirectory:
     def _remove_created_directories(self) -> None:
         """Remove the directories that this start created, if there is nothing in them."""
         with contextlib.suppress(OSError):
-            if self._created and [entry.name for entry in self.path.iterdir()] == [LOCK_FILE]:
+            names = {entry.name for entry in self.path.iterdir()} if self._created else set()
+            if names - {INCARNATION_FILE} == {LOCK_FILE}:
+                (self.path / INCARNATION_FILE).unlink(missing_ok=True)
                 (self.path / LOCK_FILE).unlink()
             for path in self._created:
                 path.rmdir()
