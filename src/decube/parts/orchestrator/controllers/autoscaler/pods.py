@@ -59,6 +59,7 @@ async def list_target_pods(
 ) -> list[Pod]:
     """Return the pods of a scale target, with their resources and readiness."""
     selected = snapshot.list_undecoded_by_selector(PODS, namespace, selector)
+    snapshot.decode_count += len(selected)  # The runner pauses after a costly reconciliation.
     pods = [
         decode_stored_object(PODS, cached.entry.row.value, cached.resource_version, _DECODER)
         async for batch in cooperative_batches(selected, _BATCH_SIZE)
