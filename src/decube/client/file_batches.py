@@ -6,7 +6,7 @@ interrupted. `concurrent.futures` is slow to import, and its threads delay the e
 
 from __future__ import annotations
 
-from threading import Semaphore, Thread
+from threading import Thread
 from typing import TYPE_CHECKING, Final, TypeVar
 
 from decube.client.idle_connections import CONNECTIONS_MAX
@@ -37,20 +37,21 @@ def _transfer_batch(transfer: Callable[[File], Result], batch: list[File]) -> It
         yield from map(transfer, batch)
         return
     outcomes: dict[int, Result | Exception] = {}
-    ended = Semaphore(0)  # an interrupted `join` would mark its thread as ended
 
     def run(index: int, file: File) -> None:
         try:
             outcomes[index] = transfer(file)
         except Exception as error:  # noqa: BLE001 - raised in the caller's thread
             outcomes[index] = error
-        finally:
-            ended.release()
 
-    for index, file in enumerate(batch):
-        Thread(target=run, args=(index, file), name="decube-transfer", daemon=True).start()
-    for _ in batch:
-        ended.acquire()
+    threads = [
+        Thread(target=run, args=(index, file), name="decube-transfer", daemon=True)
+        for index, file in enumerate(batch)
+    ]
+    for thread in threads:
+        thread.start()
+    for thread in threads:
+        thread.join()
     for index in range(len(batch)):
         if isinstance(outcome := outcomes[index], Exception):
             raise outcome
