@@ -68,6 +68,7 @@ check: build venv ## format, lint, types, layers, licences, generated files, siz
 	$(BIN)/lint-imports --no-logo
 	cargo fmt --all --check
 	cargo clippy $(CRATES) --all-targets -- -D warnings
+	cargo clippy --package decube-engine --locked -- -D warnings  # as shipped, without `broken`
 	@if ! command -v go >/dev/null; then \
 	  echo "check: go is not installed, so the programs of tools/peers are not checked"; $(UNLESS_GATE); \
 	else \

@@ -127,6 +127,16 @@ async def test_a_missing_log_differs_from_an_empty_one(api: Api) -> None:
     assert (await api.client.get(PATH)).headers["decube-log-missing"] == "false"
 
 
+async def test_the_log_of_a_run_that_ended_in_the_queue_is_not_waited_for(
+    api: Api, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Following it took two poll intervals, although no executor had anything to upload."""
+    monkeypatch.setattr("decube.parts.jobs.logs.reader.RUN_POLL_INTERVAL_S", 3600)
+    api.runs[str(RUN)] = RunState(0, is_over=True)
+    response = await api.client.get(PATH, params={"follow": "true"})
+    assert (response.status_code, response.content) == (200, b"")
+
+
 async def test_an_executor_appends_to_many_logs_at_once(api: Api) -> None:
     appends = [
         {"run": str(RUN), "attempt": 1, "offset": 0, "content": "b25lCg==", "end": True},
