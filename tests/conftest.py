@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 pytest_plugins = (
+    "tests.support.cache_lag",
     "tests.support.directories",
     "tests.support.isolation",
     "tests.support.parts",

@@ -13,10 +13,12 @@ import json
 import os
 import pkgutil
 import resource
+import runpy
 import socket
 import sys
 import threading
 import traceback
+from pathlib import Path
 from typing import Any, NoReturn
 
 MESSAGE_BYTES_MAX = 1 << 18
@@ -110,4 +112,5 @@ def exit_quickly(code: int) -> NoReturn:
 
 if __name__ == "__main__":
     preload()
+    runpy.run_path(str(Path(__file__).with_name("cache_lag.py")))["pytest_configure"]()
     serve(socket.socket(fileno=int(sys.argv[1])))
