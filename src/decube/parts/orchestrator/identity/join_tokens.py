@@ -100,9 +100,7 @@ class JoinTokenManager:
         (`is_rejoining`), or the token has the role `server` and the Node is not ready.
         """
         role = await self.verify_token_and_get_role(token, name, "node")
-        node = (
-            None if is_rejoining else await self._listers.get_from_cache_or_store(NODES, "", name)
-        )
+        node = None if is_rejoining else await self._listers.get_from_store(NODES, "", name)
         if node is not None and (role != "server" or ready_condition_status(node) == "True"):
             message = f'node "{name}" exists: delete it first, or give this machine another name'
             raise StatusError("AlreadyExists", message)
@@ -114,7 +112,8 @@ class JoinTokenManager:
         """
         token_id, _, rest = token.partition(".")
         secret, _, _ = rest.partition(".")
-        token_secret = await self._listers.get_from_cache_or_store(
+        # A cache could still have a token that was just revoked, also on another server.
+        token_secret = await self._listers.get_from_store(
             SECRETS, _NAMESPACE, f"{_NAME_PREFIX}{token_id}"
         )
         stored = None if token_secret is None else _decode_join_token_secret(token_secret)

@@ -270,6 +270,8 @@ class Registry:
             self.quotas.pause_quota_updates(namespace) if kind is RESOURCE_QUOTAS else nullcontext()
         ):
             deleted, is_gone, client.stored_json = await self._deleter.delete(request, cached)
+        if self._listers is not None and not options.dry_run and (is_gone or client.stored_json):
+            self._listers.record_write_revision(kind, int(deleted["metadata"]["resourceVersion"]))
         return cast("ObjectT", deleted), is_gone
 
     async def _purge_namespace_when_etcd_is_full(self, namespace: str) -> None:

@@ -70,7 +70,7 @@ class MachineJoinHandler:
         return json_response(msgspec.to_builtins(response))
 
     async def _reject_node_name_in_use(self, machine: JoinRequest, token_role: Role) -> None:
-        node = await self._listers.get_from_cache_or_store(NODES, "", machine.name)
+        node = await self._listers.get_from_store(NODES, "", machine.name)
         if node is None:
             return
         addresses = {entry["address"] for entry in node.get("status", {}).get("addresses") or ()}

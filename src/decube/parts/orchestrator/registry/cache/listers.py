@@ -1,7 +1,7 @@
 """Reads the related objects that a request needs, such as a pod's ServiceAccount.
 
 They come from the watch caches, so admission costs no store reads. A cache miss falls back to the
-store, because the object may be new. Lists include this server's own creates and updates.
+store, because the object may be new. Lists include this server's own writes.
 """
 
 from __future__ import annotations
@@ -92,6 +92,16 @@ class ObjectLister:
         entry = self._watch_caches.for_kind(kind).cache.get(key)
         if entry is not None:
             return entry.row
+        return await self._read_from_store(kind, key)
+
+    async def get_from_store(
+        self, kind: ResourceKind[ObjectT], namespace: str, name: str
+    ) -> ObjectT | None:
+        """Return an object of a built-in kind, bypassing the watch cache; None if it is missing."""
+        row = await self._read_from_store(kind, kind.key(namespace, name))
+        return None if row is None else decode_stored_object(kind, row.value, row.mod_revision)
+
+    async def _read_from_store(self, kind: ResourceKind, key: bytes) -> KeyValue | None:
         result = await self._store.range(RangeRequest(range=KeyRange(key)))
         return require_readable_object(kind, result.kvs[0]) if result.kvs else None
 
