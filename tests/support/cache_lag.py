@@ -1,18 +1,21 @@
-"""Delays the events of all watch caches by `TEST_CACHE_LAG_MS`, as a busy store does.
+"""Delays the events of all watch caches by up to `TEST_CACHE_LAG_MS`, as a busy store does.
 
 A cache usually has a write before the next request arrives. Code and tests that rely on it fail
-rarely, but with the delay they always do. It applies to the tests' process and to forked servers.
+rarely, but with the delay they usually do. It differs between caches, so that one is ahead of
+another. It applies to the tests' process and to forked servers.
 """
 
 from __future__ import annotations
 
 import asyncio
 import os
+import random  # noqa: TID251 - a seed would not make timing repeatable
 import time
 from contextlib import asynccontextmanager
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from decube.objects.cache import Cache
+from decube.store.wrappers import DelegatingStore
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -50,15 +53,12 @@ class LaggingWatch:
         return batch
 
 
-class LaggingStore:
+class LaggingStore(DelegatingStore):
     """A store whose watches lag."""
 
     def __init__(self, store: Store, lag_s: float) -> None:
-        self._store = store
+        super().__init__(store)
         self._lag_s = lag_s
-
-    def __getattr__(self, name: str) -> Any:
-        return getattr(self._store, name)
 
     @asynccontextmanager
     async def watch(self, request: WatchRequest) -> AsyncIterator[LaggingWatch]:
@@ -79,7 +79,8 @@ def pytest_configure() -> None:
         return
     initialize = Cache.__init__
 
-    def initialize_with_lag(cache: Cache, store: Store, *args: Any, **options: Any) -> None:
-        initialize(cache, LaggingStore(store, lag_ms / 1000), *args, **options)
+    def initialize_with_lag(cache: Cache, store: Store, *args: object, **options: object) -> None:
+        lag_s = random.uniform(0.1, 1) * lag_ms / 1000  # noqa: S311 - not a secret
+        initialize(cache, LaggingStore(store, lag_s), *args, **options)
 
     Cache.__init__ = initialize_with_lag

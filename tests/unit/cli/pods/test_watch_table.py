@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from typing import TYPE_CHECKING
 
 from decube.cli.pods.watch import ChangeTable
@@ -35,7 +34,7 @@ def test_lines_are_cut_to_the_width_of_the_terminal(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("sys.stdout.isatty", lambda: True)
-    monkeypatch.setattr("shutil.get_terminal_size", lambda: os.terminal_size((80, 24)))
+    monkeypatch.setenv("COLUMNS", "80")
     table = ChangeTable(all_namespaces=False)
     table.print_change("MODIFIED", POD)
     (row,) = capsys.readouterr().out.splitlines()

@@ -151,14 +151,18 @@ async def test_a_policy_costs_work_in_proportion_to_the_pods() -> None:
         async with embedded() as store, AsyncExitStack() as stack:
             caches = WatchCacheManager(store)
             publisher = NetworkPolicyPeerIpPublisher(caches)
-            for component in (caches, publisher):
-                stack.push_async_callback(cancel_and_wait, asyncio.create_task(component.run()))
+            clusters = []
             for name in map(str, range(size)):
                 lines = publisher.stream_peer_ip_updates(name)
                 stack.push_async_callback(lines.aclose)
                 cluster, selector = Cluster(store, lines), {"matchLabels": {"app": name}}
                 await cluster.pod(name, f"10.240.{name}.2", node=name)
                 await cluster.policy(name, podSelector=selector)
+                clusters.append(cluster)
+            # Only now, so that no event of these writes is pending during the count.
+            for component in (caches, publisher):
+                stack.push_async_callback(cancel_and_wait, asyncio.create_task(component.run()))
+            for cluster in clusters:
                 await cluster.next()
 
             async def add_policy() -> None:

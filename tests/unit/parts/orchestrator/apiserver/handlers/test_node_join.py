@@ -11,6 +11,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.verification import PolicyBuilder, Store, VerificationError
+from tests.support.cache_lag import LaggingStore
 from tests.support.orchestrator.api_servers import JsonResponse, OwnApi, Request
 from tests.support.store.backends import embedded
 
@@ -25,7 +26,7 @@ if TYPE_CHECKING:
 @pytest.fixture
 async def api() -> AsyncIterator[OwnApi]:
     async with embedded() as store:
-        made = OwnApi(store, with_admission=True)
+        made = OwnApi(LaggingStore(store, 0.02), with_admission=True)
         await made.start()
         system = {"metadata": {"name": "kube-system"}}
         await made.registry.create(built_in_kind("v1", "Namespace"), system, WriteOptions())
@@ -81,7 +82,7 @@ async def test_tokens_are_limited(api: OwnApi) -> None:
 
 
 async def test_concurrent_requests_delete_the_same_expired_token(api: OwnApi) -> None:
-    """All but one failed with 404."""
+    """All but one failed with 404, and a join still found the token in the watch cache."""
     expired = await token(api, ttlSeconds=60)
     await api.clock.advance(61)
     assert len(set(await asyncio.gather(*(token(api) for _ in range(5))))) == 5

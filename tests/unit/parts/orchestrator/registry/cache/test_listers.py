@@ -6,6 +6,8 @@ import asyncio
 from typing import TYPE_CHECKING, Any
 
 from tests.support.access.certificates import TestCa
+from tests.support.cache_lag import LaggingStore
+from tests.support.orchestrator.api_servers import OwnApi, Request
 from tests.support.orchestrator.webhook_server import WebhookServer
 from tests.support.store.backends import embedded
 
@@ -152,3 +154,19 @@ async def test_a_list_has_the_defaults_of_the_current_definition() -> None:
         (after,) = await listers.list_objects(await current_kind())
         assert (before.get("size"), after.get("size")) == (None, 3)
         running.cancel()
+
+
+async def test_a_deleted_quota_does_not_apply_to_the_next_request() -> None:
+    """Only creates and updates made admission wait for a lagging cache."""
+    path = "/api/v1/namespaces/default"
+    quota = {"metadata": {"name": "none"}, "spec": {"hard": {"configmaps": "0"}}}
+    create = Request("POST", f"{path}/configmaps", {"metadata": {"name": "a"}})
+    async with embedded() as store:
+        api = OwnApi(LaggingStore(store, 0.05), with_admission=True)
+        await api.start()
+        await api.send(Request("POST", f"{path}/resourcequotas", quota))
+        quota["status"] = {**quota["spec"], "used": {"configmaps": "0"}}
+        await api.send(Request("PUT", f"{path}/resourcequotas/none/status", quota))
+        assert (await api.send(create)).status == 403
+        await api.send(Request("DELETE", f"{path}/resourcequotas/none"))
+        assert (await api.send(create)).status == 201
