@@ -1,23 +1,21 @@
 """This server's in-memory queue of pending runs, derived from the watch cache of runs.
 
 `RunQueue` tracks pending runs, backoff delays and taken concurrency slots, and wakes the long polls
-of executors. `FairQueue` orders the runs: higher priority first, then the user who was served
-least, then each user's runs by age. A user's runs with the same priority and constraints share a
-*lane*, so a full limit or a missing executor blocks no other runs, and a poll visits each lane at
-most once, however many runs wait or are taken.
+of executors. `FairQueue` orders the runs.
 """
 
 from __future__ import annotations
 
 import asyncio
 import heapq
-from collections import Counter, OrderedDict
+from collections import Counter
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.kit.errors import Compacted
 from decube.kit.tasks import cooperative_batches, wait_at_most
 from decube.model.timestamps import rfc3339_micro
+from decube.parts.jobs.runs.dispatch.fair_queue import FairQueue, QueuePosition, RunConstraints
 from decube.parts.jobs.runs.dispatch.limits import (
     job_limit_without_slot,
     job_name_of,
@@ -29,7 +27,7 @@ from decube.parts.jobs.runs.storage import RUNS
 from decube.reconcile.informer import list_and_watch
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator, Mapping
+    from collections.abc import Iterable, Mapping
 
     from decube.kit.clock import Clock
     from decube.objects.cache import Cache
@@ -44,7 +42,6 @@ _SHORT_RUN: Final = timedelta(seconds=1)
 """Runs that finish within this time of their assignment are batched onto one executor."""
 _SHORT_STREAK_MIN: Final = 20
 """So many in a row must be short, because a long job can also end early, as when it fails."""
-_USERS_KEPT_MAX: Final = 10_000
 _REQUEUE_BATCH_SIZE: Final = 500
 
 
@@ -337,142 +334,3 @@ def cached_row(runs: Cache[RunSummary], run_id: str) -> KeyValue | None:
     """Return the cached key-value pair of an unfinished run, or None."""
     entry = runs.get(run_key(run_id))
     return None if entry is None else entry.row
-
-
-class RunConstraints(NamedTuple):
-    """The executor labels that a run requires, and the concurrency limits that apply to it."""
-
-    labels: tuple[tuple[str, str], ...] = ()
-    limits: tuple[tuple[str, int], ...] = ()
-
-
-class QueuePosition(NamedTuple):
-    """The constraints, priority and user under which a run is queued."""
-
-    constraints: RunConstraints
-    priority: int
-    user: str
-
-
-class FairQueue:
-    """A priority queue of run ids that is fair between users (start-time fair queueing)."""
-
-    def __init__(self) -> None:
-        self._positions: dict[str, QueuePosition] = {}
-        # The lanes of each negated priority and user, and a heap with the turn of each such pair.
-        self._lanes: dict[tuple[int, str], dict[RunConstraints, OrderedDict[str, None]]] = {}
-        self._turns: list[tuple[int, float, str]] = []
-        self._lane_counts: Counter[RunConstraints] = Counter()
-        self._virtual_times: dict[str, float] = {}
-        self._floor = 0.0
-
-    def __len__(self) -> int:
-        return len(self._positions)
-
-    def add(self, run_id: str, position: QueuePosition, *, is_first: bool = False) -> None:
-        """Queue a run. `is_first` puts a retried run ahead of the others in its lane."""
-        if run_id in self._positions:
-            if self._positions[run_id] == position:
-                return
-            self.remove(run_id)
-        self._positions[run_id] = position
-        constraints, priority, user = position
-        if (lanes := self._lanes.get((-priority, user))) is None:
-            lanes = self._lanes[-priority, user] = {}
-            heapq.heappush(self._turns, (-priority, self._virtual_time(user), user))
-        if (lane := lanes.get(constraints)) is None:
-            lane = lanes[constraints] = OrderedDict()
-            self._lane_counts[constraints] += 1
-        lane[run_id] = None
-        if is_first:
-            lane.move_to_end(run_id, last=False)
-
-    def remove(self, run_id: str) -> QueuePosition | None:
-        """Dequeue a run and return its position, or None if it was not queued."""
-        position = self._positions.pop(run_id, None)
-        if position is not None:
-            constraints, priority, user = position
-            lanes = self._lanes[-priority, user]
-            del lanes[constraints][run_id]
-            if not lanes[constraints]:
-                del lanes[constraints]
-                self._lane_counts[constraints] -= 1
-                if not self._lane_counts[constraints]:
-                    del self._lane_counts[constraints]
-        return position
-
-    def constraints(self) -> list[RunConstraints]:
-        """Return the distinct constraints of all queued runs."""
-        return list(self._lane_counts)
-
-    def take(
-        self, labels: Mapping[str, str], count: int, has_room: Callable[[RunConstraints], bool]
-    ) -> Iterator[tuple[str, QueuePosition]]:
-        """Dequeue and yield up to `count` runs that an executor with these labels can take.
-
-        `has_room` is called before each run, to check its concurrency limits.
-        """
-        servable = {
-            constraints
-            for constraints in self._lane_counts
-            if all(labels.get(name) == value for name, value in constraints.labels)
-        }
-        # For each priority and user, a heap with the first run of each servable lane.
-        heads_of: dict[tuple[int, str], list[tuple[str, RunConstraints]]] = {}
-        passed: list[tuple[int, float, str]] = []  # the turns without any, set aside until the end
-        try:
-            while count > 0 and servable and (turn := self._next_turn()):
-                priority, virtual_time, user = turn
-                lanes = self._lanes[priority, user]
-                if (heads := heads_of.get((priority, user))) is None:
-                    heads = heads_of[priority, user] = sorted(
-                        (next(iter(lane)), constraints)
-                        for constraints, lane in lanes.items()
-                        if constraints in servable
-                    )
-                if not heads:
-                    passed.append(heapq.heappop(self._turns))
-                    continue
-                run_id, constraints = heapq.heappop(heads)
-                if not has_room(constraints):
-                    servable.discard(constraints)
-                    continue
-                position = self._positions[run_id]
-                self.remove(run_id)
-                if lane := lanes.get(constraints):
-                    heapq.heappush(heads, (next(iter(lane)), constraints))
-                self._floor = max(self._floor, virtual_time)
-                self._virtual_times[user] = virtual_time + 1
-                count -= 1
-                yield run_id, position
-        finally:
-            for turn in passed:
-                heapq.heappush(self._turns, turn)
-        self._prune_virtual_times()
-
-    def _next_turn(self) -> tuple[int, float, str] | None:
-        """Return the negated priority, fair-queueing time and user that are served next."""
-        while self._turns:
-            priority, virtual_time, user = self._turns[0]
-            if not self._lanes[priority, user]:
-                heapq.heappop(self._turns)
-                del self._lanes[priority, user]
-            elif (current := self._virtual_time(user)) > virtual_time:
-                heapq.heapreplace(self._turns, (priority, current, user))
-            else:
-                return self._turns[0]
-        return None
-
-    def _virtual_time(self, user: str) -> float:
-        """Return a user's fair-queueing time: the runs served so far, at least a global minimum."""
-        return max(self._virtual_times.get(user, 0.0), self._floor)
-
-    def _prune_virtual_times(self) -> None:
-        """Drop the per-user counters that no longer affect the order."""
-        if len(self._virtual_times) > _USERS_KEPT_MAX:
-            above = {
-                user: virtual_time
-                for user, virtual_time in self._virtual_times.items()
-                if virtual_time > self._floor
-            }
-            self._virtual_times = above

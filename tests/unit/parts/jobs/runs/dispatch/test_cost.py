@@ -11,8 +11,8 @@ from tests.support.jobs.queued_runs import queue, queue_each
 from tests.support.store.backends import embedded
 
 from decube.objects.codec import UnreadableRows
+from decube.parts.jobs.runs.dispatch.fair_queue import FairQueue, QueuePosition, RunConstraints
 from decube.parts.jobs.runs.dispatch.long_poll import LongPoll, LongPolls
-from decube.parts.jobs.runs.dispatch.queue import FairQueue, QueuePosition, RunConstraints
 from decube.parts.jobs.runs.storage import RunStorage, RunUpdate
 from decube.parts.jobs.runs.transactions import BATCH_MAX
 from decube.parts.jobs.runs.types import Run, RunSpec

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from random import Random  # noqa: TID251 - with a seed
 
-from decube.parts.jobs.runs.dispatch.queue import FairQueue, QueuePosition, RunConstraints
+from decube.parts.jobs.runs.dispatch.fair_queue import FairQueue, QueuePosition, RunConstraints
 
 NO_NEEDS = RunConstraints()
 
