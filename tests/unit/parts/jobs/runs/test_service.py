@@ -219,8 +219,8 @@ async def test_a_new_max_running_requeues_runs_in_batches(
         await catch_up(server.store, dispatcher)
 
         async def poll_while_requeueing() -> list[str]:
-            lanes = dispatcher.queue._pending.constraints
-            while len(found := lanes()) == 1:
+            lanes = dispatcher.queue._pending.unparked
+            while len(found := lanes()[0]) == 1:
                 assert not found[0].limits, "no other task ran meanwhile"
                 await asyncio.sleep(0)
             return [assignment.run for assignment in (await executor.work()).assignments]

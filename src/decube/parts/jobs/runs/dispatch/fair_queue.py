@@ -2,24 +2,28 @@
 
 A user's runs with the same priority and constraints share a *lane*, so a full limit or a missing
 executor blocks no other runs, and a poll visits each lane at most once, however many runs wait.
+
+Each job with `max_running` has its own lanes, so there can be thousands. Constraints are therefore
+grouped by their labels, and those that meet a full limit are *parked* until it may have room.
 """
 
 from __future__ import annotations
 
 import heapq
 from collections import Counter, OrderedDict
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
 
 _USERS_KEPT_MAX: Final = 10_000
+Labels: TypeAlias = tuple[tuple[str, str], ...]
 
 
 class RunConstraints(NamedTuple):
     """The executor labels that a run requires, and the concurrency limits that apply to it."""
 
-    labels: tuple[tuple[str, str], ...] = ()
+    labels: Labels = ()
     limits: tuple[tuple[str, int], ...] = ()
 
 
@@ -40,6 +44,8 @@ class FairQueue:
         self._lanes: dict[tuple[int, str], dict[RunConstraints, OrderedDict[str, None]]] = {}
         self._turns: list[tuple[int, float, str]] = []
         self._lane_counts: Counter[RunConstraints] = Counter()
+        self._unparked: dict[Labels, set[RunConstraints]] = {}
+        self._parked_by_limit: dict[str, set[RunConstraints]] = {}
         self._virtual_times: dict[str, float] = {}
         self._floor = 0.0
 
@@ -60,6 +66,7 @@ class FairQueue:
         if (lane := lanes.get(constraints)) is None:
             lane = lanes[constraints] = OrderedDict()
             self._lane_counts[constraints] += 1
+            self._unparked.setdefault(constraints.labels, set()).add(constraints)
         lane[run_id] = None
         if is_first:
             lane.move_to_end(run_id, last=False)
@@ -76,11 +83,23 @@ class FairQueue:
                 self._lane_counts[constraints] -= 1
                 if not self._lane_counts[constraints]:
                     del self._lane_counts[constraints]
+                    self._discard_unparked(constraints)
         return position
 
-    def constraints(self) -> list[RunConstraints]:
-        """Return the distinct constraints of all queued runs."""
-        return list(self._lane_counts)
+    def unparked(self) -> list[list[RunConstraints]]:
+        """Return the distinct constraints that are not parked, in groups with equal labels."""
+        return list(map(list, self._unparked.values()))
+
+    def park(self, constraints: RunConstraints, full_limit: str) -> None:
+        """Skip the runs with these constraints until `unpark` is called for the limit."""
+        self._discard_unparked(constraints)
+        self._parked_by_limit.setdefault(full_limit, set()).add(constraints)
+
+    def unpark(self, limit: str) -> None:
+        """Consider the runs that wait for a limit again. Call it whenever that may have room."""
+        for constraints in self._parked_by_limit.pop(limit, ()):
+            if constraints in self._lane_counts:
+                self._unparked.setdefault(constraints.labels, set()).add(constraints)
 
     def take(
         self, labels: Mapping[str, str], count: int, has_room: Callable[[RunConstraints], bool]
@@ -89,11 +108,9 @@ class FairQueue:
 
         `has_room` is called before each run, to check its concurrency limits.
         """
-        servable = {
-            constraints
-            for constraints in self._lane_counts
-            if all(labels.get(name) == value for name, value in constraints.labels)
-        }
+        servable: set[RunConstraints] = set()
+        for required in filter(set(labels.items()).issuperset, self._unparked):
+            servable |= self._unparked[required]
         # For each priority and user, a heap with the first run of each servable lane.
         heads_of: dict[tuple[int, str], list[tuple[str, RunConstraints]]] = {}
         passed: list[tuple[int, float, str]] = []  # the turns without any, set aside until the end
@@ -102,11 +119,11 @@ class FairQueue:
                 priority, virtual_time, user = turn
                 lanes = self._lanes[priority, user]
                 if (heads := heads_of.get((priority, user))) is None:
-                    heads = heads_of[priority, user] = sorted(
-                        (next(iter(lane)), constraints)
-                        for constraints, lane in lanes.items()
-                        if constraints in servable
-                    )
+                    heads = heads_of[priority, user] = [
+                        (next(iter(lanes[constraints])), constraints)
+                        for constraints in lanes.keys() & servable
+                    ]
+                    heapq.heapify(heads)
                 if not heads:
                     passed.append(heapq.heappop(self._turns))
                     continue
@@ -126,6 +143,12 @@ class FairQueue:
             for turn in passed:
                 heapq.heappush(self._turns, turn)
         self._prune_virtual_times()
+
+    def _discard_unparked(self, constraints: RunConstraints) -> None:
+        if group := self._unparked.get(constraints.labels):
+            group.discard(constraints)
+            if not group:
+                del self._unparked[constraints.labels]
 
     def _next_turn(self) -> tuple[int, float, str] | None:
         """Return the negated priority, fair-queueing time and user that are served next."""

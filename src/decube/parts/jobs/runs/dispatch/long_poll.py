@@ -83,13 +83,13 @@ class LongPolls:
         others = len(self._woken) - (poll in self._woken)
         return -(-runs // (others + 1))
 
-    def wake(self, labels: Iterable[tuple[str, str]], *, is_short: bool = False) -> None:
-        """Wake the long poll of one executor that has the labels that a run requires."""
+    def wake(self, labels: Iterable[tuple[str, str]], *, is_short: bool = False) -> bool:
+        """Wake the long poll of one executor with a run's labels. Return whether there is one."""
         if is_short and self._latest is not None:
             poll, capacity = self._latest
             if capacity and poll in self._woken and _executor_has_labels(poll, labels):
                 self._latest = poll, capacity - 1
-                return
+                return True
         candidates = (self._idle_by_label.get(label, {}) for label in labels)
         for poll in min(candidates, key=len, default=self._idle):
             if _executor_has_labels(poll, labels):
@@ -97,7 +97,8 @@ class LongPolls:
                 self._woken.add(poll)
                 poll.woken.set()
                 self._latest = poll, poll.free - 1
-                return
+                return True
+        return False
 
     def wake_session(self, session: str) -> None:
         """Wake an executor's long poll, because one of its runs must be stopped."""

@@ -92,7 +92,7 @@ class RunQueue:
         """Dequeue up to `count` runs for an executor. `release` those that are not assigned."""
         claims = []
         count = min(count, self._polls.share_of(poll, len(self._pending)))
-        for run_id, position in self._pending.take(poll.labels, count, self._has_free_slots):
+        for run_id, position in self._pending.take(poll.labels, count, self._admit_or_park):
             limits = position.constraints.limits
             claims.append(RunClaim(run_id, self.reserve(run_id, dict(limits)) if limits else ()))
         return claims
@@ -151,9 +151,10 @@ class RunQueue:
         """Wake one matching executor per group of queued runs that concurrency limits allow."""
         if not self._polls.has_idle:
             return
-        for constraints in self._pending.constraints():
-            if self._has_free_slots(constraints):
-                self._polls.wake(constraints.labels)
+        for group in self._pending.unparked():
+            for constraints in group:
+                if self._admit_or_park(constraints) and not self._polls.wake(constraints.labels):
+                    break
 
     async def run(self) -> None:
         """Apply the changes of runs and of limits, and end backoff delays, until cancelled."""
@@ -186,6 +187,7 @@ class RunQueue:
         for old, new in changes if self._pending else ():
             if (old and old.view) != (new and new.view) and (job := old or new):
                 self._changed_jobs.add(job_name_of(job))
+                self._pending.unpark(f"job/{job_name_of(job)}")
                 self._is_requeued.clear()
                 self._job_changed.set()
 
@@ -224,11 +226,13 @@ class RunQueue:
             self._slots.discard(slot)
             self._stop_skipping(slot)
             self._taken[limit_of_slot(slot)] -= 1
+            self._pending.unpark(limit_of_slot(slot))
         for entry, delta in ((old, -1), (new, 1)):
             if entry is not None and entry.view.status.state in ("ASSIGNED", "RUNNING"):
                 self._sessions[entry.view.status.session] += delta
             if entry is not None and (limit := job_limit_without_slot(entry.view)):
                 self._taken[limit] += delta
+                self._pending.unpark(limit)
         if new is None:
             if old is not None:
                 run_id = run_id_of(old)
@@ -272,8 +276,13 @@ class RunQueue:
         heapq.heappush(self._delayed, (until, run_id))
         self._delay_changed.set()
 
-    def _has_free_slots(self, constraints: RunConstraints) -> bool:
-        return all(self._find_free_slot(*limit) for limit in constraints.limits)
+    def _admit_or_park(self, constraints: RunConstraints) -> bool:
+        """Return whether all limits have a free slot, or else park the runs at a full one."""
+        for limit, size in constraints.limits:
+            if not self._find_free_slot(limit, size):
+                self._pending.park(constraints, limit)
+                return False
+        return True
 
     def _find_free_slot(self, limit: str, size: int) -> str:
         """Return the name of a free slot of a concurrency limit, or "" if it is full."""
@@ -293,6 +302,7 @@ class RunQueue:
     def _end_reservation(self, slot: str) -> None:
         if self._reserved.pop(slot, None):
             limit = limit_of_slot(slot)
+            self._pending.unpark(limit)
             self._reserved_counts[limit] -= 1
             if not self._reserved_counts[limit]:
                 del self._reserved_counts[limit]

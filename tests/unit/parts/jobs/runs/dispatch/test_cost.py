@@ -102,3 +102,26 @@ async def test_a_large_update_prepares_one_batch_at_a_time() -> None:
         run_ids = await queue(store, BATCH_MAX + 1)
         await storage.update_all([(RunUpdate(run_id, apply), None) for run_id in run_ids])
         assert events.index("stored") == BATCH_MAX
+
+
+@pytest.mark.parametrize("labels", [{}, {"gpu": "yes"}])
+async def test_an_idle_poll_ignores_how_many_jobs_wait(labels: dict[str, str]) -> None:
+    """Each poll checked the labels and limits of every waiting job that has `max_running`."""
+    task = Task(requires={"gpu": "yes"})
+    specs = [RunSpec(job="a", task=task, limits={f"job/{number}": 1}) for number in range(100)]
+    async with embedded() as store:
+        async with dispatching(store) as dispatcher:
+            await queue_each(store, specs * 2)
+            await catch_up(store, dispatcher)
+        runs = dispatcher.queue
+        runs.mark_idle(LongPoll(labels, "other", free=1))
+        claims = runs.take(LongPoll(labels, "", free=200), 200)
+
+        async def poll() -> None:
+            assert not runs.take(LongPoll(labels, "", free=1), 1)
+            runs.wake_for_queued_runs()
+
+        assert await calls_on_loop(poll) < 100
+        for claim in claims:
+            runs.release(claim)
+        assert len(runs.take(LongPoll(task.requires, "", free=200), 200)) == 100
