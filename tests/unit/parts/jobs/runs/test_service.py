@@ -217,6 +217,7 @@ async def test_a_new_max_running_requeues_runs_in_batches(
     async with dispatching(server.store) as dispatcher:
         executor = await FakeExecutor.connect(dispatcher)
         await catch_up(server.store, dispatcher)
+        await dispatcher.queue.wait_until_requeued()
 
         async def poll_while_requeueing() -> list[str]:
             lanes = dispatcher.queue._pending.unparked

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import heapq
+import sys
 from collections import Counter
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Final, NamedTuple
@@ -79,13 +80,16 @@ class RunQueue:
         self._job_changed = asyncio.Event()
         self._is_requeued = asyncio.Event()
         self._is_requeued.set()
+        self._is_rebuilt = asyncio.Event()
+        self._is_rebuilt.set()
 
     def __len__(self) -> int:
         return len(self._pending)
 
     async def wait_until_requeued(self) -> None:
         """Wait until all runs are queued under their current limits. Call it just before `take`."""
-        while not self._is_requeued.is_set():
+        while not (self._is_rebuilt.is_set() and self._is_requeued.is_set()):
+            await self._is_rebuilt.wait()
             await self._is_requeued.wait()
 
     def take(self, poll: LongPoll, count: int) -> list[RunClaim]:
@@ -165,12 +169,17 @@ class RunQueue:
             tasks.create_task(self._requeue_delayed_runs())
 
     async def _watch_runs(self) -> None:
+        loads = 0
         while True:
             await self.limits.jobs.wait_until_loaded()
             await self.runs.wait_until_loaded()
-            self._rebuild_queue()
+            await self.wait_until_requeued()
+            # Writes that have overflowed the cache's history could do so again between batches.
+            has_overflowed = loads == self.runs.loads
+            loads, revision = self.runs.loads, self.runs.revision
+            await self._rebuild_queue(sys.maxsize if has_overflowed else _REQUEUE_BATCH_SIZE)
             try:
-                async for changes in self.runs.watch(self.runs.revision):
+                async for changes in self.runs.watch(revision):
                     await self.wait_until_requeued()  # New runs would overtake older ones.
                     self._short_since = rfc3339_micro(self._clock.now() - _SHORT_RUN)
                     for change in changes:
@@ -195,6 +204,7 @@ class RunQueue:
         """Requeue the runs of jobs whose `max_running` has changed, keeping their order."""
         try:
             while await self._job_changed.wait():
+                await self._is_rebuilt.wait()
                 while self._changed_jobs:
                     entries = self.runs.select("job", self._changed_jobs.pop())
                     by_age = sorted(entries, key=lambda entry: entry.row.key)
@@ -207,19 +217,31 @@ class RunQueue:
         finally:
             self._is_requeued.set()
 
-    def _rebuild_queue(self) -> None:
+    async def _rebuild_queue(self, batch_size: int) -> None:
+        """Count the active runs at once, for `reserve`, and queue the pending ones in batches."""
         self._pending, self._delayed, self._slots = FairQueue(), [], set()
         self._reserved.clear()
         self._reserved_counts.clear()
         self._taken.clear()
         self._skipped.clear()
         self._sessions.clear()
+        pending = []
         for entry in sorted(self.runs.entries(), key=lambda entry: entry.row.key):
-            self._apply_change(None, entry)
+            if entry.view.status.state == "PENDING" and not entry.view.status.slots:
+                pending.append(entry)
+            else:
+                self._apply_change(None, entry)
         for run_id in [
             run_id for run_id in self._finish_events if self.runs.get(run_key(run_id)) is None
         ]:
             self._finish_events.pop(run_id).set()
+        self._is_rebuilt.clear()
+        try:
+            async for batch in cooperative_batches(pending, batch_size):
+                for entry in batch:
+                    self._enqueue_if_pending(entry)
+        finally:
+            self._is_rebuilt.set()
 
     def _apply_change(self, old: Entry[RunSummary] | None, new: Entry[RunSummary] | None) -> None:
         for slot in old.view.status.slots if old is not None else ():

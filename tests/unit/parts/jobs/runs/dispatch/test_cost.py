@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from typing import TYPE_CHECKING
 
 import pytest
@@ -125,3 +126,17 @@ async def test_an_idle_poll_ignores_how_many_jobs_wait(labels: dict[str, str]) -
         for claim in claims:
             runs.release(claim)
         assert len(runs.take(LongPoll(task.requires, "", free=200), 200)) == 100
+
+
+async def test_a_start_queues_runs_in_batches_and_polls_wait_for_the_last() -> None:
+    """Nothing else ran while all pending runs were queued."""
+    async with embedded() as store:
+        await queue(store, 2000)
+        (urgent,) = await queue(store, priority=90)
+        async with dispatching(store) as dispatcher, asyncio.timeout(20):
+            runs = dispatcher.queue
+            while not runs:  # noqa: ASYNC110 - looks at each iteration of the loop
+                await asyncio.sleep(0)
+            assert len(runs) < 2000
+            await runs.wait_until_requeued()
+            assert runs.take(LongPoll({}, "", free=1), 1)[0].run_id == urgent
