@@ -145,7 +145,7 @@ class JobsPart(Part):
             jobs=jobs,
             secrets=secrets,
             runs=runs,
-            history=RunHistory(store, unreadable),
+            history=RunHistory(store, unreadable, rows_in_state=dispatcher.rows_in_state),
             dispatcher=dispatcher,
             schedules=ScheduleService(stored_schedules, submitter, launcher, clock),
             triggers=triggers,

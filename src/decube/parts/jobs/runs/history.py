@@ -2,6 +2,7 @@
 
 A list reads the fewest candidates that contain all matches: the entries of its job or state in the
 index, or only the unfinished runs. Other filters, and all while the index is incomplete, scan.
+The few active runs beside a long queue are found in the cache of the dispatcher.
 """
 
 from __future__ import annotations
@@ -13,6 +14,7 @@ import msgspec
 
 from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import Invalid
+from decube.kit.tasks import cooperative_batches
 from decube.model.names import quoted
 from decube.model.timestamps import rfc3339_micro
 from decube.parts.jobs.runs.ids import lowest_id_at, validate_run_id
@@ -32,11 +34,13 @@ from decube.store.pages import last_page
 from decube.store.types import Delete, KeyRange, KeyValue, RangeRequest, RangeResult, Revision, Txn
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Callable, Sequence
+    from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
     from datetime import datetime
 
     from decube.objects.codec import UnreadableRows
     from decube.store.protocol import Store
+
+    RowsInState = Callable[[str, Revision], Awaitable[list[KeyValue] | None]]
 
 PAGE_DEFAULT: Final = 100
 PAGE_MAX: Final = 1000
@@ -114,7 +118,15 @@ class RunPage(msgspec.Struct, frozen=True):
 class RunHistory:
     """Lists unfinished and finished runs together, and removes old ones."""
 
-    def __init__(self, store: Store, unreadable: UnreadableRows, *, clock: Clock = _CLOCK) -> None:
+    def __init__(
+        self,
+        store: Store,
+        unreadable: UnreadableRows,
+        *,
+        clock: Clock = _CLOCK,
+        rows_in_state: RowsInState | None = None,
+    ) -> None:
+        self._rows_in_state = rows_in_state
         self._store = store
         self._storage = RunStorage(store, unreadable)
         self._clock = clock
@@ -130,7 +142,8 @@ class RunHistory:
                 f"state {quoted(query.state)} does not exist: use {', '.join(_STATES)}",
                 field="state",
             )
-        before = validate_run_id(query.before) if query.before else ""
+        if query.before:
+            validate_run_id(query.before)
         limit = min(query.limit or PAGE_DEFAULT, PAGE_MAX)
         prefixes = await self._choose_candidates(query)
         revision = (await self._store.range(RangeRequest(range=KeyRange(RUNS.prefix())))).revision
@@ -138,7 +151,7 @@ class RunHistory:
         scanned = 0
         # Without a filter, the first `limit` runs make the page.
         size = 0 if query.has_filter else limit
-        streams = [self._newest_first(prefix, before, size, revision) for prefix in prefixes]
+        streams = [self._newest_first(prefix, query, size, revision) for prefix in prefixes]
         async for run in _merge_newest_first(*streams):
             scanned += 1
             if query.matches(run):
@@ -178,7 +191,7 @@ class RunHistory:
         return True
 
     async def _newest_first(
-        self, prefix: bytes, before: str, size: int, revision: Revision
+        self, prefix: bytes, query: RunQuery, size: int, revision: Revision
     ) -> AsyncIterator[Run]:
         """Yield the runs that have a key or an index entry with a prefix, newest first.
 
@@ -190,8 +203,13 @@ class RunHistory:
                 RangeRequest(range=keys, limit=limit, revision=revision, keys_only=keys_only)
             )
 
-        keys = KeyRange(prefix, prefix + before.encode()) if before else KeyRange.prefix(prefix)
-        if prefix.startswith(INDEX_PREFIX):
+        before, cached = query.before.encode(), None
+        keys = KeyRange(prefix, prefix + before) if before else KeyRange.prefix(prefix)
+        if query.state and prefix == RUNS.prefix() and self._rows_in_state:
+            cached = await self._rows_in_state(query.state, revision)
+        if cached is not None:
+            pages = _pages_of_rows(cached, keys.end)
+        elif prefix.startswith(INDEX_PREFIX):
             pages = self._pages_by_entries(read, keys)
         else:
             pages = _pages(read, keys, size) if size else _pages_by_keys(read, keys)
@@ -248,6 +266,13 @@ async def _pages(read: RangeReader, keys: KeyRange, size: int) -> AsyncIterator[
         if not rows:
             return
         yield rows
+
+
+async def _pages_of_rows(rows: Sequence[KeyValue], end: bytes) -> AsyncIterator[Sequence[KeyValue]]:
+    """Yield the rows below a key backwards, in pages."""
+    older = sorted((row for row in rows if row.key < end), key=lambda row: row.key, reverse=True)
+    async for page in cooperative_batches(older, _ROW_PAGE_SIZE):
+        yield page[::-1]
 
 
 async def _pages_by_keys(read: RangeReader, keys: KeyRange) -> AsyncIterator[Sequence[KeyValue]]:

@@ -6,7 +6,8 @@ from datetime import timedelta
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.jobs.queued_runs import IDS
+from tests.support.jobs.executors import FakeExecutor, catch_up, dispatching
+from tests.support.jobs.queued_runs import IDS, queue
 from tests.support.store.backends import embedded
 
 from decube.kit.clock import SystemClock
@@ -103,3 +104,19 @@ async def test_removal_stops_when_the_leadership_ends(store: CountingStore) -> N
     await RunHistory(store, UnreadableRows()).remove(cutoff, lambda: next(is_leader))
     left = await store.range(RangeRequest(range=FINISHED_RUNS.scope(), count_only=True))
     assert left.count == NUMBER - 25
+
+
+async def test_a_list_of_active_runs_does_not_read_the_queue() -> None:
+    """The web page scanned the newest 10,000 pending runs, and showed none as running."""
+    async with embedded() as opened, dispatching(opened) as dispatcher:
+        run_ids, store = await queue(opened, 600), CountingStore(opened)
+        history = RunHistory(store, UnreadableRows(), rows_in_state=dispatcher.rows_in_state)
+        executor = await FakeExecutor.connect(dispatcher)
+        await catch_up(opened, dispatcher)
+        await executor.report_all((await executor.work(4, wait_s=10)).assignments[:3], "RUNNING")
+
+        first = await history.list(RunQuery(state="RUNNING", limit=2))
+        rest = await history.list(RunQuery(state="RUNNING", before=first.before))
+        assert [run.metadata.name for run in first.runs + rest.runs] == run_ids[2::-1]
+        assert store.keys_visited == 0
+        assert len((await history.list(RunQuery(state="PENDING", limit=600))).runs) == 596

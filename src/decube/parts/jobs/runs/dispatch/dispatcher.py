@@ -32,6 +32,7 @@ from decube.parts.jobs.runs.dispatch.summary import (
     parents_of,
     schedules_of,
     sessions_of,
+    states_of,
 )
 from decube.parts.jobs.runs.states import (
     StaleAttempt,
@@ -65,10 +66,13 @@ if TYPE_CHECKING:
     from decube.parts.jobs.runs.dispatch.sessions import Executor, ExecutorSessions
     from decube.parts.jobs.runs.dispatch.summary import RunSummary
     from decube.parts.jobs.runs.types import Run
+    from decube.store.types import KeyValue
 
 _LONG_POLL_LEASE_FRACTION: Final = 0.6
 """A long poll is also the heartbeat, so it waits at most this fraction of the lease."""
 _CACHE_SYNC_S_MAX: Final = 5.0
+_CHEAP_SCAN_RUNS_MAX: Final = 500
+"""So many runs take one read of the store, which needs no wait for the cache."""
 _ASSIGNMENTS_PER_POLL_MAX: Final = 1000
 """Of new assignments. An executor with more capacity polls again at once."""
 _log = structlog.get_logger("decube.jobs")
@@ -111,6 +115,7 @@ class Dispatcher:
                 "job": jobs_of,
                 "blocked": blocked_jobs_of,
                 "parent": parents_of,
+                "state": states_of,
             },
         )
         self.queue = RunQueue(self.runs, CurrentLimits(storage.store, self.runs), clock)
@@ -158,12 +163,22 @@ class Dispatcher:
         # The cache can still hold runs that have just finished.
         return await self._storage.unfinished(cached)
 
-    async def _sync_cache(self, revision: Revision) -> None:
+    async def rows_in_state(self, state: str, revision: Revision) -> list[KeyValue] | None:
+        """Return the unfinished runs in a state, as of `revision` or later; None to scan them."""
+        is_selective = state != "PENDING" and len(self.runs) > _CHEAP_SCAN_RUNS_MAX
+        if is_selective and await self._sync_cache(revision):
+            return [entry.row for entry in self.runs.select("state", state)]
+        return None
+
+    async def _sync_cache(self, revision: Revision) -> bool:
+        """Wait for the cache of runs, and return whether it has reached a revision in time."""
         # An old etcd reports progress only every 10 minutes.
         with suppress(TimeoutError):
             async with asyncio.timeout(_CACHE_SYNC_S_MAX):
                 await self.runs.wait_until_loaded()
                 await self.runs.wait_until(revision)
+                return True
+        return False
 
     async def wait_until_finished(self, run_id: str, seconds: float) -> None:
         """Wait until a run has finished, or for at most `seconds`.

@@ -8,6 +8,7 @@ import msgspec
 
 from decube.kit.errors import Corrupt
 from decube.kit.text import escape_bytes
+from decube.parts.jobs.runs.history import IN_DOUBT
 from decube.parts.jobs.runs.types import State
 from decube.parts.jobs.types import PRIORITY_DEFAULT
 
@@ -101,3 +102,11 @@ def sessions_of(summary: RunSummary) -> Iterator[str]:
     """Index a dispatched run by its executor's session."""
     if summary.status.session and summary.status.state != "PENDING":
         yield summary.status.session
+
+
+def states_of(summary: RunSummary) -> Iterator[str]:
+    """Index a run by its state unless it is pending, and as `IN_DOUBT` after a store rollback."""
+    if summary.status.state != "PENDING":
+        yield summary.status.state
+    if summary.status.is_in_doubt:
+        yield IN_DOUBT
