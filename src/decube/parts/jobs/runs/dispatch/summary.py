@@ -18,11 +18,11 @@ if TYPE_CHECKING:
     from decube.store.types import KeyValue
 
 
-class _TaskSummary(msgspec.Struct, frozen=True):
+class _TaskSummary(msgspec.Struct, frozen=True, gc=False):
     requires: dict[str, str] = {}
 
 
-class _RunSpecSummary(msgspec.Struct, frozen=True):
+class _RunSpecSummary(msgspec.Struct, frozen=True, gc=False):
     job: str = ""
     user: str = ""
     schedule: str = ""
@@ -55,7 +55,7 @@ class _RunStatusSummary(msgspec.Struct, frozen=True, gc=False):
     steps: tuple[_StepSummary, ...] = ()
 
 
-class RunSummary(msgspec.Struct, frozen=True):
+class RunSummary(msgspec.Struct, frozen=True, gc=False):
     """The fields of a run that dispatch depends on."""
 
     spec: _RunSpecSummary = _RunSpecSummary()
