@@ -9,11 +9,13 @@ the library would sort and escape the labels of a histogram again for each bucke
 
 from __future__ import annotations
 
+import asyncio
 import math
+from abc import abstractmethod
 from bisect import bisect
 from collections import defaultdict
 from itertools import accumulate
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from prometheus_client import disable_created_metrics, generate_latest
 from prometheus_client.metrics_core import CounterMetricFamily, HistogramMetricFamily
@@ -28,19 +30,33 @@ if TYPE_CHECKING:
     from prometheus_client import CollectorRegistry, Metric
 
 LabelValues = tuple[str | int, ...]
+_LARGE_TEXT_BYTES: Final = 64 * 1024
 
 # The creation time of each series would double the size of /metrics.
 disable_created_metrics()  # type: ignore[no-untyped-call]
 
 
-def render_metrics(registry: CollectorRegistry) -> bytes:
-    """Return all metrics in Prometheus' text format."""
-    return b"".join(
-        collector.render()
-        if isinstance(collector, CounterVector | HistogramVector)
-        else generate_latest(collector)
-        for collector in list(registry._collector_to_names)  # noqa: SLF001 - it has no getter
-    )
+async def render_metrics(registry: CollectorRegistry) -> bytes:
+    """Return all metrics in Prometheus' text format. Other tasks run after a large collector."""
+    texts = []
+    for collector in list(registry._collector_to_names):  # noqa: SLF001 - it has no getter
+        if isinstance(collector, ScanningCollector):
+            await collector.scan()
+        if isinstance(collector, CounterVector | HistogramVector):
+            texts.append(collector.render())
+        else:
+            texts.append(generate_latest(collector))
+        if len(texts[-1]) > _LARGE_TEXT_BYTES:
+            await asyncio.sleep(0)
+    return b"".join(texts)
+
+
+class ScanningCollector(Collector):
+    """A collector that reads too many objects for one step of the event loop."""
+
+    @abstractmethod
+    async def scan(self) -> None:
+        """Read them in batches, and keep the result for `collect`."""
 
 
 class CounterVector(Collector):

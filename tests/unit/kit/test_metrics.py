@@ -13,7 +13,7 @@ CALLS = (("PUT", 200, 0.1), ('a\\"b,le="\nü', 404, 0.0), ("PUT", 200, 61.0))
 
 # The label `le` comes first, in the middle, and last.
 @pytest.mark.parametrize("labels", [("verb", "level"), ("verb", "code"), ("action", "code")])
-def test_the_text_equals_that_of_the_library(labels: tuple[str, str]) -> None:
+async def test_the_text_equals_that_of_the_library(labels: tuple[str, str]) -> None:
     expected, actual = CollectorRegistry(), CollectorRegistry()
     for registry in (expected, actual):
         Gauge("watches", "Watches", registry=registry).set(3)
@@ -23,10 +23,10 @@ def test_the_text_equals_that_of_the_library(labels: tuple[str, str]) -> None:
     durations = HistogramVector("call_seconds", "Time", labels, BOUNDS)
     actual.register(counts)
     actual.register(durations)
-    assert render_metrics(actual) == generate_latest(actual) == generate_latest(expected)
+    assert await render_metrics(actual) == generate_latest(actual) == generate_latest(expected)
     for verb, code, duration_s in CALLS:
         counter.labels(verb, code).inc()
         histogram.labels(verb, code).observe(duration_s)
         counts.series[verb, code] += 1
         durations.series[verb, code].observe(duration_s)
-    assert render_metrics(actual) == generate_latest(actual) == generate_latest(expected)
+    assert await render_metrics(actual) == generate_latest(actual) == generate_latest(expected)

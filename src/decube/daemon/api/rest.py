@@ -133,4 +133,4 @@ class NodeRoutes:
     async def get_metrics(self) -> ASGIApp:
         """Get the metrics in Prometheus' text format."""
         content_type = (b"content-type", CONTENT_TYPE_LATEST.encode())
-        return Response(200, render_metrics(self._metrics), (content_type,))
+        return Response(200, await render_metrics(self._metrics), (content_type,))

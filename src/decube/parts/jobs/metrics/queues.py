@@ -7,12 +7,12 @@ nothing until its caches are loaded: an empty cache would look like missing exec
 from __future__ import annotations
 
 from collections import Counter
-from operator import attrgetter
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from prometheus_client.metrics_core import GaugeMetricFamily
-from prometheus_client.registry import Collector
 
+from decube.kit.metrics import ScanningCollector
+from decube.kit.tasks import cooperative_batches
 from decube.model.timestamps import rfc3339_micro
 from decube.parts.jobs.metrics.transitions import kind_of
 from decube.parts.jobs.runs.dispatch.matching import required_labels
@@ -20,7 +20,7 @@ from decube.parts.jobs.runs.dispatch.queue import run_id_of
 from decube.parts.jobs.runs.ids import created_at, is_run_id
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Mapping, Sequence
+    from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 
     from prometheus_client.metrics_core import Metric
 
@@ -31,6 +31,8 @@ if TYPE_CHECKING:
 
     Samples = Mapping[tuple[str, ...], float]
 
+_RUNS_PER_YIELD: Final = 1000
+
 
 def gauge(name: str, help_text: str, labels: Sequence[str], values: Samples) -> GaugeMetricFamily:
     """Return a gauge with one series for each tuple of label values."""
@@ -40,7 +42,7 @@ def gauge(name: str, help_text: str, labels: Sequence[str], values: Samples) -> 
     return family
 
 
-class QueueMetrics(Collector):
+class QueueMetrics(ScanningCollector):
     """Reports pending and active runs, approvals and executors."""
 
     def __init__(
@@ -49,44 +51,51 @@ class QueueMetrics(Collector):
         self._dispatcher = dispatcher
         self._approvals = approvals
         self._clock = clock
+        self._run_gauges: list[Metric] = []
 
     def describe(self) -> Iterator[Metric]:
         """Return nothing: jobs and executors come and go."""
         return iter(())
 
+    async def scan(self) -> None:
+        """Count the unfinished runs."""
+        if self._dispatcher.runs.revision and self._dispatcher.sessions.cache.revision:
+            self._run_gauges = [family async for family in self._collect_runs()]
+
     def collect(self) -> Iterator[Metric]:
         """Return the current values."""
-        if self._dispatcher.runs.revision and self._dispatcher.sessions.cache.revision:
-            yield from self._collect_runs()
+        if self._run_gauges:
+            yield from self._run_gauges
             yield from self._collect_executors()
             approvals: Samples = {(job,): count for job, count in self._approvals().items()}
             help_text = "Steps that await approval"
             yield gauge("decube_workflow_approvals_pending", help_text, ("job_name",), approvals)
 
-    def _collect_runs(self) -> Iterator[Metric]:
+    async def _collect_runs(self) -> AsyncIterator[Metric]:
         now, in_doubt = self._clock.now(), 0
         reasons = _PendingReasons(self._dispatcher, rfc3339_micro(now))
         active: Counter[tuple[str, ...]] = Counter()
-        pending: dict[tuple[str, ...], list[Entry[RunSummary]]] = {}
-        for entry in self._dispatcher.runs.entries():
-            spec, status = entry.view.spec, entry.view.status
-            in_doubt += status.is_in_doubt
-            if status.state == "PENDING":
-                pending.setdefault((spec.job, reasons.of(entry)), []).append(entry)
-            else:
-                kind = kind_of(spec.parent, is_workflow=spec.is_workflow)
-                active[spec.job, kind, status.state] += 1
-        oldest = {
-            series: run_id_of(min(entries, key=attrgetter("row.key")))
-            for series, entries in pending.items()
-        }
+        pending: Counter[tuple[str, ...]] = Counter()
+        oldest: dict[tuple[str, ...], Entry[RunSummary]] = {}
+        async for batch in cooperative_batches(self._dispatcher.runs.entries(), _RUNS_PER_YIELD):
+            for entry in batch:
+                spec, status = entry.view.spec, entry.view.status
+                in_doubt += status.is_in_doubt
+                if status.state == "PENDING":
+                    series = (spec.job, reasons.of(entry))
+                    pending[series] += 1
+                    if entry.row.key < oldest.setdefault(series, entry).row.key:
+                        oldest[series] = entry
+                else:
+                    kind = kind_of(spec.parent, is_workflow=spec.is_workflow)
+                    active[spec.job, kind, status.state] += 1
         ages = {
             series: max((now - created_at(run_id)).total_seconds(), 0)
-            for series, run_id in oldest.items()
-            if is_run_id(run_id)
+            for series, entry in oldest.items()
+            if is_run_id(run_id := run_id_of(entry))
         }
-        counts, labels = {key: len(runs) for key, runs in pending.items()}, ("job_name", "reason")
-        yield gauge("decube_job_runs_pending", "Runs that wait", labels, counts)
+        labels = ("job_name", "reason")
+        yield gauge("decube_job_runs_pending", "Runs that wait", labels, pending)
         yield gauge("decube_job_oldest_pending_seconds", "Age of the oldest of them", labels, ages)
         help_text = "Unfinished runs that have left the queue"
         yield gauge("decube_job_runs_active", help_text, ("job_name", "kind", "state"), active)

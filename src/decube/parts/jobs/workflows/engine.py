@@ -88,7 +88,7 @@ class WorkflowEngine:
         """Return the number of steps that await approval, by job."""
         return Counter(
             entry.view.spec.job
-            for entry in self._runs.entries()
+            for entry in self._runs.select("state", "RUNNING")
             for step in entry.view.status.steps
             if step.state == "AWAITING_APPROVAL"
         )

@@ -392,7 +392,7 @@ class Router:
         if request.path.rstrip("/") == "/openapi/v2":
             return await self._serve_openapi_v2(request)
         if request.path in METRICS_PATHS:
-            return self.prometheus.handle(request.path)
+            return await self.prometheus.handle(request.path)
         if request.path == KEYS_PATH:
             keys = json_response(self._token_key.public_jwks())
             return Response(200, keys.body, b"application/jwk-set+json")

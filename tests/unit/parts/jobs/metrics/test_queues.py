@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from prometheus_client import CollectorRegistry, generate_latest
+from prometheus_client import CollectorRegistry
+from tests.support.cost import longest_stall
 from tests.support.jobs.executors import FakeExecutor, catch_up, dispatching
 from tests.support.jobs.queued_runs import queue
 from tests.support.store.backends import embedded
 
 from decube.kit.clock import SystemClock
+from decube.kit.metrics import render_metrics
 from decube.parts.jobs.metrics.queues import QueueMetrics
 from decube.parts.jobs.runs.storage import RUNS
 from decube.parts.jobs.types import Retries, Task
@@ -31,7 +33,7 @@ async def test_pending_runs_have_their_reasons() -> None:
 
         registry = CollectorRegistry()
         registry.register(QueueMetrics(dispatcher, dict, SystemClock()))
-        page = generate_latest(registry).decode().splitlines()
+        page = (await render_metrics(registry)).decode().splitlines()
     assert {
         'decube_job_runs_pending{job_name="flaky",reason="backoff"} 1.0',
         'decube_job_runs_pending{job_name="alone",reason="limit"} 2.0',
@@ -41,3 +43,13 @@ async def test_pending_runs_have_their_reasons() -> None:
         'decube_executor_capacity{executor="e1",runtime="process"} 2.0',
         'decube_executor_runs{executor="e1",runtime="process"} 1.0',
     } <= set(page)
+
+
+async def test_other_tasks_run_while_a_scrape_counts_runs() -> None:
+    """Each scrape blocked the server while it visited all pending runs."""
+    async with embedded() as store, dispatching(store) as dispatcher:
+        await queue(store, 2000)
+        await catch_up(store, dispatcher)
+        registry = CollectorRegistry()
+        registry.register(QueueMetrics(dispatcher, dict, SystemClock()))
+        assert await longest_stall(lambda: render_metrics(registry)) < 0.7

@@ -32,13 +32,16 @@ class MetricsHandler:
         self._readiness = readiness
         self._flow_control = flow_control
 
-    def handle(self, path: str) -> Response:
+    async def handle(self, path: str) -> Response:
         """Serve `/metrics` or `/metrics/slis` in Prometheus' text format."""
-        body = self._render_metrics() if path == "/metrics" else self._render_health_check_metrics()
+        if path == "/metrics":
+            body = await self._render_metrics()
+        else:
+            body = self._render_health_check_metrics()
         return Response(_OK, body, MEDIA_TYPE.encode())
 
-    def _render_metrics(self) -> bytes:
-        text, page = render_metrics(self.registry), MetricsPage()
+    async def _render_metrics(self) -> bytes:
+        text, page = await render_metrics(self.registry), MetricsPage()
         page.add("kubernetes_build_info", "The version of Kubernetes", [(BUILD_INFO_LABELS, 1)])
         self._flow_control.add_priority_level_metrics(page)
         # Rules for availability read the durations under a second name. A copy costs requests
