@@ -19,7 +19,7 @@ from decube.kit.tasks import wait_for_any
 from decube.model.names import quoted
 from decube.parts.jobs.api.rest.executors import executor_view_of
 from decube.parts.jobs.api.rest.runs import WAIT_S_MAX, RunCreation, run_view_of
-from decube.parts.jobs.api.rest.schedules import NEXT_TIMES, schedule_view_of
+from decube.parts.jobs.api.rest.schedules import NEXT_TIMES, format_times, schedule_view_of
 from decube.parts.jobs.api.rest.steps import run_steps_of
 from decube.parts.jobs.api.rest.triggers import trigger_response, trigger_view_of
 from decube.parts.jobs.runs.history import RunQuery
@@ -349,7 +349,7 @@ class ScheduleRpcHandlers:
         return pb.ScheduleResponse(schedule=self._to_protobuf(schedule, NEXT_TIMES))
 
     def _to_protobuf(self, schedule: Schedule, times: int) -> pb.Schedule:
-        view = schedule_view_of(schedule, self._schedules.next_times(schedule, times))
+        view = schedule_view_of(schedule, format_times(self._schedules.next_times(schedule, times)))
         return _to_proto(view, pb.Schedule)
 
 

@@ -169,10 +169,10 @@ class ScheduleService:
             warnings.append(f"the schedules of the job were not checked: {error.message}")
         return warnings[:_WARNINGS_MAX]
 
-    def next_times(self, schedule: Schedule, count: int) -> Sequence[datetime]:
+    def next_times(self, schedule: Schedule, count: int, days: int = 0) -> Sequence[datetime]:
         """Return a schedule's next launch times, in its time zone."""
         zone = parse_zone(schedule.spec.time_zone)
-        times = next_times(schedule, self._clock.now(), count)
+        times = next_times(schedule, self._clock.now(), count, days)
         try:
             return [time.astimezone(zone) for time in times]
         except OverflowError:  # the local date is after the year 9999

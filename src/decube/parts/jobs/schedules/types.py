@@ -151,12 +151,14 @@ def times_before(schedule: Schedule, due: datetime, count: int) -> list[datetime
     return list(islice(takewhile(lambda time: time < due, times), count))
 
 
-def next_times(schedule: Schedule, now: datetime, count: int) -> list[datetime]:
-    """Return up to `count` launch times after `now`."""
+def next_times(schedule: Schedule, now: datetime, count: int, days: int = 0) -> list[datetime]:
+    """Return up to `count` launch times after `now`. With `days`, only the first can be later."""
     spec = schedule.spec
     if spec.paused:
         return []
     if spec.cron:
-        return list(islice(parse_cron(spec.cron, spec.time_zone).after(now), count))
+        times = islice(parse_cron(spec.cron, spec.time_zone).after(now), count)
+        first = list(islice(times, 1))
+        return [*first, *takewhile(lambda time: not days or (time - now).days < days, times)]
     date = datetime.fromisoformat(spec.at)
     return [date] if date > now else []

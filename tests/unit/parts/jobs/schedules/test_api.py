@@ -97,3 +97,18 @@ async def test_a_wrong_expression_is_rejected_with_its_field() -> None:
         assert "the hour '25' is wrong: use 0-23" in str(wrong)
         unknown = await call(client, "POST", "", 422, json=NIGHTLY | {"crom": "@daily"})
         assert "did you mean cron" in str(unknown)
+
+
+async def test_a_list_can_end_the_next_times_after_some_days() -> None:
+    """For its calendar of a week, the web page had 200 days of each daily schedule computed."""
+    async with served() as (client, _):
+        changes = ({}, {"cron": "@yearly"}, {"time_zone": "UTC"}, {"paused": True})
+        for name, change in zip("abcd", changes, strict=True):
+            await call(client, "POST", "", 201, json={**NIGHTLY, "name": name, **change})
+        listed = (await call(client, "GET", "?next=200&next_days=2"))["schedules"]
+        assert [schedule["next"] for schedule in listed] == [
+            ["2026-01-02T03:00:00+01:00", "2026-01-03T03:00:00+01:00"],
+            ["2027-01-01T00:00:00+01:00"],
+            ["2026-01-02T03:00:00+00:00", "2026-01-03T03:00:00+00:00"],
+            [],
+        ]

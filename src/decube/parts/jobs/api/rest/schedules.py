@@ -36,6 +36,9 @@ NextCount = Annotated[
         "The number of next times of each schedule; 0 means 1.", name="next", maximum=NEXT_TIMES_MAX
     ),
 ]
+NextDays = Annotated[
+    int, Query("Leave out next times beyond so many days, except the first; 0 means no limit.")
+]
 
 
 class ScheduleCreation(ScheduleChange, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -103,7 +106,12 @@ class ScheduleTriggered(msgspec.Struct, frozen=True):
     id: str
 
 
-def schedule_view_of(schedule: Schedule, upcoming: Sequence[datetime]) -> ScheduleView:
+def format_times(times: Sequence[datetime]) -> list[str]:
+    """Format launch times for the API, with the offsets of their time zone."""
+    return [time.isoformat(timespec="seconds") for time in times]
+
+
+def schedule_view_of(schedule: Schedule, upcoming: list[str]) -> ScheduleView:
     """Convert a stored schedule and its next launch times to the API representation."""
     meta, spec, status = schedule.metadata, schedule.spec, schedule.status
     return ScheduleView(
@@ -117,7 +125,7 @@ def schedule_view_of(schedule: Schedule, upcoming: Sequence[datetime]) -> Schedu
         catch_up_seconds=spec.catch_up_seconds,
         paused=spec.paused,
         user=spec.user,
-        next=[time.isoformat(timespec="seconds") for time in upcoming],
+        next=upcoming,
         last_time=status.last_time,
         last_run=status.last_run,
         last_reason=status.last_reason,
@@ -139,7 +147,11 @@ class ScheduleRoutes:
 
     @get("/api/v1/schedules", needs("list", "schedules"), errors=(410, *STORE_ERRORS))
     async def list_schedules(
-        self, limit: Limit = 0, continue_token: ContinueToken = "", next_count: NextCount = 0
+        self,
+        limit: Limit = 0,
+        continue_token: ContinueToken = "",
+        next_count: NextCount = 0,
+        next_days: NextDays = 0,
     ) -> ScheduleList:
         """List schedules."""
         page = await self._schedules.list(limit, continue_token)
@@ -147,10 +159,14 @@ class ScheduleRoutes:
         if count > NEXT_TIMES_MAX:
             raise Invalid(f"next is above {NEXT_TIMES_MAX}", field="next")
         views: list[ScheduleView] = []
+        times: dict[tuple[object, ...], list[str]] = {}  # many schedules have the same timing
         for schedule in page.items:
             if len(views) * count % _TIMES_PER_YIELD < count:
                 await asyncio.sleep(0)
-            views.append(schedule_view_of(schedule, self._schedules.next_times(schedule, count)))
+            spec = schedule.spec
+            if (timing := (spec.cron, spec.at, spec.time_zone, spec.paused)) not in times:
+                times[timing] = format_times(self._schedules.next_times(schedule, count, next_days))
+            views.append(schedule_view_of(schedule, times[timing]))
         return ScheduleList(
             views, len(views), page.continue_token, page.unreadable, page.unreadable_names
         )
@@ -233,5 +249,5 @@ class ScheduleRoutes:
         return ScheduleTriggered(run_id)
 
     def _to_response(self, schedule: Schedule) -> ScheduleFound:
-        upcoming = self._schedules.next_times(schedule, NEXT_TIMES)
+        upcoming = format_times(self._schedules.next_times(schedule, NEXT_TIMES))
         return ScheduleFound(schedule_view_of(schedule, upcoming))

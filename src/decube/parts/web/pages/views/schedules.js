@@ -18,7 +18,8 @@ const NEXT_MAX = 200;
 const TIME = new Intl.DateTimeFormat([], { hour: "2-digit", minute: "2-digit" });
 
 export function Schedules() {
-  const schedules = useSource(list("schedules", `next=${NEXT_MAX}`));
+  // The calendar moves on at midnight, but the list is read only after a change, such as a launch.
+  const schedules = useSource(list("schedules", `next=${NEXT_MAX}&next_days=${2 * DAYS + 1}`));
   const mayRun = useAllowedOwn("create", "runs");
   const task = useTask();
   const [started, setStarted] = useState("");
