@@ -70,8 +70,8 @@ _ROOT_CA_ANNOTATIONS: Final = {
     "kubernetes.default.svc. No other usage is guaranteed across distributions of Kubernetes "
     "clusters."
 }
-_ACCOUNT_CACHE_GRACE: Final = timedelta(seconds=10)
-"""How long a new token Secret waits for its ServiceAccount to appear in the cache."""
+_ACCOUNT_GRACE: Final = timedelta(seconds=10)
+"""How long a new token Secret waits for its ServiceAccount to be created."""
 _ACCOUNT_POLL_S: Final = 1.0
 
 
@@ -188,7 +188,7 @@ class ServiceAccountTokenController(Controller[Secret]):
         account = snapshot.get(SERVICE_ACCOUNTS, namespace, account_name)
         if account is None or account_uid not in ("", uid_of(account)):
             age = snapshot.now - datetime.fromisoformat(secret["metadata"]["creationTimestamp"])
-            if age < _ACCOUNT_CACHE_GRACE:
+            if age < _ACCOUNT_GRACE:
                 return ReconcilePlan(requeue_after_s=_ACCOUNT_POLL_S)
             return ReconcilePlan([plan_delete(secret)])
         stored, values = secret.get("data", {}), {"ca.crt": self._ca_certificate}
@@ -204,7 +204,8 @@ class ServiceAccountTokenController(Controller[Secret]):
             current = with_annotations(current, {ACCOUNT_UID_ANNOTATION: uid_of(account)})
             return {**current, "data": {**current.get("data", {}), **data}}
 
-        return ReconcilePlan([plan_update(secret, mutate)])
+        # With the uid of a former account, the Secret would be deleted.
+        return ReconcilePlan([plan_update(secret, mutate)], is_irreversible=not account_uid)
 
 
 class _DeletedTokenSecret(NamedTuple):

@@ -119,7 +119,12 @@ class DaemonSetController(Controller[DaemonSet]):
             for pod in rollout.pods_to_delete
             if pod.is_terminal
         ]
-        return ReconcilePlan(steps, shortest_requeue_delay_s(filter(None, delays_s)), events)
+        return ReconcilePlan(
+            steps,
+            shortest_requeue_delay_s(filter(None, delays_s)),
+            events,
+            is_irreversible=history.has_new_collision,
+        )
 
 
 def _new_daemon_pod(daemon_set: DaemonSet, node_name: str, revision_hash: str) -> Pod:

@@ -96,7 +96,7 @@ class DeploymentController(Controller[Deployment]):
                 set_new_replica_set_annotations(deployment, new, old)
                 if snapshot.get(REPLICA_SETS, *key_of(new.obj)) is not None:
                     steps += _plan_collision_count_increment(deployment)
-                    return ReconcilePlan(steps, _CREATE_RETRY_S)
+                    return ReconcilePlan(steps, _CREATE_RETRY_S, is_irreversible=True)
             rollout.advance_rollout(deployment, new, old)
 
         state = DeploymentWithReplicaSets(deployment, new, old, is_rolling, snapshot.last_rejection)

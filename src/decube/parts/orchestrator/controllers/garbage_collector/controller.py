@@ -131,9 +131,11 @@ class GarbageCollectorController(CustomQueueController[bytes]):
         # An owner is written before any reference to it. If it is missing now, it was deleted.
         revision = entry.row.mod_revision or await context.registry.current_store_revision()
         await self._graph.wait_for_revision(revision)
-        entry = self._graph.get(key)
+        awaited, entry = entry.view, self._graph.get(key)
         if entry is None:
             return None
+        if entry.view != awaited:
+            return 0.0  # The graph may still lack its new owners, or the dependents to orphan.
         if self._must_deletion_await_informer_sync(entry.view):
             return _AGGREGATED_RETRY_S
         steps = plan_garbage_collection(entry, self._graph)

@@ -20,7 +20,6 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
     EventToRecord,
     ReconcilePlan,
     Step,
-    UpdateStep,
     attach_events_to_api_write,
     plan_delete,
     plan_update,
@@ -123,12 +122,17 @@ def _plan_marking_pods_not_ready(
     pods: list[Pod], state: _NodeEvictionState, now: str
 ) -> Iterator[Step]:
     """Plan setting `Ready` to False on an unreachable node's pods, so that Services drop them."""
+
+    def mark(version: str, current: Pod) -> Pod:
+        state.marked_not_ready[uid_of(current)] = version  # Not earlier: plans can be discarded.
+        return _with_pod_condition(
+            {"type": "Ready", "status": "False", "lastTransitionTime": now}, current
+        )
+
     for pod in filter(is_ready, pods):
         version = pod["metadata"]["resourceVersion"]
-        if state.marked_not_ready.setdefault(uid_of(pod), version) == version:
-            yield _plan_pod_condition_update(
-                pod, {"type": "Ready", "status": "False", "lastTransitionTime": now}
-            )
+        if state.marked_not_ready.get(uid_of(pod), version) == version:
+            yield plan_update(pod, partial(mark, version), "status")
 
 
 def _plan_taint_evictions(
@@ -169,16 +173,14 @@ def _plan_pod_delete_for_taint(pod: Pod, now: str) -> Step:
         "DeletionByTaintManager", "Taint manager: deleting due to NoExecute taint"
     )
     disruption = with_observed_generation({**disruption, "lastTransitionTime": now}, pod)
-    updates = [] if is_terminal(pod) else [_plan_pod_condition_update(pod, disruption)]
+    mutate = partial(_with_pod_condition, disruption)
+    updates = [] if is_terminal(pod) else [plan_update(pod, mutate, "status")]
     message = f"Marking for deletion Pod {namespace_of(pod)}/{name_of(pod)}"
     evicted = EventToRecord("TaintManagerEviction", message, involved_object=pod)
     return attach_events_to_api_write(plan_delete(pod, after=updates), on_success=evicted)
 
 
-def _plan_pod_condition_update(pod: Pod, condition: PodCondition) -> UpdateStep[Pod]:
-    def mutate(current: Pod) -> Pod:
-        status = current.get("status", {})
-        conditions = with_condition(status.get("conditions"), condition)
-        return {**current, "status": {**status, "conditions": conditions}}
-
-    return plan_update(pod, mutate, "status")
+def _with_pod_condition(condition: PodCondition, pod: Pod) -> Pod:
+    status = pod.get("status", {})
+    conditions = with_condition(status.get("conditions"), condition)
+    return {**pod, "status": {**status, "conditions": conditions}}

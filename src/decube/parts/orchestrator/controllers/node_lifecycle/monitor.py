@@ -74,11 +74,10 @@ class NodeMonitorController(CustomQueueController[str]):
 
     async def _monitor_nodes_once(self, context: ControllerContext) -> bool:
         """Check the heartbeats of all nodes once, and return whether a node update was tried."""
-        registry, snapshot, now_s = (
-            context.registry,
-            context.new_cache_snapshot(),
-            context.clock.monotonic_s(),
-        )
+        if (now_s := context.clock.monotonic_s()) > self._health.next_expiry_s:
+            # The missing heartbeat may be in the store.
+            await context.wait_until_caches_are_current((NODES, LEASES))
+        registry, snapshot = context.registry, context.new_cache_snapshot()
         steps: list[Step] = []
         for batch in self._health.check_heartbeats_and_plan_updates(
             snapshot, now_s, registry.last_node_heartbeat_time_s

@@ -16,8 +16,9 @@ whose queue keys are not objects of one kind.
 
 from __future__ import annotations
 
+import asyncio
 from abc import ABC, abstractmethod
-from collections.abc import Hashable
+from collections.abc import Hashable, Iterable
 from typing import TYPE_CHECKING, Any, ClassVar, Generic, TypeAlias, TypeVar
 
 from typing_extensions import override
@@ -64,6 +65,14 @@ class ControllerContext:
     def watch_cache_of_kind(self, kind: ResourceKind) -> Cache[IndexedObjectFields]:
         """Return the watch cache of a kind."""
         return self.caches.for_kind(kind).cache
+
+    async def wait_until_caches_are_current(self, kinds: Iterable[ResourceKind]) -> None:
+        """Wait until the caches have all writes that were acknowledged before this call."""
+        revision = await self.registry.current_store_revision()
+        caches = map(self.watch_cache_of_kind, kinds)
+        await asyncio.gather(
+            *(cache.wait_until(revision) for cache in caches if not cache.has(revision))
+        )
 
     def new_cache_snapshot(
         self, last_rejection: str = "", summaries: Summaries | None = None

@@ -137,6 +137,7 @@ class ReconcilePlan(msgspec.Struct):
     they differ from those of the object's previous reconciliation. `debounce_s` batches watch
     events for longer than the controller usually does. `replan` is for writes that need a lock: a
     context manager that holds the lock and yields the writes to send instead of `steps`.
+    `is_irreversible` marks other writes that need current caches, as every delete does.
     """
 
     steps: list[Step] = msgspec.field(default_factory=list)
@@ -144,6 +145,12 @@ class ReconcilePlan(msgspec.Struct):
     events: list[EventToRecord] = msgspec.field(default_factory=list)
     debounce_s: float = 0.0
     replan: Callable[[], AbstractAsyncContextManager[list[Step]]] | None = None
+    is_irreversible: bool = False
+
+    @property
+    def needs_current_caches(self) -> bool:
+        """Whether a later plan could not undo this one, if a stale cache has misled it."""
+        return self.is_irreversible or DeleteStep in map(type, self.steps)
 
 
 def plan_update(

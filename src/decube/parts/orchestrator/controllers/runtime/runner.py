@@ -4,6 +4,10 @@ An object is reconciled only when the caches contain the writes of its previous 
 earlier leaders. Otherwise a controller would create the same missing pods twice. This replaces
 upstream's `ControllerExpectations`.
 
+One cache can be seconds behind another. So a plan that deletes, or is otherwise irreversible, waits
+until the controller's caches are current, and is made again if they have changed. This replaces
+most of upstream's live reads.
+
 A reconciliation reads all dependents of its object. The more work that was, the longer the pause
 before the next one, so that starting 1,000 pods does not take quadratic time.
 
@@ -38,7 +42,7 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
 )
 from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, CacheSnapshot
 from decube.parts.orchestrator.controllers.runtime.summaries import SummaryCache
-from decube.parts.orchestrator.model.metadata import ObjectKey
+from decube.parts.orchestrator.model.metadata import AnyObject, ObjectKey
 from decube.reconcile.informer import LIST_BATCH_SIZE, OLD_AND_NEW, EntryChange, list_and_watch
 from decube.reconcile.loop import DeniedWithTimer, ReconcileLoop
 from decube.store.types import Revision
@@ -246,7 +250,12 @@ class ControllerRunner(CustomQueueController[ObjectKey]):
         state.written_revisions, state.has_unknown_writes = {}, False
 
     async def _reconcile_and_send_writes(
-        self, key: ObjectKey, state: _PreviousReconcileResult, context: ControllerContext
+        self,
+        key: ObjectKey,
+        state: _PreviousReconcileResult,
+        context: ControllerContext,
+        *,
+        are_caches_current: bool = False,
     ) -> float | None:
         controller = self._controller
         snapshot = context.new_cache_snapshot(state.last_rejection, self._summaries.pop(key))
@@ -258,15 +267,35 @@ class ControllerRunner(CustomQueueController[ObjectKey]):
             del self._states[key]
             controller.drop_state_of_deleted_object(key)
             return None
+        changes = self._count_cache_changes(context)
         try:
             plan = await controller.reconcile(obj, snapshot, context)
         except Exception as error:
             context.record_event(obj, self._event_for_reconcile_error(error))
             raise
         self._summaries.put(key, snapshot.summaries)
+        if plan.needs_current_caches and not are_caches_current:
+            await context.wait_until_caches_are_current(self._kinds)
+            if self._count_cache_changes(context) != changes:
+                return await self._reconcile_and_send_writes(
+                    key, state, context, are_caches_current=True
+                )
         state.debounce_s = max(plan.debounce_s, controller.debounce_s_min)
         state.paused_until_s = _reconcile_throttled_until_s(controller, snapshot, context.clock)
+        return await self._apply_plan(obj, plan, state, context)
 
+    def _count_cache_changes(self, context: ControllerContext) -> int:
+        return sum(context.watch_cache_of_kind(kind).changes for kind in self._kinds)
+
+    async def _apply_plan(
+        self,
+        obj: AnyObject,
+        plan: ReconcilePlan,
+        state: _PreviousReconcileResult,
+        context: ControllerContext,
+    ) -> float | None:
+        """Send a plan's writes, record its events, and return the requeue delay."""
+        controller = self._controller
         if plan.replan is None:
             result = await send_api_writes(context.registry, plan.steps, controller.field_manager)
         else:

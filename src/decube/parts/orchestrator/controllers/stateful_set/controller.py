@@ -142,7 +142,12 @@ class StatefulSetController(Controller[StatefulSet]):
         if status != stateful_set.get("status"):
             steps.append(plan_status_update(stateful_set, status))
         delays_s = filter(None, rollout.seconds_until_available.values())
-        return ReconcilePlan(steps, shortest_requeue_delay_s(delays_s), rollout.events)
+        return ReconcilePlan(
+            steps,
+            shortest_requeue_delay_s(delays_s),
+            rollout.events,
+            is_irreversible=history.has_new_collision or rollout.changes_claim_owners,
+        )
 
 
 class _StatefulSetRolloutPlanner:
@@ -160,6 +165,8 @@ class _StatefulSetRolloutPlanner:
         self._is_ordered = self._spec["podManagementPolicy"] != "Parallel"
         self._ordinals = desired_ordinals(stateful_set)
         self.events: list[EventToRecord] = []
+        self.changes_claim_owners = False
+        """If a new owner is already gone, the garbage collector deletes the claim."""
         self._claim_updates_by_pod: dict[str, list[UpdateStep[PersistentVolumeClaim]]] = {}
         self._pods = {
             ordinal: pod
@@ -186,6 +193,7 @@ class _StatefulSetRolloutPlanner:
     def plan_pod_and_claim_writes(self) -> list[Step]:
         """Plan the owners of the PVCs, and the next step of scaling or of the rolling update."""
         self._plan_claim_owner_updates()
+        self.changes_claim_owners = bool(self._claim_updates_by_pod)
         steps = [*self._plan_claim_releases()]
         steps += self._plan_scaling_or_rolling_update()[:BURST_REPLICAS]
         return [*chain.from_iterable(self._claim_updates_by_pod.values()), *steps]

@@ -159,9 +159,9 @@ class ClaimBindingController(Controller[PersistentVolumeClaim]):
         if last_try and last_try[0] == name_of(volume):
             delay_s = min(2 * last_try[1], _RETRY_S_MAX)
         self._last_tries[key_of(claim)] = name_of(volume), delay_s
-        return ReconcilePlan(
-            _plan_next_pv_pvc_binding_step(claim, volume).steps, requeue_after_s=delay_s
-        )
+        plan = _plan_next_pv_pvc_binding_step(claim, volume)
+        plan.requeue_after_s = delay_s
+        return plan
 
 
 def _plan_prebound_claim_sync(
@@ -219,6 +219,9 @@ def _plan_provisioner_annotation(claim: PersistentVolumeClaim, provisioner: str)
     plan = ReconcilePlan(events=[EventToRecord("ExternalProvisioning", message)])
     annotations: dict[str, str] = dict.fromkeys(_PROVISIONER_ANNOTATIONS, provisioner)
     if not annotations.items() <= annotations_of(claim).items():
+        # The cache may lack a volume that is reserved for the claim. With a selected node, the
+        # scheduler has decided to provision, and a pod is waiting.
+        plan.is_irreversible = SELECTED_NODE not in annotations_of(claim)
         plan.steps.append(
             plan_update(claim, lambda current: with_annotations(current, annotations))
         )
@@ -240,7 +243,9 @@ def _plan_bound_claim_sync(
         event = warning_event("ClaimMisbound", message)
     if claim["status"]["phase"] == "Lost":
         return ReconcilePlan()
-    return ReconcilePlan([_plan_unbound_claim_status(claim, "Lost")], events=[event])
+    return ReconcilePlan(
+        [_plan_unbound_claim_status(claim, "Lost")], events=[event], is_irreversible=True
+    )
 
 
 def _plan_unbound_claim_status(claim: PersistentVolumeClaim, phase: str) -> Step:
@@ -254,7 +259,9 @@ def _plan_next_pv_pvc_binding_step(
 ) -> ReconcilePlan:
     """Return the next write that binds a claim to a volume that is free or reserved for it."""
     if volume["spec"].get("claimRef", {}).get("uid") != uid_of(claim):
-        return ReconcilePlan([plan_update(volume, partial(_with_claim_ref, claim=claim))])
+        return ReconcilePlan(
+            [plan_update(volume, partial(_with_claim_ref, claim=claim))], is_irreversible=True
+        )
     volume_name, requested_name = name_of(volume), claim["spec"].get("volumeName")
     if requested_name != volume_name or BIND_COMPLETED not in annotations_of(claim):
         annotations = {BIND_COMPLETED: "yes"}

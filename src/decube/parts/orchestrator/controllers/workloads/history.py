@@ -61,6 +61,7 @@ class ControllerRevisionHistory:
     `latest` has the owner's current template, and may be created by `steps`. `collision_count` is
     the new `status.collisionCount`: it grows if another object has the name of a new revision.
     `latest_hashes` includes those of duplicates of `latest`, which a restored backup can add.
+    `has_new_collision` is whether the count has grown: a wrong revision would replace all pods.
     """
 
     def __init__(self, owner: DaemonSet | StatefulSet, snapshot: CacheSnapshot) -> None:
@@ -70,6 +71,7 @@ class ControllerRevisionHistory:
         matching = [revision for revision in revisions if revision.get("data") == patch]
         highest = max(map(_revision_number, revisions), default=0)
         self.collision_count = owner.get("status", {}).get("collisionCount", 0)
+        self.has_new_collision = False
         if matching:
             self.latest = matching[-1]
             if _revision_number(self.latest) < highest:
@@ -79,6 +81,7 @@ class ControllerRevisionHistory:
             self.latest = new_revision(self.collision_count)
             while snapshot.get(CONTROLLER_REVISIONS, *key_of(self.latest)) is not None:
                 self.collision_count += 1
+                self.has_new_collision = True
                 self.latest = new_revision(self.collision_count)
             self.steps.append(CreateStep(CONTROLLER_REVISIONS, self.latest))
         self.latest_hashes = {*map(controller_revision_hash_label, matching or [self.latest])}
