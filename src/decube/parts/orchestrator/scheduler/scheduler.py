@@ -55,6 +55,8 @@ async def run_scheduler_with_restarts(
         while True:
             for kind in WATCHED_KINDS:
                 await caches.for_kind(kind).cache.wait_until_loaded()
+            # Without the last bindings of a former leader or run, full nodes would seem to be free.
+            await caches.for_kind(PODS).cache.wait_until(await registry.current_store_revision())
             status.failing.clear()
             try:
                 await Scheduler(caches, clock, binder, status).run()
