@@ -86,6 +86,8 @@ class DeleteOutcome(NamedTuple):
     obj: Object
     is_gone: bool
     stored_json: bytes = b""
+    revision: int = 0
+    """Of the write; 0 if there was none."""
 
 
 class ObjectDeleter:
@@ -249,7 +251,7 @@ def _delete_outcome_from_txn_result(
     if not isinstance(result, int):
         return result
     item["metadata"]["resourceVersion"] = str(result)
-    return DeleteOutcome(item, is_gone, stored_json)
+    return DeleteOutcome(item, is_gone, stored_json, result)
 
 
 def _stub_for_undecodable_object(

@@ -269,10 +269,11 @@ class Registry:
         async with (
             self.quotas.pause_quota_updates(namespace) if kind is RESOURCE_QUOTAS else nullcontext()
         ):
-            deleted, is_gone, client.stored_json = await self._deleter.delete(request, cached)
-        if self._listers is not None and not options.dry_run and (is_gone or client.stored_json):
-            self._listers.record_write_revision(kind, int(deleted["metadata"]["resourceVersion"]))
-        return cast("ObjectT", deleted), is_gone
+            outcome = await self._deleter.delete(request, cached)
+        if outcome.revision and self._listers is not None:
+            self._listers.record_write_revision(kind, outcome.revision)
+        client.stored_json = outcome.stored_json
+        return cast("ObjectT", outcome.obj), outcome.is_gone
 
     async def _purge_namespace_when_etcd_is_full(self, namespace: str) -> None:
         """Delete a namespace's objects directly, when etcd is too full to mark it terminating."""
