@@ -18,7 +18,7 @@ from decube.parts.orchestrator.model.conditions import (
 )
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES, PODS
-from decube.parts.orchestrator.model.metadata import ObjectKey, with_annotations
+from decube.parts.orchestrator.model.metadata import ObjectKey, uid_of, with_annotations
 from decube.parts.orchestrator.model.pods import DEFAULT_SCHEDULER
 from decube.parts.orchestrator.model.volumes import (
     BOUND_BY_CONTROLLER,
@@ -170,6 +170,8 @@ class Binder:
         condition = disruption_target_condition(PREEMPTION_REASON, message)
 
         def add_disruption_condition(pod: Pod) -> Pod:
+            if uid_of(pod) != uid:  # It was recreated, so the deletion fails.
+                return pod
             return {**pod, "status": _status_with_condition(pod, condition, now)}
 
         try:

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
 import structlog
 
-from decube.kit.errors import Compacted
+from decube.kit.backoff import Backoff
+from decube.kit.errors import Compacted, Unavailable
 from decube.kit.tasks import cooperative_batches, for_each_concurrently, wait_at_most
 from decube.parts.orchestrator.events import EventRecorder
 from decube.parts.orchestrator.model.kinds import PODS, ResourceKind
@@ -55,13 +57,24 @@ async def run_scheduler_with_restarts(
         while True:
             for kind in WATCHED_KINDS:
                 await caches.for_kind(kind).cache.wait_until_loaded()
-            # Without the last bindings of a former leader or run, full nodes would seem to be free.
-            await caches.for_kind(PODS).cache.wait_until(await registry.current_store_revision())
+            await _wait_for_earlier_bindings(registry, caches, clock)
             status.failing.clear()
             try:
                 await Scheduler(caches, clock, binder, status).run()
             except* Compacted:
                 _log.info("the scheduler's watch was compacted; relisting")
+
+
+async def _wait_for_earlier_bindings(
+    registry: Registry, caches: WatchCacheManager, clock: Clock
+) -> None:
+    """Wait for the bindings of a former leader or run, without which full nodes would seem free."""
+    backoff = Backoff(clock=clock)
+    while True:
+        with suppress(Unavailable):
+            await caches.for_kind(PODS).cache.wait_until(await registry.current_store_revision())
+            return
+        await backoff.pause()
 
 
 class Scheduler:
