@@ -106,14 +106,15 @@ class HeldCluster:
         self._kind, self._runner = controller.kind, ControllerRunner(controller)
         await self.reconcile("absent")
 
-    async def hold(self, kind: ResourceKind) -> None:
-        """Keep later writes from the cache of a kind."""
+    async def hold(self, kind: ResourceKind) -> HeldWatch:
+        """Keep later writes from the cache of a kind, and return its watch."""
         cache = self.caches.for_kind(kind).cache
         await self.sync()
         while cache.keys.key not in self.store.watches:  # noqa: ASYNC110
             await asyncio.sleep(0)
-        self.store.watches[cache.keys.key].is_open.clear()
-        self._held_kind = kind
+        self._held_kind, watch = kind, self.store.watches[cache.keys.key]
+        watch.is_open.clear()
+        return watch
 
     async def sync(self) -> None:
         """Wait until all caches but the held one are current."""

@@ -31,7 +31,7 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
 )
 from decube.parts.orchestrator.model.api import Namespace
 from decube.parts.orchestrator.model.kinds import API_SERVICES, JOBS, NAMESPACES, PODS
-from decube.parts.orchestrator.model.metadata import is_terminating, name_of
+from decube.parts.orchestrator.model.metadata import is_terminating, name_of, uid_of
 from decube.parts.orchestrator.model.namespaces import NAMESPACE_FINALIZER
 from decube.store.types import Revision
 
@@ -86,7 +86,9 @@ class NamespaceController(ObjectController[Namespace]):
         ]
         if steps and not snapshot.last_rejection:
             return ReconcilePlan(steps, _DELETION_POLL_S)
-        aggregated = None if pods or steps else await self._delete_aggregated_api_objects(name)
+        aggregated = (
+            None if pods or steps else await self._delete_aggregated_api_objects(namespace, context)
+        )
         remaining = RemainingNamespaceContent() if aggregated is None else aggregated
         for entry in content:
             remaining.add(graph.kind_of_storage_key(entry.row.key), entry.view.finalizers)
@@ -107,16 +109,21 @@ class NamespaceController(ObjectController[Namespace]):
         return ReconcilePlan(steps, poll_s)
 
     async def _delete_aggregated_api_objects(
-        self, namespace: str
+        self, namespace: Namespace, context: ControllerContext
     ) -> RemainingNamespaceContent | None:
         if not self._aggregator.servers:
+            return None
+        # These deletes are in no plan, so the runner does not wait for the cache.
+        await context.wait_until_caches_are_current([NAMESPACES])
+        current = context.new_cache_snapshot().get(NAMESPACES, "", name_of(namespace))
+        if current is None or uid_of(current) != uid_of(namespace):
             return None
         from decube.parts.orchestrator.controllers.namespace import (  # noqa: PLC0415
             aggregated_content,  # Most clusters have no extension server.
         )
 
         servers = self._aggregator.servers.values()
-        return await aggregated_content.delete_aggregated_api_objects(servers, namespace)
+        return await aggregated_content.delete_aggregated_api_objects(servers, name_of(namespace))
 
 
 def _plan_conditions_update(

@@ -74,7 +74,7 @@ class _LastObservedHeartbeat(NamedTuple):
 class NodeHealthTracker:
     """Tracks the heartbeats of all nodes, like upstream's `monitorNodeHealth`.
 
-    `next_expiry_s` is the monotonic time at which the next grace period ends without a heartbeat.
+    `next_expiry_s` is the monotonic time at which the first grace period ends without a heartbeat.
     `newly_not_ready` has the nodes that the last check found to be no longer ready.
     """
 
@@ -91,12 +91,18 @@ class NodeHealthTracker:
         return self._observations.keys()
 
     def check_heartbeats_and_plan_updates(
-        self, snapshot: CacheSnapshot, now_s: float, lease_renewed_s: Callable[[str], float]
+        self,
+        snapshot: CacheSnapshot,
+        now_s: float,
+        lease_renewed_s: Callable[[str], float],
+        *,
+        cache_age_s: float = 0.0,
     ) -> Iterator[list[Step]]:
         """Check all heartbeats, and yield the resulting node status and taint updates in batches.
 
         `lease_renewed_s` maps a node name to the time of its last Lease renewal that the API server
-        kept in memory instead of writing it to storage.
+        kept in memory instead of writing it to storage. The snapshot may lack the heartbeats of the
+        last `cache_age_s` seconds.
         """
         next_expiry_s = math.inf
         observations: dict[str, _LastObservedHeartbeat] = {}
@@ -128,9 +134,8 @@ class NodeHealthTracker:
                 continue
             grace_s = self._grace_s if seen.last_heartbeat_time else _NODE_STARTUP_GRACE_S
             expiry_s = max(seen.heartbeat_seen_s, lease_renewed_s(name)) + grace_s
-            if now_s <= expiry_s:
-                next_expiry_s = min(next_expiry_s, expiry_s)
-            else:
+            next_expiry_s = min(next_expiry_s, expiry_s)
+            if now_s - cache_age_s > expiry_s:
                 mutate = partial(_with_node_conditions_unknown, now=snapshot.timestamp)
                 steps.append(plan_update(snapshot.decode_full_object(cached), mutate, "status"))
         self._observations, self.next_expiry_s = observations, next_expiry_s

@@ -74,13 +74,14 @@ class NodeMonitorController(CustomQueueController[str]):
 
     async def _monitor_nodes_once(self, context: ControllerContext) -> bool:
         """Check the heartbeats of all nodes once, and return whether a node update was tried."""
-        if (now_s := context.clock.monotonic_s()) > self._health.next_expiry_s:
+        if (start_s := context.clock.monotonic_s()) > self._health.next_expiry_s:
             # The missing heartbeat may be in the store.
             await context.wait_until_caches_are_current((NODES, LEASES))
         registry, snapshot = context.registry, context.new_cache_snapshot()
+        now_s = context.clock.monotonic_s()
         steps: list[Step] = []
         for batch in self._health.check_heartbeats_and_plan_updates(
-            snapshot, now_s, registry.last_node_heartbeat_time_s
+            snapshot, now_s, registry.last_node_heartbeat_time_s, cache_age_s=now_s - start_s
         ):
             steps += batch
             await asyncio.sleep(0)

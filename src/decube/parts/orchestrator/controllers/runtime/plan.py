@@ -148,9 +148,9 @@ class ReconcilePlan(msgspec.Struct):
     is_irreversible: bool = False
 
     @property
-    def needs_current_caches(self) -> bool:
-        """Whether a later plan could not undo this one, if a stale cache has misled it."""
-        return self.is_irreversible or DeleteStep in map(type, self.steps)
+    def deleted_uids(self) -> set[str]:
+        """The uids of the objects that the plan deletes."""
+        return {step.uid for step in self.steps if isinstance(step, DeleteStep)}
 
 
 def plan_update(

@@ -65,6 +65,8 @@ _PAUSE_S_PER_DECODED_OBJECT: Final = 0.0002
 _DEBOUNCE_S: Final = attrgetter("debounce_s")
 _RESYNC_PAUSE_S: Final = 1.0
 _RESYNC_PAUSE_S_PER_OBJECT: Final = 0.01
+_REPLANS_MAX: Final = 3
+"""Steady changes must not postpone a plan forever."""
 _NAME_CONFLICT_RETRY_S: Final = 1.0
 _REJECTED_TIMER_S_MIN: Final = 5.0
 """A plan that polls repeats its rejected writes no more often than this."""
@@ -254,8 +256,7 @@ class ControllerRunner(CustomQueueController[ObjectKey]):
         key: ObjectKey,
         state: _PreviousReconcileResult,
         context: ControllerContext,
-        *,
-        are_caches_current: bool = False,
+        discarded: tuple[ReconcilePlan, ...] = (),
     ) -> float | None:
         controller = self._controller
         snapshot = context.new_cache_snapshot(state.last_rejection, self._summaries.pop(key))
@@ -274,11 +275,11 @@ class ControllerRunner(CustomQueueController[ObjectKey]):
             context.record_event(obj, self._event_for_reconcile_error(error))
             raise
         self._summaries.put(key, snapshot.summaries)
-        if plan.needs_current_caches and not are_caches_current:
+        if _must_wait_for_caches(plan, discarded):
             await context.wait_until_caches_are_current(self._kinds)
             if self._count_cache_changes(context) != changes:
                 return await self._reconcile_and_send_writes(
-                    key, state, context, are_caches_current=True
+                    key, state, context, (*discarded, plan)
                 )
         state.debounce_s = max(plan.debounce_s, controller.debounce_s_min)
         state.paused_until_s = _reconcile_throttled_until_s(controller, snapshot, context.clock)
@@ -334,6 +335,15 @@ class ControllerRunner(CustomQueueController[ObjectKey]):
         cause = error.message if isinstance(error, DecubeError) else repr(error)
         message = f"the controller {self._controller.name} cannot reconcile this object: {cause}"
         return warning_event("ReconcileFailed", message)
+
+
+def _must_wait_for_caches(plan: ReconcilePlan, discarded: tuple[ReconcilePlan, ...]) -> bool:
+    """Return whether a plan needs current caches, after the waits of the `discarded` plans."""
+    if not discarded:
+        return plan.is_irreversible or bool(plan.deleted_uids)
+    # During a wait, one cache can get ahead of another again, and cause new deletes.
+    new_uids = plan.deleted_uids.difference(*(earlier.deleted_uids for earlier in discarded))
+    return bool(new_uids) and len(discarded) < _REPLANS_MAX
 
 
 def _reconcile_throttled_until_s(

@@ -168,6 +168,27 @@ async def test_a_removed_taint_evicts_no_later_pod() -> None:
         assert not is_terminating(await cluster.get(PODS, "a"))
 
 
+async def test_a_taint_that_is_removed_during_the_wait_evicts_no_later_pod() -> None:
+    async with held_cluster() as cluster:
+        await cluster.create(NODES, "a", spec={"taints": [TAINT]})
+        await cluster.create(PODS, "old", spec=pod_spec(nodeName="a"))
+        await cluster.start(manager.NodeLifecycleController())
+        watch, is_awaited = await cluster.hold(NODES), asyncio.Event()
+        watch.on_progress_request = is_awaited.set
+        await cluster.patch(NODES, "a", "metadata", labels={"a": "b"})
+        await watch.is_holding.wait()
+        reconciliation = asyncio.create_task(cluster.reconcile("a"))
+        await is_awaited.wait()
+        await cluster.patch(NODES, "a", "spec", taints=[])
+        await cluster.create(PODS, "new", spec=pod_spec(nodeName="a"))
+        await cluster.sync()
+        watch.is_open.set()  # For the batch with the label only.
+        watch.is_open.clear()
+        watch.on_progress_request = watch.is_open.set
+        await reconciliation
+        assert not is_terminating(await cluster.get(PODS, "new"))
+
+
 async def test_a_pod_with_a_new_toleration_stays_but_is_marked_not_ready() -> None:
     async with held_cluster() as cluster:
         await cluster.create(NODES, "a", spec={"taints": [TAINT]})
@@ -253,6 +274,26 @@ async def test_a_node_with_a_stored_heartbeat_stays_ready() -> None:
         await cluster.hold(kinds.LEASES)
         await cluster.clock.advance(41)
         await cluster.create(kinds.LEASES, "a", metadata={"namespace": NODE_LEASE_NAMESPACE})
+        await monitor.reconcile("nodes", cluster.context)
+        assert ready_condition_status(await cluster.get(NODES, "a")) == "True"
+
+
+async def test_a_heartbeat_counts_from_the_end_of_a_long_wait() -> None:
+    async with held_cluster() as cluster:
+        ready = READY | {"lastHeartbeatTime": rfc3339(cluster.clock.now())}
+        await cluster.create(NAMESPACES, NODE_LEASE_NAMESPACE)
+        await cluster.create(NODES, "a", status={"conditions": [ready]})
+        monitor = manager.NodeMonitorController(grace_s=40)
+        await monitor.reconcile("nodes", cluster.context)
+        watch, is_awaited = await cluster.hold(kinds.LEASES), asyncio.Event()
+        watch.on_progress_request = is_awaited.set
+        await cluster.clock.advance(41)
+        await cluster.create(kinds.LEASES, "a", metadata={"namespace": NODE_LEASE_NAMESPACE})
+        waiting = asyncio.create_task(monitor.reconcile("nodes", cluster.context))
+        await is_awaited.wait()
+        await cluster.clock.advance(41)
+        watch.is_open.set()
+        await waiting
         await monitor.reconcile("nodes", cluster.context)
         assert ready_condition_status(await cluster.get(NODES, "a")) == "True"
 
