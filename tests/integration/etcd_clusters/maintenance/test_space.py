@@ -63,7 +63,8 @@ def test_a_full_database_accepts_writes_again(tmp_path: Path) -> None:
             return False
 
         wait_until(is_full, "the database is full")
-        wait_until(lambda: not is_full(), "the cluster accepts writes again")
+        # The first try keeps these revisions. If it frees too little, the next comes 60 s later.
+        wait_until(lambda: not is_full(), "the cluster accepts writes again", limit_s=90)
         wait_until(lambda: not leader.call("maintenance/alarm").get("alarms"), "no alarm is left")
 
 
