@@ -57,15 +57,17 @@ def test_a_full_database_accepts_writes_again(tmp_path: Path) -> None:
 
         def is_full() -> bool:
             try:
-                leader.put("large", "x" * MEGABYTE)
+                for _ in range(16):
+                    leader.put("large", "x" * (MEGABYTE // 16))
             except HTTPError:
                 return True
             return False
 
         wait_until(is_full, "the database is full")
-        # The first try keeps these revisions. If it frees too little, the next comes 60 s later.
-        wait_until(lambda: not is_full(), "the cluster accepts writes again", limit_s=90)
+        wait_until(lambda: not is_full(), "the cluster accepts writes again")
         wait_until(lambda: not leader.call("maintenance/alarm").get("alarms"), "no alarm is left")
+        # Although only recent revisions had filled it, which a compaction usually keeps.
+        assert database_bytes(leader) < 8 * MEGABYTE
 
 
 def test_a_database_that_needs_its_space_is_reported_until_keys_are_deleted(tmp_path: Path) -> None:

@@ -29,8 +29,9 @@ if TYPE_CHECKING:
     from decube.parts.etcd_clusters.lifecycle import MemberLifecycle
     from decube.parts.etcd_clusters.machine.context import ManagerContext
 
-# Kept by the first compaction, so that briefly interrupted watches can resume.
-REVISIONS_KEPT: Final = 1000
+# Kept so that briefly interrupted watches can resume, unless the database stays nearly full.
+_REVISIONS_KEPT: Final = 1000
+_NEARLY_FULL_SHARE: Final = 0.8
 _NOSPACE_BACKOFF: Final = BackoffPolicy(initial_s=60.0, max_s=3600.0, jitter=0.0)
 _BACKOFF_RESET_S: Final = 3600.0
 # While writes are rejected, a little space is worth it. Every file has a few free pages.
@@ -67,7 +68,8 @@ class AlarmHandler:
         now_s = clock.monotonic_s()
         if now_s < self._retry_s:
             if any(needs_defragmentation(member.status, _RECLAIMABLE) for member in state.members):
-                await self._defragment_and_disarm(state)
+                await self._defragment(state)
+                await self._disarm_nospace_alarm(state)
                 return ""
             return (
                 "the database is full again: delete keys and compact, or raise "
@@ -75,17 +77,25 @@ class AlarmHandler:
             )
         if self._freed_s is not None and now_s - self._freed_s > _BACKOFF_RESET_S:
             self._backoff.reset()
-        await self._compact()
-        await self._defragment_and_disarm(state)
+        await self._make_room(state)
+        await self._disarm_nospace_alarm(state)
         self._freed_s = clock.monotonic_s()
         delay_s = self._backoff.next_delay_s()
         self._retry_s = self._freed_s + delay_s
         self._retry_time = f"{clock.now() + timedelta(seconds=delay_s):%T} UTC"
         return ""
 
-    async def _compact(self) -> None:
+    async def _make_room(self, state: ClusterState) -> None:
+        options = self._context.options
+        for kept in (0,) if self._backoff.failures else (_REVISIONS_KEPT, 0):
+            await self._compact(kept)
+            await self._defragment(state)
+            status = await self._context.etcd.status(options.local_url)
+            if status.db_size < _NEARLY_FULL_SHARE * options.member.tuning.quota_bytes:
+                return
+
+    async def _compact(self, kept: int) -> None:
         context, url = self._context, self._context.options.local_url
-        kept = 0 if self._backoff.failures else REVISIONS_KEPT
         status = await context.etcd.status(url)
         try:
             await context.etcd.compact(url, max(1, status.header.revision - kept))
@@ -93,11 +103,14 @@ class AlarmHandler:
             # The history was already compacted beyond this revision.
             _log.debug("nothing to compact", error=error.message)
 
-    async def _defragment_and_disarm(self, state: ClusterState) -> None:
+    async def _defragment(self, state: ClusterState) -> None:
         context, url = self._context, self._context.options.local_url
         followers = [member.client_urls for member in state.others if member.status is not None]
         for urls in (*followers, (url,)):
             await first_response(urls, context.etcd.defragment)
+
+    async def _disarm_nospace_alarm(self, state: ClusterState) -> None:
+        context, url = self._context, self._context.options.local_url
         for alarm in state.alarms:
             await context.etcd.disarm(url, alarm.member_id, alarm.alarm)
         await context.events.record("made room in the database", "the alarm NOSPACE has ended")
