@@ -89,7 +89,7 @@ def new_controllers(caches: WatchCacheManager, config: ControllerConfig) -> list
         CertificateCleanerController(),
         CertificateSigningController(config.user_certificates),
         ClaimBindingController(),
-        ClaimProtectionController(caches),
+        ClaimProtectionController(),
         ClusterRoleAggregationController(),
         CronJobController(),
         DaemonSetController(),

@@ -50,14 +50,11 @@ from decube.parts.orchestrator.registry.admission.plugins.storage import (
     CLAIM_FINALIZER,
     VOLUME_FINALIZER,
 )
-from decube.store.types import Revision
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, CacheSnapshot
-    from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
-    from decube.parts.orchestrator.registry.service import Registry
 
 _UNREADABLE_POD_RETRY_S: Final = 2.0
 
@@ -83,9 +80,6 @@ class ClaimProtectionController(Controller[PersistentVolumeClaim]):
     watches = (Watch(PODS, _map_pod_to_claims, _may_pod_event_affect_pvc_use),)
     runs_on_full_store = True
 
-    def __init__(self, caches: WatchCacheManager) -> None:
-        self._caches = caches
-
     @override
     def plan(self, claim: PersistentVolumeClaim, snapshot: CacheSnapshot) -> ReconcilePlan:
         if not is_terminating(claim) or not has_finalizer(claim, CLAIM_FINALIZER):
@@ -99,15 +93,8 @@ class ClaimProtectionController(Controller[PersistentVolumeClaim]):
                 return ReconcilePlan(
                     steps, _UNREADABLE_POD_RETRY_S, [warning_event("UnreadablePod", message)]
                 )
-
-        async def is_claim_unused(registry: Registry) -> bool:
-            revision = Revision(await registry.current_store_revision())
-            await self._caches.for_kind(PODS).cache.wait_until(revision)
-            return not _is_claim_in_use(claim, snapshot)
-
-        return ReconcilePlan(
-            [*steps, plan_finalizer_removal(claim, CLAIM_FINALIZER, is_claim_unused)]
-        )
+        steps.append(plan_finalizer_removal(claim, CLAIM_FINALIZER))
+        return ReconcilePlan(steps, is_irreversible=True)
 
 
 def _plan_finalizer_restoration(obj: AnyObjectT, finalizer: str) -> ReconcilePlan:

@@ -327,3 +327,16 @@ async def test_a_pod_that_is_adopted_while_the_garbage_collector_waits_stays() -
         watch.is_open.clear()
         await collecting
         assert await names(cluster, PODS) == ["a"]
+
+
+async def test_a_deleted_claim_stays_for_a_new_pod() -> None:
+    async with held_cluster() as cluster:
+        protected = {"finalizers": ["kubernetes.io/pvc-protection"]}
+        await cluster.create(CLAIMS, "data", metadata=protected, spec=claim_spec())
+        await cluster.start(manager.ClaimProtectionController())
+        await cluster.hold(PODS)
+        volume = {"name": "data", "persistentVolumeClaim": {"claimName": "data"}}
+        await cluster.create(PODS, "a", spec=pod_spec(nodeName="a", volumes=[volume]))
+        await cluster.delete(CLAIMS, "data")
+        await cluster.reconcile("data")
+        assert await names(cluster, CLAIMS) == ["data"]

@@ -6,7 +6,6 @@ from datetime import UTC, datetime
 
 import pytest
 from tests.support.orchestrator.controllers import Json, cluster, snapshot_of
-from tests.support.store.backends import embedded
 
 from decube.parts.orchestrator.controllers.runtime.plan import UpdateStep
 from decube.parts.orchestrator.controllers.volumes.ephemeral import EphemeralVolumeController
@@ -15,7 +14,6 @@ from decube.parts.orchestrator.controllers.volumes.protection import (
     VolumeProtectionController,
 )
 from decube.parts.orchestrator.model.kinds import NODES, PERSISTENT_VOLUME_CLAIMS, PODS
-from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 CLAIM = {"persistentVolumeClaim": {"claimName": "data"}}
@@ -36,7 +34,7 @@ def deleted(kind: str, finalizer: str, **fields: object) -> Json:
     ("volume", "node", "is_released"),
     [(CLAIM, "node-1", False), (CLAIM, "", True), ({"emptyDir": {}}, "node-1", True)],
 )
-async def test_a_claim_stays_while_a_pod_on_a_node_uses_it(
+def test_a_claim_stays_while_a_pod_on_a_node_uses_it(
     volume: Json, node: str, *, is_released: bool
 ) -> None:
     claim = deleted("PersistentVolumeClaim", "pvc-protection")
@@ -46,10 +44,7 @@ async def test_a_claim_stays_while_a_pod_on_a_node_uses_it(
         "metadata": {"name": "a", "namespace": "default", "uid": "2"},
         "spec": {"nodeName": node, "volumes": [{"name": "x", **volume}]},
     }
-    async with embedded() as store:
-        found = ClaimProtectionController(WatchCacheManager(store)).plan(
-            claim, snapshot_of(NOW, claim, pod)
-        )
+    found = ClaimProtectionController().plan(claim, snapshot_of(NOW, claim, pod))
     assert bool(found.steps) is is_released
 
 
@@ -85,31 +80,27 @@ async def test_foreground_deletion_of_a_pod_with_an_ephemeral_volume_ends() -> N
     ("kind", "finalizer"),
     [("PersistentVolumeClaim", "pvc-protection"), ("PersistentVolume", "pv-protection")],
 )
-async def test_a_lost_finalizer_comes_back(kind: str, finalizer: str) -> None:
+def test_a_lost_finalizer_comes_back(kind: str, finalizer: str) -> None:
     """After `kubectl replace`, storage that was in use could be deleted."""
     terminating = deleted(kind, finalizer)
     terminating["metadata"]["finalizers"] = []
     item = {**terminating, "metadata": {"name": "data", "namespace": "default", "uid": "1"}}
-    async with embedded() as store:
-        controllers = (
-            ClaimProtectionController(WatchCacheManager(store)),
-            VolumeProtectionController(),
-        )
-        (controller,) = (found for found in controllers if found.kind.kind == kind)
-        (step,) = controller.plan(item, snapshot_of(NOW, item)).steps
-        assert isinstance(step, UpdateStep)
-        protected = step.mutate(item)
-        assert protected["metadata"]["finalizers"] == [f"kubernetes.io/{finalizer}"]
-        assert step.mutate(terminating) == terminating
-        for settled in (protected, terminating):
-            assert not controller.plan(settled, snapshot_of(NOW, settled)).steps
+    controllers = (ClaimProtectionController(), VolumeProtectionController())
+    (controller,) = (found for found in controllers if found.kind.kind == kind)
+    (step,) = controller.plan(item, snapshot_of(NOW, item)).steps
+    assert isinstance(step, UpdateStep)
+    protected = step.mutate(item)
+    assert protected["metadata"]["finalizers"] == [f"kubernetes.io/{finalizer}"]
+    assert step.mutate(terminating) == terminating
+    for settled in (protected, terminating):
+        assert not controller.plan(settled, snapshot_of(NOW, settled)).steps
 
 
 @pytest.mark.parametrize(
     ("owner", "is_foreign"),
     [({}, False), ({"uid": "earlier"}, True), ({"controller": False}, True)],
 )
-async def test_a_pod_keeps_only_its_own_ephemeral_claim(owner: Json, *, is_foreign: bool) -> None:
+def test_a_pod_keeps_only_its_own_ephemeral_claim(owner: Json, *, is_foreign: bool) -> None:
     """A recreated pod with a `nodeName` and the claim of the old pod waited for each other."""
     claim = deleted("PersistentVolumeClaim", "pvc-protection")
     reference = {"apiVersion": "v1", "kind": "Pod", "name": "a", "uid": "this", "controller": True}
@@ -122,8 +113,7 @@ async def test_a_pod_keeps_only_its_own_ephemeral_claim(owner: Json, *, is_forei
         "spec": {"nodeName": "node-1", "volumes": [volume]},
     }
     snapshot = snapshot_of(NOW, claim, pod)
-    async with embedded() as store:
-        found = ClaimProtectionController(WatchCacheManager(store)).plan(claim, snapshot)
+    found = ClaimProtectionController().plan(claim, snapshot)
     assert bool(found.steps) is is_foreign
     events = EphemeralVolumeController().plan(pod, snapshot).events
     assert [event.reason for event in events] == ["FailedBinding"] * is_foreign
