@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import asynccontextmanager
-from typing import TYPE_CHECKING, NamedTuple, Self
+from typing import TYPE_CHECKING, NamedTuple
 
 import pytest
 from tests.support.orchestrator.api_servers import OwnApi, Request
 from tests.support.orchestrator.token_key import shared_token_key
 from tests.support.store.backends import embedded
+from tests.support.store.held_watches import HoldingStore
 
 from decube.access.control import AccessControl, AlwaysOnGuard
 from decube.config.sections.access import AccessSettings
@@ -22,46 +23,19 @@ from decube.parts.orchestrator.apiserver.http.request import ApiRequest
 from decube.parts.orchestrator.identity.account_tokens import ServiceAccountAuthenticator
 from decube.parts.orchestrator.identity.revocations import TokenRevocationCache
 from decube.parts.orchestrator.registry.cache.listers import ObjectLister
-from decube.store.wrappers import DelegatingStore
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Callable
 
-    from decube.store.protocol import Watch
-    from decube.store.types import WatchBatch, WatchRequest
 
 CLUSTER_ROLES = "/apis/rbac.authorization.k8s.io/v1/clusterroles"
 ACCOUNTS = "/api/v1/namespaces/default/serviceaccounts"
 
 
-class LaggingStore(DelegatingStore):
-    """A store whose watches can fall silent, like those of a standby without replication."""
-
-    is_lagging = False
-
-    @asynccontextmanager
-    async def watch(self, request: WatchRequest) -> AsyncIterator[Watch]:
-        async with self._store.watch(request) as watch:
-            yield _LaggingWatch(watch, self)
-
-
-class _LaggingWatch:
-    def __init__(self, watch: Watch, store: LaggingStore) -> None:
-        self.request_progress = watch.request_progress
-        self._watch, self._store = watch, store
-
-    def __aiter__(self) -> Self:
-        return self
-
-    async def __anext__(self) -> WatchBatch:
-        batch = await anext(self._watch)
-        return await asyncio.Future() if self._store.is_lagging else batch
-
-
 class Scene(NamedTuple):
     api: OwnApi
     control: AccessControl
-    copy: LaggingStore
+    copy: HoldingStore
     request_as_service_account: Callable[[], Awaitable[None]]
 
 
@@ -78,7 +52,7 @@ async def starting_server() -> AsyncIterator[Scene]:
             TokenRevocationCache(store, api.clock),
             api.clock,
         )
-        copy = LaggingStore(store)
+        copy = HoldingStore(store)
         control = AccessControl(copy, copy, UnreadableRows(), AccessSettings(), pytest.fail)
         access = ApiServerAccessControl(
             AlwaysOnGuard(control), accounts, NodeAuthorizer(api.watch_caches)
@@ -123,7 +97,7 @@ async def test_a_standby_does_not_authorize_a_service_account_by_old_roles() -> 
         await scene.request_as_service_account()
         scene.control.is_standby = lambda: True
         await scene.request_as_service_account()
-        scene.copy.is_lagging = True
+        scene.copy.delivers.clear()
         await scene.api.send(Request("POST", CLUSTER_ROLES, {"metadata": {"name": "new"}}))
         with pytest.raises(Unavailable, match="copy of tokens and roles is old"):
             await scene.request_as_service_account()

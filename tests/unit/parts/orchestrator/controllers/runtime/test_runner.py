@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 import pytest
 from tests.support.orchestrator.controllers import cluster
 from tests.support.store.backends import embedded
+from tests.support.store.held_watches import HoldingStore
 
 from decube.kit.clock import ManualClock
 from decube.kit.ids import SequentialIds
@@ -31,41 +32,19 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, CacheSnapshot
     from decube.parts.orchestrator.model.api import ReplicaSet
     from decube.parts.orchestrator.model.metadata import Object
-    from decube.store.protocol import Store, Watch
-    from decube.store.types import WatchBatch, WatchRequest
+    from decube.store.protocol import Store
+    from decube.store.types import WatchBatch
 
 
-class LatePods:
-    """A store whose events of pods arrive only after `arrive` is set."""
+class LatePods(HoldingStore):
+    """A store whose events of pods arrive only after `delivers` is set."""
 
     def __init__(self, store: Store) -> None:
-        self._store = store
-        self.arrive = asyncio.Event()
+        super().__init__(store)
+        self.delivers.clear()
 
-    def __getattr__(self, name: str) -> Any:  # noqa: ANN401
-        return getattr(self._store, name)
-
-    @asynccontextmanager
-    async def watch(self, request: WatchRequest) -> AsyncIterator[Watch | _Held]:
-        async with self._store.watch(request) as batches:
-            is_of_pods = request.range.key.startswith(b"/decube/pods/")
-            yield _Held(batches, self.arrive) if is_of_pods else batches
-
-
-class _Held:
-    def __init__(self, batches: Watch, arrive: asyncio.Event) -> None:
-        self._batches = batches
-        self._arrive = arrive
-        self.request_progress = batches.request_progress
-
-    def __aiter__(self) -> _Held:
-        return self
-
-    async def __anext__(self) -> WatchBatch:
-        batch = await anext(self._batches)
-        if batch.events:
-            await self._arrive.wait()
-        return batch
+    def holds(self, batch: WatchBatch) -> bool:
+        return any(event.kv.key.startswith(b"/decube/pods/") for event in batch.events)
 
 
 def replica_set(name: str, replicas: int) -> dict[str, Any]:
@@ -99,7 +78,7 @@ async def test_a_controller_waits_until_it_sees_what_it_created() -> None:
         await running.create(REPLICA_SETS, replica_set("b", 1))
         await wait_for_pods(4)
         assert (await late[0].range(pods)).count == 4
-        late[0].arrive.set()
+        late[0].delivers.set()
         await wait_for_pods(6)
         await running.until_settled()
         assert len(running.all(PODS)) == 6

@@ -3,40 +3,38 @@
 from __future__ import annotations
 
 import asyncio
-from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, Any
 
 import msgspec
 import pytest
 from tests.support.orchestrator.api_servers import OwnApi, Request
 from tests.support.store.backends import WAIT_S_MAX, embedded
+from tests.support.store.held_watches import HoldingStore
 
 from decube.parts.orchestrator.model.kinds import CONFIG_MAPS, LEASES, SECRETS
 from decube.parts.orchestrator.registry.cache import freshness
 from decube.parts.orchestrator.registry.storage.current_revision import CurrentRevisionReader
 from decube.store.types import Put, Revision, Txn
-from decube.store.wrappers import DelegatingStore
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
-    from decube.store.protocol import Store, Watch
-    from decube.store.types import RangeRequest, RangeResult, StoreStatus, WatchBatch, WatchRequest
+    from decube.store.protocol import Store
+    from decube.store.types import RangeRequest, RangeResult, StoreStatus
 
 MAPS = "/api/v1/namespaces/default/configmaps"
 NAMES = [f"map-{number:02}" for number in range(12)]
 
 
-class Link(DelegatingStore):
+class Link(HoldingStore):
     """The connection to a store: it counts reads, and can hold back responses and events."""
 
     def __init__(self, store: Store) -> None:
         super().__init__(store)
         self.revision_reads = self.object_reads = 0
         self.reports_progress = True
-        self.has_read, self.responds, self.delivers = (asyncio.Event() for _ in range(3))
+        self.has_read, self.responds = asyncio.Event(), asyncio.Event()
         self.responds.set()
-        self.delivers.set()
 
     async def range(self, request: RangeRequest) -> RangeResult:
         self.revision_reads += request.count_only
@@ -50,29 +48,9 @@ class Link(DelegatingStore):
         status = await self._store.status()
         return msgspec.structs.replace(status, reports_progress=self.reports_progress)
 
-    @asynccontextmanager
-    async def watch(self, request: WatchRequest) -> AsyncIterator[Watch]:
-        async with self._store.watch(request) as batches:
-            yield _HeldWatch(batches, self.delivers)
-
     def restore(self, older: Store) -> None:
         """Read from another store, without ending the watches."""
         self._store = older
-
-
-class _HeldWatch:
-    def __init__(self, batches: Watch, delivers: asyncio.Event) -> None:
-        self._batches = batches
-        self._delivers = delivers
-        self.request_progress = batches.request_progress
-
-    def __aiter__(self) -> _HeldWatch:
-        return self
-
-    async def __anext__(self) -> WatchBatch:
-        batch = await anext(self._batches)
-        await self._delivers.wait()
-        return batch
 
 
 @pytest.fixture
