@@ -13,9 +13,9 @@ What it knows is valid for a limited time by its own clock:
 
 The clock stops while the machine sleeps. `FencedStore` is safe also then.
 
-A term ends when the lease is not renewed in time, the key is deleted or replaced, or this task is
-cancelled: first `is_leader` becomes false, then the background work is cancelled and awaited, then
-the lease is revoked. The next leader's work therefore does not overlap with ours.
+A term ends when the lease is not renewed in time, the key is deleted or replaced, the store goes
+back in time, or this task is cancelled: first `is_leader` becomes false, then the background work
+is cancelled and awaited, then the lease is revoked. So the next leader's work does not overlap.
 """
 
 from __future__ import annotations
@@ -243,6 +243,8 @@ class Leadership:
                 # The lease decides how long the term lasts without the store.
                 await self._clock.sleep(self._recheck_s)
                 continue
+            if observed.revision < revision:
+                return "the store went back in time"  # the work would wait for lost revisions
             revision = observed.revision
             if observed.leader is None or observed.leader.lease != lease.id:
                 return "the election key was deleted or replaced"

@@ -33,6 +33,7 @@ class CacheHistory(Generic[V]):
         self._events_max = events_max
         self._bytes_max = bytes_max
         self._start = Revision(0)
+        self._restarts = 0
         self.revision = Revision(0)
         self._advanced = asyncio.Event()
         # Watches do not wake up for a revision that changed nothing here.
@@ -41,7 +42,8 @@ class CacheHistory(Generic[V]):
         self._handlers: dict[asyncio.Future[None], Callable[[Sequence[CacheEvent[V]]], None]] = {}
 
     def restart(self, revision: Revision) -> None:
-        """Clear the history after a relist; handlers, and watches from before `revision`, end."""
+        """Clear the history after a relist; its handlers and watches end."""
+        self._restarts += 1
         self._events.clear()
         self._bytes = 0
         self._start = self.revision = revision
@@ -49,7 +51,7 @@ class CacheHistory(Generic[V]):
         _wake_waiters(self._changed)
         for ended in self._handlers:
             if not ended.done():
-                ended.set_exception(Compacted("the cache was reloaded", compact_revision=revision))
+                ended.set_exception(self._reloaded_error())
 
     def append(self, events: Sequence[CacheEvent[V]], revision: Revision) -> None:
         """Add the cache's events up to a revision, wake the watches, and call the handlers."""
@@ -76,13 +78,15 @@ class CacheHistory(Generic[V]):
 
     async def watch(self, seen: Revision) -> AsyncIterator[tuple[CacheEvent[V], ...]]:
         """Return a stream of the events after revision `seen`, including future ones."""
-        while True:
+        restarts = self._restarts  # after a restore, revisions do not show a reload
+        while self._restarts == restarts:
             events = tuple(self.between(seen, self.revision))
             seen = max(seen, self.revision)
             if events:
                 yield events
             else:
                 await self._changed.wait()
+        raise self._reloaded_error()
 
     async def run_handler(
         self, seen: Revision, handle: Callable[[Sequence[CacheEvent[V]]], None]
@@ -107,6 +111,9 @@ class CacheHistory(Generic[V]):
         first = bisect_right(self._events, seen, key=_REVISION)
         last = bisect_right(self._events, until, first, key=_REVISION)
         return iter(self._events[first:last])
+
+    def _reloaded_error(self) -> Compacted:
+        return Compacted("the cache was reloaded", compact_revision=self._start)
 
     def _evict_oldest_events(self) -> None:
         """Drop the events of the oldest revisions until the history is within its limits."""

@@ -232,7 +232,8 @@ class WatchRequest(msgspec.Struct, frozen=True, kw_only=True):
 
     With `progress`, an idle watch periodically yields a batch without events, whose revision its
     consumer can resume from. With `is_resumed`, the consumer has seen the revision before the
-    start: a remote store that no longer has it went back in time, and raises `Compacted`.
+    start: a remote store that no longer has it went back in time, and raises `Compacted`. With
+    both, a remote watch outlasts any outage, and also raises it if the cluster id has changed.
     """
 
     range: KeyRange

@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import json
-import shutil
-import subprocess
 from contextlib import closing
 from functools import partial
 from typing import TYPE_CHECKING
@@ -13,7 +11,8 @@ import httpx2
 import msgspec
 from tests.support.access.secured import succeed
 from tests.support.cli import InnerCli
-from tests.support.peers import etcd_of, peer
+from tests.support.etcd.restores import restore_snapshot, save_snapshot
+from tests.support.peers import etcd_of
 from tests.support.replication.three_machines import (
     ClusteredServer,
     call_rest,
@@ -153,17 +152,14 @@ async def test_the_first_read_of_a_restored_etcd_waits_for_its_recovery(tmp_path
 
 def test_a_server_stays_closed_until_it_has_corrected_a_restored_etcd(tmp_path: Path) -> None:
     """It started with the state of the backup, in which access control was off."""
-    etcd, backup = EtcdProcess(tmp_path), str(tmp_path / "backup")
+    etcd = EtcdProcess(tmp_path)
     server = NodeProcess(
         tmp_path, DECUBE_STORE_BACKEND="etcd", DECUBE_STORE_ENDPOINTS=etcd.etcd_address
     )
     socket = f"{tmp_path}/data/rest.sock"
     cli = InnerCli({"DECUBE_ADDRESS": f"unix:{socket}", "XDG_CONFIG_HOME": str(tmp_path)})
     run = partial(succeed, cli)
-    etcdctl, rest = (
-        (peer("etcdctl"), "--endpoints", etcd.etcd_address),
-        f"http://{server.rest_address}",
-    )
+    rest = f"http://{server.rest_address}"
 
     def set_alarm(action: str) -> None:
         alarm = {"action": action, "alarm": "NOSPACE", "memberID": "1"}
@@ -173,16 +169,11 @@ def test_a_server_stays_closed_until_it_has_corrected_a_restored_etcd(tmp_path: 
         etcd.ensure_started()
         server.ensure_started()
         run("jobs", "create", "-f", "-", typed=json.dumps({"name": "a", "command": ["true"]}))
-        subprocess.run([*etcdctl, "snapshot", "save", backup], check=True)
+        backup = save_snapshot(etcd, tmp_path)
         run("access", "init", "--yes")
         run("snapshots", "create")
         server.kill()
-        etcd.kill()
-        shutil.rmtree(tmp_path / "etcd")
-        flags = [flag for flag in etcd.command if flag.startswith(("--data-dir", "--initial-"))]
-        restore = (peer("etcdutl"), "snapshot", "restore", "--initial-cluster-token=new")
-        subprocess.run([*restore, *flags, backup], check=True)
-        etcd.ensure_started()
+        restore_snapshot(etcd, backup)
         set_alarm("ACTIVATE")
 
         server.start()

@@ -11,6 +11,8 @@ from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from typing import TYPE_CHECKING
 
 import pytest
+from msgspec.structs import replace
+from structlog.testing import capture_logs
 from tests.support.store.backends import Scene, embedded, remote, serving
 from tests.support.waiting import WAIT_S_MAX
 
@@ -18,7 +20,8 @@ from decube.election.election import ELECTION_KEY, Candidate, Election
 from decube.election.leadership import Leadership
 from decube.kit.clock import ManualClock
 from decube.kit.errors import NotLeader
-from decube.store.types import Delete, KeyRange, Put, RangeRequest, Revision, Txn
+from decube.store.types import Delete, KeyRange, Put, RangeRequest, RangeResult, Revision, Txn
+from decube.store.wrappers import DelegatingStore
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
@@ -192,6 +195,26 @@ async def test_deleting_the_election_key_ends_the_term(store: EmbeddedStore) -> 
         with pytest.raises(NotLeader):
             await node.fenced[0].txn(Txn())
         assert (await node.fenced[1].txn(Txn())).succeeded
+
+
+async def test_a_store_that_goes_back_in_time_ends_the_term(store: EmbeddedStore) -> None:
+    class Restored(DelegatingStore):
+        lost_revisions = 0
+
+        async def range(self, request: RangeRequest) -> RangeResult:
+            result = await store.range(request)
+            return replace(result, revision=result.revision - self.lost_revisions)
+
+    restored = Restored(store)
+    node = Member(restored, "a")
+    async with running(node):
+        await wait_until(lambda: node.leads, "it leads")
+        (key,) = (await store.range(RangeRequest(range=KeyRange(ELECTION_KEY)))).kvs
+        restored.lost_revisions = 2
+        with capture_logs() as logs:
+            await store.txn(Txn(success=(Put(key.key, key.value, key.lease),)))  # wakes the leader
+            await wait_until(lambda: len(node.fenced) == 2, "it leads in another term")
+        assert logs[0]["reason"] == "the store went back in time"
 
 
 async def test_an_election_key_without_a_lease_is_deleted(store: EmbeddedStore) -> None:

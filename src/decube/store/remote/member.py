@@ -146,16 +146,6 @@ class Member:
         return self._channel
 
 
-async def sends_progress_in_order(member: Member, user: Metadata) -> bool:
-    """Return whether this member sends watch progress notifications after earlier events.
-
-    Ask after the watch was created: if the member is replaced by another version in between, the
-    watch ends too. Raises `RpcError`.
-    """
-    status, _ = await member.status(user)
-    return version_orders_watch_progress(status.version)
-
-
 def version_orders_watch_progress(version: str) -> bool:
     """Return whether a server version orders watch progress after events; False if unknown."""
     try:

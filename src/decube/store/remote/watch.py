@@ -6,7 +6,8 @@ fills the queue; the task then stops reading, and HTTP/2's flow control slows th
 Cancelling a consumer's `anext` loses nothing, because only the task uses the stream.
 
 A store that was emptied, or restored without a higher revision, accepts the resumed watch and sends
-nothing. The watch then ends with `Compacted`, so that its consumer relists.
+nothing. The watch then ends with `Compacted`, so that its consumer relists. If the store has passed
+that revision again, only its new cluster id shows the restore.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ from decube.pb.etcd import rpc_pb2 as rpc
 from decube.store.remote import methods
 from decube.store.remote.calls import REQUIRE_LEADER
 from decube.store.remote.errors import cancelled_watch_error, translate
-from decube.store.remote.member import sends_progress_in_order
+from decube.store.remote.member import version_orders_watch_progress
 from decube.store.remote.session import STREAM_TOKEN_AGE_S_MAX
 from decube.store.types import KeyRange, RangeRequest, Revision, WatchBatch
 
@@ -59,6 +60,7 @@ class RemoteWatch:
         self._next_revision: int = request.start_revision
         # The highest revision that the store is known to have had.
         self._seen_revision = request.start_revision - 1 if request.is_resumed else 0
+        self._cluster_id: int | None = None
         # Events of whole revisions that are about to be queued.
         self._complete: list[Event] = []
         # Events of a revision whose last fragment has not arrived yet.
@@ -128,12 +130,14 @@ class RemoteWatch:
             try:
                 await self._read_stream(deadline_s)
             except Unavailable as error:
-                now_s = self._clock.monotonic_s()
                 if self._is_accepted:
                     backoff.reset()
-                    deadline_s = now_s + self._options.watch_resume_timeout_s
                 delay_s = backoff.next_delay_s()
-                if now_s + delay_s >= deadline_s:
+                retry_s = self._clock.monotonic_s() + delay_s
+                # A cache's watch never gives up: its successor would not know the cluster id.
+                if self._is_accepted or self._cluster_id is not None:
+                    deadline_s = retry_s + self._options.watch_resume_timeout_s
+                elif retry_s >= deadline_s:
                     await self._deliver_error(error)
                     return
                 await self._clock.sleep(delay_s)
@@ -166,8 +170,12 @@ class RemoteWatch:
                     created, *responses = await stream.read()
                     self._handle_created(created, member)
                     await self._reject_rollback(created[0], member, metadata)
-                    if self._request.progress and await sends_progress_in_order(member, user):
-                        progress = asyncio.create_task(self._request_progress(stream))
+                    if self._request.progress:
+                        # Asked now, because the watch ends if the member is replaced.
+                        status, _ = await member.status(user)
+                        self._reject_other_cluster(status.header.cluster_id)
+                        if version_orders_watch_progress(status.version):
+                            progress = asyncio.create_task(self._request_progress(stream))
                 while True:
                     await self._handle_responses(responses)
                     responses = await self._connection.until_fail_back(member, stream.read())
@@ -228,6 +236,13 @@ class RemoteWatch:
                 compact_revision=0,
             )
         self._seen_revision = revision
+
+    def _reject_other_cluster(self, cluster_id: int) -> None:
+        """Raise `Compacted` if a cache's watch has resumed in another cluster."""
+        if self._cluster_id not in (None, cluster_id):
+            raise Compacted("the store has a new cluster id", compact_revision=0)
+        if self._request.is_resumed:
+            self._cluster_id = cluster_id
 
     async def _handle_responses(self, responses: list[_WatchResponse]) -> None:
         """Queue the events of responses that arrived together as one batch."""

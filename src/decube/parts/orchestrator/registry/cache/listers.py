@@ -6,6 +6,8 @@ store, because the object may be new. Lists include this server's own writes.
 
 from __future__ import annotations
 
+import asyncio
+from contextlib import suppress
 from operator import attrgetter
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
@@ -16,6 +18,7 @@ from decube.parts.orchestrator.registry.storage.unreadable import require_readab
 from decube.parts.orchestrator.registry.storage.versioned_store import convert_to_request_version
 from decube.parts.orchestrator.registry.webhooks.connection_pool import WebhookConnectionPool
 from decube.parts.orchestrator.registry.webhooks.conversion import CustomResourceConverter
+from decube.store.revisions import read_current_revision
 from decube.store.types import KeyRange, KeyValue, RangeRequest, Revision
 
 if TYPE_CHECKING:
@@ -33,6 +36,7 @@ if TYPE_CHECKING:
 
 _LISTS_MAX: Final = 10_000
 _POLL_INTERVAL_S: Final = 0.05
+_LOST_WRITE_CHECK_S: Final = 0.5
 _BATCH_SIZE: Final = 25
 _ROW_KEY: Final = attrgetter("key")
 
@@ -201,8 +205,17 @@ class ObjectLister:
     async def _wait_for_cache_to_see_last_write(
         self, kind: ResourceKind, cache: Cache[IndexedObjectFields]
     ) -> None:
+        """Wait for this server's last write of a kind, unless a restore of etcd has lost it."""
         await cache.wait_until_loaded()
-        await cache.wait_until(Revision(self._last_writes.get(kind.group_resource, 0)))
+        written = Revision(self._last_writes.get(kind.group_resource, 0))
+        while True:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(_LOST_WRITE_CHECK_S):
+                    return await cache.wait_until(written)
+            if (current := await read_current_revision(self._store)) < written:
+                if self._last_writes[kind.group_resource] == written:
+                    self.record_write_revision(kind, current)
+                written = current
 
     async def list_objects(self, kind: ResourceKind[ObjectT], namespace: str = "") -> list[ObjectT]:
         """Return the objects of a kind, optionally of one namespace, sorted by key.
