@@ -91,7 +91,7 @@ class Cache(Generic[V]):
         self.loads = 0
         """How often the entries were read from the store. The history has only later changes."""
         self.is_rolled_back = False
-        """Set by a reader who finds that the store went back in time, until the next load."""
+        """Set by a reader who finds that the store went back in time. The cache then reloads."""
         self.row_count = 0
         """The number of stored rows, including unreadable ones."""
         self.unreadable: dict[bytes, str] = {}
@@ -270,6 +270,8 @@ class Cache(Generic[V]):
             self._watch, self._comparer = batches, CacheComparer(self._store)
             try:
                 async for batch in batches:
+                    if self.is_rolled_back:
+                        raise Compacted("the store went back in time", compact_revision=0)
                     backoff.reset()
                     self._apply_events(batch)
             finally:

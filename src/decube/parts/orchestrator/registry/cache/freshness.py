@@ -60,10 +60,9 @@ class CacheFreshnessChecker:
         current = await self._revisions.read()
         if current < cached and load == self.cache.loads and self.is_fresh_at_revision(cached):
             _log.warning(
-                "the store went back in time: reads bypass the watch caches",
+                "the store went back in time: reads bypass the watch caches until they reload",
                 revision=current,
                 cached_revision=cached,
-                hint="restart this server if etcd was restored without --bump-revision",
             )
             self._on_rollback()
         return current

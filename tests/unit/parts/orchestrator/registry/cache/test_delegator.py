@@ -11,10 +11,11 @@ from tests.support.orchestrator.api_servers import OwnApi, Request
 from tests.support.store.backends import WAIT_S_MAX, embedded
 from tests.support.store.held_watches import HoldingStore
 
+from decube.kit.errors import Compacted
 from decube.parts.orchestrator.model.kinds import CONFIG_MAPS, LEASES, SECRETS
 from decube.parts.orchestrator.registry.cache import freshness
 from decube.parts.orchestrator.registry.storage.current_revision import CurrentRevisionReader
-from decube.store.types import Put, Revision, Txn
+from decube.store.types import Delete, Put, Revision, Txn
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -228,6 +229,21 @@ async def test_a_cache_ahead_of_a_restored_store_is_not_used(api: OwnApi, link: 
             await restored.txn(Txn(success=(Put(b"key", b""),)))
         assert names(await read(api, MAPS)) == []
         assert names(await read(api, f"{MAPS}?resourceVersion=0")) == []
+
+
+async def test_a_cache_reloads_if_only_a_read_notices_the_restore(
+    api: OwnApi, link: Link, store: Store
+) -> None:
+    """Controllers and admission kept the lost objects, and reads bypassed the cache forever."""
+    cache = api.watch_caches.for_kind(CONFIG_MAPS).cache
+    async with embedded() as restored:
+        link.restore(restored)
+        await read(api, MAPS)
+        changes = asyncio.ensure_future(anext(cache.watch(cache.revision)))
+        await store.txn(Txn(success=(Delete(cache.keys),)))  # its watch has not ended
+        with pytest.raises(Compacted):
+            await changes
+        assert (len(cache), cache.is_rolled_back) == (0, False)
 
 
 async def test_a_restore_that_one_kind_notices_applies_to_all(api: OwnApi, link: Link) -> None:
