@@ -20,6 +20,7 @@ from decube.access.state import server_metadata
 from decube.config.listeners import listener_tls_settings
 from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import Conflict, NotLeader
+from decube.kit.tasks import delay_cancellation
 from decube.store.embedded.replication import PeerTls, Replication, ReplicationOptions
 from decube.store.forwarding import EMPTY_STORE_REVISION, NO_PRIMARY_HINT, ForwardingStore
 
@@ -41,6 +42,7 @@ HTTPS = "https://"
 POLL_INTERVAL_S = 0.2
 # The etcd port waits as long for a primary to be found.
 PRIMARY_WAIT_S_MAX = 3.0
+_PROMOTION_S_MAX = 3600.0
 
 
 class ServerAddresses(Protocol):
@@ -103,6 +105,10 @@ class Membership:
 
     async def promote(self, *, force: bool = False) -> None:
         """Become the primary; see `Replicator.promote`."""
+        # The core's thread cannot be cancelled, so the steps after it have to run too.
+        await delay_cancellation(self._promote(force=force), _PROMOTION_S_MAX)
+
+    async def _promote(self, *, force: bool) -> None:
         missing = self.current_state().missing
         async with self._promotion, self.promoting(), self._recovery():
             await self._core.promote(force=force)
