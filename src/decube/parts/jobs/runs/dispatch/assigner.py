@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
 
-from decube.kit.errors import DecubeError, NotFound
+from decube.kit.errors import DecubeError, NotFound, Unavailable
 from decube.parts.jobs.protocol import Assignment, Stop
 from decube.parts.jobs.runs.dispatch.queue import cached_row, run_id_of, run_key
 from decube.parts.jobs.runs.dispatch.sessions import Executor, ExecutorSessions, session_over
@@ -67,9 +67,11 @@ class RunAssigner:
         except ConditionFailed as error:
             raise session_over(executor.metadata.name) from error
         finally:
-            for claim, result in zip(claims, results, strict=True):
-                if not _is_assigned(result):
+            for claim, result in zip(reversed(claims), reversed(results), strict=True):
+                if result is None or isinstance(result, SlotTaken | Unavailable):
                     self._queue.release(claim, is_blocked=isinstance(result, SlotTaken))
+                elif not _is_assigned(result):
+                    self._queue.unreserve(claim)  # the cache may still show it as pending
         if not all(_is_assigned(result) or isinstance(result, SlotTaken) for result in results):
             # A run that has ended meanwhile is not requeued, and leaves its room to another one.
             self._queue.wake_for_queued_runs()

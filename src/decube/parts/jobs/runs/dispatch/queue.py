@@ -38,7 +38,7 @@ if TYPE_CHECKING:
     from decube.reconcile.informer import EntryChange
     from decube.store.types import KeyValue
 
-_SLOT_CONFLICT_DELAY: Final = timedelta(seconds=0.1)
+_SLOT_CONFLICT_DELAY_S: Final = 0.1
 _SHORT_RUN: Final = timedelta(seconds=1)
 """Runs that finish within this time of their assignment are batched onto one executor."""
 _SHORT_STREAK_MIN: Final = 20
@@ -109,20 +109,29 @@ class RunQueue:
         return slots
 
     def release(self, claim: RunClaim, *, is_blocked: bool = False) -> None:
-        """Free a dequeued run's concurrency quota, and requeue it if it is still pending.
+        """Free a dequeued run's slots, and return it to the head of its lane if it is pending.
 
-        With `is_blocked`, another server took a slot first, and the run is requeued after a short
-        delay.
+        With `is_blocked`, another server took a slot first. The slots then stay reserved for a
+        moment, or until the cache shows who has them, so that no other run tries the same ones.
         """
+
+        def retry() -> None:
+            self.unreserve(claim)
+            self.wake_for_queued_runs()
+
+        if is_blocked:
+            asyncio.get_running_loop().call_later(_SLOT_CONFLICT_DELAY_S, retry)
+        else:
+            self.unreserve(claim)
+        if (entry := self.runs.get(run_key(claim.run_id))) is not None:
+            self._enqueue_if_pending(entry, is_first=True)
+
+    def unreserve(self, claim: RunClaim) -> None:
+        """Free a dequeued run's slots. Only its next change in the store queues it again."""
         for slot in claim.slots:
             if self._reserved.get(slot) == claim.run_id:
                 self._end_reservation(slot)
                 self._stop_skipping(slot)
-        entry = self.runs.get(run_key(claim.run_id))
-        if entry is not None and is_blocked:
-            self._delay_run(rfc3339_micro(self._clock.now() + _SLOT_CONFLICT_DELAY), claim.run_id)
-        elif entry is not None:
-            self._enqueue_if_pending(entry)
 
     def is_full(self, limit: str, size: int) -> bool:
         """Return whether a concurrency limit is reached, so that no further run may start."""
@@ -271,7 +280,7 @@ class RunQueue:
             if new.view.status.cancelled_by:
                 self._polls.wake_session(new.view.status.session)
 
-    def _enqueue_if_pending(self, entry: Entry[RunSummary]) -> None:
+    def _enqueue_if_pending(self, entry: Entry[RunSummary], *, is_first: bool = False) -> None:
         """Queue a pending run, or delay it until its `not_before`; dequeue any other."""
         run_id, spec, status = run_id_of(entry), entry.view.spec, entry.view.status
         if status.state != "PENDING" or status.is_in_doubt or spec.is_workflow:
@@ -284,7 +293,7 @@ class RunQueue:
         labels = tuple(sorted(required.items()))
         constraints = RunConstraints(labels, tuple(sorted(self.limits.of(entry).items())))
         position = QueuePosition(constraints, spec.priority, spec.user)
-        self._pending.add(run_id, position, is_first=status.attempt > 0)
+        self._pending.add(run_id, position, is_first=is_first or status.attempt > 0)
         self._polls.wake(labels, is_short=self._short_streaks[spec.job] >= _SHORT_STREAK_MIN)
 
     def _record_duration(self, run: RunSummary) -> None:
