@@ -49,6 +49,7 @@ class JobCatalog:
 
     def __init__(self, jobs: DefinitionService, secrets: SecretService) -> None:
         self.get: Callable[[str], Awaitable[Job]] = jobs.get
+        self._possible_workflows = jobs.possible_workflows
         self.seal = secrets.seal
         self.open = secrets.open
         self._secret_names: Callable[[str], Awaitable[tuple[str, ...]]] = secrets.names
@@ -67,14 +68,15 @@ class JobCatalog:
 
     async def jobs_reaching(self, target: str, names: Iterable[str]) -> set[str]:
         """Return those of the named jobs that are `target`, or run it as a step at any depth."""
-        reaching: set[str] = set()
+        distinct = set(names)
+        reaching = distinct & {target}
 
         async def check(name: str) -> None:
             await asyncio.sleep(0)  # reading from the embedded store never suspends
             if target in await self.reachable_jobs(name):
                 reaching.add(name)
 
-        await for_each_concurrently(set(names), check)
+        await for_each_concurrently(await self._possible_workflows(distinct - reaching), check)
         return reaching
 
     async def reachable_jobs(self, name: str, *, is_certain: bool = False) -> dict[str, Job]:

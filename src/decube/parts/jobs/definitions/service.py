@@ -11,6 +11,7 @@ from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import AlreadyExists, Conflict, Corrupt, Invalid, NotFound
 from decube.kit.ids import Ids, RandomIds
 from decube.kit.offload import offload
+from decube.kit.tasks import cooperative_batches
 from decube.model.metadata import ObjectMeta, ResourceVersion, parse_resource_version
 from decube.model.names import Name, Namespace
 from decube.model.selector import EVERYTHING, Selector
@@ -27,10 +28,10 @@ from decube.parts.jobs.definitions.validation import (
     validate_job_name,
 )
 from decube.parts.jobs.types import Job, JobSpec
-from decube.store.types import Delete, KeyRange
+from decube.store.types import Delete, KeyRange, RangeRequest, RangeResult, Txn
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
+    from collections.abc import AsyncIterator, Iterable
 
     from decube.objects.codec import UnreadableRows
     from decube.store.protocol import Store
@@ -39,6 +40,7 @@ JOBS: Final = Kind(
     "jobs", "job", Job, validate_definition, is_namespaced=False, check_name=validate_job_name
 )
 _NO_NAMESPACE: Final = Namespace("")
+_READS_PER_TRANSACTION: Final = 100
 _CLOCK: Final = SystemClock()
 _IDS: Final = RandomIds()
 
@@ -49,6 +51,7 @@ class DefinitionService:
     def __init__(
         self, store: Store, unreadable: UnreadableRows, *, clock: Clock = _CLOCK, ids: Ids = _IDS
     ) -> None:
+        self._store = store
         self._objects = Objects(store, JOBS, unreadable, clock=clock, ids=ids)
         self._secrets = Objects(store, JOB_SECRETS, unreadable, clock=clock, ids=ids)
 
@@ -81,6 +84,17 @@ class DefinitionService:
         async for jobs in self._objects.pages():
             for job in jobs:
                 yield job
+
+    async def possible_workflows(self, names: Iterable[str]) -> set[str]:
+        """Return those of the named jobs that may have steps, without decoding any."""
+        found: set[str] = set()
+        async for batch in cooperative_batches(names, _READS_PER_TRANSACTION):
+            reads = (RangeRequest(range=KeyRange(f"{JOBS.root}{name}".encode())) for name in batch)
+            response = await self._store.txn(Txn(success=tuple(reads)))
+            for name, read in zip(batch, response.results, strict=True):
+                if isinstance(read, RangeResult) and read.kvs and b'"steps"' in read.kvs[0].value:
+                    found.add(name)
+        return found
 
     async def update(
         self, name: str, spec: JobSpec, labels: dict[str, str], *, resource_version: str = ""
