@@ -11,6 +11,7 @@ from datetime import datetime, timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
+from decube.kit.tasks import cooperative_batches
 from decube.model.problems import Problem
 from decube.model.run_states import FAILED_RUN_STATES
 from decube.model.timestamps import rfc3339
@@ -25,7 +26,9 @@ if TYPE_CHECKING:
 
     from decube.access.users import User
     from decube.kit.clock import Clock
+    from decube.objects.cache import Cache
     from decube.parts.jobs.api.services import JobServices
+    from decube.parts.jobs.runs.dispatch.summary import RunSummary
     from decube.parts.jobs.runs.storage import RunStorage
     from decube.parts.jobs.runs.types import Run
     from decube.parts.jobs.schedules.types import Schedule
@@ -34,6 +37,8 @@ if TYPE_CHECKING:
 _RECENT: Final = timedelta(days=1)
 _PENDING_GRACE: Final = timedelta(minutes=1)
 """Executors reconnect within this time after a restart."""
+_SUMMARIES_PER_YIELD: Final = 1000
+_RUNS_PER_YIELD: Final = 100
 _FAILED_PAGES_MAX: Final = 10
 _FAILURE_REASONS: Final = {"FAILED": "Failed", "TIMED_OUT": "TimedOut", "LOST": "Lost"}
 
@@ -66,7 +71,11 @@ class JobProblems:
         await dispatcher.sessions.cache.wait_until_loaded()
         paused = await dispatcher.sessions.pause.problems()
         reason_of = dispatcher.sessions.no_executor_reason
-        waiting = (find_waiting_run(run, reason_of, now) for run in self._unfinished_candidates())
+        waiting: list[Problem | None] = []
+        candidates = await find_candidates(dispatcher.runs)
+        async for rows in cooperative_batches(candidates, _RUNS_PER_YIELD):
+            runs = filter(None, map(self._storage.decode_or_report, rows))
+            waiting += (find_waiting_run(run, reason_of, now) for run in runs)
         undelivered = map(_delivery_problem, await list_failures(self._storage.store, now))
         return [*paused, *filter(None, waiting), *find_failed_runs(failed, now), *undelivered]
 
@@ -90,10 +99,12 @@ class JobProblems:
                 break
         return runs
 
-    def _unfinished_candidates(self) -> Iterator[Run]:
-        """Decode the runs that may be stuck. Of similar pending ones, the oldest stands for all."""
-        rows: dict[object, KeyValue] = {}
-        for entry in self._services.dispatcher.runs.entries():
+
+async def find_candidates(runs: Cache[RunSummary]) -> Iterable[KeyValue]:
+    """Return the runs that may be stuck. Of similar pending ones, the oldest stands for all."""
+    rows: dict[object, KeyValue] = {}
+    async for batch in cooperative_batches(runs.entries(), _SUMMARIES_PER_YIELD):
+        for entry in batch:
             spec, status = entry.view.spec, entry.view.status
             key: object
             if status.is_in_doubt or (spec.is_workflow and status.state == "RUNNING"):
@@ -104,7 +115,7 @@ class JobProblems:
                 continue
             if key not in rows or entry.row.key < rows[key].key:
                 rows[key] = entry.row
-        return filter(None, map(self._storage.decode_or_report, rows.values()))
+    return rows.values()
 
 
 def find_missed_schedules(schedules: Iterable[Schedule], now: datetime) -> Iterator[Problem]:
