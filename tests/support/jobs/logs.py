@@ -46,6 +46,9 @@ class KnownRuns(dict[str, RunState]):
             raise NotFound(f"run {run_id} not found")
         return self[run_id]
 
+    async def is_assigned(self, run_id: str, attempt: int, executor: str) -> bool:
+        return (await self.state(run_id)).executors.get(attempt) == executor
+
 
 def logs_in(
     location: Location,

@@ -122,7 +122,8 @@ class JobsPart(Part):
         dispatcher = Dispatcher(storage, sessions, environments.for_batch, clock, settings.node.id)
         dispatcher.reconciler.limits_of = runs.limits_of
 
-        logs = open_logs(settings, needs.data_directory, StoredRunLookup(storage), needs.peers)
+        lookup = StoredRunLookup(storage, dispatcher.runs)
+        logs = open_logs(settings, needs.data_directory, lookup, needs.peers)
         dispatcher.assigner.log_bytes_max = settings.jobs.log_max_bytes
         files = FileStorage(logs.storage.location, settings.jobs.file_max_bytes)
         artifacts = ArtifactService(files, storage, environments.build)

@@ -6,11 +6,14 @@ from datetime import datetime
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
+from decube.parts.jobs.runs.dispatch.queue import run_key
 from decube.parts.jobs.runs.states import is_finished
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
+    from decube.objects.cache import Cache
+    from decube.parts.jobs.runs.dispatch.summary import RunSummary
     from decube.parts.jobs.runs.storage import RunStorage
 
 _NO_EXECUTORS: Final[Mapping[int, str]] = MappingProxyType({})
@@ -42,12 +45,25 @@ class RunLookup(Protocol):
         """Return the state of a run. Raises `NotFound` and `Invalid`."""
         ...
 
+    async def is_assigned(self, run_id: str, attempt: int, executor: str) -> bool:
+        """Return whether an attempt was assigned to an executor. Raises like `state`."""
+        ...
+
 
 class StoredRunLookup:
     """The `RunLookup` that reads runs from the store."""
 
-    def __init__(self, storage: RunStorage) -> None:
+    def __init__(self, storage: RunStorage, runs: Cache[RunSummary]) -> None:
         self._storage = storage
+        self._runs = runs
+
+    async def is_assigned(self, run_id: str, attempt: int, executor: str) -> bool:
+        """Ask the cache first. It may be stale, because an attempt never changes its executor."""
+        if entry := self._runs.get(run_key(run_id)):
+            status = entry.view.status
+            if (status.attempt, status.executor) == (attempt, executor):
+                return True
+        return (await self.state(run_id)).executors.get(attempt) == executor
 
     async def state(self, run_id: str) -> RunState:
         """Read the state of a run. Raises `NotFound` and `Invalid`."""

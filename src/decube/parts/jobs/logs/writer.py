@@ -138,7 +138,7 @@ class RunLogWriter:
     async def _authorize_append(self, log_id: LogId, executor: str) -> None:
         """Raise `Denied` unless the attempt is assigned to this executor."""
         run, attempt = log_id
-        if (await self._runs.state(str(run))).executors.get(attempt) != executor:
+        if not await self._runs.is_assigned(str(run), attempt, executor):
             raise Denied(f"attempt {attempt} of run {run} does not belong to executor {executor}")
 
     async def _load_log(self, log_id: LogId, offset: int) -> ActiveLog:
