@@ -3,10 +3,10 @@
 Servers that share no log location have only the logs of their own executors. They read the others
 from their peers (`DistributedLocation`), or else name the right server.
 
-A reader that follows a log wakes on local appends, and polls a shared location every second, since
-the executor may use another server. It stops at the end of the log. If that never comes because the
-executor was lost, it stops a few seconds after the run has finished or begun another attempt. It
-does not wait at all if no upload can be on its way.
+A reader that follows a log wakes on local appends, and polls a shared location, since the executor
+may use another server: every second, and more often while the run is new. It stops at the end of
+the log. If that never comes because the executor was lost, it stops a few seconds after the run has
+finished or begun another attempt. It does not wait at all if no upload can be on its way.
 """
 
 from __future__ import annotations
@@ -19,6 +19,7 @@ from decube.kit.errors import NotFound
 from decube.kit.tasks import wait_for_any
 from decube.parts.jobs.logs.blocks import ENDED, LogId
 from decube.parts.jobs.logs.storage import LISTING_S_MAX, LogStorage
+from decube.parts.jobs.runs.ids import created_at
 
 if TYPE_CHECKING:
     import asyncio
@@ -32,6 +33,9 @@ if TYPE_CHECKING:
 CHUNK_BYTES: Final = 256 << 10
 RUN_POLL_INTERVAL_S: Final = 3.0
 """After this time without new bytes, a following reader checks whether the run has finished."""
+_POLL_S_MIN: Final = 0.02
+_LAST_FLUSH_S_MAX: Final = 3.0
+"""For so long after a run's end, a read waits until another server has flushed its log."""
 _LAST_UPLOAD_S_MAX: Final = 60.0
 """An executor reports an exit code without waiting for the upload of the log's last bytes."""
 _UPLOAD_AFTER_LOSS_S_MAX: Final = 15.0
@@ -87,6 +91,8 @@ class RunLogReader:
         if run.server not in ("", self._server) and run.attempt == log.attempt:
             # If the executor switched to this server, `run.server` changes with its next report.
             is_growing_here = not run.is_over and self._writer.find(log) is not None
+            if run.is_over and run.has_exit_code and self._storage.is_shared:
+                await self._wait_for_last_flush(log, run)
             if not is_growing_here:
                 await self._require_log_readable_here(log, run)
         is_attempt_over = run.is_over or run.attempt > log.attempt
@@ -102,6 +108,15 @@ class RunLogReader:
 
     def _seconds_since(self, time: datetime | None) -> float:
         return 0.0 if time is None else (self._clock.now() - time).total_seconds()
+
+    async def _wait_for_last_flush(self, log: LogId, run: RunState) -> None:
+        """Wait briefly for the end of a log, so that whoever has seen the result gets all of it."""
+        ended_s = self._clock.monotonic_s() - max(0.0, self._seconds_since(run.finished_at))
+        while (age_s := self._clock.monotonic_s() - ended_s) < _LAST_FLUSH_S_MAX:
+            self._storage.expire_listing(log, _POLL_S_MIN)
+            if (await self.state(log)).is_complete:
+                return
+            await self._clock.sleep(_poll_interval_s(age_s))
 
     async def _require_log_readable_here(self, log: LogId, run: RunState) -> None:
         location = self._storage.location
@@ -167,19 +182,21 @@ class RunLogReader:
             if (state.is_complete or log.is_final) and offset >= state.size:
                 return
             if self._clock.monotonic_s() - idle_since_s < RUN_POLL_INTERVAL_S:
-                await self._wait_for_new_output(change)
+                await self._wait_for_new_output(log.id, change)
             elif is_last_wait:
                 return
             else:
                 log = await self.select(str(log.id.run), log.id.attempt)
                 is_last_wait, idle_since_s = log.is_attempt_over, self._clock.monotonic_s()
 
-    async def _wait_for_new_output(self, change: asyncio.Event) -> None:
+    async def _wait_for_new_output(self, log: LogId, change: asyncio.Event) -> None:
         """Wait until a log grows on this server, or until it is time to poll storage again."""
-        await wait_for_any(
-            change.wait(),
-            self._clock.sleep(LISTING_S_MAX if self._storage.is_shared else RUN_POLL_INTERVAL_S),
-        )
+        pause_s = LISTING_S_MAX if self._storage.is_shared else RUN_POLL_INTERVAL_S
+        if may_be_elsewhere := self._storage.is_shared and self._writer.find(log) is None:
+            pause_s = _poll_interval_s(abs(self._seconds_since(created_at(str(log.run)))))
+        await wait_for_any(change.wait(), self._clock.sleep(pause_s))
+        if may_be_elsewhere:
+            self._storage.expire_listing(log, pause_s)
 
     async def offset_of_tail(self, log_id: LogId, lines: int) -> int:
         """Return the offset at which the last lines of a log begin."""
@@ -198,3 +215,8 @@ class RunLogReader:
             lines -= line_ends
             start = first
         return start
+
+
+def _poll_interval_s(waited_s: float) -> float:
+    """Return a pause that prolongs a wait by at most a quarter."""
+    return min(max(waited_s / 4, _POLL_S_MIN), LISTING_S_MAX)

@@ -108,6 +108,10 @@ class LogStorage:
             self._catalog.forget(folder_of(log.run))
         return await self.extent(log)
 
+    def expire_listing(self, log: LogId, age_s: float) -> None:
+        """Let the next read of a log see the blocks that other servers wrote until `age_s` ago."""
+        self._catalog.expire(folder_of(log.run), age_s)
+
     async def read(self, log: LogId, offset: int, limit: int) -> bytes:
         """Read up to `limit` bytes of a log: fewer at the end of a chunk, none at the log's end."""
         for _ in range(_READ_ATTEMPTS_MAX):
@@ -241,11 +245,10 @@ class BlockCatalog:
 
     async def blocks(self, folder: str) -> Sequence[LogBlock]:
         """List the blocks of a folder."""
-        now_s = self._clock.monotonic_s()
-        listing = self._listings.get(folder)
-        if listing is None or now_s - listing.since_s > self._listing_s_max:
+        self.expire(folder, self._listing_s_max)
+        if (listing := self._listings.get(folder)) is None:
             reading = asyncio.ensure_future(self._list_blocks(folder))
-            listing = self._listings[folder] = _FolderListing(now_s, reading)
+            listing = self._listings[folder] = _FolderListing(self._clock.monotonic_s(), reading)
             if len(self._listings) > _FOLDERS_MAX:
                 self._listings.popitem(last=False)
         try:
@@ -261,6 +264,12 @@ class BlockCatalog:
             for file in await self._location.list_objects(folder)
             if (name := _BLOCK_NAME.fullmatch(file.key.rpartition("/")[2]))
         ]
+
+    def expire(self, folder: str, age_s: float) -> None:
+        """Invalidate the cached listing of a folder if it is at least so old."""
+        listing = self._listings.get(folder)
+        if listing is not None and self._clock.monotonic_s() - listing.since_s >= age_s:
+            self.forget(folder)
 
     def forget(self, folder: str) -> None:
         """Invalidate the cached listing of a folder."""

@@ -5,6 +5,9 @@ other runs. The append that ends a log waits for the flush. Until then the execu
 after a server crash, or on another server, it gets a `Conflict` with the offset from which to
 resend.
 
+Other servers see only flushed bytes. For them, the start and the end of a log are flushed at once,
+but on average only once a second, because each flush is a file.
+
 Only unflushed bytes are in memory, up to about `BUFFERED_BYTES_MAX`; further appends wait.
 """
 
@@ -40,6 +43,7 @@ LIMIT_LOOKUP_BYTES: Final = 64 << 10
 IDLE_S_MAX: Final = 600.0
 ENDED_S_MAX: Final = 15.0
 """How long an ended log stays in memory, so that a repeated append needs no storage read."""
+_EARLY_FLUSH_BURST_S: Final = 30 * FLUSH_INTERVAL_S
 _UNHEALTHY_FAILURES_MIN: Final = 3
 _UNHEALTHY_AFTER_S: Final = 60.0
 """A write to a bucket that does not respond can take ten minutes to fail."""
@@ -80,6 +84,7 @@ class RunLogWriter:
         self._is_urgent = asyncio.Event()
         self._is_closed = False
         self._forget_at_s = 0.0
+        self._early_flush_at_s = -math.inf
         self._overdue_at_s = math.inf
 
     def find(self, log_id: LogId) -> ActiveLog | None:
@@ -129,11 +134,21 @@ class RunLogWriter:
         self._has_unflushed.set()
         if self._unsaved_bytes > FLUSH_THRESHOLD_BYTES:
             self._is_urgent.set()
+        elif self._storage.is_shared and (is_end or not end):
+            self._flush_early()
         if change := self._changes.pop(log_id, None):
             change.set()
         if is_end:
             await self._wait_for_flush_until(lambda: log.is_saved)
         return received
+
+    def _flush_early(self) -> None:
+        """Start the next flush now, if a token bucket allows it."""
+        now_s = self._clock.monotonic_s()
+        if now_s >= self._early_flush_at_s and not self._is_urgent.is_set():
+            earliest_s = max(self._early_flush_at_s, now_s - _EARLY_FLUSH_BURST_S)
+            self._early_flush_at_s = earliest_s + FLUSH_INTERVAL_S
+            self._is_urgent.set()
 
     async def _authorize_append(self, log_id: LogId, executor: str) -> None:
         """Raise `Denied` unless the attempt is assigned to this executor."""

@@ -15,6 +15,7 @@ from decube.archives.location.directory import DirectoryLocation
 from decube.kit.clock import ManualClock
 from decube.kit.errors import Conflict, NotFound
 from decube.parts.jobs.logs.run_lookup import RunState
+from decube.parts.jobs.runs.ids import created_at
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -70,6 +71,27 @@ async def test_an_executor_can_change_the_server_during_a_run(
         await b.writer.append(LOG, 29, b", the end", is_end=True)
     expected = b"from a, not saved yet, from b, the end"
     assert await asyncio.gather(*following) == [expected, expected]
+
+
+@pytest.mark.parametrize("is_over", [False, True])
+async def test_another_server_has_the_log_of_a_short_run_at_once(
+    location: DirectoryLocation, *, is_over: bool
+) -> None:
+    """Followers waited for two seconds, and the log of a run that had just ended was empty."""
+    clock = ManualClock(created_at(str(RUN)))
+    runs = KnownRuns({str(RUN): RunState(1, is_over, "node-2", has_exit_code=is_over)})
+    here = logs_in(location, runs=runs, is_shared=True, clock=clock)
+    there = logs_in(location, is_shared=True, clock=ManualClock())
+
+    async def read() -> bytes:
+        return await here.reader.read((await here.reader.select(str(RUN))).id, 0)
+
+    async with running(there), asyncio.timeout(WAIT_S_MAX):
+        reading = asyncio.create_task(read() if is_over else followed(here))
+        await wait_until_asleep(clock)
+        await there.writer.append(LOG, 0, b"done", is_end=True)
+        await clock.advance(0.05)
+        assert await reading == b"done"
 
 
 async def test_a_log_is_found_at_the_new_server_of_its_executor(

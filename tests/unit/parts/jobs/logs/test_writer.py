@@ -142,3 +142,12 @@ async def test_a_flush_that_hangs_is_a_problem(
     await logs.writer.append(LOG, 0, b"one")
     await logs.writer.flush()
     assert not logs.writer.problem()
+
+
+async def test_early_flushes_for_other_servers_are_limited(location: DirectoryLocation) -> None:
+    """Each is a file, or a request to a bucket. This clock stands still."""
+    async with running(logs_in(location, is_shared=True, clock=ManualClock())) as logs:
+        for number in range(1, 32):
+            await logs.writer.append(LogId(RUN + number, 1), 0, b"", is_end=True)
+        with pytest.raises(TimeoutError):
+            await asyncio.wait_for(logs.writer.append(LOG, 0, b"", is_end=True), 0.05)
