@@ -3,8 +3,8 @@
 //! A standby serves serializable reads and watches itself. Writes, linearizable reads and lease
 //! calls are forwarded unchanged over one connection per worker, and so are the responses. If the
 //! primary is unknown or unreachable, the client gets "no leader" and tries other endpoints. If the
-//! connection breaks during a call, the client learns that the outcome is unknown. A standby that
-//! is promoted while a call waits for a primary executes the call itself.
+//! connection breaks during a call, or the primary is replaced, the client learns that the outcome
+//! is unknown. A standby that is promoted while a call waits for a primary executes the call itself.
 
 mod link;
 
@@ -101,7 +101,13 @@ pub(crate) struct Forwarder {
 impl Forwarder {
     pub(crate) fn new(store: &Store) -> Self {
         let options = Arc::clone(&store.options);
-        Self { engine: store.engine.clone(), link: Link::new(&options), options }
+        let (engine, find) = (store.engine.clone(), options.primary.clone());
+        let is_replaced = move |address: &str| {
+            let primary = find.as_ref().and_then(FindPrimary::find);
+            engine.takes_writes() || primary.is_some_and(|primary| primary.etcd_address != address)
+        };
+        let link = Link::new(&options, Arc::new(is_replaced));
+        Self { engine: store.engine.clone(), link, options }
     }
 
     /// The primary, if known.

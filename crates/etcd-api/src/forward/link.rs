@@ -1,6 +1,7 @@
 //! A worker's connection to the etcd port of another server.
 
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -9,10 +10,12 @@ use http::uri::{Authority, Scheme};
 use http::{Request, Response, Uri};
 use http_body_util::{Either, Full};
 use hyper::client::conn::http2::{Builder, SendRequest};
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper::rt::Executor;
+use hyper_util::rt::{TokioIo, TokioTimer};
 use parking_lot::Mutex;
 use tokio::net::TcpStream;
-use tokio::time::timeout;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
 
 use crate::grpc::{Relayed, ReplyBody, RequestBody, error_response};
 use crate::options::ServeOptions;
@@ -26,6 +29,9 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// Interval of checks for a failover, and the time that calls to the replaced server have to finish.
+const FAILOVER_CHECK: Duration = Duration::from_millis(500);
+
 /// Flow-control windows of a call and of the connection.
 const STREAM_WINDOW_BYTES: u32 = 1 << 20;
 const CONNECTION_WINDOW_BYTES: u32 = 4 << 20;
@@ -33,12 +39,16 @@ const CONNECTION_WINDOW_BYTES: u32 = 4 << 20;
 /// The body of a forwarded call: streamed, or already read.
 pub(crate) type Body = Either<RequestBody, Full<Bytes>>;
 
+/// Whether another server has taken over from the one at an address.
+type IsReplaced = dyn Fn(&str) -> bool + Send + Sync;
+
 /// A connection for forwarded calls. It connects on demand, to one server at a time.
 pub(crate) struct Link {
     /// If this port uses TLS, the other one does too.
     tls: Option<ClientTls>,
     /// The other port uses TLS, but no CA is configured to verify its certificate.
     cannot_verify: bool,
+    is_replaced: Arc<IsReplaced>,
     connection: Mutex<Option<Connection>>,
 }
 
@@ -49,7 +59,7 @@ pub(crate) struct Connection {
 }
 
 impl Link {
-    pub(crate) fn new(options: &ServeOptions) -> Self {
+    pub(crate) fn new(options: &ServeOptions, is_replaced: Arc<IsReplaced>) -> Self {
         let trusted = options.tls.clone().filter(|files| files.ca_file.is_some());
         let tls = trusted.and_then(|files| {
             let opened = ClientTls::open(files);
@@ -58,7 +68,7 @@ impl Link {
                 .ok()
         });
         let cannot_verify = options.tls.is_some() && tls.is_none();
-        Self { tls, cannot_verify, connection: Mutex::new(None) }
+        Self { tls, cannot_verify, is_replaced, connection: Mutex::new(None) }
     }
 
     /// Sends a call, and returns the response.
@@ -121,7 +131,7 @@ impl Link {
             Some(tls) => tls.connect(host.trim_matches(['[', ']']), stream).await?,
             None => Socket::Plain(stream),
         };
-        let (requests, connection) = Builder::new(TokioExecutor::new())
+        let (requests, connection) = Builder::new(self.executor_for(address.to_owned()))
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
             .timer(TokioTimer::new())
@@ -138,11 +148,41 @@ impl Link {
         Ok(requests)
     }
 
+    /// Ends a connection after a failover. Pings to a lost machine take longer than many leases.
+    fn executor_for(&self, address: String) -> AbortingExecutor {
+        let is_replaced = Arc::clone(&self.is_replaced);
+        let (sender, receiver) = watch::channel(());
+        tokio::spawn(async move {
+            while !sender.is_closed() && !is_replaced(&address) {
+                sleep(FAILOVER_CHECK).await;
+            }
+            sleep(FAILOVER_CHECK).await;
+        });
+        AbortingExecutor(receiver)
+    }
+
     fn forget(&self, address: &str) {
         let mut connection = self.connection.lock();
         if connection.as_ref().is_some_and(|open| open.address == address) {
             *connection = None;
         }
+    }
+}
+
+/// Runs the tasks of an HTTP/2 connection until the sender of its channel is dropped.
+#[derive(Clone)]
+struct AbortingExecutor(watch::Receiver<()>);
+
+impl<F: Future<Output = ()> + Send + 'static> Executor<F> for AbortingExecutor {
+    fn execute(&self, task: F) {
+        let mut aborted = self.0.clone();
+        tokio::spawn(async move {
+            tokio::select! {
+                biased;
+                () = task => {}
+                _ = aborted.changed() => {}
+            }
+        });
     }
 }
 

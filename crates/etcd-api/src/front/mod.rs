@@ -55,12 +55,16 @@ impl FrontRouter {
             options.receive_buffer_bytes_max,
             options.receive_timeout,
         );
+        let elections = Arc::clone(&front);
+        let is_replaced = move |address: &str| {
+            elections.other_writer().is_ok_and(|writer| writer.as_deref() != Some(address))
+        };
         Self {
             front,
             limits: Arc::new(limits),
             counters: Arc::clone(&worker.counters),
             draining: worker.shared.draining.clone(),
-            link: Link::new(&options),
+            link: Link::new(&options, Arc::new(is_replaced)),
             options,
         }
     }

@@ -30,6 +30,7 @@ use parking_lot::Mutex;
 use prost::Message as _;
 use tokio::io::AsyncReadExt as _;
 use tokio::net::TcpStream;
+use tokio_stream::wrappers::ReceiverStream;
 use tonic::Code;
 
 use crate::served::{Served, check_rejected, owned, serve, serve_store};
@@ -329,6 +330,33 @@ async fn a_promoted_standby_executes_waiting_calls() {
     };
     let (_standby, reply) = promote_during(renewing).await;
     assert_eq!(reply.map(|reply| (reply.id, reply.ttl)), Some((7, 0)), "there is no such lease");
+}
+
+/// Renewals went to the old primary until pings failed, and their leases expired on the new one.
+#[tokio::test]
+async fn a_failover_ends_the_streams_to_the_old_primary() {
+    for is_promoted in [true, false] {
+        let primary = serve();
+        let etcd_address = primary.server.local_address().to_string();
+        let found = Arc::new(Mutex::new(Some(Primary { member_id: 1, etcd_address })));
+        let standby = standby(&found).await;
+        let (renewals, requests) = tokio::sync::mpsc::channel(1);
+        renewals.send(LeaseKeepAliveRequest { id: 7 }).await.expect("an open channel");
+        let stream = standby.lease().lease_keep_alive(ReceiverStream::new(requests)).await;
+        let mut responses = stream.expect("a stream").into_inner();
+        responses.message().await.expect("a response");
+
+        let successor = serve();
+        if is_promoted {
+            standby.engine.promote().expect("a promotion");
+        } else {
+            let etcd_address = successor.server.local_address().to_string();
+            *found.lock() = Some(Primary { member_id: 2, etcd_address });
+        }
+        standby.put("a", "1").await;
+        let end = tokio::time::timeout(Duration::from_secs(20), responses.message()).await;
+        assert_eq!(end.expect("an end").expect_err("an error").code(), Code::Unavailable);
+    }
 }
 
 /// Encodes a message with its prefix.
