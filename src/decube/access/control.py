@@ -17,13 +17,11 @@ import structlog
 
 from decube.access.permissions import PUBLIC
 from decube.access.server_secrets import wait_for_secret
-from decube.access.state import DAMAGE, REQUIRED, new_secrets, read_state, write_state
+from decube.access.state import DAMAGE, REQUIRED, new_secrets, write_state
+from decube.access.state_watcher import AccessStateWatcher
 from decube.access.users import UNAUTHENTICATED, User
-from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.clock import SystemClock
 from decube.kit.errors import (
-    Closed,
-    Compacted,
     Conflict,
     DecubeError,
     Denied,
@@ -31,9 +29,9 @@ from decube.kit.errors import (
     Unavailable,
 )
 from decube.kit.tasks import cancel_and_wait, wait_at_most
-from decube.model.access_state import DAMAGED, KEY, AccessState
+from decube.model.access_state import DAMAGED, AccessState
 from decube.model.timestamps import rfc3339
-from decube.store.types import KeyRange, Revision, WatchRequest
+from decube.store.types import Revision
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
@@ -54,10 +52,7 @@ _INITIAL_SYNC_S_MAX: Final = 3.0
 _RESTORING: Final = "a snapshot is being restored: try again in a moment"
 _CLOCK: Final = SystemClock()
 _log = structlog.get_logger("decube.access")
-_RECHECK_S: Final = 10.0
 _TEMPORARY_IDLE_S: Final = 10.0
-_OFF_AFTER_S: Final = 1.0
-_WATCH_RETRIES: Final = BackoffPolicy(max_s=_RECHECK_S)
 
 
 class AccessControl:
@@ -84,7 +79,7 @@ class AccessControl:
         self._settings = settings
         self._make_audit_log = open_audit_log
         self.is_standby = is_standby
-        self._watcher = _AccessStateWatcher(own, self._apply)
+        self._watcher = AccessStateWatcher(own, self._apply, is_standby)
         self._is_kept = False
         self._changed = asyncio.Event()
         self._initial_sync_ended = asyncio.Event()
@@ -243,6 +238,7 @@ class AccessControl:
         self._open_audit_log(is_access_controlled=self.is_on)
         if self.is_on and self.authenticator is None:
             self._create_components()
+        if self.is_on and not was_on:
             _log.info("access control is on", since=state.since, by=state.by)
         elif was_on and not self.is_on:
             if not self._is_kept:
@@ -373,79 +369,6 @@ class AccessControl:
             await cancel_and_wait(self._temporary_task)
         if self.audit is not None:
             await asyncio.to_thread(self.audit.close)
-
-
-class _AccessStateWatcher:
-    """Watches the stored `AccessState`, and passes each change to `apply`."""
-
-    def __init__(self, own: Store, apply: Callable[[AccessState], None]) -> None:
-        self._own = own
-        self._apply = apply
-        self._is_on = False
-        self._seen = Revision(0)
-        self._resumed = asyncio.Event()
-        self._resumed.set()
-        self.is_paused = False
-        """Whether changes of the stored on/off state are ignored, during a restore."""
-
-    def pause(self) -> None:
-        """Ignore changes of the on/off state, while a snapshot replaces the data."""
-        self.is_paused = True
-        self._resumed.clear()
-
-    def resume(self) -> None:
-        """Follow changes of the on/off state again, after `pause`."""
-        self.is_paused = False
-        self._resumed.set()
-
-    async def read(self) -> None:
-        """Read and apply the stored state. Store errors and errors of `apply` propagate."""
-        state, revision = await read_state(self._own)
-        self.use(state, revision)
-
-    def use(self, state: AccessState, revision: Revision) -> None:
-        """Apply an on/off state of access control that was read or written at a revision."""
-        self._seen, self._is_on = revision, state.is_on
-        self._apply(state)
-
-    async def run(self) -> None:
-        """Watch the store until cancelled or until it is closed."""
-        backoff = Backoff(_WATCH_RETRIES)
-        while True:
-            try:
-                state, revision = await self._wait_for_next_state()
-            except Closed:
-                return
-            except DecubeError as error:
-                _log.debug("the state of access control is unknown", error=error.message)
-                await backoff.pause()
-            else:
-                backoff.reset()
-                # An etcd member can return a state from before this server's own change.
-                is_stale, self._seen = revision < self._seen, revision
-                if not is_stale:
-                    self._try_apply_state(state, revision)
-
-    async def _wait_for_next_state(self) -> tuple[AccessState, Revision]:
-        """Return the on/off state after its next change, or after the recheck interval."""
-        request = WatchRequest(range=KeyRange(KEY), start_revision=Revision(self._seen + 1))
-        with suppress(TimeoutError, Compacted):
-            async with asyncio.timeout(_RECHECK_S), self._own.watch(request) as batches:
-                await anext(batches)
-        await self._resumed.wait()
-        state, revision = await read_state(self._own)
-        if self._is_on and not state.is_on:
-            # Another server may be restoring a snapshot, and puts the state back.
-            await _CLOCK.sleep(_OFF_AFTER_S)
-            state, revision = await read_state(self._own)
-        return state, revision
-
-    def _try_apply_state(self, state: AccessState, revision: Revision) -> None:
-        """Apply an on/off state. If this server's settings are invalid, retry at the recheck."""
-        try:
-            self.use(state, revision)
-        except DecubeError as error:
-            _log.error("access control cannot start: requests are rejected", error=error.message)
 
 
 class AlwaysOnGuard:
