@@ -20,6 +20,7 @@ import structlog
 from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Closed, DecubeError, Unavailable
+from decube.kit.net.unix_sockets import OWNER_SOCKET
 from decube.kit.tasks import wait_for_any
 from decube.objects.cache_comparison import compare_with_store
 from decube.store.types import KeyRange, RangeRequest, Revision
@@ -38,6 +39,10 @@ _EARLY_S_MAX: Final = 0.05
 """How early a timer may fire."""
 _RESPONSE_S_MAX: Final = 1.0
 """How long requests wait for an unresponsive primary."""
+_LOST_STORE_HINT: Final = (
+    "`decube health` shows the state of the store. The server's owner needs no token, also to "
+    f"promote a standby: add `--address unix:DATA_DIR/{OWNER_SOCKET}`"
+)
 _RETRIES: Final = BackoffPolicy(initial_s=0.1, max_s=INTERVAL_S)
 _SYSTEM_CLOCK: Final = SystemClock()
 _log = structlog.get_logger("decube.access")
@@ -95,11 +100,13 @@ class FreshnessChecker:
         if self._clock.monotonic_s() <= self._valid_until_s:
             return
         if not self._is_confirmed.is_set():
-            raise Unavailable("this server does not know the permissions of users yet")
+            raise Unavailable(
+                "this server does not know the permissions of users yet", hint=_LOST_STORE_HINT
+            )
         raise Unavailable(
             "this server cannot check permissions, because it lost the store more than "
             f"{self._staleness_s_max:g} s ago",
-            hint="`decube health` shows the state of the store",
+            hint=_LOST_STORE_HINT,
         )
 
     async def wait_until_confirmed(self) -> None:

@@ -13,6 +13,7 @@ from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import AlreadyExists, DecubeError, Denied, NotFound, Unavailable
 from decube.kit.net.ip_families import IPV4
 from decube.kit.process.signals import run_until_signal
+from decube.kit.tasks import first_error
 from decube.model.cluster_networks import ClusterNetworks
 from decube.parts.orchestrator.model.kinds import NODES
 from decube.parts.orchestrator.model.networks import NETWORKS_PATH
@@ -49,7 +50,7 @@ _log = structlog.get_logger("decube.simulation")
 def run_simulated_nodes(
     config: ClientConfig, shape: SimulatedNodeTemplate, count: int, progress: Callable[[int], None]
 ) -> int:
-    """Run simulated nodes until a signal. Raises `DecubeError` if they cannot be registered."""
+    """Run simulated nodes until a signal. Raises `DecubeError` if the server rejects them."""
 
     async def register_and_run_nodes() -> None:
         api = KubernetesClient(config)
@@ -57,6 +58,8 @@ def run_simulated_nodes(
         try:
             await nodes.register(progress)
             await nodes.run()
+        except ExceptionGroup as errors:
+            raise first_error(errors) from errors
         finally:
             api.close()
 

@@ -203,7 +203,7 @@ class ReadHandler:
             while (left_s := deadline_s - self._clock.monotonic_s()) > 0 and not encoder.has_failed:
                 pending = await subscription.next_events(min(left_s, _BOOKMARK_INTERVAL_S))
                 if subscription.is_expired:
-                    reason = "the changes were not read in time: list again"
+                    reason = "the watch fell behind, or the store was restored: list again"
                     yield encoder.encode_error(StatusError("Expired", reason))
                     return
                 is_drained = subscription.is_draining and not pending
