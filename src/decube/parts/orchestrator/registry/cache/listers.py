@@ -208,10 +208,12 @@ class ObjectLister:
         """Wait for this server's last write of a kind, unless a restore of etcd has lost it."""
         await cache.wait_until_loaded()
         written = Revision(self._last_writes.get(kind.group_resource, 0))
+        timeout_s = _LOST_WRITE_CHECK_S
         while True:
             with suppress(TimeoutError):
-                async with asyncio.timeout(_LOST_WRITE_CHECK_S):
+                async with asyncio.timeout(timeout_s):
                     return await cache.wait_until(written)
+            timeout_s *= 2  # The timeout also cancels a slow comparison with an old etcd.
             if (current := await read_current_revision(self._store)) < written:
                 if self._last_writes[kind.group_resource] == written:
                     self.record_write_revision(kind, current)
