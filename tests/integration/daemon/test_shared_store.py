@@ -169,7 +169,9 @@ def test_a_server_survives_an_outage_of_its_etcd(
     pair: tuple[NodeProcess, NodeProcess], etcd: EtcdProcess
 ) -> None:
     first, second = pair
+    assert "StoreUnavailable" not in get(second, "/api/v1/problems").text
     etcd.kill()
+    assert f"etcd at {etcd.etcd_address} is unreachable" in get(first, "/api/v1/problems").text
     wait_until(lambda: not leads(first) and not leads(second), "no server reports that it leads")
     response = get(first, "/api/v1/pods")
     assert response.status_code == 503

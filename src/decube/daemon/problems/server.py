@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from decube.access.permissions import Permission
 from decube.election.leadership import Leadership
 from decube.kit.clock import SystemClock
+from decube.kit.errors import Unavailable
 from decube.model.problems import (
     ALARM_STEP,
     FULL_STORE_STEP,
@@ -18,6 +20,7 @@ from decube.model.problems import (
     Problem,
 )
 from decube.serving.problem_source import ProblemSource
+from decube.store.revisions import read_current_revision
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
@@ -26,9 +29,12 @@ if TYPE_CHECKING:
     from decube.config.settings import Settings
     from decube.daemon.node_state import NodeState
     from decube.serving.node_info import NodeInfoSource
+    from decube.store.protocol import Store
 
 _QUOTA_WARNING_FRACTION: Final = 0.8
 _CERTIFICATES_INTERVAL_S: Final = 30.0
+_ETCD_RESPONSE_S_MAX: Final = 1.5
+"""Less than a request waits for its sources, so that the first response has the problem."""
 _LOG_STEP: Final = "fix what it names; the server's log has the details"
 _LEADER_WORK: Final = {"jobs": "jobs", "orchestrator": "controllers"}
 _PERMISSION: Final = Permission("get", "nodeinfo")
@@ -56,6 +62,28 @@ def server_problem_sources(
             interval_s=_CERTIFICATES_INTERVAL_S,
         ),
     ]
+
+
+def etcd_problem_source(server: NodeInfoSource, etcd: Store, endpoints: str) -> ProblemSource:
+    """Return the source `store`, which checks that an external etcd serves reads."""
+
+    async def find() -> list[Problem]:
+        with suppress(TimeoutError, Unavailable):
+            async with asyncio.timeout(_ETCD_RESPONSE_S_MAX):
+                await read_current_revision(etcd)
+            return []
+        problem = Problem(
+            kind="Server",
+            resource="nodeinfo",
+            name=server.node_info().node_id,
+            severity="error",
+            reason="StoreUnavailable",
+            message=f"etcd at {endpoints} is unreachable, overloaded or without a quorum",
+            next_step="run `etcdctl endpoint health` on this server's machine",
+        )
+        return [problem]
+
+    return ProblemSource(name="store", find=find, permission=_PERMISSION)
 
 
 def find_server_problems(server: NodeInfoSource) -> Iterator[Problem]:
