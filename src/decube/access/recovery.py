@@ -57,6 +57,15 @@ def plan_revocations(rollback: Rollback, plan: RecoveryPlan) -> None:
     plan.writes |= writes
 
 
+def report_valid_tokens(rollback: Rollback, plan: RecoveryPlan) -> None:
+    """Report the restored tokens that a plan keeps, because their revocation may be unknown."""
+    for key, value in rows_with_prefix(_TOKENS, rollback.restored).items():
+        match decode_object(value):
+            case {"spec": {"user": str(user)}} if key not in plan.writes:
+                text = f"of {user}: revoke it again, if it was revoked since the backup"
+                plan.report("token", key_suffix(key, _TOKENS), "valid", text)
+
+
 def describe(key: bytes) -> tuple[str, str]:
     """Return the kind and the name of a role or binding, with its namespace."""
     resource, _, name = key_suffix(key, RBAC).partition("/")

@@ -25,7 +25,7 @@ from decube.daemon.api.part import NodePart
 from decube.daemon.health.server import HealthSocket
 from decube.daemon.keyring import open_keyring
 from decube.daemon.metrics import node_metrics
-from decube.daemon.problems.server import server_problem_sources
+from decube.daemon.problems.server import etcd_problem_source, server_problem_sources
 from decube.daemon.process import ping_watchdog, watchdog_interval_s
 from decube.daemon.recovery.gate import GatedStore
 from decube.daemon.recovery.server import ServerRecovery, open_recovery
@@ -139,7 +139,15 @@ async def open_application(
     real_pods = RealPods(access, is_open=settings.access.insecure_open_routes)
     parts: tuple[Part, ...] = (
         *_create_core_parts(node, backend, dependencies, real_pods),
-        AccessPart(store, unreadable, access, settings.store.backend, backend.exposure, mode=mode),
+        AccessPart(
+            store,
+            unreadable,
+            access,
+            settings.store.backend,
+            backend.exposure,
+            mode=mode,
+            revocations=gate.timeline.revocations if gate.timeline else None,
+        ),
         LocalAccessPart(access, mode.owner),
     )
     if settings.jobs.enabled:
@@ -159,6 +167,8 @@ async def open_application(
             node, backend, WebDependencies(store, metrics, access), web_sessions
         )
         sources = server_problem_sources(node, backend.statistics, data_directory)
+        if settings.store.backend == "etcd":
+            sources.append(etcd_problem_source(node, store, ", ".join(settings.store.endpoints)))
         parts += (ProblemsPart(sources, parts, access),)
         await listeners.open_rest(parts, metrics, access, mode, web_sessions)
     if settings.api.grpc.enabled:

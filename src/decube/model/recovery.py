@@ -27,12 +27,14 @@ class Timeline(msgspec.Struct, frozen=True, omit_defaults=True):
 
     `cluster_id` is that of the etcd that has the data. Another id means that etcd was restored.
     `ancestors` has, for each such restore, the earlier id and the last revision that was kept.
+    `needs_recovery` is set by a server that has seen the revision fall in the same cluster.
     """
 
     cluster_id: int = 0
     rolled_back_at: str = ""
     cause: Literal["restore", "promotion"] = "restore"
     ancestors: tuple[tuple[int, int], ...] = ()
+    needs_recovery: bool = False
 
 
 def read_timeline(value: bytes) -> Timeline:

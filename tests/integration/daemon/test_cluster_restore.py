@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+import base64
 import json
 from contextlib import closing
 from functools import partial
@@ -9,9 +11,10 @@ from typing import TYPE_CHECKING
 
 import httpx2
 import msgspec
+import pytest
 from tests.support.access.secured import succeed
 from tests.support.cli import InnerCli
-from tests.support.etcd.restores import restore_snapshot, save_snapshot
+from tests.support.etcd.restores import remove_data, restore_snapshot, save_snapshot
 from tests.support.peers import etcd_of
 from tests.support.replication.three_machines import (
     ClusteredServer,
@@ -28,11 +31,13 @@ from decube.daemon.recovery.etcd_timeline import EtcdTimeline
 from decube.daemon.recovery.gate import GatedStore
 from decube.kit.clock import SystemClock
 from decube.kit.crypto.encryption import Encryption
+from decube.kit.errors import Compacted
 from decube.kit.net.addresses import Address
+from decube.model.access_state import KEY
 from decube.model.recovery import TIMELINE_KEY, Timeline, read_timeline
 from decube.store.remote.options import RemoteOptions
 from decube.store.remote.store import RemoteStore
-from decube.store.types import KeyRange, Put, RangeRequest
+from decube.store.types import KeyRange, Put, RangeRequest, Txn, WatchRequest
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -128,17 +133,80 @@ def test_a_revoked_token_is_never_valid_during_a_restore(tmp_path: Path) -> None
         assert not is_valid(revoked)
 
 
+def gate_of(store: RemoteStore, directory: Path) -> GatedStore:
+    """Return the store of a server that waits for no other one."""
+    gate = GatedStore(store)
+    settings = Settings(node=NodeSettings(peer_addresses=(Address("localhost", 2380),)))
+    encryption = Encryption([bytes(32)], "test")
+    gate.timeline = EtcdTimeline(store, settings, directory, encryption, SystemClock())
+    return gate
+
+
+async def test_a_restore_with_the_same_cluster_id_is_corrected_once(tmp_path: Path) -> None:
+    """Nothing was corrected, and a watch that resumed late kept the lost keys."""
+    read = RangeRequest(range=KeyRange(TIMELINE_KEY))
+    with EtcdProcess(tmp_path) as etcd:
+        etcd.ensure_started()
+        store = await RemoteStore.connect(RemoteOptions(endpoints=(etcd.etcd_address,)))
+        first, second, idle = (gate_of(store, tmp_path) for _ in range(3))
+        try:
+            await idle.timeline.check(record=True)
+            backup = save_snapshot(etcd, tmp_path)
+            for gate in (first, second) * 5:
+                await gate.txn(Txn(success=(Put(b"lost", b""),)))
+            restore_snapshot(etcd, backup, has_new_id=False)
+
+            for gate in (first, second):
+                (row,) = (await gate.range(read)).kvs
+                assert len(read_timeline(row.value).ancestors) == 1
+            async with store.watch(WatchRequest(range=KeyRange(b"lost"))) as watch:
+                await idle.range(read)
+                with pytest.raises(Compacted):
+                    await asyncio.wait_for(anext(watch), WAIT_S_MAX)
+        finally:
+            await store.close()
+
+
+def test_neither_an_empty_nor_an_undetected_restore_opens_a_server(tmp_path: Path) -> None:
+    """An empty etcd turned access control off, and a backup brought revoked tokens back."""
+    etcd = EtcdProcess(tmp_path)
+    server = NodeProcess(
+        tmp_path, DECUBE_STORE_BACKEND="etcd", DECUBE_STORE_ENDPOINTS=etcd.etcd_address
+    )
+    address = f"unix:{tmp_path}/data/rest.sock"
+    run = partial(succeed, InnerCli({"DECUBE_ADDRESS": address, "XDG_CONFIG_HOME": str(tmp_path)}))
+
+    def has_state() -> bool:
+        read = {"key": base64.b64encode(KEY).decode()}
+        return "kvs" in httpx2.post(f"http://{etcd.etcd_address}/v3/kv/range", json=read).json()
+
+    with etcd, server:
+        etcd.ensure_started()
+        server.ensure_started()
+        run("access", "init", "--user", "ada", "--yes")
+        run("access", "tokens", "create", "bob")
+        backup = save_snapshot(etcd, tmp_path)
+        run("access", "tokens", "revoke", "--user", "bob")
+
+        remove_data(etcd)
+        etcd.ensure_started()
+        wait_until(has_state, "access control is on in the new etcd")
+        assert call_rest(f"http://{server.rest_address}/api/v1/pods", None)[0] in (401, 503)
+
+        server.kill()
+        restore_snapshot(etcd, backup, has_new_id=False)
+        server.ensure_started()
+        tokens = json.loads(run("access", "tokens", "list", "-o", "json"))["tokens"]
+        assert [token["user"] for token in tokens] == ["ada"]
+
+
 async def test_the_first_read_of_a_restored_etcd_waits_for_its_recovery(tmp_path: Path) -> None:
     """Only the loads of caches waited, so a deleted service account could be read."""
     etcd_of("3.7")
     with EtcdProcess(tmp_path) as etcd:
         etcd.ensure_started()
         store = await RemoteStore.connect(RemoteOptions(endpoints=(etcd.etcd_address,)))
-        gate = GatedStore(store)
-        settings = Settings(node=NodeSettings(peer_addresses=(Address("localhost", 2380),)))
-        gate.timeline = EtcdTimeline(
-            store, settings, tmp_path, Encryption([bytes(32)], "test"), SystemClock()
-        )
+        gate = gate_of(store, tmp_path)
         try:
             await gate.timeline.check(record=True)
             await store.put(Put(TIMELINE_KEY, msgspec.json.encode(Timeline(cluster_id=1))))

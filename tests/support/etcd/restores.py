@@ -22,12 +22,19 @@ def save_snapshot(etcd: EtcdProcess, directory: Path) -> Path:
     return file
 
 
-def restore_snapshot(etcd: EtcdProcess, file: Path) -> None:
-    """Kill etcd, and start it with the data of a snapshot and a new cluster id."""
+def remove_data(etcd: EtcdProcess) -> str:
+    """Kill etcd and delete its data. Return the flag that names the directory."""
     etcd.kill()
     (data_dir,) = (flag for flag in etcd.command if flag.startswith("--data-dir="))
     shutil.rmtree(data_dir.partition("=")[2])
+    return data_dir
+
+
+def restore_snapshot(etcd: EtcdProcess, file: Path, *, has_new_id: bool = True) -> None:
+    """Kill etcd, and start it with the data of a snapshot."""
+    data_dir = remove_data(etcd)
     member = [flag for flag in etcd.command if flag.startswith("--initial-")]
-    restore = (peer("etcdutl"), "snapshot", "restore", "--initial-cluster-token=new")
+    token = ["--initial-cluster-token=new"] if has_new_id else []
+    restore = (peer("etcdutl"), "snapshot", "restore", *token)
     subprocess.run([*restore, data_dir, *member, file], check=True)
     etcd.ensure_started()

@@ -3,6 +3,9 @@
 A restored etcd has a new cluster id. The timeline records the old one, once there are jobs,
 Kubernetes objects or access control, so that an unused etcd stays empty. The server with the newest
 snapshot corrects the data. Its writes are conditional on the timeline, which the last one replaces.
+
+Without a new cluster token, the id stays the same. Only a running server can detect such a restore,
+by its lower revision. It then marks the timeline for all others.
 """
 
 from __future__ import annotations
@@ -17,6 +20,7 @@ import msgspec
 import structlog
 from msgspec.structs import replace
 
+from decube.access.revocations import RevocationList
 from decube.daemon.recovery.offers import READING_S_MAX, SnapshotOffers
 from decube.kit.errors import Conflict, DecubeError, Unavailable
 from decube.model.recovery import TIMELINE_KEY, Rollback, Rows, Timeline, read_timeline
@@ -52,6 +56,10 @@ class EtcdTimeline:
         clock: Clock,
     ) -> None:
         self.is_recorded = False
+        self.seen_revision = 0
+        """A revision that etcd is known to have reached."""
+        self.revocations = RevocationList(directory)
+        self._rolled_back_at: str | None = None
         self._store = store
         self._snapshots = settings.snapshot
         self._directory = directory
@@ -60,6 +68,8 @@ class EtcdTimeline:
         self._offers = SnapshotOffers(store, len(settings.node.peer_addresses), clock)
         self._recovery_lock = asyncio.Lock()
         self._checked_connect_count = 0
+        self._revocation_lock = asyncio.Lock()
+        self._enforced_connect_count = 0
         self._failure = ""
         self._next_repair_s = -math.inf
 
@@ -91,11 +101,12 @@ class EtcdTimeline:
             await self._clock.sleep(_INTERVAL_S)
 
     async def check(self, *, record: bool = False) -> None:
-        """Recover if the recorded cluster id differs. With `record`, store a missing one."""
+        """Recover if etcd was restored. With `record`, store its cluster id if that is missing."""
         while True:
             connect_count = self._store.connect_count
             cluster_id, timeline, _ = await self._read_cluster_id_and_timeline()
-            self.is_recorded = timeline.cluster_id == cluster_id
+            await self._enforce_revocations()
+            self.is_recorded = _is_current(timeline, cluster_id)
             if self.is_recorded or not (record or timeline.cluster_id):
                 self._checked_connect_count = max(self._checked_connect_count, connect_count)
                 self._failure = ""
@@ -106,22 +117,44 @@ class EtcdTimeline:
 
     async def _read_cluster_id_and_timeline(self) -> tuple[int, Timeline, int]:
         """Return etcd's cluster id, the record of the last rollback, and its mod revision."""
-        result = (await self._store.range(RangeRequest(range=KeyRange(TIMELINE_KEY)))).kvs
-        cluster_id = (await self._store.status()).cluster_id
-        if not result:
-            return cluster_id, Timeline(), 0
-        return cluster_id, read_timeline(result[0].value), result[0].mod_revision
+        while True:
+            seen, rolled_back_at = self.seen_revision, self._rolled_back_at
+            result = await self._store.range(RangeRequest(range=KeyRange(TIMELINE_KEY)))
+            cluster_id = (await self._store.status()).cluster_id
+            timeline = read_timeline(result.kvs[0].value) if result.kvs else Timeline()
+            written = result.kvs[0].mod_revision if result.kvs else 0
+            has_fallen = result.revision < seen
+            was_corrected = timeline.rolled_back_at > (rolled_back_at or "")
+            if not has_fallen or was_corrected or not _is_current(timeline, cluster_id):
+                break
+            await self._replace_timeline(replace(timeline, needs_recovery=True), written)
+        if has_fallen or self._rolled_back_at not in (None, timeline.rolled_back_at):
+            # A watch that resumes after etcd has passed its revision again would notice nothing.
+            self._store.expire_watches()
+            self.seen_revision = 0
+        self.seen_revision = max(self.seen_revision, result.revision)
+        self._rolled_back_at = timeline.rolled_back_at
+        return cluster_id, timeline, written
+
+    async def _replace_timeline(self, timeline: Timeline, mod_revision: int) -> None:
+        put = Put(TIMELINE_KEY, msgspec.json.encode(timeline))
+        unchanged = has_revision(TIMELINE_KEY, mod_revision)
+        await self._store.txn(Txn(compares=(unchanged,), success=(put,)))
+
+    async def _enforce_revocations(self) -> None:
+        """Revoke tokens again once per connection, because a restore can remain undetected."""
+        async with self._revocation_lock:
+            if (connect_count := self._store.connect_count) != self._enforced_connect_count:
+                await self.revocations.enforce(self._store)
+                self._enforced_connect_count = connect_count
 
     async def _repair_after_restore(self) -> None:
         cluster_id, timeline, revision = await self._read_cluster_id_and_timeline()
-        if timeline.cluster_id == cluster_id:
+        if _is_current(timeline, cluster_id):
             return
         unchanged = has_revision(TIMELINE_KEY, revision)
         if not timeline.cluster_id:
-            initial = Put(
-                TIMELINE_KEY, msgspec.json.encode(replace(timeline, cluster_id=cluster_id))
-            )
-            await self._store.txn(Txn(compares=(unchanged,), success=(initial,)))
+            await self._replace_timeline(replace(timeline, cluster_id=cluster_id), revision)
             return
         if self._clock.monotonic_s() < self._next_repair_s:
             raise Unavailable(self._failure)  # or each waiting call would read the whole store
@@ -136,9 +169,11 @@ class EtcdTimeline:
             raise Unavailable(self._failure) from error
 
     async def _correct_data(self, timeline: Timeline, cluster_id: int, unchanged: Compare) -> None:
+        from decube.access.recovery import report_valid_tokens  # noqa: PLC0415 - rarely needed
         from decube.daemon.recovery import planning  # noqa: PLC0415 - rarely needed
 
         await self._offers.announce(cluster_id)
+        await self.revocations.enforce(self._store)  # behind a proxy, no connection was new
         collector = planning.RowCollector(encryption=self._encryption)
         rows = await collector.read_store(self._store)
         later, later_revision = await self._read_newer_snapshot(
@@ -147,6 +182,7 @@ class EtcdTimeline:
         await self._offers.wait_for_turn(cluster_id, later_revision, unchanged)
         rollback = Rollback(restored=rows, later=later, now=self._clock.now())
         plan = await asyncio.to_thread(planning.plan_recovery, rollback)
+        report_valid_tokens(rollback, plan)
         ancestors = (*timeline.ancestors, (timeline.cluster_id, collector.revision))
         plan.writes[TIMELINE_KEY] = msgspec.json.encode(
             Timeline(cluster_id, rfc3339(rollback.now), ancestors=ancestors[-_ANCESTORS_MAX:])
@@ -173,3 +209,7 @@ class EtcdTimeline:
             _log.warning("revocations since the backup are not known", error=str(error))
             result = None
         return (None, 0) if result is None else (result[0].rows, result[1])
+
+
+def _is_current(timeline: Timeline, cluster_id: int) -> bool:
+    return timeline.cluster_id == cluster_id and not timeline.needs_recovery

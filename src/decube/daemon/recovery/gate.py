@@ -81,8 +81,11 @@ class GatedStore(DelegatingStore):
             await self._wait_until_resumed()
         self._writes += 1
         try:
-            return await self._store.txn(request)
+            result = await self._store.txn(request)
         finally:
             self._writes -= 1
             if not self._writes:
                 self._idle.set()
+        if self.timeline is not None and result.revision > self.timeline.seen_revision:
+            self.timeline.seen_revision = result.revision
+        return result

@@ -78,9 +78,9 @@ class RemoteOptions(msgspec.Struct, frozen=True, kw_only=True):
     An endpoint uses TLS when its scheme is `https` or `tls` is set. Within `request_timeout_s`,
     reads are repeated on other endpoints; writes only if they were certainly not executed. Without
     `patient`, each endpoint is tried once, for a user who waits at a terminal. A watch that finds
-    no endpoint for `watch_resume_timeout_s` ends with `Unavailable`. `identify` returns metadata
-    for the next call, in place of `credentials`, and `extra_metadata` more for one endpoint.
-    `backend` is the value of `StoreStatus.backend`.
+    no endpoint for `watch_resume_timeout_s` ends with `Unavailable`, unless it is a cache's.
+    `identify` returns metadata for the next call, in place of `credentials`, and `extra_metadata`
+    more for one endpoint. `backend` is the value of `StoreStatus.backend`.
     """
 
     endpoints: tuple[str, ...]

@@ -138,6 +138,11 @@ class RemoteStore:
         finally:
             self._watches.discard(watch)
 
+    def expire_watches(self) -> None:
+        """End all watches with `Compacted`, because the caller knows that etcd was restored."""
+        for watch in self._watches:
+            watch.expire()
+
     async def lease_grant(self, ttl_s: int, lease_id: LeaseId | None = None) -> LeaseGrant:
         """Grant a lease; see `Store.lease_grant`."""
         message = rpc.LeaseGrantRequest(TTL=ttl_s, ID=lease_id or NO_LEASE)

@@ -110,12 +110,22 @@ class RemoteWatch:
 
     async def close(self) -> None:
         """End the watch because the store closes; its consumer gets `Closed` at once."""
-        self._failure = Closed("the store was closed")
+        self._abort(Closed("the store was closed"))
         await self._stop_reader_task()
+
+    def expire(self) -> None:
+        """End the watch with `Compacted`, unless it does not have a revision yet."""
+        if self._next_revision and self._failure is None:
+            self._abort(Compacted("the store was restored", compact_revision=0))
+
+    def _abort(self, failure: DecubeError) -> None:
+        self._failure = failure
+        if self._reader is not None:
+            self._reader.cancel()
         if not self._accepted.done():
-            self._accepted.set_exception(self._failure)
+            self._accepted.set_exception(failure)
         with suppress(asyncio.QueueFull):
-            self._queue.put_nowait(self._failure)
+            self._queue.put_nowait(failure)
 
     async def _stop_reader_task(self) -> None:
         if self._reader is not None:
