@@ -35,7 +35,6 @@ from decube.store.types import LATEST, KeyRange, RangeRequest, Revision, WatchRe
 
 if TYPE_CHECKING:
     from collections.abc import (
-        AsyncIterator,
         Callable,
         Iterable,
         Iterator,
@@ -45,6 +44,7 @@ if TYPE_CHECKING:
     )
 
     from decube.kit.clock import Clock
+    from decube.objects.cache_history import CacheWatch
     from decube.objects.lazy_index import LazyIndex
     from decube.store.protocol import Store, Watch
     from decube.store.types import KeyValue, WatchBatch
@@ -183,11 +183,11 @@ class Cache(Generic[V]):
                 if self._watch is not None:
                     await self._comparer.compare(self, revision)
 
-    def watch(self, seen: Revision) -> AsyncIterator[tuple[CacheEvent[V], ...]]:
+    def watch(self, seen: Revision) -> CacheWatch[V]:
         """Return a stream of the cache's changes after a revision, in batches of whole revisions.
 
         Iterating raises `Compacted` when the cache does not have them any more: read the entries
-        again, and watch from `revision`.
+        again, and watch from `revision`. Call this before any await, or a reload can go unnoticed.
         """
         return self._history.watch(seen)
 

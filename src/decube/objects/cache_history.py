@@ -14,6 +14,8 @@ from decube.store.types import Revision
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 
+    CacheWatch = AsyncIterator[tuple[CacheEvent[V], ...]]
+
 EVENTS_MAX: Final = 10_000
 BYTES_MAX: Final = 64 * 1024 * 1024
 _REVISION: Final = attrgetter("revision")
@@ -76,9 +78,11 @@ class CacheHistory(Generic[V]):
         while self.revision < revision:
             await self._advanced.wait()
 
-    async def watch(self, seen: Revision) -> AsyncIterator[tuple[CacheEvent[V], ...]]:
+    def watch(self, seen: Revision) -> CacheWatch[V]:
         """Return a stream of the events after revision `seen`, including future ones."""
-        restarts = self._restarts  # after a restore, revisions do not show a reload
+        return self._watch(seen, self._restarts)  # after a restore, revisions do not show a reload
+
+    async def _watch(self, seen: Revision, restarts: int) -> CacheWatch[V]:
         while self._restarts == restarts:
             events = tuple(self.between(seen, self.revision))
             seen = max(seen, self.revision)

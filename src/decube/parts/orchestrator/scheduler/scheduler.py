@@ -30,9 +30,10 @@ from decube.reconcile.supervisor import ControllerStatus
 
 if TYPE_CHECKING:
     from decube.kit.clock import Clock
+    from decube.objects.cache_history import CacheWatch
     from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
     from decube.parts.orchestrator.registry.service import Registry
-    from decube.store.types import Revision
+    from decube.parts.orchestrator.registry.storage.selection import IndexedObjectFields
 
 _BATCH_SIZE: Final = 100
 _LOAD_BATCH_SIZE: Final = 1_000
@@ -95,22 +96,20 @@ class Scheduler:
 
     async def run(self) -> None:
         """Watch and schedule pods. An expired watch raises `Compacted` in an ExceptionGroup."""
-        revisions = {}
+        watches = {}
         for kind in WATCHED_KINDS:
             watch_cache = self._watch_caches.for_kind(kind).cache
-            revisions[kind] = watch_cache.revision
+            watches[kind] = watch_cache.watch(watch_cache.revision)
             async for entries in cooperative_batches(watch_cache.entries(), _LOAD_BATCH_SIZE):
                 for entry in entries:
                     self._handlers.handle_watch_event(kind, entry.row.key, entry.row)
         async with asyncio.TaskGroup() as tasks:
-            for kind, revision in revisions.items():
-                tasks.create_task(
-                    self._watch_kind(kind, revision), name=f"scheduler-{kind.resource}"
-                )
+            for kind, watch in watches.items():
+                tasks.create_task(self._watch_kind(kind, watch), name=f"scheduler-{kind.resource}")
             tasks.create_task(self._schedule_forever(), name="scheduler")
 
-    async def _watch_kind(self, kind: ResourceKind, revision: Revision) -> None:
-        async for events in self._watch_caches.for_kind(kind).cache.watch(revision):
+    async def _watch_kind(self, kind: ResourceKind, watch: CacheWatch[IndexedObjectFields]) -> None:
+        async for events in watch:
             for event in events:
                 entry = event.after or event.before
                 if entry is not None:

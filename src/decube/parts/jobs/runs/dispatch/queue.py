@@ -185,10 +185,10 @@ class RunQueue:
             await self.wait_until_requeued()
             # Writes that have overflowed the cache's history could do so again between batches.
             has_overflowed = loads == self.runs.loads
-            loads, revision = self.runs.loads, self.runs.revision
+            loads, watch = self.runs.loads, self.runs.watch(self.runs.revision)
             await self._rebuild_queue(sys.maxsize if has_overflowed else _REQUEUE_BATCH_SIZE)
             try:
-                async for changes in self.runs.watch(revision):
+                async for changes in watch:
                     await self.wait_until_requeued()  # New runs would overtake older ones.
                     self._short_since = rfc3339_micro(self._clock.now() - _SHORT_RUN)
                     for change in changes:

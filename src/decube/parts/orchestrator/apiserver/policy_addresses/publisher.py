@@ -26,12 +26,12 @@ from decube.parts.orchestrator.policies.rules import peer_pod_selectors
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Iterable
 
+    from decube.objects.cache_history import CacheWatch
     from decube.objects.cache_storage import Entry
     from decube.parts.orchestrator.model.metadata import ObjectKey
     from decube.parts.orchestrator.policies.protocol import PeerPodSelector
     from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
     from decube.parts.orchestrator.registry.storage.selection import IndexedObjectFields
-    from decube.store.types import Revision
 
 _HEARTBEAT_S: Final = 15.0
 _POD_BATCH_SIZE: Final = 200
@@ -133,20 +133,22 @@ class NetworkPolicyPeerIpPublisher:
 
         Raises `Compacted`, in an `ExceptionGroup`, if a watch's resourceVersion has expired.
         """
-        revisions = {}
+        watches = {}
         for kind in (NAMESPACES, NETWORK_POLICIES, PODS):
             cache = self._caches.for_kind(kind).cache
             await cache.wait_until_loaded()
-            revisions[kind] = cache.revision
+            watches[kind] = cache.watch(cache.revision)
             await self._index_cached_objects(kind, [entry.row.key for entry in cache.entries()])
         async with asyncio.TaskGroup() as tasks:
-            for kind, revision in revisions.items():
+            for kind, watch in watches.items():
                 name = f"policies-{kind.resource}"
-                tasks.create_task(self._watch_and_index_kind(kind, revision), name=name)
+                tasks.create_task(self._watch_and_index_kind(kind, watch), name=name)
             self._has_synced.set()
 
-    async def _watch_and_index_kind(self, kind: ResourceKind, revision: Revision) -> None:
-        async for events in self._caches.for_kind(kind).cache.watch(revision):
+    async def _watch_and_index_kind(
+        self, kind: ResourceKind, watch: CacheWatch[IndexedObjectFields]
+    ) -> None:
+        async for events in watch:
             entries = (event.after or event.before for event in events)
             await self._index_cached_objects(
                 kind, [entry.row.key for entry in entries if entry is not None]
