@@ -82,6 +82,8 @@ class KubernetesApi:
         self._auditor = auditor
         self._drain = drain
         self._metrics = RequestMetrics(_CLOCK)
+        caches = router.watch_caches
+        caches.on_sweep.append(lambda: self._metrics.drop_series_of_deleted_kinds(caches.catalogue))
         self.streams = OpenStreams(_CLOCK)
 
     def register_and_serve_metrics(self, registry: CollectorRegistry) -> None:

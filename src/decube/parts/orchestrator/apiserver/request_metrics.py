@@ -16,6 +16,7 @@ if TYPE_CHECKING:
 
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.apiserver.http.request_info import ResourceRequest
+    from decube.parts.orchestrator.registry.cache.catalogue import KindCatalogue
 
 _LABELS: Final = ("verb", "group", "version", "resource", "subresource", "scope")
 _VERBS: Final = {"create": "POST", "update": "PUT"}
@@ -49,6 +50,15 @@ class RequestMetrics:
         """Register the metrics with a Prometheus registry."""
         for metric in (self._requests, self._durations, self._watches):
             registry.register(metric)
+
+    def drop_series_of_deleted_kinds(self, catalogue: KindCatalogue) -> None:
+        """Drop the series of CRDs that are gone, which would enlarge every later scrape."""
+        served = {(kind.group, kind.version, kind.resource) for kind in catalogue}
+        for values in [values for values in self._requests.series if values[1:4] not in served]:
+            labels = values[: len(_LABELS)]
+            del self._requests.series[values]
+            self._durations.series.pop(labels, None)
+            self._watches.remove(*labels)
 
     def record_request(self, target: ResourceRequest, status: int, started_s: float) -> None:
         """Record the status code and duration of a finished API request in the metrics."""

@@ -158,7 +158,7 @@ class Router:
         self._flow_control = FlowControlFilter(watch_caches, clock)
         self.prometheus = MetricsHandler(readiness, self._flow_control)
         self._aggregator = aggregator
-        self._watch_caches = watch_caches
+        self.watch_caches = watch_caches
         self._catalogue = watch_caches.catalogue
         self._definitions = watch_caches.definitions
         accounts = ServiceAccountAuthenticator(
@@ -209,7 +209,7 @@ class Router:
             return await self._route_health_version_or_decube_path(request)
         user = await self.access.authenticate_request(request)
         if request.path.startswith("/apis") and not self._aggregator.has_synced_api_services:
-            await self._watch_caches.wait_until_synced(API_SERVICES)
+            await self.watch_caches.wait_until_synced(API_SERVICES)
         if server := self._aggregator.extension_server_for_path(request.path):
             await self._flow_control.admit(request, user)
             return await self._aggregated_api_handler.handle(server, user, request)
@@ -229,7 +229,7 @@ class Router:
         if target.kind.group in USAGE_GROUPS:
             return await self._metrics.handle(target, request)
         if target.kind.group not in REVIEW_GROUPS:
-            await self._watch_caches.wait_until_synced(target.kind)
+            await self.watch_caches.wait_until_synced(target.kind)
         if target.verb in ("get", "list", "watch"):
             return await self._route_read_request(target, request)
         return await self._read_body_and_write(target, request, user)

@@ -8,6 +8,8 @@ from decube.kit.clock import ManualClock
 from decube.parts.orchestrator.apiserver.http.request_info import ResourceRequest
 from decube.parts.orchestrator.apiserver.request_metrics import RequestMetrics
 from decube.parts.orchestrator.model.kinds import built_in_kind
+from decube.parts.orchestrator.registry.cache.catalogue import KindCatalogue
+from decube.parts.orchestrator.usage.kinds import USAGE_KINDS
 
 PODS = built_in_kind("v1", "Pod")
 
@@ -43,3 +45,14 @@ def test_running_watches_are_counted_without_a_duration() -> None:
     assert value("apiserver_longrunning_requests", watching) == 0
     assert value("apiserver_request_total", {**watching, "code": "200"}) == 1
     assert value("apiserver_request_duration_seconds_count", watching) is None
+
+
+def test_the_series_of_a_kind_end_when_it_is_no_longer_served() -> None:
+    registry, metrics = CollectorRegistry(), RequestMetrics(ManualClock())
+    metrics.register_with(registry)
+    for kind in (PODS, *USAGE_KINDS):
+        with metrics.track_streamed_request(ResourceRequest(kind, "watch"), 200, 0):
+            metrics.record_request(ResourceRequest(kind, "list"), 200, 0)
+    metrics.drop_series_of_deleted_kinds(KindCatalogue())
+    for metric in registry.collect():
+        assert {sample.labels["group"] for sample in metric.samples} == {""}

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import gc
+import weakref
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
@@ -245,6 +247,33 @@ async def test_a_watch_ends_after_the_deletions_of_its_definition(api: OwnApi) -
     await api.send(Request("PATCH", path, {"metadata": {"finalizers": None}}, MERGE))
     async with asyncio.timeout(30):
         assert [b"DELETED" in event async for event in events] == [True]
+
+
+async def test_the_cache_of_a_version_stops_once_it_is_unserved_and_unused(api: OwnApi) -> None:
+    """It kept its history and its watch of the store for as long as the server ran."""
+    caches = api.watch_caches
+
+    def is_cached_after_sweep() -> bool:
+        caches.sweep()
+        return any(cache.kind.custom for cache in caches.started_caches())
+
+    crd = definition("example.com")
+    versions = crd["spec"]["versions"]
+    await establish(api, crd)
+    await api.send(Request("POST", ROUTES, ROUTE))
+    kind, *_ = caches.catalogue.custom_kinds()
+    await caches.wait_until_synced(kind)
+    assert [is_cached_after_sweep() for _ in range(2)] == [True, True]
+
+    await set_versions(api, *({**version, "served": False} for version in versions))
+    assert is_cached_after_sweep()
+    stopped = weakref.ref(caches.for_kind(kind))
+    assert [is_cached_after_sweep() for _ in range(2)] == [True, False]
+
+    await set_versions(api, *versions)
+    assert len((await api.send(Request("GET", ROUTES))).item["items"]) == 1
+    gc.collect()
+    assert stopped() is None
 
 
 async def test_a_definition_waits_for_a_valid_ca_bundle() -> None:

@@ -75,6 +75,12 @@ class CacheDelegator:
         self._freshness: dict[WatchCache, CacheFreshnessChecker] = {}
         self._gets_in_flight: Counter[WatchCache] = Counter()
         self._reports_progress: bool | None = None
+        watch_caches.on_sweep.append(self._forget_stopped_caches)
+
+    def _forget_stopped_caches(self) -> None:
+        for stopped in self._freshness.keys() - self._watch_caches.started_caches():
+            del self._freshness[stopped]
+        self._gets_in_flight = +self._gets_in_flight  # without zero counts
 
     def can_serve_without_store_read(
         self, watch_cache: WatchCache, revision_min: int | None

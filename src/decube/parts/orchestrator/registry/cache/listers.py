@@ -63,6 +63,11 @@ class ObjectLister:
             tuple[ResourceKind, ...], list[tuple[Cache[IndexedObjectFields], str]]
         ] = {}
         self._lists: dict[tuple[str, str, str], _DecodedList] = {}
+        watch_caches.on_sweep.append(self._forget_lists_of_stopped_caches)
+
+    def _forget_lists_of_stopped_caches(self) -> None:
+        cache_of = self._watch_caches.get_cache_if_started
+        self._lists = {key: last for key, last in self._lists.items() if cache_of(last.kind)}
 
     def record_write_revision(self, kind: ResourceKind, revision: int) -> None:
         """Record a write by this server, so that later lists wait for the cache to contain it."""

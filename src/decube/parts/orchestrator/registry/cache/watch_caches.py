@@ -1,4 +1,4 @@
-"""The watch caches of all kinds, each started on first use."""
+"""The watch caches of all kinds, each started on first use and stopped after its CRD is gone."""
 
 from __future__ import annotations
 
@@ -17,9 +17,13 @@ from decube.parts.orchestrator.registry.custom.definitions import CustomKindProv
 from decube.parts.orchestrator.usage.kinds import USAGE_KINDS
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from decube.store.protocol import Store
 
 _SYNC_WAIT_S_MAX: Final = 5.0
+_SWEEP_INTERVAL_S: Final = 60.0
+_CacheKey = tuple[str, str, str, bool]
 
 
 class WatchCacheManager:
@@ -30,10 +34,13 @@ class WatchCacheManager:
         self.catalogue = KindCatalogue(USAGE_KINDS)
         self.owner_graph = OwnerGraph(store, self.catalogue)
         """Run by the controller manager, so it is only current on the leader."""
-        self._caches: dict[tuple[str, str, str, bool], WatchCache] = {}
+        self._caches: dict[_CacheKey, WatchCache] = {}
         # The same caches by their current `kind`, which is the faster key.
         self._by_kind: dict[ResourceKind, WatchCache] = {}
         self._unstarted: asyncio.Queue[WatchCache] = asyncio.Queue()
+        self._tasks: dict[WatchCache, asyncio.Task[None]] = {}
+        self.on_sweep: list[Callable[[], None]] = []
+        """Called periodically, to drop other state of kinds that are no longer served."""
         self.definitions = CustomKindProvider(self.for_kind(CUSTOM_RESOURCE_DEFINITIONS).cache)
         self.catalogue.custom_kinds_by_group = self.definitions.served_kinds_by_group
         self.definitions.cache.on_change = self._on_crd_change
@@ -52,7 +59,7 @@ class WatchCacheManager:
         return self._by_kind.get(kind)
 
     def _get_or_create_cache(self, kind: ResourceKind) -> WatchCache:
-        key = (kind.group_resource, kind.version, kind.kind, kind.is_namespaced)
+        key = _cache_key(kind)
         watch_cache = self._caches.get(key)
         if watch_cache is None:
             watch_cache = self._caches[key] = WatchCache(self.store, kind)
@@ -88,9 +95,30 @@ class WatchCacheManager:
         """Run all watch caches until cancelled."""
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._drain_watches_of_changed_crds(), name="crd-watch-drainer")
+            tasks.create_task(self._sweep_periodically(), name="watch-cache-sweeper")
             while True:
                 watch_cache = await self._unstarted.get()
-                tasks.create_task(run_supervised(watch_cache), name=watch_cache.name)
+                task = tasks.create_task(run_supervised(watch_cache), name=watch_cache.name)
+                self._tasks[watch_cache] = task
+
+    async def _sweep_periodically(self) -> None:
+        while True:
+            await asyncio.sleep(_SWEEP_INTERVAL_S)
+            self.sweep()
+
+    def sweep(self) -> None:
+        """Stop the caches of kinds that are not served, and were unused since the last sweep."""
+        served = set(map(_cache_key, self.catalogue.custom_kinds()))
+        for watch_cache in list(self._tasks):
+            kind = watch_cache.kind
+            if kind.custom is None or _cache_key(kind) in served or watch_cache.watchers():
+                continue
+            # A request may still use the cache. `for_kind` puts it back.
+            if self._by_kind.pop(kind, None) is None:
+                del self._caches[_cache_key(kind)]
+                self._tasks.pop(watch_cache).cancel()
+        for callback in self.on_sweep:
+            callback()
 
     def is_watch_outdated(self, kind: ResourceKind, *, has_events: bool = False) -> bool:
         """Return whether a watch must end because its CRD was changed or deleted.
@@ -119,3 +147,7 @@ class WatchCacheManager:
                             await watch_cache.cache.wait_until(self.definitions.cache.revision)
                         for watcher in outdated:
                             watcher.drain()
+
+
+def _cache_key(kind: ResourceKind) -> _CacheKey:
+    return kind.group_resource, kind.version, kind.kind, kind.is_namespaced
