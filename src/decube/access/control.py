@@ -43,6 +43,7 @@ if TYPE_CHECKING:
     from decube.access.authorization.rules import Rule
     from decube.access.guard import RequestCredentials
     from decube.access.permissions import Attributes
+    from decube.access.revocations import RevocationList
     from decube.config.sections.access import AccessSettings
     from decube.objects.codec import UnreadableRows
     from decube.store.protocol import Store
@@ -88,6 +89,7 @@ class AccessControl:
         self._is_temporary_used = False
         self.state = AccessState()
         self.is_on = False
+        self.revocations: RevocationList | None = None
         self.audit: AuditLog | None = None
         self.authenticator: Authenticator | None = None
         self.authorizer: Authorizer | None = None
@@ -127,7 +129,7 @@ class AccessControl:
         state = AccessState(is_on=True, since=rfc3339(_CLOCK.now()), by=REQUIRED.by)
         # A server on a full store must start. The next check of the state tries again.
         with suppress(DecubeError):
-            self._watcher.use(state, await write_state(self._store, state, new_secrets(state)))
+            self._watcher.use(*await write_state(self._store, state, new_secrets(state)))
 
     def problem(self) -> str:
         """Describe a problem of access control that an administrator must repair, or ""."""
@@ -158,7 +160,7 @@ class AccessControl:
         state = AccessState(is_on=is_on, since=rfc3339(_CLOCK.now()), by=by)
         is_standby = self.is_standby()
         secrets = () if is_standby else new_secrets(state)
-        self._watcher.use(state, await write_state(self._store, state, secrets))
+        self._watcher.use(*await write_state(self._store, state, secrets))
         with suppress(TimeoutError):
             async with asyncio.timeout(_READY_S_MAX):
                 if is_on and is_standby:
@@ -208,6 +210,11 @@ class AccessControl:
         finally:
             self._temporary = None
             await cancel_and_wait(running)
+
+    async def record_revocation(self, token_id: str) -> None:
+        """Keep a token revoked if etcd is restored. Call it first: a deletion can be cancelled."""
+        if self.revocations is not None:
+            await self.revocations.add(token_id)
 
     def pause(self) -> None:
         """Reject requests and ignore changes of the state, while a snapshot replaces the data."""

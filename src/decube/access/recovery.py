@@ -20,6 +20,8 @@ from decube.model.reserved_keys import SIGNING_KEYS_PREFIX
 from decube.objects.kind import ROOT
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
     from decube.model.recovery import RecoveryPlan, Rollback
 
 RBAC: Final = f"{ROOT}kubernetes/{GROUP}/".encode()
@@ -30,8 +32,8 @@ PREFIXES: Final = (KEY, _TOKENS, SIGNING_KEYS_PREFIX, RBAC)
 def plan_revocations(rollback: Rollback, plan: RecoveryPlan) -> None:
     """Plan to delete restored tokens, roles and bindings that were revoked after the snapshot."""
     restored, later = rollback.restored, rollback.later
-    if later is None or (KEY in restored and KEY not in later and not rollback.is_complete):
-        return  # no command deletes this key: that store was emptied, which revokes nothing
+    if later is None or (_was_emptied(restored, later) and not rollback.is_complete):
+        return
     writes: dict[bytes, bytes | None] = {}
     for key, value in rows_with_prefix(_TOKENS, restored).items():
         if key not in later:
@@ -55,6 +57,14 @@ def plan_revocations(rollback: Rollback, plan: RecoveryPlan) -> None:
         text = "was turned on since, and stays on: `decube access recover` creates a token"
         plan.report("access", "control", "revoked", text)
     plan.writes |= writes
+
+
+def _was_emptied(restored: Mapping[bytes, bytes], later: Mapping[bytes, bytes]) -> bool:
+    """Return whether later data is of a store that was emptied, which revokes nothing."""
+    if KEY not in restored:
+        return False
+    uid = decode_state(restored[KEY]).uid
+    return KEY not in later or decode_state(later[KEY]).uid not in ("", uid)
 
 
 def report_valid_tokens(rollback: Rollback, plan: RecoveryPlan) -> None:

@@ -7,11 +7,12 @@ random, so they hold for any backup. A token that is merely absent is never list
 from __future__ import annotations
 
 import asyncio
+import re
 from typing import TYPE_CHECKING, Final
 
 import structlog
 
-from decube.access.authentication.bearer_tokens.types import TOKENS
+from decube.access.authentication.bearer_tokens.types import ID_LENGTH, TOKENS
 from decube.kit.errors import system_reason
 from decube.kit.files import replace_file_durably
 from decube.store.pages import read_all
@@ -24,6 +25,7 @@ if TYPE_CHECKING:
 
 _FILE: Final = "revoked-tokens"
 _IDS_MAX: Final = 10_000
+_ID: Final = re.compile(rf"[0-9a-f]{{{ID_LENGTH}}}")
 _ROOT: Final = TOKENS.root.encode()
 _log = structlog.get_logger("decube.access")
 
@@ -43,7 +45,9 @@ class RevocationList:
             self._log_file_error(error)
 
     async def add(self, token_id: str) -> None:
-        """Record a revocation."""
+        """Record a revocation, unless the id is malformed."""
+        if not _ID.fullmatch(token_id) or token_id.encode() in self._ids:
+            return
         self._ids.append(token_id.encode())
         del self._ids[:-_IDS_MAX]
         async with self._lock:

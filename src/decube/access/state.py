@@ -1,6 +1,6 @@
 """The stored on/off state of access control, shared by all servers of a store.
 
-/decube/access/control          {"is_on":true,"since":"2026-01-31T12:00:00Z","by":"ada"}
+/decube/access/control          {"is_on":true,"since":"2026-01-31T12:00:00Z","by":"ada",...}
 /decube/access/server-secret    random, only while it is on
 
 While the second key exists, the etcd port of an embedded store protects all keys below `/decube/`.
@@ -24,7 +24,7 @@ from decube.model.reserved_keys import (
     SECRET_KEY,
     SECRETS_BY_STRENGTH,
 )
-from decube.store.types import Delete, KeyRange, Put, RangeRequest, Txn
+from decube.store.types import Delete, KeyRange, Put, RangeRequest, Txn, has_revision
 
 if TYPE_CHECKING:
     from decube.store.protocol import Store
@@ -52,15 +52,30 @@ async def read_state(store: Store) -> tuple[AccessState, Revision]:
     return decode_state(result.kvs[0].value if result.kvs else None), result.revision
 
 
+async def read_latest_row(store: Store) -> tuple[AccessState, int, Revision]:
+    """Read the state linearizably, with its mod revision (0 if absent) and the store's revision."""
+    result = await store.range(RangeRequest(range=KeyRange(KEY)))
+    if not result.kvs:
+        return AccessState(), 0, result.revision
+    return decode_state(result.kvs[0].value), result.kvs[0].mod_revision, result.revision
+
+
 async def write_state(
     store: Store, state: AccessState, secrets: tuple[Operation, ...] = ()
-) -> Revision:
-    """Store whether access control is on, and return the revision of the change.
+) -> tuple[AccessState, Revision]:
+    """Store whether access control is on, and return the stored state with its revision.
 
     The primary writes its `secrets` at the same time. For other writers it does so afterwards.
     """
-    put = Put(KEY, msgspec.json.encode(state))
-    return (await store.txn(Txn(success=(put, *secrets)))).revision
+    while True:
+        old, mod_revision, _ = await read_latest_row(store)
+        uid = old.uid if mod_revision else _IDS.request_id()
+        generation = max(old.generation, state.generation) + 1
+        new = msgspec.structs.replace(state, uid=uid, generation=generation)
+        put, unchanged = Put(KEY, msgspec.json.encode(new)), has_revision(KEY, mod_revision)
+        result = await store.txn(Txn(compares=(unchanged,), success=(put, *secrets)))
+        if result.succeeded:
+            return new, result.revision
 
 
 def new_secrets(

@@ -10,22 +10,17 @@ import asyncio
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
-import msgspec
 import structlog
 
-from decube.access.state import read_state
+from decube.access.state import read_latest_row, read_state, write_state
 from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Closed, Compacted, DecubeError
-from decube.model.access_state import KEY, AccessState, decode_state
+from decube.model.access_state import KEY, AccessState
 from decube.store.types import (
     KeyRange,
-    Put,
-    RangeRequest,
     Revision,
-    Txn,
     WatchRequest,
-    has_revision,
 )
 
 if TYPE_CHECKING:
@@ -114,22 +109,25 @@ class AccessStateWatcher:
     async def _confirm_state(self) -> tuple[AccessState, Revision]:
         """Read the state linearizably, and turn access control on again if the store lost that."""
         while True:
-            known, seen = self._state, self._seen
-            result = await self._own.range(RangeRequest(range=KeyRange(KEY)))
-            if self._seen != seen:  # this server has changed it meanwhile
-                continue
-            row = result.kvs[0] if result.kvs else None
-            state = decode_state(row.value if row else None)
-            written = row.mod_revision if row else 0
-            if state.is_on or not known.is_on or written >= seen:
-                self._seen = result.revision
-                return state, result.revision
+            seen = self._seen
+            state, mod_revision, revision = await read_latest_row(self._own)
+            if self._seen == seen:  # otherwise this server has changed it meanwhile
+                break
+        if self._state.is_on and not state.is_on and not self._is_newer(state, mod_revision):
             _log.error(
-                "the store has lost that access control is on: it stays on",
+                "the store no longer says that access control is on: it stays on",
                 hint="if the tokens are lost too, `decube access recover` creates one",
             )
-            put = Put(KEY, msgspec.json.encode(known))
-            await self._own.txn(Txn(compares=(has_revision(KEY, written),), success=(put,)))
+            state, revision = await write_state(self._own, self._state)
+        self._seen = revision
+        return state, revision
+
+    def _is_newer(self, state: AccessState, mod_revision: int) -> bool:
+        """Return whether a stored state was written after the one in use."""
+        known = self._state
+        if state.generation and known.generation:
+            return state.uid == known.uid and state.generation > known.generation
+        return mod_revision >= self._seen
 
     def _try_apply_state(self, state: AccessState, revision: Revision) -> None:
         """Apply an on/off state. If this server's settings are invalid, retry at the recheck."""

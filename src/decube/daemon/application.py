@@ -25,7 +25,7 @@ from decube.daemon.api.part import NodePart
 from decube.daemon.health.server import HealthSocket
 from decube.daemon.keyring import open_keyring
 from decube.daemon.metrics import node_metrics
-from decube.daemon.problems.server import etcd_problem_source, server_problem_sources
+from decube.daemon.problems.server import server_problem_sources
 from decube.daemon.process import ping_watchdog, watchdog_interval_s
 from decube.daemon.recovery.gate import GatedStore
 from decube.daemon.recovery.server import ServerRecovery, open_recovery
@@ -139,15 +139,7 @@ async def open_application(
     real_pods = RealPods(access, is_open=settings.access.insecure_open_routes)
     parts: tuple[Part, ...] = (
         *_create_core_parts(node, backend, dependencies, real_pods),
-        AccessPart(
-            store,
-            unreadable,
-            access,
-            settings.store.backend,
-            backend.exposure,
-            mode=mode,
-            revocations=gate.timeline.revocations if gate.timeline else None,
-        ),
+        AccessPart(store, unreadable, access, settings.store.backend, backend.exposure, mode=mode),
         LocalAccessPart(access, mode.owner),
     )
     if settings.jobs.enabled:
@@ -166,9 +158,7 @@ async def open_application(
         parts += await web_parts(
             node, backend, WebDependencies(store, metrics, access), web_sessions
         )
-        sources = server_problem_sources(node, backend.statistics, data_directory)
-        if settings.store.backend == "etcd":
-            sources.append(etcd_problem_source(node, store, ", ".join(settings.store.endpoints)))
+        sources = server_problem_sources(node, store, backend.statistics, data_directory)
         parts += (ProblemsPart(sources, parts, access),)
         await listeners.open_rest(parts, metrics, access, mode, web_sessions)
     if settings.api.grpc.enabled:
@@ -223,6 +213,7 @@ def _stores_for_access_control(
 async def _recover_restored_etcd(gate: GatedStore, access: AccessControl, node: NodeState) -> None:
     if gate.timeline is not None:
         node.part_problems.append(gate.timeline.problem)
+        access.revocations = gate.timeline.revocations
         await access.reload_state()  # the first read came before the recovery
 
 

@@ -15,6 +15,10 @@ class AccessState(msgspec.Struct, frozen=True, kw_only=True):
     is_on: bool = False
     since: str = ""
     by: str = ""
+    uid: str = ""
+    """Chosen when the row is created. No command deletes it, so a new one shows lost data."""
+    generation: int = 0
+    """Orders changes also across a restore, unlike revisions. Older servers write neither field."""
 
 
 DAMAGED: Final = AccessState(is_on=True, by="a damaged row")

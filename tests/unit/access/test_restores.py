@@ -75,7 +75,8 @@ async def test_the_rows_of_a_snapshot_are_replaced(tmp_path: Path) -> None:
             return (await store.txn(Txn(success=old))).revision
 
         await kept.around(restore)(pieces())
-        assert (await read_state(store))[0] == AccessState(is_on=True, by="ada")
+        state, _ = await read_state(store)
+        assert (state.is_on, state.by) == (True, "ada")
         assert not await has_key(store, TOKEN)
         assert await value(store, SECRET_KEY) not in (b"known", before)
         assert await value(store, KUBERNETES_SECRET_KEY) != b"known"

@@ -41,9 +41,12 @@ _PERMISSION: Final = Permission("get", "nodeinfo")
 
 
 def server_problem_sources(
-    node: NodeState, statistics: Callable[[], Mapping[str, int]] | None, data_directory: Path
+    node: NodeState,
+    store: Store,
+    statistics: Callable[[], Mapping[str, int]] | None,
+    data_directory: Path,
 ) -> list[ProblemSource]:
-    """Return the sources `server` and `certificates`. Only an embedded store has `statistics`."""
+    """Return the server's own sources. Only an embedded store has `statistics`."""
 
     async def find_own() -> list[Problem]:
         problems = [*find_server_problems(node), *find_storage_problems(node.storage_problem)]
@@ -53,7 +56,7 @@ def server_problem_sources(
             problems += find_quota_problems(statistics()["db_size_bytes"], quota_bytes)
         return problems
 
-    return [
+    sources = [
         ProblemSource(name="server", find=find_own, permission=_PERMISSION),
         ProblemSource(
             name="certificates",
@@ -62,10 +65,14 @@ def server_problem_sources(
             interval_s=_CERTIFICATES_INTERVAL_S,
         ),
     ]
+    if node.settings.store.backend == "etcd":
+        sources.append(_etcd_problem_source(node, store))
+    return sources
 
 
-def etcd_problem_source(server: NodeInfoSource, etcd: Store, endpoints: str) -> ProblemSource:
+def _etcd_problem_source(node: NodeState, etcd: Store) -> ProblemSource:
     """Return the source `store`, which checks that an external etcd serves reads."""
+    endpoints = ", ".join(node.settings.store.endpoints)
 
     async def find() -> list[Problem]:
         with suppress(TimeoutError, Unavailable):
@@ -75,7 +82,7 @@ def etcd_problem_source(server: NodeInfoSource, etcd: Store, endpoints: str) -> 
         problem = Problem(
             kind="Server",
             resource="nodeinfo",
-            name=server.node_info().node_id,
+            name=node.node_info().node_id,
             severity="error",
             reason="StoreUnavailable",
             message=f"etcd at {endpoints} is unreachable, overloaded or without a quorum",

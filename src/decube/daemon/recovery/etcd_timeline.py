@@ -176,9 +176,7 @@ class EtcdTimeline:
         await self.revocations.enforce(self._store)  # behind a proxy, no connection was new
         collector = planning.RowCollector(encryption=self._encryption)
         rows = await collector.read_store(self._store)
-        later, later_revision = await self._read_newer_snapshot(
-            rows, timeline.cluster_id, collector.revision
-        )
+        later, later_revision = await self._read_newer_snapshot(rows, timeline, collector.revision)
         await self._offers.wait_for_turn(cluster_id, later_revision, unchanged)
         rollback = Rollback(restored=rows, later=later, now=self._clock.now())
         plan = await asyncio.to_thread(planning.plan_recovery, rollback)
@@ -191,7 +189,7 @@ class EtcdTimeline:
         planning.log_plan(plan)
 
     async def _read_newer_snapshot(
-        self, restored: Rows, cluster_id: int, revision: int
+        self, restored: Rows, timeline: Timeline, revision: int
     ) -> tuple[Rows | None, int]:
         """Return the data and revision of the newest snapshot, if newer than etcd's backup."""
         from decube.daemon.recovery.newer_snapshots import NewerSnapshots  # noqa: PLC0415 - rarely needed
@@ -202,7 +200,12 @@ class EtcdTimeline:
                 index = SnapshotIndex(open_configured_location(self._snapshots, self._directory)[0])
                 file = Path(identity) if identity else None
                 newer = NewerSnapshots(
-                    index, f"{cluster_id:016x}", file, self._encryption, _log.warning
+                    index,
+                    f"{timeline.cluster_id:016x}",
+                    file,
+                    self._encryption,
+                    _log.warning,
+                    created_since=timeline.rolled_back_at,
                 )
                 result = await newer.read(restored, revision)
         except (DecubeError, TimeoutError) as error:

@@ -29,6 +29,8 @@ class NewerSnapshots(NamedTuple):
     identity_file: Path | None
     encryption: Encryption | None
     warn: Callable[[str], object]
+    created_since: str = ""
+    """Snapshots from before an earlier restore can have higher revisions, but are not newer."""
 
     async def read(
         self, restored: Rows, revision: int, restored_id: str = ""
@@ -44,6 +46,8 @@ class NewerSnapshots(NamedTuple):
                 raise reason
         is_related: dict[str, bool | None] = {self.cluster_id: True}
         for manifest in page.manifests:
+            if manifest.created_at < self.created_since:
+                continue
             if is_related.get(manifest.cluster_id) is None:
                 is_related[manifest.cluster_id] = await self._is_descendant(manifest, revision)
             if not is_related[manifest.cluster_id]:

@@ -20,7 +20,6 @@ if TYPE_CHECKING:
 
     from decube.access.control import AccessControl
     from decube.access.guarded_mode import GuardedMode
-    from decube.access.revocations import RevocationList
     from decube.model.problems import Problem
     from decube.objects.codec import UnreadableRows
     from decube.store.protocol import Store
@@ -41,9 +40,7 @@ class AccessPart(Part):
         exposure: Callable[[], Awaitable[str]] | None = None,
         *,
         mode: GuardedMode | None = None,
-        revocations: RevocationList | None = None,
     ) -> None:
-        self._revocations = revocations
         self._mode = mode
         self._store = store
         self._unreadable = unreadable
@@ -69,7 +66,7 @@ class AccessPart(Part):
     def rest_routes(self, streams: RestStreams) -> RestRoutes:  # noqa: ARG002
         """Return the routes below `/api/v1/access`."""
         control = self._control
-        tokens = Tokens(self._store, self._unreadable, control, self._revocations)
+        tokens = Tokens(self._store, self._unreadable, control)
         switch = AccessSwitch(control, tokens, self._backend, self._exposure, self._mode)
         policies = Policies(self._store, self._unreadable, control)
         return RestRoutes(

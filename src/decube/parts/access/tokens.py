@@ -28,7 +28,6 @@ if TYPE_CHECKING:
     from decube.access.authentication.bearer_tokens.service import BearerTokens, NewToken
     from decube.access.authorization.authorizer import Authorizer
     from decube.access.control import AccessControl
-    from decube.access.revocations import RevocationList
     from decube.objects.codec import UnreadableRows
     from decube.objects.pagination import Page
     from decube.parts.access.types import SignedTokenDraft, TokenDraft
@@ -46,17 +45,10 @@ _GROUPS: Final[Mapping[str, str]] = {
 class Tokens:
     """Creates, lists and revokes the bearer tokens of a store."""
 
-    def __init__(
-        self,
-        store: Store,
-        unreadable: UnreadableRows,
-        control: AccessControl,
-        revocations: RevocationList | None = None,
-    ) -> None:
+    def __init__(self, store: Store, unreadable: UnreadableRows, control: AccessControl) -> None:
         self._store = store
         self._unreadable = unreadable
         self._control = control
-        self._revocations = revocations
         self._fallback_tokens: BearerTokens | None = None
 
     async def create(self, creator: User, draft: TokenDraft) -> NewToken:
@@ -86,10 +78,8 @@ class Tokens:
 
     async def revoke(self, token_id: str) -> bool:
         """Delete a token, and return whether it existed. All servers reject it within a second."""
-        existed = await self._tokens.revoke(token_id)
-        if existed and self._revocations is not None:
-            await self._revocations.add(token_id)
-        return existed
+        await self._control.record_revocation(token_id)
+        return await self._tokens.revoke(token_id)
 
     async def user_of(self, secret: str) -> User:
         """Return the user of a token. Raises `Unauthenticated`."""

@@ -16,6 +16,7 @@ import msgspec
 import structlog
 
 from decube.access.authentication.bearer_tokens.types import (
+    ID_LENGTH,
     PREFIX,
     TOKENS,
     Token,
@@ -46,7 +47,6 @@ if TYPE_CHECKING:
     from decube.store.protocol import Store
     from decube.store.types import KeyValue
 
-ID_LENGTH: Final = 12
 _PATTERN: Final = re.compile(rf"{PREFIX}([0-9a-f]{{{ID_LENGTH}}})_[A-Za-z0-9_-]+")
 _ROOT: Final = TOKENS.root.encode()
 _SETTLE_S_MAX: Final = 1.0

@@ -18,6 +18,7 @@ from decube.model.metadata import Resource
 from decube.objects.kind import ROOT, Kind
 
 PREFIX: Final = "decube_"
+ID_LENGTH: Final = 12
 NOTE_LENGTH_MAX: Final = 256
 
 
