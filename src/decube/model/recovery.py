@@ -27,7 +27,8 @@ class Timeline(msgspec.Struct, frozen=True, omit_defaults=True):
 
     `cluster_id` is that of the etcd that has the data. Another id means that etcd was restored.
     `ancestors` has, for each such restore, the earlier id and the last revision that was kept.
-    `needs_recovery` is set by a server that has seen the revision fall in the same cluster.
+    `needs_recovery` is set by a server that has detected a restore with the same cluster id.
+    `uid` is chosen with the first record, so an emptied etcd gets another one.
     """
 
     cluster_id: int = 0
@@ -35,6 +36,7 @@ class Timeline(msgspec.Struct, frozen=True, omit_defaults=True):
     cause: Literal["restore", "promotion"] = "restore"
     ancestors: tuple[tuple[int, int], ...] = ()
     needs_recovery: bool = False
+    uid: str = ""
 
 
 def read_timeline(value: bytes) -> Timeline:

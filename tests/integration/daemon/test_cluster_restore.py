@@ -35,6 +35,7 @@ from decube.kit.errors import Compacted
 from decube.kit.net.addresses import Address
 from decube.model.access_state import KEY
 from decube.model.recovery import TIMELINE_KEY, Timeline, read_timeline
+from decube.model.reserved_keys import LEADER_KEY
 from decube.store.remote.options import RemoteOptions
 from decube.store.remote.store import RemoteStore
 from decube.store.types import KeyRange, Put, RangeRequest, Txn, WatchRequest
@@ -142,7 +143,10 @@ def gate_of(store: RemoteStore, directory: Path) -> GatedStore:
     return gate
 
 
-async def test_a_restore_with_the_same_cluster_id_is_corrected_once(tmp_path: Path) -> None:
+@pytest.mark.parametrize("flags", ["", "--bump-revision=1000000000 --mark-compacted"])
+async def test_a_restore_with_the_same_cluster_id_is_corrected_once(
+    tmp_path: Path, flags: str
+) -> None:
     """Nothing was corrected, and a watch that resumed late kept the lost keys."""
     read = RangeRequest(range=KeyRange(TIMELINE_KEY))
     with EtcdProcess(tmp_path) as etcd:
@@ -151,14 +155,16 @@ async def test_a_restore_with_the_same_cluster_id_is_corrected_once(tmp_path: Pa
         first, second, idle = (gate_of(store, tmp_path) for _ in range(3))
         try:
             await idle.timeline.check(record=True)
+            await store.put(Put(LEADER_KEY, b"a term that must end"))
             backup = save_snapshot(etcd, tmp_path)
             for gate in (first, second) * 5:
                 await gate.txn(Txn(success=(Put(b"lost", b""),)))
-            restore_snapshot(etcd, backup, has_new_id=False)
+            restore_snapshot(etcd, backup, *flags.split(), has_new_id=False)
 
             for gate in (first, second):
                 (row,) = (await gate.range(read)).kvs
                 assert len(read_timeline(row.value).ancestors) == 1
+            assert not (await store.range(RangeRequest(range=KeyRange(LEADER_KEY)))).kvs
             async with store.watch(WatchRequest(range=KeyRange(b"lost"))) as watch:
                 await idle.range(read)
                 with pytest.raises(Compacted):

@@ -30,11 +30,11 @@ def remove_data(etcd: EtcdProcess) -> str:
     return data_dir
 
 
-def restore_snapshot(etcd: EtcdProcess, file: Path, *, has_new_id: bool = True) -> None:
+def restore_snapshot(etcd: EtcdProcess, file: Path, *flags: str, has_new_id: bool = True) -> None:
     """Kill etcd, and start it with the data of a snapshot."""
     data_dir = remove_data(etcd)
     member = [flag for flag in etcd.command if flag.startswith("--initial-")]
     token = ["--initial-cluster-token=new"] if has_new_id else []
-    restore = (peer("etcdutl"), "snapshot", "restore", *token)
+    restore = (peer("etcdutl"), "snapshot", "restore", *token, *flags)
     subprocess.run([*restore, data_dir, *member, file], check=True)
     etcd.ensure_started()

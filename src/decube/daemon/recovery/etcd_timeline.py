@@ -4,14 +4,15 @@ A restored etcd has a new cluster id. The timeline records the old one, once the
 Kubernetes objects or access control, so that an unused etcd stays empty. The server with the newest
 snapshot corrects the data. Its writes are conditional on the timeline, which the last one replaces.
 
-Without a new cluster token, the id stays the same. Only a running server can detect such a restore,
-by its lower revision. It then marks the timeline for all others.
+Without a new cluster token, the id stays the same. Only a running server can detect such a restore
+(`detection`). It then marks the timeline for all others.
 """
 
 from __future__ import annotations
 
 import asyncio
 import math
+import secrets
 from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
@@ -21,9 +22,11 @@ import structlog
 from msgspec.structs import replace
 
 from decube.access.revocations import RevocationList
+from decube.daemon.recovery.detection import RestoreDetector
 from decube.daemon.recovery.offers import READING_S_MAX, SnapshotOffers
 from decube.kit.errors import Conflict, DecubeError, Unavailable
 from decube.model.recovery import TIMELINE_KEY, Rollback, Rows, Timeline, read_timeline
+from decube.model.reserved_keys import LEADER_KEY
 from decube.model.timestamps import rfc3339
 from decube.parts.snapshots.locations import SnapshotIndex, open_configured_location
 from decube.store.types import KeyRange, Put, RangeRequest, Txn, has_revision
@@ -56,10 +59,8 @@ class EtcdTimeline:
         clock: Clock,
     ) -> None:
         self.is_recorded = False
-        self.seen_revision = 0
-        """A revision that etcd is known to have reached."""
+        self.detector = RestoreDetector()
         self.revocations = RevocationList(directory)
-        self._rolled_back_at: str | None = None
         self._store = store
         self._snapshots = settings.snapshot
         self._directory = directory
@@ -117,24 +118,26 @@ class EtcdTimeline:
 
     async def _read_cluster_id_and_timeline(self) -> tuple[int, Timeline, int]:
         """Return etcd's cluster id, the record of the last rollback, and its mod revision."""
+        detector = self.detector
         while True:
-            seen, rolled_back_at = self.seen_revision, self._rolled_back_at
+            seen, known = detector.seen_revision, detector.timeline
             result = await self._store.range(RangeRequest(range=KeyRange(TIMELINE_KEY)))
-            cluster_id = (await self._store.status()).cluster_id
+            status = await self._store.status()
             timeline = read_timeline(result.kvs[0].value) if result.kvs else Timeline()
+            if detector.timeline not in (known, timeline):  # a concurrent read may be newer
+                continue
             written = result.kvs[0].mod_revision if result.kvs else 0
-            has_fallen = result.revision < seen
-            was_corrected = timeline.rolled_back_at > (rolled_back_at or "")
-            if not has_fallen or was_corrected or not _is_current(timeline, cluster_id):
+            # DeCube also raises its revision without losing data.
+            is_bumped = status.program.startswith("etcd") and detector.is_bumped(result.revision)
+            has_jumped = is_bumped or (result.revision < seen <= detector.seen_revision)
+            is_restored = detector.needs_recovery(timeline, has_jumped=has_jumped)
+            if not (is_restored and _is_current(timeline, status.cluster_id)):
                 break
             await self._replace_timeline(replace(timeline, needs_recovery=True), written)
-        if has_fallen or self._rolled_back_at not in (None, timeline.rolled_back_at):
+        if detector.observe(timeline, result.revision, has_jumped=has_jumped):
             # A watch that resumes after etcd has passed its revision again would notice nothing.
             self._store.expire_watches()
-            self.seen_revision = 0
-        self.seen_revision = max(self.seen_revision, result.revision)
-        self._rolled_back_at = timeline.rolled_back_at
-        return cluster_id, timeline, written
+        return status.cluster_id, timeline, written
 
     async def _replace_timeline(self, timeline: Timeline, mod_revision: int) -> None:
         put = Put(TIMELINE_KEY, msgspec.json.encode(timeline))
@@ -154,7 +157,8 @@ class EtcdTimeline:
             return
         unchanged = has_revision(TIMELINE_KEY, revision)
         if not timeline.cluster_id:
-            await self._replace_timeline(replace(timeline, cluster_id=cluster_id), revision)
+            first = replace(timeline, cluster_id=cluster_id, uid=secrets.token_hex(8))
+            await self._replace_timeline(first, revision)
             return
         if self._clock.monotonic_s() < self._next_repair_s:
             raise Unavailable(self._failure)  # or each waiting call would read the whole store
@@ -181,9 +185,15 @@ class EtcdTimeline:
         rollback = Rollback(restored=rows, later=later, now=self._clock.now())
         plan = await asyncio.to_thread(planning.plan_recovery, rollback)
         report_valid_tokens(rollback, plan)
+        plan.writes[LEADER_KEY] = None  # fences the writes that controllers plan from lost objects
         ancestors = (*timeline.ancestors, (timeline.cluster_id, collector.revision))
         plan.writes[TIMELINE_KEY] = msgspec.json.encode(
-            Timeline(cluster_id, rfc3339(rollback.now), ancestors=ancestors[-_ANCESTORS_MAX:])
+            Timeline(
+                cluster_id,
+                rfc3339(rollback.now),
+                ancestors=ancestors[-_ANCESTORS_MAX:],
+                uid=timeline.uid,
+            )
         )
         await planning.apply_plan(plan, self._store.txn, unchanged)
         planning.log_plan(plan)

@@ -86,6 +86,6 @@ class GatedStore(DelegatingStore):
             self._writes -= 1
             if not self._writes:
                 self._idle.set()
-        if self.timeline is not None and result.revision > self.timeline.seen_revision:
-            self.timeline.seen_revision = result.revision
+        if self.timeline is not None and result.revision > self.timeline.detector.seen_revision:
+            self.timeline.detector.seen_revision = result.revision
         return result

@@ -1,0 +1,50 @@
+"""Recognizes a restore of etcd with the same cluster id, from what a server saw before. Pure."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from decube.model.recovery import Timeline
+
+_BUMP_MIN: Final = 900_000_000
+"""The usual `--bump-revision` is a billion. Ten days of 1,000 writes a second are fewer."""
+
+
+class RestoreDetector:
+    """Compares each read of the timeline with the earlier ones."""
+
+    def __init__(self) -> None:
+        self.timeline: Timeline | None = None
+        self.seen_revision = 0
+        """A revision that etcd is known to have reached, by a read or a write."""
+        self._read_revision = 0
+        self._by_uid: dict[str, Timeline] = {}
+
+    def needs_recovery(self, timeline: Timeline, *, has_jumped: bool) -> bool:
+        """Return whether known data was restored, and no server has corrected it since."""
+        known = self._by_uid.get(timeline.uid)
+        if known is None or _is_corrected_later(timeline, known):
+            return False
+        # Otherwise it differs only if it is older, or is back after etcd was empty.
+        return has_jumped or timeline != self.timeline
+
+    def is_bumped(self, revision: int) -> bool:
+        """Return whether the revision has risen too far for writes to explain it."""
+        return 0 < self._read_revision <= revision - _BUMP_MIN
+
+    def observe(self, timeline: Timeline, revision: int, *, has_jumped: bool) -> bool:
+        """Remember a read of the timeline. Return whether it shows a rollback."""
+        known = self.timeline or timeline
+        is_rollback = has_jumped or known.rolled_back_at != timeline.rolled_back_at
+        self.timeline, self._read_revision = timeline, revision
+        self.seen_revision = revision if is_rollback else max(self.seen_revision, revision)
+        if timeline.cluster_id:
+            self._by_uid[timeline.uid] = timeline
+        return is_rollback
+
+
+def _is_corrected_later(timeline: Timeline, known: Timeline) -> bool:
+    # The ancestors show it even if the clocks of the servers differ.
+    has_more_ancestors = len(timeline.ancestors) > len(known.ancestors)
+    return has_more_ancestors or timeline.rolled_back_at > known.rolled_back_at
