@@ -171,7 +171,9 @@ def test_a_server_survives_an_outage_of_its_etcd(
     first, second = pair
     assert "StoreUnavailable" not in get(second, "/api/v1/problems").text
     etcd.kill()
-    assert f"etcd at {etcd.etcd_address} is unreachable" in get(first, "/api/v1/problems").text
+    cli = Cli({"DECUBE_STORE_BACKEND": "etcd", "DECUBE_STORE_ENDPOINTS": etcd.etcd_address})
+    found = cli("doctor", "cluster/store", "-o", "json", "--data-dir", f"{first.directory}/data")
+    assert f"etcd at {etcd.etcd_address} is unreachable" in found.stdout
     wait_until(lambda: not leads(first) and not leads(second), "no server reports that it leads")
     response = get(first, "/api/v1/pods")
     assert response.status_code == 503

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final, NoReturn
 
 from decube.daemon.growth.registry import THIRD_NEEDED
 from decube.daemon.problems.server import find_quota_problems
+from decube.doctor.checks.problems import check_external_etcd
 from decube.doctor.checks.secret import KEYRING_PROBLEM
 from decube.doctor.findings import Check, Result, join_names, ok_unless, result_of
 from decube.doctor.metrics import read_gauges
@@ -89,6 +90,8 @@ def check_store(target: Target) -> Iterator[Result]:
         yield from ok_unless(map(result_of, problems), fine)
     if target.api is None:
         return
+    if target.settings is not None and target.settings.store.backend == "etcd":
+        yield from check_external_etcd(target.api.client())
     if (replication := target.api.replication()).role != "none":
         problems = find_replication_problems(replication, target.api.info()["node_id"])
         fine = f"this {replication.role} is in sync with its peers"

@@ -1,19 +1,27 @@
-"""Reports the problems of workloads and jobs, which only a running server can evaluate."""
+"""Reports the problems of workloads, jobs and etcd, which only a running server can evaluate."""
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 import msgspec
 
 from decube.client.routes import PROBLEMS
-from decube.doctor.findings import Check, Result, ok_unless
+from decube.doctor.findings import Check, Result, ok_unless, result_of
 from decube.kit.errors import Unimplemented
-from decube.model.problems import LEADER_LACKS_PART, MAINTENANCE_FAILED, NO_LEADER, ProblemList
+from decube.model.problems import (
+    LEADER_LACKS_PART,
+    MAINTENANCE_FAILED,
+    NO_LEADER,
+    Problem,
+    ProblemList,
+)
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterator, Sequence
 
+    from decube.client.rest import RestClient
     from decube.doctor.target import Target
 
 WORKLOADS_CHECK: Final = "cluster/workloads"
@@ -30,19 +38,32 @@ def check_workloads(target: Target) -> Iterator[Result]:
     if target.api is None:
         return
     try:
-        listed = target.api.client().call("GET", PROBLEMS, query={"limit": str(_READ_MAX)})
+        problems = _list_problems(target.api.client())
     except Unimplemented:
         yield Result("skipped", "the running server is too old to list its problems")
         return
     results = [
         Result("warning", f"{problem.subject}: {problem.message}", problem.next_step)
-        for problem in msgspec.convert(listed, ProblemList).problems
+        for problem in problems
         if (problem.source in _SOURCES or problem.reason in _SERVER_REASONS)
         and (problem.kind, problem.group) != ("Node", "")
     ]
     if len(results) > _SHOWN_MAX:
         results[_SHOWN_MAX:] = [Result("warning", "there are more", "the web page lists them")]
     yield from ok_unless(results, "no workload, schedule or run needs attention")
+
+
+def check_external_etcd(client: RestClient) -> Iterator[Result]:
+    """Report an etcd that does not serve the server's reads."""
+    with suppress(Unimplemented):
+        for problem in _list_problems(client):
+            if problem.source == "store":
+                yield result_of(problem)
+
+
+def _list_problems(client: RestClient) -> Sequence[Problem]:
+    listed = client.call("GET", PROBLEMS, query={"limit": str(_READ_MAX)})
+    return msgspec.convert(listed, ProblemList).problems
 
 
 CHECKS: Final = (Check(WORKLOADS_CHECK, check_workloads),)
