@@ -50,6 +50,8 @@ _IDS_PER_FOLDER: Final = 10**12
 _BLOCK_NAME: Final = re.compile(r"(\d{19})-(\d{19})-[0-9a-f]+")
 _FIRST_READ_BYTES: Final = 64 << 10
 _INDEX_CACHE_BYTES: Final = 16 << 20
+_INDEX_OVERHEAD_BYTES: Final = 300
+"""The memory of a cached index's key and objects, which exceeds that of a few entries."""
 _FOLDERS_MAX: Final = 64
 _LOOKUP_ATTEMPTS_MAX: Final = 5
 _log = structlog.get_logger("decube.jobs.logs")
@@ -141,10 +143,10 @@ class LogStorage:
         return block
 
     async def read_block(self, block: LogBlock) -> list[LogChunk]:
-        """Read all chunks of a block."""
-        index = await self._catalog.index(block)
+        """Read all chunks of a block for a merge, which deletes it: its index is not cached."""
         content = await self.location.read(block.key, 0, block.size_bytes)
-        return list(index.chunks(content))
+        end = HEADER_BYTES + index_bytes(content, f"{self.location.url}/{block.key}")
+        return list(BlockIndex(content[HEADER_BYTES:end]).chunks(content))
 
     async def remove_old(self, history_s: float) -> int:
         """Delete the log folders that are unmodified for `history_s`, and return their count."""
@@ -287,9 +289,10 @@ class BlockCatalog:
         index = BlockIndex(start[HEADER_BYTES:end])
         if block.key not in self._indexes:
             self._indexes[block.key] = index
-            self._index_bytes += index.size_bytes
+            self._index_bytes += index.size_bytes + _INDEX_OVERHEAD_BYTES
         while self._index_bytes > _INDEX_CACHE_BYTES:
-            self._index_bytes -= self._indexes.popitem(last=False)[1].size_bytes
+            _, evicted = self._indexes.popitem(last=False)
+            self._index_bytes -= evicted.size_bytes + _INDEX_OVERHEAD_BYTES
         return index
 
 

@@ -12,6 +12,7 @@ from decube.config.sections.jobs import JobsSettings
 from decube.config.settings import Settings
 from decube.kit.durations import parse_duration
 from decube.kit.errors import Invalid
+from decube.parts.jobs.logs.compaction import BLOCKS_MAX
 from decube.parts.jobs.logs.service import open_logs
 
 if TYPE_CHECKING:
@@ -58,3 +59,28 @@ async def test_logs_are_removed_after_the_history_of_the_settings(tmp_path: Path
         os.utime(file, (now, now - age_days * DAY_S))
         await logs.maintenance.remove_old()
         assert file.exists() == is_kept
+
+
+async def test_merging_caches_no_indexes(tmp_path: Path) -> None:
+    """Each flush left the index of a deleted block in memory."""
+    logs = opened(tmp_path, JobsSettings())
+    for offset in range(BLOCKS_MAX):
+        await logs.writer.append(LOG, offset, b"x")
+        await logs.writer.flush()
+    await logs.maintenance._compactor.merge()
+    assert len(files(tmp_path)) == 1
+    assert not logs.storage._catalog._indexes
+    assert await text_of(logs) == BLOCKS_MAX * b"x"
+
+
+async def test_the_limit_of_cached_indexes_includes_their_keys(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A small index counted as 32 bytes, a tenth of its memory."""
+    monkeypatch.setattr("decube.parts.jobs.logs.storage._INDEX_CACHE_BYTES", 1000)
+    logs = opened(tmp_path, JobsSettings())
+    for offset in range(10):
+        await logs.writer.append(LOG, offset, b"x")
+        await logs.writer.flush()
+    assert (await logs.storage.extent(LOG)).end == 10
+    assert 0 < len(logs.storage._catalog._indexes) <= 3
