@@ -370,6 +370,7 @@ class Dispatcher:
         return [result for result in results if not isinstance(result, DecubeError)]
 
     def forget(self) -> None:
-        """Drop the in-memory state of finished runs and expired sessions."""
+        """Drop the in-memory state of finished runs, deleted jobs and expired sessions."""
+        self.queue.forget()
         self.assigner.forget()
         self.sessions.forget_ended()

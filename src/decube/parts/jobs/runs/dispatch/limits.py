@@ -66,6 +66,10 @@ class CurrentLimits:
         kind, _, name = limit.partition("/")
         return job.view if kind == "job" and (job := self._job(name)) else 0
 
+    def has_job(self, name: str) -> bool:
+        """Return whether a job is published."""
+        return self._job(name) is not None
+
     def _job(self, name: str) -> Entry[int] | None:
         return self.jobs.get(f"{JOBS.root}{name}".encode())
 

@@ -147,6 +147,12 @@ class RunQueue:
         self._sessions = +self._sessions
         return list(self._sessions)
 
+    def forget(self) -> None:
+        """Drop the counters of free limits, of sessions without runs, and of deleted jobs."""
+        self._taken, self._sessions = +self._taken, +self._sessions
+        for job in [job for job in self._short_streaks if not self.limits.has_job(job)]:
+            del self._short_streaks[job]
+
     def join(self, poll: LongPoll) -> None:
         """Register a long poll, and end the previous poll of its session."""
         self._polls.join(poll)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections import Counter
 from typing import TYPE_CHECKING
 
 import pytest
@@ -12,12 +13,13 @@ from tests.support.jobs.queued_runs import queue, queue_each
 from tests.support.store.backends import embedded
 
 from decube.objects.codec import UnreadableRows
+from decube.parts.jobs.definitions.service import DefinitionService
 from decube.parts.jobs.runs.dispatch.fair_queue import FairQueue, QueuePosition, RunConstraints
 from decube.parts.jobs.runs.dispatch.long_poll import LongPoll, LongPolls
 from decube.parts.jobs.runs.storage import RunStorage, RunUpdate
 from decube.parts.jobs.runs.transactions import BATCH_MAX
 from decube.parts.jobs.runs.types import Run, RunSpec
-from decube.parts.jobs.types import Task
+from decube.parts.jobs.types import JobSpec, Task
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -140,3 +142,21 @@ async def test_a_start_queues_runs_in_batches_and_polls_wait_for_the_last() -> N
             assert len(runs) < 2000
             await runs.wait_until_requeued()
             assert runs.take(LongPoll({}, "", free=1), 1)[0].run_id == urgent
+
+
+async def test_the_queue_forgets_free_limits_deleted_jobs_and_idle_sessions() -> None:
+    """Their names stayed in its counters, those of sessions on all servers but the leader."""
+    async with embedded() as store, dispatching(store) as dispatcher:
+        await DefinitionService(store, UnreadableRows()).create("a", JobSpec(command=("a",)), {})
+        for job in ("a", "deleted", "active"):
+            executor = await FakeExecutor.connect(dispatcher, job)
+            await queue(store, job=job, limits={f"job/{job}": 1})
+            (assignment,) = (await executor.work(wait_s=20)).assignments
+            if job != "active":
+                await executor.report(assignment, "SUCCEEDED", 0)
+        await catch_up(store, dispatcher)
+        streak = dispatcher.queue._short_streaks["a"]
+        dispatcher.forget()
+        assert list(dispatcher.queue._taken) == ["job/active"]
+        assert list(dispatcher.queue._sessions) == [executor.session]
+        assert dispatcher.queue._short_streaks == Counter(a=streak)
