@@ -268,6 +268,7 @@ class JobsPart(Part):
         while True:
             await self._clock.sleep(_GARBAGE_COLLECTION_INTERVAL_S)
             self.services.dispatcher.forget()
+            await self._receiver.forget_deleted_triggers()
             if is_leader():
                 await self._storage.free_slots()
                 await delete_expired_failures(self._needs.store, self._clock.now())

@@ -26,6 +26,7 @@ from decube.parts.jobs.runs.storage import RUNS
 from decube.parts.jobs.runs.types import RunRequest
 from decube.parts.jobs.triggers.payloads import Payload, matches
 from decube.parts.jobs.triggers.types import (
+    TRIGGERS,
     DeliveryRecord,
     Result,
     Trigger,
@@ -106,6 +107,17 @@ class DeliveryReceiver:
             raise
         await self._report(delivery.trigger, result)
         return result
+
+    async def forget_deleted_triggers(self) -> None:
+        """Drop the counts of deleted triggers. All stay while the store cannot be read."""
+        if not (counted := list(self.counts)):
+            return
+        with suppress(DecubeError):
+            stored = await self._store.range(RangeRequest(range=TRIGGERS.scope(), keys_only=True))
+            keys = {row.key for row in stored.kvs}
+            for name, result in counted:
+                if TRIGGERS.prefix() + name.encode() not in keys:
+                    del self.counts[name, result]
 
     def _verify_signature(
         self, trigger: Trigger, headers: Mapping[bytes, bytes], body: bytes

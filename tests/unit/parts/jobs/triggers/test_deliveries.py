@@ -323,3 +323,14 @@ async def test_an_argument_that_a_step_rejects_is_rejected_at_once(server: Serve
     with pytest.raises(Invalid, match="step a: parameter stage of job inner"):
         await server.create(arguments={"stage": "prd"}, from_payload={})
     await server.create(arguments={}, from_payload={"stage": "stage"})
+
+
+async def test_the_counts_of_a_deleted_trigger_are_dropped(server: Server) -> None:
+    """Its five metric series stayed until the server stopped."""
+    await server.create()
+    await server.send()
+    await server.receiver.forget_deleted_triggers()
+    assert server.receiver.counts == {("ci", "started"): 1}
+    await server.triggers.delete("ci")
+    await server.receiver.forget_deleted_triggers()
+    assert not server.receiver.counts
