@@ -11,7 +11,7 @@ import asyncio
 from contextlib import suppress
 from datetime import datetime, timedelta
 from functools import partial
-from typing import TYPE_CHECKING, Final, Protocol
+from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 from urllib.parse import urlsplit
 
 import msgspec
@@ -114,6 +114,14 @@ class _DestinationBackoff:
         return delay_s
 
 
+class _ReportedFailure(NamedTuple):
+    """A stored failure: its key, its destination, and the recoveries of its receiver until then."""
+
+    key: bytes
+    destination: str
+    recoveries: int
+
+
 class NotificationSender:
     """The controller that sends the queued notifications of runs, and deletes them."""
 
@@ -131,8 +139,8 @@ class NotificationSender:
         self._delivery = delivery
         self._clock = clock
         self._backoffs: dict[str, _DestinationBackoff] = {}
-        self._reported: dict[bytes, int] = {}
-        """For each outbox key with a stored failure, the `_recoveries` of its receiver then."""
+        self._reported: dict[bytes, _ReportedFailure] = {}
+        """The failures of the notifications that wait, by outbox key."""
         self._recoveries: dict[bytes, int] = {}
         """How often each failure key was deleted. Until it is again, retries write nothing."""
         self._logged: dict[str, str] = {}
@@ -223,9 +231,9 @@ class NotificationSender:
             await self._store_failure(key, failure)
             await self._delete_notification(entry.row)
             return None
-        recoveries = self._recoveries.setdefault(key, 0)
-        if self._reported.get(entry.row.key) != recoveries:
-            self._reported[entry.row.key] = recoveries
+        reported = _ReportedFailure(key, destination, self._recoveries.setdefault(key, 0))
+        if self._reported.get(entry.row.key) != reported:
+            self._reported[entry.row.key] = reported
             if self._logged.get(destination) != error.message:
                 self._logged[destination] = error.message
                 log.info("a notification waits for its receiver")
@@ -280,9 +288,16 @@ class NotificationSender:
     async def _delete_notification(self, row: KeyValue, *also: Delete) -> None:
         await self._store.txn(Txn(success=(Delete(KeyRange(row.key)), *also)))
         self._reported.pop(row.key, None)
-        if not self._reported:
-            self._recoveries.clear()
-            self._logged.clear()
+        # Only when most are unused, so that a large outbox drains in linear time.
+        if max(len(self._recoveries), len(self._logged)) > 2 * len(self._reported):
+            self._forget_past_failures()
+
+    def _forget_past_failures(self) -> None:
+        """Keep only the state of receivers for which a notification waits."""
+        waiting = self._reported.values()
+        self._recoveries = {failure.key: self._recoveries[failure.key] for failure in waiting}
+        destinations = self._logged.keys() & {failure.destination for failure in waiting}
+        self._logged = {destination: self._logged[destination] for destination in destinations}
 
 
 def _redacted_reason(error: DecubeError, receiver: Notification) -> str:

@@ -302,3 +302,19 @@ async def test_a_failure_returns_after_the_success_of_another_callback(scene: Sc
                 await wait_until_asleep(scene.clock)
                 await scene.clock.advance(60)
     assert failures[0].is_retried
+
+
+async def test_past_failures_are_forgotten_while_another_receiver_fails(scene: Scene) -> None:
+    """They were kept until no notification waited, so one broken receiver kept all."""
+    hosts = [f"h{number}.test" for number in range(8)]
+    scene.receivers.failing = dict.fromkeys(hosts, Unavailable("status 500"))
+    await scene.end(ended_run(notify=tuple(map(to, hosts))))
+    async with scene.sender() as sender, asyncio.timeout(WAIT_S_MAX):
+        while len(await list_failures(scene.store, scene.clock.now())) < len(hosts):  # noqa: ASYNC110
+            await asyncio.sleep(0)
+        scene.receivers.failing |= dict.fromkeys(hosts[1:], Denied("status 410"))
+        while len(sender._reported) > 1:
+            await scene.clock.advance(1 if sender.dropped < len(hosts) - 1 else 0)
+            await asyncio.sleep(0)
+        assert hosts[0] in sender._logged
+        assert len(sender._logged) == len(sender._recoveries) <= 2
