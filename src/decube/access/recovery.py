@@ -32,8 +32,12 @@ PREFIXES: Final = (KEY, _TOKENS, SIGNING_KEYS_PREFIX, RBAC)
 def plan_revocations(rollback: Rollback, plan: RecoveryPlan) -> None:
     """Plan to delete restored tokens, roles and bindings that were revoked after the snapshot."""
     restored, later = rollback.restored, rollback.later
-    if later is None or (_was_emptied(restored, later) and not rollback.is_complete):
+    if later is None:
         return
+    if not rollback.is_complete:
+        _plan_staying_on(restored.get(KEY), later.get(KEY), plan)
+        if _was_emptied(restored, later):
+            return
     writes: dict[bytes, bytes | None] = {}
     for key, value in rows_with_prefix(_TOKENS, restored).items():
         if key not in later:
@@ -50,13 +54,17 @@ def plan_revocations(rollback: Rollback, plan: RecoveryPlan) -> None:
             kind, name = describe(key)
             text = "was deleted since" if narrowed is None else "has lost subjects or rules since"
             plan.report(kind, name, "revoked", text)
-    if rollback.is_complete:
-        return
-    if decode_state(later.get(KEY)).is_on and not decode_state(restored.get(KEY)).is_on:
-        writes[KEY] = later[KEY]
+    if not rollback.is_complete:
+        plan.writes |= writes
+
+
+def _plan_staying_on(restored: bytes | None, later: bytes | None, plan: RecoveryPlan) -> None:
+    old, new = decode_state(restored), decode_state(later)
+    if new.is_on and not old.is_on:
+        uid = new.uid if restored is None else old.uid
+        plan.writes[KEY] = msgspec.json.encode(msgspec.structs.replace(new, uid=uid))
         text = "was turned on since, and stays on: `decube access recover` creates a token"
         plan.report("access", "control", "revoked", text)
-    plan.writes |= writes
 
 
 def _was_emptied(restored: Mapping[bytes, bytes], later: Mapping[bytes, bytes]) -> bool:

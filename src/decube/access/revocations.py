@@ -46,9 +46,10 @@ class RevocationList:
 
     async def add(self, token_id: str) -> None:
         """Record a revocation, unless the id is malformed."""
-        if not _ID.fullmatch(token_id) or token_id.encode() in self._ids:
+        if not _ID.fullmatch(token_id):
             return
-        self._ids.append(token_id.encode())
+        if token_id.encode() not in self._ids:
+            self._ids.append(token_id.encode())
         del self._ids[:-_IDS_MAX]
         async with self._lock:
             content = b"\n".join(self._ids) + b"\n"

@@ -102,7 +102,8 @@ class AccessStateWatcher:
             await _CLOCK.sleep(_OFF_AFTER_S)
             await self._resumed.wait()
             state, revision = await read_state(self._own)
-        if (is_turned_off or revision < self._seen) and not self._is_standby():
+        is_older = revision < self._seen or self._is_older_generation(state)
+        if (is_turned_off or is_older) and not self._is_standby():
             return await self._confirm_state()
         return state, revision
 
@@ -113,21 +114,28 @@ class AccessStateWatcher:
             state, mod_revision, revision = await read_latest_row(self._own)
             if self._seen == seen:  # otherwise this server has changed it meanwhile
                 break
-        if self._state.is_on and not state.is_on and not self._is_newer(state, mod_revision):
+        # An older "on" is replaced too, or the "off" of a later backup would count as newer.
+        is_lost = self._is_older_generation(state) or not (
+            state.is_on or self._is_newer(state, mod_revision)
+        )
+        if self._state.is_on and is_lost:
             _log.error(
-                "the store no longer says that access control is on: it stays on",
+                "the store has lost the state of access control, which stays on",
                 hint="if the tokens are lost too, `decube access recover` creates one",
             )
             state, revision = await write_state(self._own, self._state)
         self._seen = revision
         return state, revision
 
+    def _is_older_generation(self, state: AccessState) -> bool:
+        return 0 < state.generation < self._state.generation
+
     def _is_newer(self, state: AccessState, mod_revision: int) -> bool:
         """Return whether a stored state was written after the one in use."""
         known = self._state
         if state.generation and known.generation:
             return state.uid == known.uid and state.generation > known.generation
-        return mod_revision >= self._seen
+        return mod_revision >= self._seen and state.since >= known.since
 
     def _try_apply_state(self, state: AccessState, revision: Revision) -> None:
         """Apply an on/off state. If this server's settings are invalid, retry at the recheck."""

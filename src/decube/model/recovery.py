@@ -28,7 +28,7 @@ class Timeline(msgspec.Struct, frozen=True, omit_defaults=True):
     `cluster_id` is that of the etcd that has the data. Another id means that etcd was restored.
     `ancestors` has, for each such restore, the earlier id and the last revision that was kept.
     `needs_recovery` is set by a server that has detected a restore with the same cluster id.
-    `uid` is chosen with the first record, so an emptied etcd gets another one.
+    `created_at` is the time of the first record, so an emptied etcd gets a later one.
     """
 
     cluster_id: int = 0
@@ -36,7 +36,12 @@ class Timeline(msgspec.Struct, frozen=True, omit_defaults=True):
     cause: Literal["restore", "promotion"] = "restore"
     ancestors: tuple[tuple[int, int], ...] = ()
     needs_recovery: bool = False
-    uid: str = ""
+    created_at: str = ""
+
+    @property
+    def written_at(self) -> str:
+        """When the store was first used, or last rolled back."""
+        return max(self.created_at, self.rolled_back_at)
 
 
 def read_timeline(value: bytes) -> Timeline:

@@ -206,6 +206,45 @@ def test_neither_an_empty_nor_an_undetected_restore_opens_a_server(tmp_path: Pat
         assert [token["user"] for token in tokens] == ["ada"]
 
 
+def test_the_snapshots_of_an_emptied_etcd_neither_revoke_nor_hide_others(tmp_path: Path) -> None:
+    """They have the same cluster id, and a lower or a higher revision."""
+    etcd = EtcdProcess(tmp_path)
+    server = NodeProcess(
+        tmp_path, DECUBE_STORE_BACKEND="etcd", DECUBE_STORE_ENDPOINTS=etcd.etcd_address
+    )
+    cli = InnerCli({"DECUBE_ADDRESS": f"unix:{tmp_path}/data/rest.sock"})
+    run = partial(succeed, cli)
+
+    def publish_job(name: str) -> None:
+        run("jobs", "create", "-f", "-", typed=json.dumps({"name": name, "command": ["true"]}))
+
+    with etcd, server:
+        etcd.ensure_started()
+        server.ensure_started()
+        for number in range(10):
+            publish_job(f"old-{number}")
+        for user in ("ada", "bob"):
+            run("access", "tokens", "create", user)
+        backup = save_snapshot(etcd, tmp_path)
+        run("access", "tokens", "revoke", "--user", "bob")
+        run("snapshots", "create")
+        server.kill()
+        (tmp_path / "data" / "revoked-tokens").unlink()
+
+        remove_data(etcd)
+        etcd.ensure_started()
+        server.ensure_started()
+        run("snapshots", "create")
+        for number in range(30):
+            publish_job(f"new-{number}")
+        run("snapshots", "create")
+
+        restore_snapshot(etcd, backup, has_new_id=False)
+        wait_until(lambda: "old-0" in cli("jobs", "list").stdout, "the data is corrected")
+        tokens = json.loads(run("access", "tokens", "list", "-o", "json"))["tokens"]
+        assert [token["user"] for token in tokens] == ["ada"]
+
+
 async def test_the_first_read_of_a_restored_etcd_waits_for_its_recovery(tmp_path: Path) -> None:
     """Only the loads of caches waited, so a deleted service account could be read."""
     etcd_of("3.7")

@@ -14,7 +14,7 @@ from decube.access.state import read_state, write_state
 from decube.access.state_watcher import AccessStateWatcher
 from decube.kit.clock import ManualClock
 from decube.kit.tasks import cancel_and_wait
-from decube.model.access_state import KEY, AccessState
+from decube.model.access_state import KEY, AccessState, decode_state
 from decube.model.recovery import RecoveryPlan, Rollback
 from decube.store.types import Delete, KeyRange, Put, Txn
 
@@ -53,7 +53,7 @@ async def test_an_emptied_store_revokes_nothing_although_it_is_on_again(
     *, was_emptied: bool
 ) -> None:
     async with embedded() as store:
-        before, _ = await write_state(store, ON)
+        before, _ = await write_state(store, OFF)
         if was_emptied:
             await store.txn(EMPTY)
         after, _ = await write_state(store, ON)
@@ -61,4 +61,5 @@ async def test_an_emptied_store_revokes_nothing_although_it_is_on_again(
     restored = {KEY: msgspec.json.encode(before), token: b"{}"}
     later = {KEY: msgspec.json.encode(after)}
     plan_revocations(Rollback(restored=restored, later=later, now=ManualClock().now()), plan)
+    assert decode_state(plan.writes.pop(KEY)).is_on
     assert plan.writes == ({} if was_emptied else {token: None})

@@ -8,7 +8,8 @@ from msgspec.structs import replace
 from decube.daemon.recovery.detection import RestoreDetector
 from decube.model.recovery import Timeline
 
-ABSENT, FIRST, REFILLED = Timeline(), Timeline(1, uid="a"), Timeline(1, uid="b")
+ABSENT = Timeline()
+FIRST, REFILLED = Timeline(1, created_at="2025-01-01"), Timeline(1, created_at="2025-01-02")
 CORRECTED = replace(FIRST, rolled_back_at="2026-01-02", ancestors=((1, 5),))
 BY_A_LATE_CLOCK = replace(FIRST, rolled_back_at="2026-01-01", ancestors=((1, 5), (1, 9)))
 
@@ -23,7 +24,7 @@ BY_A_LATE_CLOCK = replace(FIRST, rolled_back_at="2026-01-01", ancestors=((1, 5),
         ([CORRECTED, BY_A_LATE_CLOCK], True, False),
         ([CORRECTED, FIRST], False, True),
         ([FIRST, REFILLED], True, False),
-        ([FIRST, REFILLED, FIRST], False, True),
+        ([REFILLED, FIRST], False, True),
         ([FIRST, ABSENT, FIRST], False, True),
         ([FIRST, REFILLED, CORRECTED], False, False),
     ],

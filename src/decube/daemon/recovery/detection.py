@@ -19,12 +19,12 @@ class RestoreDetector:
         self.seen_revision = 0
         """A revision that etcd is known to have reached, by a read or a write."""
         self._read_revision = 0
-        self._by_uid: dict[str, Timeline] = {}
+        self._last_recorded: Timeline | None = None
 
     def needs_recovery(self, timeline: Timeline, *, has_jumped: bool) -> bool:
-        """Return whether known data was restored, and no server has corrected it since."""
-        known = self._by_uid.get(timeline.uid)
-        if known is None or _is_corrected_later(timeline, known):
+        """Return whether etcd was restored, and no server has corrected it since."""
+        known = self._last_recorded
+        if known is None or _is_later(timeline, known):
             return False
         # Otherwise it differs only if it is older, or is back after etcd was empty.
         return has_jumped or timeline != self.timeline
@@ -36,15 +36,16 @@ class RestoreDetector:
     def observe(self, timeline: Timeline, revision: int, *, has_jumped: bool) -> bool:
         """Remember a read of the timeline. Return whether it shows a rollback."""
         known = self.timeline or timeline
-        is_rollback = has_jumped or known.rolled_back_at != timeline.rolled_back_at
+        is_rollback = has_jumped or (bool(known.cluster_id) and known != timeline)
         self.timeline, self._read_revision = timeline, revision
         self.seen_revision = revision if is_rollback else max(self.seen_revision, revision)
         if timeline.cluster_id:
-            self._by_uid[timeline.uid] = timeline
+            self._last_recorded = timeline
         return is_rollback
 
 
-def _is_corrected_later(timeline: Timeline, known: Timeline) -> bool:
-    # The ancestors show it even if the clocks of the servers differ.
-    has_more_ancestors = len(timeline.ancestors) > len(known.ancestors)
-    return has_more_ancestors or timeline.rolled_back_at > known.rolled_back_at
+def _is_later(timeline: Timeline, known: Timeline) -> bool:
+    """Return whether a timeline was created or corrected after the known one."""
+    if timeline.created_at == known.created_at and len(timeline.ancestors) > len(known.ancestors):
+        return True  # even if the clocks of the servers differ
+    return timeline.written_at > known.written_at

@@ -12,7 +12,6 @@ from __future__ import annotations
 
 import asyncio
 import math
-import secrets
 from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
@@ -27,7 +26,7 @@ from decube.daemon.recovery.offers import READING_S_MAX, SnapshotOffers
 from decube.kit.errors import Conflict, DecubeError, Unavailable
 from decube.model.recovery import TIMELINE_KEY, Rollback, Rows, Timeline, read_timeline
 from decube.model.reserved_keys import LEADER_KEY
-from decube.model.timestamps import rfc3339
+from decube.model.timestamps import rfc3339, rfc3339_micro
 from decube.parts.snapshots.locations import SnapshotIndex, open_configured_location
 from decube.store.types import KeyRange, Put, RangeRequest, Txn, has_revision
 
@@ -157,7 +156,9 @@ class EtcdTimeline:
             return
         unchanged = has_revision(TIMELINE_KEY, revision)
         if not timeline.cluster_id:
-            first = replace(timeline, cluster_id=cluster_id, uid=secrets.token_hex(8))
+            first = replace(
+                timeline, cluster_id=cluster_id, created_at=rfc3339_micro(self._clock.now())
+            )
             await self._replace_timeline(first, revision)
             return
         if self._clock.monotonic_s() < self._next_repair_s:
@@ -192,7 +193,7 @@ class EtcdTimeline:
                 cluster_id,
                 rfc3339(rollback.now),
                 ancestors=ancestors[-_ANCESTORS_MAX:],
-                uid=timeline.uid,
+                created_at=timeline.created_at,
             )
         )
         await planning.apply_plan(plan, self._store.txn, unchanged)
@@ -215,7 +216,7 @@ class EtcdTimeline:
                     file,
                     self._encryption,
                     _log.warning,
-                    created_since=timeline.rolled_back_at,
+                    timeline,
                 )
                 result = await newer.read(restored, revision)
         except (DecubeError, TimeoutError) as error:

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from decube.kit.crypto.encryption import Encryption
-    from decube.model.recovery import Rows
+    from decube.model.recovery import Rows, Timeline
     from decube.parts.snapshots.locations import SnapshotIndex
     from decube.parts.snapshots.manifest import Manifest
 
@@ -29,8 +29,8 @@ class NewerSnapshots(NamedTuple):
     identity_file: Path | None
     encryption: Encryption | None
     warn: Callable[[str], object]
-    created_since: str = ""
-    """Snapshots from before an earlier restore can have higher revisions, but are not newer."""
+    timeline: Timeline | None = None
+    """That of a restored etcd, whose cluster id an abandoned or emptied store can have too."""
 
     async def read(
         self, restored: Rows, revision: int, restored_id: str = ""
@@ -46,7 +46,7 @@ class NewerSnapshots(NamedTuple):
                 raise reason
         is_related: dict[str, bool | None] = {self.cluster_id: True}
         for manifest in page.manifests:
-            if manifest.created_at < self.created_since:
+            if self._predates_timeline(manifest, revision):
                 continue
             if is_related.get(manifest.cluster_id) is None:
                 is_related[manifest.cluster_id] = await self._is_descendant(manifest, revision)
@@ -61,9 +61,17 @@ class NewerSnapshots(NamedTuple):
                     await collector.read_dump(snapshot.dump)
             except DecubeError as error:
                 self.warn(f"cannot read the revocations in {manifest.id}: {error.message}")
-            else:
+                continue
+            if not self.timeline or collector.timeline.created_at == self.timeline.created_at:
                 return collector, int(manifest.etcd_revision)
         return None
+
+    def _predates_timeline(self, manifest: Manifest, revision: int) -> bool:
+        """Compare both time and revision: an abandoned or emptied store is newer by only one."""
+        return self.timeline is not None and (
+            manifest.created_at < self.timeline.written_at
+            or int(manifest.etcd_revision) <= revision
+        )
 
     async def _is_descendant(self, manifest: Manifest, revision: int) -> bool | None:
         """Return whether a snapshot is of an etcd that was restored from this one after a revision.

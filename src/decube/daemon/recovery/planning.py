@@ -9,7 +9,14 @@ import structlog
 
 from decube.access import recovery as access
 from decube.kit.errors import Conflict
-from decube.model.recovery import TIMELINE_KEY, RecoveryPlan, Rollback, Rows, Timeline
+from decube.model.recovery import (
+    TIMELINE_KEY,
+    RecoveryPlan,
+    Rollback,
+    Rows,
+    Timeline,
+    read_timeline,
+)
 from decube.model.reserved_keys import SIGNING_KEYS_PREFIX
 from decube.model.timestamps import rfc3339
 from decube.objects.kind import ROOT
@@ -35,7 +42,7 @@ _JOB_PREFIXES: Final = (_JOBS, *jobs.PREFIXES)
 _PREFIXES: Final = tuple(
     sorted((*_JOB_PREFIXES, *access.PREFIXES, *kubernetes.PREFIXES, leases.PREFIX))
 )
-_END: Final = KeyRange.prefix(_PREFIXES[-1]).end
+_END: Final = KeyRange.prefix(max(*_PREFIXES, TIMELINE_KEY)).end
 _OPERATIONS_MAX: Final = 100
 _TXN_BYTES_MAX: Final = 256 * 1024
 _LOGGED_MAX: Final = 200
@@ -55,11 +62,15 @@ class RowCollector:
         self.rows: Rows = {}
         self.revision = 0
         """The latest change of a row that was read from a store, signing keys and leases aside."""
+        self.timeline = Timeline()
+        """The timeline in a dump."""
         self._results = jobs.result_keys(restored)
         self._encryption = encryption
 
     def put(self, key: bytes, value: bytes) -> None:
         """Keep a key and its value, if the repair after a restore needs them."""
+        if key == TIMELINE_KEY:
+            self.timeline = read_timeline(value)
         if not (key.startswith(_PREFIXES) or key in self._results) or self._is_skipped_pod_key(key):
             return
         if key.startswith(kubernetes.SUMMARIZED):
