@@ -69,7 +69,7 @@ class NewerSnapshots(NamedTuple):
     def _predates_timeline(self, manifest: Manifest, revision: int) -> bool:
         """Compare both time and revision: an abandoned or emptied store is newer by only one."""
         return self.timeline is not None and (
-            manifest.created_at < self.timeline.written_at
+            manifest.created_at < self.timeline.rolled_back_at
             or int(manifest.etcd_revision) <= revision
         )
 
