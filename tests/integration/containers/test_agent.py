@@ -7,6 +7,7 @@ import json
 import os
 import subprocess
 import urllib.request
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 import pytest
@@ -60,6 +61,10 @@ def wait_for_event_about(cluster: Cluster, field_path: str) -> None:
     cluster.objects.wait_for_all(EVENTS, has_it, f"an event about {field_path}")
 
 
+def has_file(agent: Agent, pattern: str) -> bool:
+    return any(agent.directory.glob(pattern))
+
+
 def test_a_pod_runs_and_goes(cluster: Cluster, containerd: Containerd) -> None:
     cluster.run_pod("web")
     cluster.kubectl("wait", "--for=condition=Ready", "pod/web", "--timeout=30s")
@@ -94,6 +99,25 @@ def test_a_sandbox_that_keeps_dying_backs_off(cluster: Cluster, containerd: Cont
     wait_until(backs_off, "the status says why the pod waits")
     cluster.wait_for_event("dying", "failed pod sandbox")
     cluster.wait_for_event("dying", "SandboxChanged")
+
+
+def test_a_container_that_cannot_start_keeps_two_instances(cluster: Cluster, agent: Agent) -> None:
+    """Each attempt left a container, its snapshot and its log until the pod was deleted."""
+
+    async def find_image_id() -> str:
+        runtime = ContainerRuntime(agent.containerd.socket)
+        found = await runtime.images.find(IMAGE)
+        await runtime.close()
+        assert found is not None
+        return found.id
+
+    for attempt, image in enumerate((IMAGE, asyncio.run(find_image_id()), IMAGE)):
+        # Another name of the image ends the backoff.
+        cluster.run_pod("typo", containers=[{"name": "main", "image": image, "command": ["/no"]}])
+        pattern = f"logs/*_typo_*/main/{attempt}.log"
+        wait_until(partial(has_file, agent, pattern), "it has tried to start")
+    wait_until(lambda: not has_file(agent, "logs/*_typo_*/main/0.log"), "the oldest is removed")
+    assert has_file(agent, "logs/*_typo_*/main/1.log")
 
 
 def test_a_pod_fails_at_its_deadline(cluster: Cluster) -> None:

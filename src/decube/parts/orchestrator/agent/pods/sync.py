@@ -272,6 +272,9 @@ class PodSyncer:
             with node.metrics.track_runtime_operation("start_container"):
                 await delay_cancellation(node.runtime.start_container(container_id), _START_S_MAX)
         except DecubeError as error:
+            if container_id:
+                with suppress(DecubeError):  # The next attempt removes them.
+                    await self._remove_old_container_instances(pod, name, container_id)
             reason = "RunContainerError" if container_id else "CreateContainerError"
             raise self._record_and_return_start_error(pod, name, reason, error) from error
         node.events.record_pod_event(pod, "Started", f"Container started: {name}", container=name)
