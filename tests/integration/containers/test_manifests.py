@@ -232,6 +232,15 @@ def test_the_containers_of_a_pod_share_its_limits(cluster: Cluster) -> None:
     assert not pod_cgroups(pod, "*")
 
 
+def test_a_pod_deleted_while_its_sandbox_starts_leaves_no_cgroup(cluster: Cluster) -> None:
+    """The agent cancelled the start, and tried to remove the cgroup while the runtime used it."""
+    cluster.run_pod("brief")
+    pod = cluster.pod("brief")
+    wait_until(lambda: pod_cgroups(pod, "memory"), "its sandbox is starting")
+    cluster.delete_pods("brief")
+    assert not pod_cgroups(pod, "*")
+
+
 def test_a_ready_pod_stays_ready_when_its_agent_restarts(cluster: Cluster) -> None:
     """Services lost all pods of the node until their probes had run again."""
     probe = {"exec": {"command": ["sh", "-c", "echo >> /tmp/asked; test ! -f /tmp/bad"]}}

@@ -71,7 +71,8 @@ _RETRY_AFTER_S: Final = 2.0
 _CREATE_RETRY_AFTER_S: Final = 10.0
 """As the kubelet's: each failure can be a new Event, because its message has a new ID."""
 _START_S_MAX: Final = 10.0
-"""How long a stop waits for a start. An interrupted one ends the container with `StartError`."""
+"""How long a stop waits for a start. An interrupted one ends a container with `StartError`, and
+can leave the cgroup and the shim of a sandbox behind."""
 _SANDBOX_BACKOFF: Final = "Back-off restarting failed pod sandbox"
 
 
@@ -188,7 +189,7 @@ class PodSyncer:
                 config.log_directory.mkdir(parents=True, exist_ok=True)
                 self._sandbox_backoff.record_attempt()
                 with node.metrics.track_runtime_operation("run_podsandbox"):
-                    await node.runtime.run_sandbox(config)
+                    await delay_cancellation(node.runtime.run_sandbox(config), _START_S_MAX)
         except DecubeError as error:
             message = f"Failed to create pod sandbox: {error.message}"
             node.events.record_pod_event(pod, "FailedCreatePodSandBox", message, is_warning=True)
