@@ -7,9 +7,11 @@ from contextlib import closing
 from typing import TYPE_CHECKING
 
 import pytest
+from tests.support.network.shell import shell
 from tests.support.nodes.pod_network import PodNetwork, ask, datagrams
 from tests.support.orchestrator.services import ADDRESS, changes, endpoint, node, service, slice_of
 
+from decube.client.kubernetes.informer import Change
 from decube.kit.net.ip_families import ip_family_of
 from decube.kit.net.local_addresses import route_source
 from decube.parts.orchestrator.service_proxy.desired_state import DesiredProxyState
@@ -54,6 +56,11 @@ async def check(address: str, client: Pod, pods: list[Pod]) -> None:
     await lead_to()
     with pytest.raises(ConnectionRefusedError):
         await asyncio.to_thread(ask, client, address, 80)
+    # The routes of deleted Services used to stay.
+    assert address in shell("ip route show table all").split()
+    desired.update_services([Change(("default", "web"), None)])
+    await rules.sync(desired)
+    assert address not in shell("ip route show table all").split()
     rules.close()
 
 

@@ -69,6 +69,7 @@ class UserspaceProxier:
             except OSError as error:
                 reason = system_reason(error)
                 self._errors[address] = f"cannot listen at {Address(ip, int(port))}: {reason}"
+        await self._remove_routes_of_deleted_services(desired)
 
     async def recheck_rejected_rules(self, desired: DesiredProxyState) -> None:
         """Do nothing: each `sync` retries the addresses that could not be bound."""
@@ -83,6 +84,13 @@ class UserspaceProxier:
             listener.close()
         self._listeners.clear()
         self._tcp_relay.close()
+
+    async def _remove_routes_of_deleted_services(self, desired: DesiredProxyState) -> None:
+        for ip in self._routed_ips - {address.partition(" . ")[0] for address in desired.frontends}:
+            # Unlike `delete`, `flush` succeeds if the route is gone.
+            route = (ip, "table", "local", "proto", ROUTE_PROTOCOL)
+            await run_program("ip", f"-{ip_address(ip).version}", "route", "flush", *route)
+            self._routed_ips.remove(ip)
 
     async def _listen_on_service_address(
         self, desired: DesiredProxyState, address: str, protocol: str, bind_address: tuple[str, int]
