@@ -229,6 +229,8 @@ class SchedulerCache:
                 by_row.setdefault(row, []).append(port.host_ip)
             else:
                 by_row[row].remove(port.host_ip)
+                if not by_row[row]:
+                    del by_row[row]
         self._pods_by_priority[info.priority] += delta
         self.dirty_rows.add(row)
         self.pods_version += 1
