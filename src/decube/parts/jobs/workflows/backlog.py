@@ -11,7 +11,7 @@ from bisect import bisect_left, insort
 from typing import TYPE_CHECKING, TypeAlias
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Container, Sequence
+    from collections.abc import Callable, Container, Mapping, Sequence
 
 _Limit: TypeAlias = tuple[str, int]
 """A name and a size, because jobs can give the limit of a label different sizes."""
@@ -40,6 +40,18 @@ class WorkflowBacklog:
             self._may_have_room.discard(limit)
         self._wake_first_head()
         return is_head
+
+    def give_way(self, run_id: str, priority: int, limits: Mapping[str, int]) -> bool:
+        """Queue a workflow if it would take room from an earlier one whose turn is coming."""
+        contested = [
+            (name, limits[name])
+            for name, size in self._may_have_room
+            if name in limits and self._queues[name, size][0] < (-priority, run_id)
+        ]
+        if contested:
+            self.add(run_id, priority, contested)
+            self._may_have_room.add(self._positions[run_id][0])
+        return bool(contested)
 
     def remove(self, run_id: str) -> None:
         """Take a workflow out of its queue, if it is in one."""

@@ -63,6 +63,7 @@ class WorkflowEngine:
         new_id: Callable[[], Name],
     ) -> None:
         self._storage = storage
+        self._dispatcher = dispatcher
         self._runs = dispatcher.runs
         self._queue = dispatcher.queue
         self._sessions = dispatcher.sessions
@@ -134,6 +135,8 @@ class WorkflowEngine:
 
     async def _start_or_wait(self, run_id: str, entry: Entry[RunSummary]) -> float | None:
         limits = self._queue.limits.of(entry)
+        if self._backlog.give_way(run_id, entry.view.spec.priority, limits):
+            return None
         # Reserving before the first await keeps the order in which workflows were woken.
         claim = RunClaim(run_id, self._queue.reserve(run_id, limits))
         try:
@@ -142,7 +145,10 @@ class WorkflowEngine:
                 is_head = self._backlog.add(run_id, entry.view.spec.priority, full)
                 return _LIMIT_POLL_S if is_head else None
             self._backlog.remove(run_id)
-            return await self._advance(run_id, claim.slots)
+            requeue_after_s = await self._advance(run_id, claim.slots)
+            if claim.slots:  # Otherwise the next one tries the same slots, and loses its turn.
+                await self._dispatcher.wait_until_cached(run_id)
+            return requeue_after_s
         finally:
             self._queue.release(claim)
 

@@ -40,3 +40,18 @@ def test_the_head_of_another_queue_does_not_overtake_a_successor() -> None:
     backlog.add("1", 9, [("label/c", 1)])
     backlog.remove("2")
     assert woken == ["1", "2", "3"]
+
+
+def test_a_new_workflow_gives_way_until_earlier_ones_have_had_their_turn() -> None:
+    """It took a free slot while they were woken one after the other."""
+    woken: list[str] = []
+    backlog, larger = WorkflowBacklog(woken.append), {"label/b": 3}
+    backlog.add("1", 0, [LABEL])
+    backlog.wake_heads({"label/b"})
+    assert not backlog.give_way("urgent", 9, larger)
+    assert not backlog.give_way("unrelated", 0, dict([JOB]))
+    assert backlog.give_way("2", 0, larger)
+    assert set(woken) == {"1"}
+    backlog.add("1", 0, [LABEL])
+    assert woken[-1] == "2"
+    assert not backlog.give_way("2", 0, larger)

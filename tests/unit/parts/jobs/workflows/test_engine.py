@@ -249,6 +249,17 @@ async def test_waiting_runs_follow_the_current_max_running(
         await take(executor)
 
 
+async def test_new_workflows_do_not_overtake_a_backlog_that_is_starting(server: Server) -> None:
+    await server.start(workflow(step("a"), max_running=1))
+    executor = await server.connect("one")
+    await take(executor, free=1)
+    waiting = {await server.queue() for _ in range(30)}
+    await server.jobs.update("flow", workflow(step("a"), max_running=31), {})
+    await server.queue()
+    started = [await take(executor, free=1) for _ in waiting]
+    assert {task.environment["WORKFLOW_EXECUTION_ID"] for task in started} == waiting
+
+
 async def test_later_steps_follow_the_current_max_running_of_their_job(server: Server) -> None:
     await server.publish("inner", max_running=1)
     executor = await server.connect("one")

@@ -170,6 +170,12 @@ class Dispatcher:
             return [entry.row for entry in self.runs.select("state", state)]
         return None
 
+    async def wait_until_cached(self, run_id: str) -> None:
+        """Wait briefly until the cache has the stored version of a run."""
+        with suppress(DecubeError):
+            run = await self._storage.get(run_id)
+            await self._sync_cache(Revision(run.metadata.resource_version))
+
     async def _sync_cache(self, revision: Revision) -> bool:
         """Wait for the cache of runs, and return whether it has reached a revision in time."""
         # An old etcd reports progress only every 10 minutes.
