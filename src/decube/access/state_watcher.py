@@ -119,10 +119,11 @@ class AccessStateWatcher:
             state.is_on or self._is_newer(state, mod_revision)
         )
         if self._state.is_on and is_lost:
-            _log.error(
-                "the store has lost the state of access control, which stays on",
-                hint="if the tokens are lost too, `decube access recover` creates one",
-            )
+            if not state.is_on:
+                _log.error(
+                    "the store has lost the state of access control, which stays on",
+                    hint="if the tokens are lost too, `decube access recover` creates one",
+                )
             state, revision = await write_state(self._own, self._state)
         self._seen = revision
         return state, revision
