@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from decube.doctor.checks import machine
+from decube.doctor.checks.cluster import check_server
 from decube.doctor.checks.network import is_proxied
 from decube.doctor.findings import Check, Result, run_checks
 from decube.doctor.redaction import Redactor
@@ -97,3 +98,9 @@ def test_a_server_without_its_disk_is_explained(tmp_path: Path) -> None:
 
 def test_the_base64_of_a_secret_is_masked_to_its_end() -> None:
     assert Redactor(["hunter22"]).redact("aHVudGVyMjI=") == "********"
+
+
+def test_a_missing_server_is_not_passed_over_in_silence(tmp_path: Path) -> None:
+    """The doctor checked nothing, and said only that it had found no problems."""
+    results = check_server(Target(layout=Layout(tmp_path), environment={}))
+    assert [result.severity for result in results] == ["skipped"]

@@ -39,6 +39,8 @@ if TYPE_CHECKING:
 
 def check_server(target: Target) -> Iterator[Result]:
     """Check that the server of this machine responds and is healthy."""
+    if not (target.server or target.installation or target.is_restricted):
+        yield Result("skipped", "no server was found on this machine: see --config and --data-dir")
     if target.server is None or target.is_restricted:
         return
     if target.health is None:
