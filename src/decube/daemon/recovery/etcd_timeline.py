@@ -104,7 +104,7 @@ class EtcdTimeline:
         """Recover if etcd was restored. With `record`, store its cluster id if that is missing."""
         while True:
             connect_count = self._store.connect_count
-            cluster_id, timeline, _ = await self._read_cluster_id_and_timeline()
+            cluster_id, timeline, _ = await self._read_and_detect_restore()
             await self._enforce_revocations()
             self.is_recorded = _is_current(timeline, cluster_id)
             if self.is_recorded or not (record or timeline.cluster_id):
@@ -115,8 +115,11 @@ class EtcdTimeline:
                 with suppress(Conflict):  # another server was faster
                     await self._repair_after_restore()
 
-    async def _read_cluster_id_and_timeline(self) -> tuple[int, Timeline, int]:
-        """Return etcd's cluster id, the record of the last rollback, and its mod revision."""
+    async def _read_and_detect_restore(self) -> tuple[int, Timeline, int]:
+        """Return etcd's cluster id, the record of the last rollback, and its mod revision.
+
+        If they show a restore, this first marks the timeline and expires the watches.
+        """
         detector = self.detector
         while True:
             seen, known = detector.seen_revision, detector.timeline
@@ -151,7 +154,7 @@ class EtcdTimeline:
                 self._enforced_connect_count = connect_count
 
     async def _repair_after_restore(self) -> None:
-        cluster_id, timeline, revision = await self._read_cluster_id_and_timeline()
+        cluster_id, timeline, revision = await self._read_and_detect_restore()
         if _is_current(timeline, cluster_id):
             return
         unchanged = has_revision(TIMELINE_KEY, revision)
