@@ -5,19 +5,20 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Final
 
-from decube.store.types import KeyRange, RangeRequest
+from decube.store.types import KeyRange, RangeRequest, RangeResult, Txn
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 
     from decube.store.protocol import Store
-    from decube.store.types import KeyValue, RangeResult
+    from decube.store.types import KeyValue
 
     Read = Callable[[KeyRange, int], Awaitable[RangeResult]]
 
 FIRST_PAGE_KEYS: Final = 4
 # Limits a page after small values: large ones can follow, and a page is in memory as a whole.
 PAGE_KEYS_MAX: Final = 500
+READS_PER_TRANSACTION: Final = 100
 _PAGE_BYTES: Final = 512 * 1024
 # The search ends when a range has at most this number of keys.
 _KEYS_READ: Final = 500
@@ -39,6 +40,17 @@ async def has_rows(store: Store, *ranges: KeyRange, serializable: bool) -> bool:
         if (await store.range(request)).kvs:
             return True
     return False
+
+
+async def read_ranges(store: Store, requests: Sequence[RangeRequest]) -> list[RangeResult]:
+    """Read ranges in order. Each `READS_PER_TRANSACTION` of them are read at one revision."""
+    results: list[RangeResult] = []
+    for start in range(0, len(requests), READS_PER_TRANSACTION):
+        response = await store.txn(
+            Txn(success=tuple(requests[start : start + READS_PER_TRANSACTION]))
+        )
+        results += [result for result in response.results if isinstance(result, RangeResult)]
+    return results
 
 
 async def read_all(

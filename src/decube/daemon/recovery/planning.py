@@ -24,8 +24,8 @@ from decube.parts.jobs import recovery as jobs
 from decube.parts.leases import recovery as leases
 from decube.parts.orchestrator.identity import recovery as kubernetes
 from decube.store.embedded.dump import scan_dump
-from decube.store.pages import read_all
-from decube.store.types import Delete, KeyRange, Put, RangeRequest, RangeResult, Txn
+from decube.store.pages import read_all, read_ranges
+from decube.store.types import Delete, KeyRange, Put, RangeRequest, Txn
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterable, Awaitable, Callable, Collection, Iterator, Mapping
@@ -94,14 +94,10 @@ class RowCollector:
                     self.put(row.key, row.value)
                     if not row.key.startswith((SIGNING_KEYS_PREFIX, leases.PREFIX)):
                         self.revision = max(self.revision, row.mod_revision)
-        keys = sorted(self._results)
-        for start in range(0, len(keys), _OPERATIONS_MAX):
-            reads = (
-                RangeRequest(range=KeyRange(key)) for key in keys[start : start + _OPERATIONS_MAX]
-            )
-            for result in (await store.txn(Txn(success=tuple(reads)))).results:
-                if isinstance(result, RangeResult) and result.kvs:
-                    self.put(result.kvs[0].key, result.kvs[0].value)
+        reads = [RangeRequest(range=KeyRange(key)) for key in sorted(self._results)]
+        for result in await read_ranges(store, reads):
+            for row in result.kvs:
+                self.put(row.key, row.value)
         return self.rows
 
 

@@ -28,7 +28,8 @@ from decube.parts.jobs.definitions.validation import (
     validate_job_name,
 )
 from decube.parts.jobs.types import Job, JobSpec
-from decube.store.types import Delete, KeyRange, RangeRequest, RangeResult, Txn
+from decube.store.pages import READS_PER_TRANSACTION, read_ranges
+from decube.store.types import Delete, KeyRange, RangeRequest
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterable
@@ -40,7 +41,6 @@ JOBS: Final = Kind(
     "jobs", "job", Job, validate_definition, is_namespaced=False, check_name=validate_job_name
 )
 _NO_NAMESPACE: Final = Namespace("")
-_READS_PER_TRANSACTION: Final = 100
 _CLOCK: Final = SystemClock()
 _IDS: Final = RandomIds()
 
@@ -88,11 +88,10 @@ class DefinitionService:
     async def possible_workflows(self, names: Iterable[str]) -> set[str]:
         """Return those of the named jobs that may have steps, without decoding any."""
         found: set[str] = set()
-        async for batch in cooperative_batches(names, _READS_PER_TRANSACTION):
-            reads = (RangeRequest(range=KeyRange(f"{JOBS.root}{name}".encode())) for name in batch)
-            response = await self._store.txn(Txn(success=tuple(reads)))
-            for name, read in zip(batch, response.results, strict=True):
-                if isinstance(read, RangeResult) and read.kvs and b'"steps"' in read.kvs[0].value:
+        async for batch in cooperative_batches(names, READS_PER_TRANSACTION):
+            reads = [RangeRequest(range=KeyRange(f"{JOBS.root}{name}".encode())) for name in batch]
+            for name, read in zip(batch, await read_ranges(self._store, reads), strict=True):
+                if read.kvs and b'"steps"' in read.kvs[0].value:
                     found.add(name)
         return found
 

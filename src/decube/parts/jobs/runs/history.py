@@ -28,9 +28,9 @@ from decube.parts.jobs.runs.index import (
 from decube.parts.jobs.runs.indexer import is_index_complete
 from decube.parts.jobs.runs.states import awaits_decision
 from decube.parts.jobs.runs.storage import FINISHED_RUNS, RUNS, RunStorage, idempotency_key
-from decube.parts.jobs.runs.transactions import BATCH_MAX, read_ranges
+from decube.parts.jobs.runs.transactions import BATCH_MAX
 from decube.parts.jobs.runs.types import Run, State
-from decube.store.pages import last_page
+from decube.store.pages import last_page, read_ranges
 from decube.store.types import Delete, KeyRange, KeyValue, RangeRequest, RangeResult, Revision, Txn
 
 if TYPE_CHECKING:

@@ -24,7 +24,8 @@ from decube.parts.jobs.runs.index import (
 )
 from decube.parts.jobs.runs.revisions import REVISIONS_PREFIX, split_revision
 from decube.parts.jobs.runs.storage import FINISHED_RUNS, RUNS
-from decube.parts.jobs.runs.transactions import RunWrite, in_batches, operations_of, read_ranges
+from decube.parts.jobs.runs.transactions import RunWrite, in_batches, operations_of
+from decube.store.pages import read_ranges
 from decube.store.types import (
     Compare,
     CompareOperator,

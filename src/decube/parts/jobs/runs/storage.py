@@ -32,9 +32,9 @@ from decube.parts.jobs.runs.transactions import (
     RunWrite,
     in_batches,
     operations_of,
-    read_ranges,
 )
 from decube.parts.jobs.runs.types import Run, RunSpec
+from decube.store.pages import read_ranges
 from decube.store.types import (
     Delete,
     KeyRange,

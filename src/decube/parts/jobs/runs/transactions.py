@@ -10,13 +10,11 @@ from typing import TYPE_CHECKING, Final, TypeVar
 
 import msgspec
 
-from decube.store.types import REQUEST_BYTES_MAX, Put, RangeResult, Txn, is_absent
+from decube.store.types import REQUEST_BYTES_MAX, Put, Txn, is_absent
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Sequence
 
-    from decube.store.protocol import Store
-    from decube.store.types import RangeRequest
 
 T = TypeVar("T")
 BATCH_MAX: Final = 100
@@ -67,12 +65,3 @@ def in_batches(items: Iterable[T], write_of: Callable[[T], RunWrite]) -> Iterato
         batch.append(item)
     if batch:
         yield batch
-
-
-async def read_ranges(store: Store, requests: Sequence[RangeRequest]) -> list[RangeResult]:
-    """Read ranges in order. Each `BATCH_MAX` of them are read at one revision."""
-    results: list[RangeResult] = []
-    for start in range(0, len(requests), BATCH_MAX):
-        response = await store.txn(Txn(success=tuple(requests[start : start + BATCH_MAX])))
-        results += [result for result in response.results if isinstance(result, RangeResult)]
-    return results
