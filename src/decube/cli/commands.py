@@ -8,8 +8,6 @@ from typing import Final
 from decube.cli.command_list import app
 from decube.cli.parsing.binding import bind_arguments
 from decube.cli.parsing.declarations import HELP_FLAGS
-from decube.cli.parsing.help import format_help
-from decube.cli.parsing.help_layout import detect_screen
 from decube.cli.parsing.signature import read_arguments
 from decube.kit.errors import DecubeError, Invalid
 
@@ -62,6 +60,9 @@ def _parse_and_run(arguments: Sequence[str]) -> object:
 
 def _help_for(arguments: Sequence[str]) -> str | None:
     """Return the help of the named command, or None for a mistake or an unusual terminal."""
+    from decube.cli.parsing.help import format_help
+    from decube.cli.parsing.help_layout import detect_screen
+
     words = [word for word in arguments if word not in HELP_FLAGS]
     command, rest = app.split(words)
     if (rest and command.default_command is None) or (screen := detect_screen()) is None:

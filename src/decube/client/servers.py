@@ -7,7 +7,6 @@ after a power cut, the first server that is back lists only itself.
 from __future__ import annotations
 
 import base64
-import hashlib
 import re
 import ssl
 from typing import TYPE_CHECKING, Any, Final
@@ -82,6 +81,8 @@ def select_available_server(client: RestClient) -> None:
 
 def ca_fingerprint(ca_pem: str | bytes) -> str:
     """Return the SHA-256 of exactly one certificate in PEM, "" for anything else."""
+    import hashlib  # noqa: PLC0415 - most commands only read the connection details
+
     text = ca_pem if isinstance(ca_pem, str) else ca_pem.decode(errors="replace")
     # `ssl.PEM_cert_to_DER_cert` ignores a second certificate, which TLS would then trust too.
     if not (block := _CERTIFICATE.fullmatch(text.strip())):

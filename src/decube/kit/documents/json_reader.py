@@ -21,6 +21,7 @@ from decube.kit.documents.limits import (
     DEPTH_MAX,
     DIGITS_MAX,
     EXTREME_NUMBERS_MAX,
+    REPEATED_MAX,
     VALUES_MAX,
     TooDeep,
     shorten_for_message,
@@ -30,8 +31,6 @@ from decube.kit.documents.limits import (
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-REPEATED_MAX: Final = 100
-"""The number of repeated keys that are reported, as in Kubernetes."""
 _NOT_PUNCTUATION: Final = bytes(set(range(256)) - set(b'"[]{},:'))
 _NOT_NUMBERS: Final = bytes(set(range(256)) - set(b'",:0e-'))
 _AS_ZEROS: Final = bytes.maketrans(b"123456789.E+", b"0000000000e-")

@@ -14,6 +14,8 @@ EXTREME_NUMBERS_MAX: Final = 2000
 """Numbers with 20 digits or an exponent of 3 digits, which are 100 times slower to decode."""
 EXPANSION_BYTES_MAX: Final = 3 * 1024 * 1024
 """The bytes that YAML aliases, JSON patch copies or schema defaults may add to a document."""
+REPEATED_MAX: Final = 100
+"""The number of repeated keys that are reported, as in Kubernetes."""
 
 
 class TooDeep(ValueError):

@@ -16,10 +16,10 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import yaml
 
-from decube.kit.documents.json_reader import REPEATED_MAX
 from decube.kit.documents.limits import (
     DEPTH_MAX,
     EXPANSION_BYTES_MAX,
+    REPEATED_MAX,
     VALUES_MAX,
     TooDeep,
     TooLarge,
