@@ -94,11 +94,18 @@ def test_commands_import_only_what_they_need(tmp_path: Path) -> None:
     check(STAGES, tmp_path)
 
 
-def test_commands_on_manifests_do_not_import_the_client_of_jobs(tmp_path: Path) -> None:
+def test_commands_on_manifests_import_only_what_they_need(tmp_path: Path) -> None:
     (tmp_path / "a.yaml").write_text("{apiVersion: v1, kind: ConfigMap, metadata: {name: a}}")
-    forbidden = (*NEVER, "decube.cli.jobs.client", "decube.cli.resources")
+    unused = ("decube.cli.parsing.help", "decube.kit.documents.json_reader", "hashlib")
+    forbidden = (*NEVER, *unused, "decube.cli.jobs.client", "decube.cli.resources")
     lines = [f"{command} -f a.yaml {NOWHERE}" for command in ("apply", "delete", "diff")]
     check([(forbidden, lines)], tmp_path)
+
+
+def test_ranges_and_transactions_do_not_import_generated_messages(tmp_path: Path) -> None:
+    commands = ("get a", "put a b", "del a")
+    lines = [f"kv {command} --endpoints 127.0.0.1:1 --timeout 100ms" for command in commands]
+    check([(("decube.pb", "google.protobuf.descriptor"), lines)], tmp_path)
 
 
 def test_the_client_library_imports_neither_the_command_line_nor_a_large_library() -> None:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final, TypeVar
 from decube.kit.errors import Closed
 from decube.kit.grpc.status import RpcError, StatusCode
 from decube.kit.grpc.transport import Call, ConnectOptions
-from decube.pb.etcd import rpc_pb2 as rpc
+from decube.store.remote import messages as rpc
 from decube.store.remote import methods
 from decube.store.remote.session import NO_METADATA, Session
 

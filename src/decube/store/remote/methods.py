@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final, Generic, TypeVar
 
 from decube import _native
 from decube.kit.errors import Invalid
-from decube.pb.etcd import rpc_pb2 as rpc
+from decube.store.remote import messages as rpc
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -36,9 +36,19 @@ class Method(Generic[Request, Response]):
 
 
 def _generated(
-    name: str, request: type[RequestMessage], response: type[ResponseMessage]
+    name: str, types: Callable[[], tuple[type[RequestMessage], type[ResponseMessage]]]
 ) -> Method[RequestMessage, ResponseMessage]:
-    return Method(f"/etcdserverpb.{name}", request.SerializeToString, response.FromString)
+    """Return a method. `types` is a function, because naming a message imports all of them."""
+
+    def decode(content: bytes) -> ResponseMessage:
+        _, response = types()
+        return response.FromString(content)
+
+    return Method(f"/etcdserverpb.{name}", _serialize, decode)
+
+
+def _serialize(request: Message) -> bytes:
+    return request.SerializeToString()
 
 
 def _encode_txn_request(request: Txn) -> bytes:
@@ -54,59 +64,75 @@ RANGE: Final = Method(
 )
 TXN: Final = Method("/etcdserverpb.KV/Txn", _encode_txn_request, _native.decode_txn_response)
 WATCH: Final[Method[rpc.WatchRequest, _native._WatchResponse]] = Method(
-    "/etcdserverpb.Watch/Watch", rpc.WatchRequest.SerializeToString, _native.decode_watch_response
+    "/etcdserverpb.Watch/Watch", _serialize, _native.decode_watch_response
 )
 
 # For migrations, which need fields that the store's types lack.
-RAW_RANGE: Final = _generated("KV/Range", rpc.RangeRequest, rpc.RangeResponse)
-RAW_TXN: Final = _generated("KV/Txn", rpc.TxnRequest, rpc.TxnResponse)
+RAW_RANGE: Final = _generated("KV/Range", lambda: (rpc.RangeRequest, rpc.RangeResponse))
+RAW_TXN: Final = _generated("KV/Txn", lambda: (rpc.TxnRequest, rpc.TxnResponse))
 
-PUT: Final = _generated("KV/Put", rpc.PutRequest, rpc.PutResponse)
-COMPACT: Final = _generated("KV/Compact", rpc.CompactionRequest, rpc.CompactionResponse)
-ALARM: Final = _generated("Maintenance/Alarm", rpc.AlarmRequest, rpc.AlarmResponse)
-STATUS: Final = _generated("Maintenance/Status", rpc.StatusRequest, rpc.StatusResponse)
+PUT: Final = _generated("KV/Put", lambda: (rpc.PutRequest, rpc.PutResponse))
+COMPACT: Final = _generated("KV/Compact", lambda: (rpc.CompactionRequest, rpc.CompactionResponse))
+ALARM: Final = _generated("Maintenance/Alarm", lambda: (rpc.AlarmRequest, rpc.AlarmResponse))
+STATUS: Final = _generated("Maintenance/Status", lambda: (rpc.StatusRequest, rpc.StatusResponse))
 
-LEASE_GRANT: Final = _generated("Lease/LeaseGrant", rpc.LeaseGrantRequest, rpc.LeaseGrantResponse)
+LEASE_GRANT: Final = _generated(
+    "Lease/LeaseGrant", lambda: (rpc.LeaseGrantRequest, rpc.LeaseGrantResponse)
+)
 LEASE_KEEP_ALIVE: Final = _generated(
-    "Lease/LeaseKeepAlive", rpc.LeaseKeepAliveRequest, rpc.LeaseKeepAliveResponse
+    "Lease/LeaseKeepAlive", lambda: (rpc.LeaseKeepAliveRequest, rpc.LeaseKeepAliveResponse)
 )
 LEASE_REVOKE: Final = _generated(
-    "Lease/LeaseRevoke", rpc.LeaseRevokeRequest, rpc.LeaseRevokeResponse
+    "Lease/LeaseRevoke", lambda: (rpc.LeaseRevokeRequest, rpc.LeaseRevokeResponse)
 )
 LEASE_TIME_TO_LIVE: Final = _generated(
-    "Lease/LeaseTimeToLive", rpc.LeaseTimeToLiveRequest, rpc.LeaseTimeToLiveResponse
+    "Lease/LeaseTimeToLive", lambda: (rpc.LeaseTimeToLiveRequest, rpc.LeaseTimeToLiveResponse)
 )
 LEASE_LEASES: Final = _generated(
-    "Lease/LeaseLeases", rpc.LeaseLeasesRequest, rpc.LeaseLeasesResponse
+    "Lease/LeaseLeases", lambda: (rpc.LeaseLeasesRequest, rpc.LeaseLeasesResponse)
 )
 
 AUTHENTICATE: Final = _generated(
-    "Auth/Authenticate", rpc.AuthenticateRequest, rpc.AuthenticateResponse
+    "Auth/Authenticate", lambda: (rpc.AuthenticateRequest, rpc.AuthenticateResponse)
 )
-AUTH_ENABLE: Final = _generated("Auth/AuthEnable", rpc.AuthEnableRequest, rpc.AuthEnableResponse)
-AUTH_STATUS: Final = _generated("Auth/AuthStatus", rpc.AuthStatusRequest, rpc.AuthStatusResponse)
-USER_ADD: Final = _generated("Auth/UserAdd", rpc.AuthUserAddRequest, rpc.AuthUserAddResponse)
-USER_GET: Final = _generated("Auth/UserGet", rpc.AuthUserGetRequest, rpc.AuthUserGetResponse)
-USER_LIST: Final = _generated("Auth/UserList", rpc.AuthUserListRequest, rpc.AuthUserListResponse)
+AUTH_ENABLE: Final = _generated(
+    "Auth/AuthEnable", lambda: (rpc.AuthEnableRequest, rpc.AuthEnableResponse)
+)
+AUTH_STATUS: Final = _generated(
+    "Auth/AuthStatus", lambda: (rpc.AuthStatusRequest, rpc.AuthStatusResponse)
+)
+USER_ADD: Final = _generated(
+    "Auth/UserAdd", lambda: (rpc.AuthUserAddRequest, rpc.AuthUserAddResponse)
+)
+USER_GET: Final = _generated(
+    "Auth/UserGet", lambda: (rpc.AuthUserGetRequest, rpc.AuthUserGetResponse)
+)
+USER_LIST: Final = _generated(
+    "Auth/UserList", lambda: (rpc.AuthUserListRequest, rpc.AuthUserListResponse)
+)
 USER_DELETE: Final = _generated(
-    "Auth/UserDelete", rpc.AuthUserDeleteRequest, rpc.AuthUserDeleteResponse
+    "Auth/UserDelete", lambda: (rpc.AuthUserDeleteRequest, rpc.AuthUserDeleteResponse)
 )
 USER_GRANT_ROLE: Final = _generated(
-    "Auth/UserGrantRole", rpc.AuthUserGrantRoleRequest, rpc.AuthUserGrantRoleResponse
+    "Auth/UserGrantRole", lambda: (rpc.AuthUserGrantRoleRequest, rpc.AuthUserGrantRoleResponse)
 )
-ROLE_ADD: Final = _generated("Auth/RoleAdd", rpc.AuthRoleAddRequest, rpc.AuthRoleAddResponse)
-ROLE_GET: Final = _generated("Auth/RoleGet", rpc.AuthRoleGetRequest, rpc.AuthRoleGetResponse)
-ROLE_LIST: Final = _generated("Auth/RoleList", rpc.AuthRoleListRequest, rpc.AuthRoleListResponse)
+ROLE_ADD: Final = _generated(
+    "Auth/RoleAdd", lambda: (rpc.AuthRoleAddRequest, rpc.AuthRoleAddResponse)
+)
+ROLE_GET: Final = _generated(
+    "Auth/RoleGet", lambda: (rpc.AuthRoleGetRequest, rpc.AuthRoleGetResponse)
+)
+ROLE_LIST: Final = _generated(
+    "Auth/RoleList", lambda: (rpc.AuthRoleListRequest, rpc.AuthRoleListResponse)
+)
 ROLE_DELETE: Final = _generated(
-    "Auth/RoleDelete", rpc.AuthRoleDeleteRequest, rpc.AuthRoleDeleteResponse
+    "Auth/RoleDelete", lambda: (rpc.AuthRoleDeleteRequest, rpc.AuthRoleDeleteResponse)
 )
 ROLE_GRANT_PERMISSION: Final = _generated(
     "Auth/RoleGrantPermission",
-    rpc.AuthRoleGrantPermissionRequest,
-    rpc.AuthRoleGrantPermissionResponse,
+    lambda: (rpc.AuthRoleGrantPermissionRequest, rpc.AuthRoleGrantPermissionResponse),
 )
 ROLE_REVOKE_PERMISSION: Final = _generated(
     "Auth/RoleRevokePermission",
-    rpc.AuthRoleRevokePermissionRequest,
-    rpc.AuthRoleRevokePermissionResponse,
+    lambda: (rpc.AuthRoleRevokePermissionRequest, rpc.AuthRoleRevokePermissionResponse),
 )

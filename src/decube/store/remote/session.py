@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Final
 
 from decube.kit.errors import NOT_SENT, Unavailable
 from decube.kit.grpc.status import RpcError
-from decube.pb.etcd import rpc_pb2 as rpc
+from decube.store.remote import messages as rpc
 from decube.store.remote.errors import PREFIX, translate
 
 if TYPE_CHECKING:

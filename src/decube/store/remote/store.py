@@ -10,7 +10,7 @@ import msgspec
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Closed, DecubeError, NotFound, Unimplemented
 from decube.kit.grpc.status import RpcError
-from decube.pb.etcd import rpc_pb2 as rpc
+from decube.store.remote import messages as rpc
 from decube.store.remote import methods
 from decube.store.remote.calls import REQUIRE_LEADER, RpcCaller
 from decube.store.remote.connection import Connection
@@ -19,7 +19,6 @@ from decube.store.remote.member import (
     Member,
     version_orders_watch_progress,
 )
-from decube.store.remote.watch import RemoteWatch
 from decube.store.types import (
     NO_LEASE,
     Alarm,
@@ -39,6 +38,7 @@ if TYPE_CHECKING:
     from decube.store.remote.calls import Request, Response
     from decube.store.remote.methods import Method
     from decube.store.remote.options import Endpoint, Metadata, RemoteOptions, TlsOptions
+    from decube.store.remote.watch import RemoteWatch
     from decube.store.types import (
         Put,
         RangeRequest,
@@ -129,6 +129,8 @@ class RemoteStore:
     @asynccontextmanager
     async def watch(self, request: WatchRequest) -> AsyncIterator[Watch]:
         """Open a watch that resumes when its gRPC stream breaks; see `Store.watch`."""
+        from decube.store.remote.watch import RemoteWatch  # noqa: PLC0415 - imports protobuf
+
         self._require_open()
         watch = RemoteWatch(self._connection, self._options, self._clock, request)
         self._watches.add(watch)
