@@ -16,7 +16,6 @@ together. If the store has compacted what the watch still needs, `run` reads eve
 from __future__ import annotations
 
 import asyncio
-from bisect import bisect_left, insort
 from functools import lru_cache
 from typing import TYPE_CHECKING, ClassVar, Final, Generic
 
@@ -30,6 +29,7 @@ from decube.objects.cache_comparison import CacheComparer
 from decube.objects.cache_compression import EntryCompressor
 from decube.objects.cache_history import CacheHistory
 from decube.objects.cache_storage import CacheEvent, Entries, Entry, IndexFunction, IndexScope, V
+from decube.objects.sorted_keys import SortedKeys
 from decube.store.pages import FIRST_PAGE_KEYS, next_page_key_limit
 from decube.store.types import LATEST, KeyRange, RangeRequest, Revision, WatchRequest
 
@@ -98,7 +98,7 @@ class Cache(Generic[V]):
         """The keys of rows that could not be decoded, each with the reason."""
         self.last_repair_revision = Revision(0)
         """When an unreadable row was last replaced or deleted, which the history does not show."""
-        self._sorted_keys: list[bytes] | None = None
+        self._sorted_keys: SortedKeys | None = None
         self._view = view
         self._indexes = dict(indexes or {})
         self._clock = clock
@@ -129,10 +129,10 @@ class Cache(Generic[V]):
         """Return all cached entries, in no order. Do not await while iterating."""
         return iter(self._entries)
 
-    def sorted_keys(self) -> list[bytes]:
+    def sorted_keys(self) -> SortedKeys:
         """Return the keys of all entries. They are sorted on first use, and then kept in order."""
         if self._sorted_keys is None:
-            self._sorted_keys = sorted(entry.row.key for entry in self._entries)
+            self._sorted_keys = SortedKeys(self._entries.by_key)
         return self._sorted_keys
 
     def select(self, index: str, value: str) -> Iterator[Entry[V]]:
@@ -292,13 +292,13 @@ class Cache(Generic[V]):
                 self._entries.add(new)
                 self._compressor.add(new)
                 if old is None and self._sorted_keys is not None:
-                    insort(self._sorted_keys, row.key)
+                    self._sorted_keys.add(row.key)
                 if self.reports_only_view_changes and old is not None and old.view is new.view:
                     continue
             elif old is not None and (event.deleted or not self.keeps_last_readable):
                 self._entries.remove(row.key)
                 if self._sorted_keys is not None:
-                    del self._sorted_keys[bisect_left(self._sorted_keys, row.key)]
+                    self._sorted_keys.remove(row.key)
             else:
                 continue
             size_bytes = (old.row.value_size if old else 0) + (new.row.value_size if new else 0)

@@ -89,7 +89,7 @@ async def test_a_cache_relists_if_a_restored_etcd_has_passed_its_revision(tmp_pa
         subprocess.run(put, check=True)  # noqa: ASYNC221
         with pytest.raises(Compacted):
             await asyncio.wait_for(changes, WAIT_S_MAX)
-        assert cache.sorted_keys() == [b"a/new"]
+        assert list(cache.sorted_keys()) == [b"a/new"]
 
 
 async def test_a_migration_keeps_its_copy_of_an_emptied_etcd(tmp_path: Path) -> None:

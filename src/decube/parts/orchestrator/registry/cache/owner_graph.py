@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import sys
-from bisect import bisect_left
 from collections import Counter, OrderedDict
 from itertools import chain
 from operator import attrgetter
@@ -254,10 +253,8 @@ class OwnerGraph:
         Sorted keys take 8 bytes for each object, much less than an index.
         """
         cache, _ = self.caches
-        keys = cache.sorted_keys()
-        bounds = KeyRange.prefix(_KEY_PREFIX + f"{group}/{resource}/".encode())
-        start, end = bisect_left(keys, bounds.key), bisect_left(keys, bounds.end)
-        return filter(None, cache.get_each(keys[start:end]))
+        keys = KeyRange.prefix(_KEY_PREFIX + f"{group}/{resource}/".encode())
+        return filter(None, cache.get_each(cache.sorted_keys().in_range(keys)))
 
     def record_owner_deletion(self, owner: Entry[GraphNode]) -> None:
         """Remember a deleted owner whose CRD may go, or that a dependent names in another version.

@@ -93,22 +93,18 @@ class WatchCacheSnapshot:
         return next(change.before for change in changes if _storage_key_of_event(change) == key)
 
     def _key_values_in_range(self, keys: KeyRange) -> Iterator[KeyValue]:
-        current, deleted = (
-            map(sorted_keys.__getitem__, _bisect_key_range(sorted_keys, keys))
-            for sorted_keys in (self._cache.sorted_keys(), self._deleted)
-        )
+        current = self._cache.sorted_keys().in_range(keys)
         entries = self._cache.get_each(current)
         if self._first_changed_at:
+            deleted = map(self._deleted.__getitem__, _bisect_key_range(self._deleted, keys))
             merged = groupby(heapq.merge(current, deleted))
             entries = map(self._entry_at_snapshot_revision, map(itemgetter(0), merged))
         return map(attrgetter("row"), filter(None, entries))
 
     def _count_keys_in_range(self, keys: KeyRange) -> int:
-        current, created, deleted = (
-            len(_bisect_key_range(sorted_keys, keys))
-            for sorted_keys in (self._cache.sorted_keys(), self._created, self._deleted)
-        )
-        return current - created + deleted
+        created = len(_bisect_key_range(self._created, keys))
+        deleted = len(_bisect_key_range(self._deleted, keys))
+        return self._cache.sorted_keys().count_in_range(keys) - created + deleted
 
 
 def _bisect_key_range(sorted_keys: Sequence[bytes], keys: KeyRange) -> range:
