@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from functools import lru_cache
 from http import HTTPStatus
-from typing import TYPE_CHECKING, Any, Final, cast
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 from cryptography import x509
@@ -20,8 +20,8 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable
     from pathlib import Path
 
-    from decube.parts.orchestrator.apiserver.app import KubernetesApi, Receive, Scope, Send
-    from decube.serving.rest.asgi import Scope as RestScope
+    from decube.parts.orchestrator.apiserver.app import KubernetesApi
+    from decube.serving.rest.asgi import Message, Receive, Scope, Send
 
 _BODY_BYTES_MAX: Final = 1 << 20
 _DECODER: Final = msgspec.json.Decoder(protocol.FileRequest)
@@ -41,7 +41,7 @@ class PeerFileServer:
 
     async def _serve_peer(self, scope: Scope, receive: Receive, send: Send) -> None:
         try:
-            _require_server(certificate_of(cast("RestScope", scope)))
+            _require_server(certificate_of(scope))
             status, body = HTTPStatus.OK.value, await self._execute(await _read_request(receive))
         except DecubeError as error:
             status, body = status_codes_for_error(error).http_status, error.message.encode()
@@ -80,7 +80,7 @@ def _is_server_certificate(der: bytes) -> bool:
 
 async def _read_request(receive: Receive) -> protocol.FileRequest:
     body = b""
-    message: dict[str, Any] = {"more_body": True}
+    message: Message = {"more_body": True}
     while message.get("more_body") and len(body) <= _BODY_BYTES_MAX:
         message = await receive()
         body += message.get("body", b"")

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, TypedDict
 
 
@@ -17,7 +17,7 @@ class Scope(TypedDict):
     path: str
     raw_path: bytes
     query_string: bytes
-    headers: Iterable[tuple[bytes, bytes]]
+    headers: Sequence[tuple[bytes, bytes]]
     client: tuple[str, int] | None
     server: tuple[str, int | None] | None
     extensions: dict[str, Any]

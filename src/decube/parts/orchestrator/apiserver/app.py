@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from contextlib import aclosing, nullcontext
-from typing import TYPE_CHECKING, Any, Final, cast
+from typing import TYPE_CHECKING, Final
 
 import structlog
 
@@ -44,18 +44,15 @@ from decube.serving.rest.transport.connection import (
 from decube.store.types import QUOTA
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Awaitable, Callable
+    from collections.abc import AsyncGenerator
 
     from prometheus_client import CollectorRegistry
 
     from decube.parts.orchestrator.apiserver.audit import Auditor, RequestAuditContext
     from decube.parts.orchestrator.apiserver.http.responses import Headers
     from decube.parts.orchestrator.apiserver.router import Router
-    from decube.serving.rest.asgi import Scope as RestScope
+    from decube.serving.rest.asgi import Receive, Scope, Send
 
-    Scope = dict[str, Any]
-    Receive = Callable[[], Awaitable[dict[str, Any]]]
-    Send = Callable[[dict[str, Any]], Awaitable[None]]
 
 _OK, _INTERNAL = 200, 500
 _SLICE_BYTES: Final = UNCOMPRESSED_BYTES_MAX
@@ -105,7 +102,7 @@ class KubernetesApi:
                 response = with_warning_headers(response, warnings)
             if not isinstance(response, Response):
                 await self._stream_with_audit_and_metrics(request, response, audit, send, started_s)
-                if is_disconnected(cast("RestScope", scope)):
+                if is_disconnected(scope):
                     await wait_for_disconnect(receive)
                 return
             added_headers = request.flow_control_headers
@@ -117,10 +114,8 @@ class KubernetesApi:
             status, body = response.status, response.body
             headers = [*response.headers, *added_headers]
             if len(body) > UNCOMPRESSED_BYTES_MAX and not isinstance(response, RelayedResponse):
-                send = with_compression(cast("RestScope", scope), send)
-            if len(body) > _SLICE_BYTES or not respond_in_one_write(
-                cast("RestScope", scope), status, headers, body
-            ):
+                send = with_compression(scope, send)
+            if len(body) > _SLICE_BYTES or not respond_in_one_write(scope, status, headers, body):
                 await _send_body_with_backpressure(status, headers, body, send)
             if request.target is not None:
                 self._metrics.record_request(request.target, status, started_s)
@@ -166,7 +161,7 @@ class KubernetesApi:
         headers = [*framing, *warning_headers(request.warnings), *request.flow_control_headers]
         await send({"type": _START, "status": _OK, "headers": headers})
         try:
-            with until_stream_ends(cast("RestScope", request.scope), self._drain, revocation):
+            with until_stream_ends(request.scope, self._drain, revocation):
                 async with aclosing(watch.content) as lines:
                     async for line in lines:
                         if line:
@@ -227,14 +222,14 @@ async def _send_chunked_or_hijacked_response(
             with drain.calls(end) if response.is_endless else nullcontext():
                 await response.run(scope, send)
             return
-        send = with_compression(cast("RestScope", scope), send)
+        send = with_compression(scope, send)
         headers = [*_CHUNKED, *warning_headers(response.warnings), *request.flow_control_headers]
         await send({"type": _START, "status": _OK, "headers": headers})
         is_complete = await _send_chunked_body(response.content, scope, send)
     if is_complete:
         await send({"type": _BODY, "body": b""})
     else:
-        abort_connection(cast("RestScope", scope))
+        abort_connection(scope)
 
 
 async def _send_chunked_body(chunks: AsyncGenerator[bytes], scope: Scope, send: Send) -> bool:
@@ -243,7 +238,7 @@ async def _send_chunked_body(chunks: AsyncGenerator[bytes], scope: Scope, send: 
         async with aclosing(chunks):
             async for chunk in chunks:
                 await send({"type": _BODY, "body": chunk, "more_body": True})
-                if is_disconnected(cast("RestScope", scope)):
+                if is_disconnected(scope):
                     return True
     except (StatusError, DecubeError) as error:
         _log.warning("a list cannot be completed", path=scope["path"], error=error.message)

@@ -7,7 +7,7 @@ logged at `response-started`.
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING, Any, Final, cast
+from typing import TYPE_CHECKING, Final, cast
 
 from decube.access.permissions import Attributes, Permission, Verb
 from decube.access.users import ANONYMOUS
@@ -19,16 +19,15 @@ from decube.serving.rest.errors import REQUEST_ID_KEY
 from decube.serving.rest.transport.connection import address_of
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
+    from collections.abc import Awaitable
 
     from decube.access.audit.log import AuditLog
     from decube.access.audit.policy import Stage
     from decube.access.guard import Guard
     from decube.parts.orchestrator.apiserver.http.request import ApiRequest
     from decube.parts.orchestrator.apiserver.http.responses import Response
-    from decube.serving.rest.asgi import Scope
+    from decube.serving.rest.asgi import Message, Send
 
-    Send = Callable[[dict[str, Any]], Awaitable[None]]
 
 _CLOCK: Final = SystemClock()
 _IDS: Final = RandomIds()
@@ -71,7 +70,7 @@ class RequestAuditContext:
     def wrap_send_for_audit(self, send: Send, *, is_long_running: bool) -> Send:
         """Wrap the ASGI `send` to record a streamed response's status code and add `Audit-Id`."""
 
-        def send_and_record_status(message: dict[str, Any]) -> Awaitable[None]:
+        def send_and_record_status(message: Message) -> Awaitable[None]:
             if message["type"] == "http.response.start":
                 self._status = message["status"]
                 message["headers"] = [*message["headers"], self.header]
@@ -101,7 +100,7 @@ class RequestAuditContext:
                 request_id=self._id,
                 user=user,
                 impersonated=None if request.impersonator is None else request.user,
-                address=address_of(cast("Scope", request.scope)),
+                address=address_of(request.scope),
                 forwarded_for=request.header(b"x-forwarded-for") or request.header(b"x-real-ip"),
                 user_agent=request.header(b"user-agent"),
                 request_uri=f"{request.path}?{query}" if query else request.path,

@@ -34,7 +34,6 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.apiserver.http.request_info import ResourceRequest
     from decube.parts.orchestrator.identity.account_tokens import ServiceAccountAuthenticator
     from decube.parts.orchestrator.model.metadata import Object
-    from decube.serving.rest.asgi import Scope
 
 _PATH_VERBS: Final[Mapping[str, Verb]] = {
     "GET": "get",
@@ -77,7 +76,7 @@ class ApiServerAccessControl:
 
     def stream_reauthorization_callbacks(self, request: ApiRequest) -> Permit:
         """Return callbacks that repeat authentication and authorization while a stream is open."""
-        scope, credential = cast("Scope", request.scope), _credentials_from_request(request)
+        scope, credential = request.scope, _credentials_from_request(request)
         user = request.user or ANONYMOUS
         registration = self._node_authorizer.node_create_revision(user)
 
@@ -179,7 +178,7 @@ class ApiServerAccessControl:
 
 def _credentials_from_request(request: ApiRequest) -> RequestCredentials | None:
     """Return a request's credentials; None on the local admin Unix socket, which needs none."""
-    authorization, scope = request.header(b"authorization"), cast("Scope", request.scope)
+    authorization, scope = request.header(b"authorization"), request.scope
     if is_owner(scope):
         return None
     certificate = None if authorization else certificate_of(scope)

@@ -9,7 +9,7 @@ from __future__ import annotations
 from contextlib import suppress
 from functools import partial
 from http import HTTPStatus
-from typing import TYPE_CHECKING, Any, Final, cast
+from typing import TYPE_CHECKING, Final
 from urllib.parse import parse_qsl, quote, unquote_to_bytes, urlencode
 
 from decube.kit.errors import Unavailable
@@ -39,17 +39,14 @@ from decube.serving.rest.transport.connection import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
     from decube.access.users import User
     from decube.client.http_connection import Connection
     from decube.parts.orchestrator.aggregation.extension_server import ExtensionServer
     from decube.parts.orchestrator.apiserver.auth.access_control import ApiServerAccessControl
     from decube.parts.orchestrator.apiserver.http.request import ApiRequest
     from decube.parts.orchestrator.apiserver.http.responses import Headers
-    from decube.serving.rest.asgi import Scope
+    from decube.serving.rest.asgi import Scope, Send
 
-    Send = Callable[[dict[str, Any]], Awaitable[None]]
 
 _RESPONSE_S_MAX: Final = 60.0
 _BUFFERED_BYTES_MAX: Final = 1 << 20
@@ -143,7 +140,7 @@ def _headers_for_extension_server(request: ApiRequest) -> list[tuple[str, str]]:
         and name not in listed
         and not name.startswith("impersonate-")
     ]
-    clients = request.header(b"x-forwarded-for"), address_of(cast("Scope", request.scope))
+    clients = request.header(b"x-forwarded-for"), address_of(request.scope)
     if forwarded_for := ", ".join(filter(None, clients)):
         headers.append(("x-forwarded-for", forwarded_for))
     # HTTP/2 would carry further requests, with headers that this server has not seen.
@@ -175,10 +172,9 @@ async def _buffer_or_stream_response(response: Connection) -> Response | Hijacke
 
 
 async def _relay_streamed_response(
-    response: Connection, headers: Headers, asgi_scope: dict[str, Any], send: Send
+    response: Connection, headers: Headers, scope: Scope, send: Send
 ) -> None:
     """Relay a body until its end. A failure of the extension server aborts the response."""
-    scope = cast("Scope", asgi_scope)
     if is_disconnected(scope):
         return
     on_disconnect(scope, response.close)
@@ -194,10 +190,9 @@ async def _relay_streamed_response(
 
 
 async def _relay_upgraded_connection(
-    response: Connection, headers: Headers, asgi_scope: dict[str, Any], send: Send
+    response: Connection, headers: Headers, scope: Scope, send: Send
 ) -> None:
     """Relay bytes in both directions, until either side closes."""
-    scope = cast("Scope", asgi_scope)
     if is_disconnected(scope):
         return
     received = take_over_connection(scope)

@@ -9,7 +9,7 @@ from __future__ import annotations
 import base64
 import hashlib
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, cast
+from typing import TYPE_CHECKING, Any, Final
 from weakref import WeakKeyDictionary
 
 import msgspec
@@ -38,7 +38,6 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.apiserver.http.request import ApiRequest
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.registry.cache.catalogue import ApiGroupKindIndex, KindCatalogue
-    from decube.serving.rest.asgi import Scope
 
 _SEGMENTS_MAX: Final = 2
 """The path segments after `/apis`: a group and a version."""
@@ -189,7 +188,7 @@ class DiscoveryHandler:
                 "items": items,
             }
         )
-        may_compress = wants_compression(cast("Scope", request.scope))
+        may_compress = wants_compression(request.scope)
         respond = gzip_response if may_compress else partial(Response, 200)
         return etag_conditional_response(
             request.header(b"if-none-match"),

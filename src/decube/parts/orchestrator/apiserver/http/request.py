@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from contextlib import ExitStack
-from typing import TYPE_CHECKING, Any, Final, cast
+from typing import TYPE_CHECKING, Final
 from urllib.parse import parse_qsl
 
 from decube.kit.text import GO_TRUE_SPELLINGS
@@ -16,13 +16,12 @@ from decube.parts.orchestrator.model.schema.protobuf import MEDIA_TYPE
 from decube.serving.rest.transport.connection import requested_upgrade
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Mapping
+    from collections.abc import Callable, Mapping
 
     from decube.access.users import User
     from decube.parts.orchestrator.registry.options import WriteOptions
-    from decube.serving.rest.asgi import Scope
+    from decube.serving.rest.asgi import Receive, Scope
 
-    Receive = Callable[[], Awaitable[dict[str, Any]]]
 
 _BODY_BYTES_MAX: Final = 3 * 1024 * 1024
 _PROTOBUF_MEDIA_TYPES: Final = (MEDIA_TYPE.encode(), f"{MEDIA_TYPE};stream=watch".encode())
@@ -36,12 +35,12 @@ _DEPRECATION_WARNINGS: Final = {
 class ApiRequest:
     """An HTTP request to the Kubernetes API, with the results of authentication and routing."""
 
-    def __init__(self, scope: dict[str, Any], receive: Receive) -> None:
+    def __init__(self, scope: Scope, receive: Receive) -> None:
         self.scope = scope
         self.method: str = scope["method"]
         self.path = scope["raw_path"].decode("latin-1").partition("?")[0]
         self.query = parse_query(scope["query_string"])
-        self.upgrade = requested_upgrade(cast("Scope", scope))
+        self.upgrade = requested_upgrade(scope)
         """The protocol to which the client wants to switch, such as `websocket`, or ""."""
         self.is_websocket = self.upgrade.lower() == "websocket"
         self.user: User | None = None
@@ -91,7 +90,7 @@ class ApiRequest:
     @property
     def server_address(self) -> str:
         """The address at which the client reached the server."""
-        host, port = self.scope["server"]
+        host, port = self.scope["server"] or ("", None)
         return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
     @property

@@ -26,6 +26,7 @@ if TYPE_CHECKING:
 
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object
+    from decube.serving.rest.asgi import Scope, Send
 
     Headers = list[tuple[bytes, bytes]]
 
@@ -98,7 +99,7 @@ class ChunkedResponse(NamedTuple):
 class HijackedResponse(NamedTuple):
     """A response whose `run` callback takes over the connection, like Go's `http.Hijacker`."""
 
-    run: Callable[[dict[str, Any], Callable[[dict[str, Any]], Awaitable[None]]], Awaitable[None]]
+    run: Callable[[Scope, Send], Awaitable[None]]
     is_endless: bool = False
     """Whether a shutdown aborts it at once, instead of waiting for its end."""
 

@@ -7,7 +7,7 @@ the REST server checks it before a request gets here.
 from __future__ import annotations
 
 import base64
-from typing import TYPE_CHECKING, Final, cast
+from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.model.errors import bad_request
 from decube.serving.rest.errors import HttpError
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from decube.parts.orchestrator.apiserver.http.request import ApiRequest
-    from decube.serving.rest.asgi import Scope, Send
+    from decube.serving.rest.asgi import Send
     from decube.serving.rest.websocket import ChunkSender
 
 
@@ -60,7 +60,7 @@ def wrap_send_for_websocket_watch(request: ApiRequest, send: Send) -> Send:
     """Wrap the ASGI `send` to send watch events as WebSocket text messages, if requested."""
     if not (offered := offered_websocket_subprotocols(request)):
         return send
-    scope = cast("Scope", request.scope)
+    scope = request.scope
     return StreamSocket(scope, send, offered[0], WebSocket.send_lines).send
 
 
@@ -68,7 +68,7 @@ def wrap_send_for_websocket_log(request: ApiRequest, send: Send) -> Send:
     """Wrap the ASGI `send` to stream a log over WebSocket if requested, like `wsstream.Reader`."""
     if (protocol := select_log_subprotocol(request)) is None:
         return send
-    scope = cast("Scope", request.scope)
+    scope = request.scope
     socket = StreamSocket(
         scope, send, protocol, _LOG_PROTOCOLS[protocol], starts_with_empty_message=True
     )

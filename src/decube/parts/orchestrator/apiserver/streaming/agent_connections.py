@@ -12,7 +12,7 @@ import asyncio
 from collections import defaultdict
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import msgspec
 
@@ -36,10 +36,8 @@ if TYPE_CHECKING:
 
     from decube.kit.ids import Ids
     from decube.parts.orchestrator.model.api import Pod
-    from decube.serving.rest.asgi import Scope as RestScope
+    from decube.serving.rest.asgi import Scope, Send
 
-    Scope = dict[str, Any]
-    Send = Callable[[dict[str, Any]], Awaitable[None]]
     UpgradeHandler = Callable[["AgentConnection", Scope, Send], Awaitable[None]]
 
 SLOW_READER_S_MAX: Final = 300.0
@@ -70,7 +68,7 @@ class AgentConnection:
     """A reverse connection from a node agent (kubelet), for one `exec`, log or TCP tunnel."""
 
     def __init__(self, scope: Scope, send: Send) -> None:
-        self._received = take_over_connection(cast("RestScope", scope))
+        self._received = take_over_connection(scope)
         self._send = send
         self._buffer = b""
         self._is_framed = False
@@ -191,13 +189,13 @@ class AgentConnectionBroker:
             await send({"type": _BODY, "body": b""})
             return
         link = AgentConnection(scope, send)
-        on_disconnect(cast("RestScope", scope), link.close)
+        on_disconnect(scope, link.close)
         headers = [(b"connection", b"Upgrade"), (b"upgrade", b"decube")]
         await send({"type": _START, "status": _SWITCHING, "headers": headers})
         if not pending.done():
             pending.set_result(link)
             await link.closed.wait()
-        abort_connection(cast("RestScope", scope))
+        abort_connection(scope)
 
 
 async def relay_agent_response_to_client(
@@ -215,19 +213,18 @@ async def relay_agent_response_to_client(
     try:
         head = await link.read_response_headers()
         fields = [(name.encode("latin-1"), value.encode("latin-1")) for name, value in head.headers]
-        rest_scope = cast("RestScope", scope)
         if on_upgrade is None:  # A closed tunnel lingers as long. A translation awaits its client.
-            allow_pause(rest_scope, PAUSE_S_MAX)
+            allow_pause(scope, PAUSE_S_MAX)
         if head.status == _SWITCHING:
             guard = SpdyStatusGuard() if is_command and expects_spdy_status(fields) else None
             serve = on_upgrade or partial(_relay_upgraded_connection, fields, guard)
             await _serve_client_after_protocol_upgrade(serve, link, scope, send)
             return
-        on_disconnect(rest_scope, link.close)
+        on_disconnect(scope, link.close)
         await send({"type": _START, "status": head.status, "headers": fields})
         await _relay_agent_bytes_to_client(link, send)
         if link.is_incomplete:
-            abort_connection(rest_scope)
+            abort_connection(scope)
         else:
             await send({"type": _BODY, "body": b""})
     finally:
@@ -245,7 +242,7 @@ async def _serve_client_after_protocol_upgrade(
         await asyncio.sleep(SLOW_READER_S_MAX)
         link.close()
 
-    on_disconnect(cast("RestScope", scope), is_client_gone.set)
+    on_disconnect(scope, is_client_gone.set)
     closer = asyncio.create_task(close_link_after_client(), name="link-closer")
     try:
         await serve(link, scope, send)
@@ -260,8 +257,7 @@ async def _relay_upgraded_connection(
     scope: Scope,
     send: Send,
 ) -> None:
-    rest_scope = cast("RestScope", scope)
-    received = take_over_connection(rest_scope)
+    received = take_over_connection(scope)
     await send({"type": _START, "status": _SWITCHING, "headers": headers})
 
     async def relay_to_agent() -> None:
@@ -273,7 +269,7 @@ async def _relay_upgraded_connection(
     await wait_for_any(_relay_agent_bytes_to_client(link, send, guard), relay_to_agent())
     if guard and (failure := guard.end_output()):
         await send({"type": _BODY, "body": failure, "more_body": True})
-    abort_connection(rest_scope)
+    abort_connection(scope)
 
 
 async def _relay_agent_bytes_to_client(

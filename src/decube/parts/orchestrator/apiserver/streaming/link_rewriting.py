@@ -17,11 +17,11 @@ from decube.kit.http.negotiation import GZIP_WINDOW_BITS
 from decube.kit.offload import offload
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Mapping
+    from collections.abc import Mapping
 
     from decube.parts.orchestrator.apiserver.http.responses import Headers
+    from decube.serving.rest.asgi import Message, Send
 
-    Send = Callable[[dict[str, Any]], Awaitable[None]]
 
 HTML_BYTES_MAX: Final = 4 << 20
 """A larger page passes unchanged."""
@@ -107,7 +107,7 @@ class LinkRewritingAsgiSender:
         """The start of a response, held back while its HTML is collected."""
         self._html = bytearray()
 
-    async def send(self, message: dict[str, Any]) -> None:
+    async def send(self, message: Message) -> None:
         """Forward an ASGI message, or buffer it if it is part of an HTML page to rewrite."""
         if message["type"] == "http.response.start":
             headers = self._rewrite_location_and_strip_cors(message["headers"])

@@ -12,7 +12,7 @@ one, or the node's kubelet API.
 from __future__ import annotations
 
 from random import choice  # noqa: TID251 - endpoints share the load
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from decube.kit.net.addresses import Address
 from decube.parts.orchestrator.apiserver.http.responses import HijackedResponse, Response
@@ -35,7 +35,6 @@ if TYPE_CHECKING:
     )
     from decube.parts.orchestrator.model.api import Endpoints, ObjectReference, Pod
     from decube.parts.orchestrator.registry.service import Registry
-    from decube.serving.rest.asgi import Scope
 
 _MOVED_PERMANENTLY: Final = 301
 _DROPPED_HEADERS: Final = frozenset(
@@ -201,7 +200,7 @@ def _headers_for_proxy_target(request: ApiRequest, body_bytes: int) -> dict[str,
         if field not in _DROPPED_HEADERS and not field.startswith("impersonate-"):
             headers.setdefault(field, []).append(value.decode("latin-1"))
     headers["x-forwarded-uri"] = [request.path_with_url_prefix]
-    if client := address_of(cast("Scope", request.scope)):
+    if client := address_of(request.scope):
         headers["x-forwarded-for"] = [", ".join([*headers.get("x-forwarded-for", ()), client])]
     if body_bytes or request.method not in ("GET", "HEAD"):
         headers["content-length"] = [str(body_bytes)]

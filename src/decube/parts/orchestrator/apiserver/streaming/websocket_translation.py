@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 from functools import partial
-from typing import TYPE_CHECKING, Final, NamedTuple, cast
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.kit.http.spdy import SpdyConnection, SpdyStream
 from decube.kit.tasks import cancel_and_wait, run_all, wait_at_most, wait_for_any
@@ -22,11 +22,9 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.apiserver.http.request import ApiRequest
     from decube.parts.orchestrator.apiserver.streaming.agent_connections import (
         AgentConnection,
-        Scope,
-        Send,
         UpgradeHandler,
     )
-    from decube.serving.rest.asgi import Scope as RestScope
+    from decube.serving.rest.asgi import Scope, Send
 
 _COMMAND_PROTOCOL: Final = b"v5.channel.k8s.io"
 _TUNNEL_PROTOCOL: Final = b"SPDY/3.1+portforward.k8s.io"
@@ -71,7 +69,7 @@ def select_websocket_translation(
 
 
 async def _tunnel_spdy_over_websocket(link: AgentConnection, scope: Scope, send: Send) -> None:
-    socket = await WebSocket.accept(cast("RestScope", scope), send, _TUNNEL_PROTOCOL, link.write)
+    socket = await WebSocket.accept(scope, send, _TUNNEL_PROTOCOL, link.write)
 
     async def relay_to_client() -> None:
         while data := await link.read():
@@ -93,7 +91,7 @@ async def _translate_websocket_exec_to_spdy(
     await transport.drain()
     inputs = {channel: streams.pop(channel) for channel in (_STDIN, _RESIZE) if channel in streams}
     socket = await WebSocket.accept(
-        cast("RestScope", scope),
+        scope,
         send,
         _COMMAND_PROTOCOL,
         partial(_relay_stdin_or_resize_message, inputs),
