@@ -79,6 +79,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.registry.storage.node_leases import NodeLeaseStore
     from decube.store.protocol import Store
     from decube.store.types import Revision
+    from decube.store.wrappers import Pending
 
 _UNDELETABLE: Final[Mapping[tuple[ResourceKind, str], str]] = {
     **{
@@ -169,11 +170,11 @@ class Registry:
         )
         return decode_stored_object(kind, row.value, row.mod_revision)
 
-    async def create(
+    def create(
         self, kind: ResourceKind[ObjectT], item: ObjectT | Object, options: WriteOptions
-    ) -> ObjectT:
+    ) -> Pending[ObjectT]:
         """Create an object whose `metadata.namespace` is set. Raises `StatusError`."""
-        return cast("ObjectT", await self._creator.create(kind, cast("Object", item), options))
+        return cast("Pending[ObjectT]", self._creator.create(kind, cast("Object", item), options))
 
     async def has_dynamic_admission(self, kind: ResourceKind, options: WriteOptions) -> bool:
         """Return whether admission webhooks or policies can see a write."""
@@ -195,13 +196,13 @@ class Registry:
             kind, cast("Object", template), options, count
         )
 
-    async def update(
+    def update(
         self,
         kind: ResourceKind[ObjectT],
         key: ObjectKey,
         change: Callable[[ObjectT], ObjectT | Object],
         options: WriteOptions,
-    ) -> ObjectT:
+    ) -> Pending[ObjectT]:
         """Replace an object with the result of `change`, like `GuaranteedUpdate`.
 
         After a concurrent write, `change` is called again with the latest object. The object that
@@ -209,8 +210,8 @@ class Registry:
         """
         # For the status, the quota controller decides about a pause.
         is_quota = kind is RESOURCE_QUOTAS and not options.subresource
-        async with self.quotas.pause_quota_updates(key[0]) if is_quota else nullcontext():
-            return cast("ObjectT", await self._updater.update(kind, key, change, options))
+        update = self._updater.update_quota if is_quota else self._updater.update
+        return cast("Pending[ObjectT]", update(kind, key, change, options))
 
     async def delete(
         self,

@@ -132,6 +132,17 @@ class ObjectUpdater:
             updated = await self._update_with_retries(store, kind, row, change, options)
         return with_defaults_of_reads(kind, updated)
 
+    async def update_quota(
+        self,
+        kind: ResourceKind,
+        key: ObjectKey,
+        change: Callable[[Any], Any],
+        options: WriteOptions,
+    ) -> Object:
+        """Update a ResourceQuota, while the writes that would change its usage are paused."""
+        async with self._quotas.pause_quota_updates(key[0]):
+            return await self.update(kind, key, change, options)
+
     def _cached_object_to_update(
         self, kind: ResourceKind, key: ObjectKey, options: WriteOptions
     ) -> KeyValue | None:

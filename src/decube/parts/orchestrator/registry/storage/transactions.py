@@ -86,7 +86,7 @@ class NamespaceLifecycle:
 
     def __init__(self, store: Store) -> None:
         self._store = store
-        self._active_revisions: dict[str, int] = {}
+        self._preconditions: dict[str, tuple[Compare]] = {}
 
     async def active_namespace_preconditions(
         self, kind: ResourceKind, metadata: dict[str, Any]
@@ -98,8 +98,8 @@ class NamespaceLifecycle:
         if not kind.is_namespaced:
             return ()
         name = metadata["namespace"]
-        key = NAMESPACES.key("", name)
-        if name not in self._active_revisions:
+        if name not in self._preconditions:
+            key = NAMESPACES.key("", name)
             result = await self._store.range(RangeRequest(range=KeyRange(key)))
             if not result.kvs:
                 raise not_found(NAMESPACES, name)
@@ -116,18 +116,18 @@ class NamespaceLifecycle:
                 cause = {"reason": "NamespaceTerminating", "field": "metadata.namespace"}
                 error.details["causes"] = [{**cause, "message": message}]
                 raise error
-            if len(self._active_revisions) >= _NAMESPACES_MAX:
-                self._active_revisions.clear()
-            self._active_revisions[name] = row.mod_revision
-        return (has_revision(key, self._active_revisions[name]),)
+            if len(self._preconditions) >= _NAMESPACES_MAX:
+                self._preconditions.clear()
+            self._preconditions[name] = (has_revision(key, row.mod_revision),)
+        return self._preconditions[name]
 
     def is_active_at_revision(self, name: str, revision: int) -> bool:
         """Return whether the namespace is cached as active at exactly this `resourceVersion`."""
-        return self._active_revisions.get(name) == revision
+        return any(compare.operand == revision for compare in self._preconditions.get(name, ()))
 
     def invalidate_cached_namespace(self, name: str) -> None:
         """Forget that a namespace is active, so that the next create reads it from the store."""
-        self._active_revisions.pop(name, None)
+        self._preconditions.pop(name, None)
 
 
 class EventTtlLeaseManager:
