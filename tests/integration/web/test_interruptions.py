@@ -586,6 +586,10 @@ def test_typing_in_the_filter_does_not_compute_the_calendar(
     expect(days.nth(3).get_by_role("link", name=name)).to_have_count(1)
     dates_formatted = page.evaluate(
         """async () => {
+          // Render a list that was just read again: otherwise the key would do that. No other
+          // response can arrive, because this function does not return to the event loop.
+          dispatchEvent(new HashChangeEvent("hashchange"));
+          await null;
           let calls = 0;
           Date.prototype.toLocaleDateString = () => String(++calls);
           search.value = "none";
