@@ -165,6 +165,24 @@ def test_a_resumed_leader_does_not_report_that_it_leads(
     wait_until_they_agree(first, second)
 
 
+def test_status_is_unhealthy_while_etcd_is_down(tmp_path: Path, etcd: EtcdProcess) -> None:
+    """It repeated `/health`, which does not check an external etcd."""
+    settings = {"DECUBE_STORE_BACKEND": "etcd", "DECUBE_STORE_ENDPOINTS": etcd.etcd_address}
+    with NodeProcess(tmp_path, **settings) as server:
+        server.ensure_started()
+        cli = Cli({"DECUBE_ADDRESS": server.rest_address})
+        assert cli("status").returncode == 0
+        etcd.kill()
+        wait_until(lambda: "StoreUnavailable" in get(server, "/api/v1/problems").text, "it is seen")
+        done = cli("status", "-o", "json")
+        health = json.loads(done.stdout)["health"]
+        assert (done.returncode, health["status"]) == (7, "unhealthy")
+        assert f"etcd at {etcd.etcd_address} is unreachable" in health["reason"]
+        # Probes must not restart the server for it.
+        assert cli("status", "--exclude", "NOSPACE").returncode == 0
+        assert get(server, "/health").json()["status"] == "healthy"
+
+
 def test_a_server_survives_an_outage_of_its_etcd(
     pair: tuple[NodeProcess, NodeProcess], etcd: EtcdProcess
 ) -> None:

@@ -4,7 +4,7 @@ from typing import Annotated, Literal
 
 from decube.cli.options import Output, Server
 from decube.cli.parsing.declarations import App, Parameter
-from decube.cli.server.status_parts import read_parts
+from decube.cli.server.status_parts import read_etcd_outage, read_parts
 from decube.cli.terminal.output import print_object
 from decube.cli.terminal.table import print_table
 
@@ -48,6 +48,9 @@ def status(
     client = server.client()
     health = client.health({"exclude": exclude} if exclude else {})
     info = client.call("GET", "/node/info")
+    # `--exclude` is for checks that restart the server, which would not end the outage.
+    if not exclude and (outage := read_etcd_outage(client, info)):
+        health = {**health, "status": "unhealthy", "reason": outage}
     healthy = health.get("status") == "healthy"
     if output == "name":
         print(f"node/{info.get('node_id', '')}")

@@ -15,7 +15,7 @@ from decube.cli.terminal.output import format_size
 from decube.client.kubernetes import tables
 from decube.client.local_token import as_owner
 from decube.client.rest import RestClient
-from decube.client.routes import ACCESS, EXECUTORS, SNAPSHOTS
+from decube.client.routes import ACCESS, EXECUTORS, PROBLEMS, SNAPSHOTS
 from decube.kit.clock import SystemClock
 from decube.kit.errors import DecubeError, Denied, Unauthenticated, Unimplemented
 
@@ -187,6 +187,16 @@ def read_parts(client: RestClient, node: NodeInfo) -> dict[str, PartState]:
 
     states = _read_in_threads(read)
     return {title: state for title in _PARTS if (state := states[title]) is not None}
+
+
+def read_etcd_outage(client: RestClient, node: NodeInfo) -> str:
+    """Return why an external etcd is unavailable, or "". `/health` does not check it."""
+    with suppress(DecubeError):
+        if not node.get("engine") and client.call("GET", ACCESS)["backend"] == "etcd":
+            for problem in client.call("GET", PROBLEMS)["problems"]:
+                if problem["reason"] == "StoreUnavailable":
+                    return str(problem["message"])
+    return ""
 
 
 def _read_in_threads(read: Callable[[_ReadPart], PartState | None]) -> dict[str, PartState | None]:
