@@ -212,7 +212,7 @@ class AccessControl:
             await cancel_and_wait(running)
 
     async def record_revocation(self, token_id: str) -> None:
-        """Keep a token revoked if etcd is restored. Call it first: a deletion can be cancelled."""
+        """Keep a token revoked if etcd is restored. `BearerTokens.revoke` calls this."""
         if self.revocations is not None:
             await self.revocations.add(token_id)
 
@@ -274,6 +274,7 @@ class AccessControl:
             self._read_authentication_config(),
             staleness_s_max=self._settings.max_staleness.seconds,
             trusts_all_tokens=lambda: self.is_on or self._settings.insecure_open_routes,
+            record_revocation=self.record_revocation,
         )
         self.authorizer = self._make_authorizer()
         self._initial_sync_ended.clear()

@@ -180,7 +180,6 @@ class MachineRegistrar:
         self, machine: JoinRequest, token_user: str, stale: Sequence[Token]
     ) -> str:
         for token in stale:
-            await self._access.record_revocation(token.metadata.name)
             await self._tokens.revoke(token.metadata.name)
         spec = TokenSpec(
             user=EXECUTOR_PREFIX + machine.name,

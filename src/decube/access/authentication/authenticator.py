@@ -59,9 +59,12 @@ class Authenticator:
         staleness_s_max: float,
         clock: Clock = _SYSTEM_CLOCK,
         trusts_all_tokens: Callable[[], bool] = lambda: True,
+        record_revocation: Callable[[str], Awaitable[None]] | None = None,
     ) -> None:
         self._trusts_all_tokens = trusts_all_tokens
-        self.tokens = BearerTokens(store, unreadable, clock=clock, ids=_IDS)
+        self.tokens = BearerTokens(
+            store, unreadable, clock=clock, ids=_IDS, record_revocation=record_revocation
+        )
         self.signed = SignedTokens(store, unreadable, self.tokens, clock=clock, ids=_IDS)
         self.issuers = Issuers(configuration, clock)
         self._clock = clock

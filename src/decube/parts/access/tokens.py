@@ -78,7 +78,6 @@ class Tokens:
 
     async def revoke(self, token_id: str) -> bool:
         """Delete a token, and return whether it existed. All servers reject it within a second."""
-        await self._control.record_revocation(token_id)
         return await self._tokens.revoke(token_id)
 
     async def user_of(self, secret: str) -> User:
@@ -99,7 +98,11 @@ class Tokens:
             )
 
             self._fallback_tokens = BearerTokens(
-                self._store, self._unreadable, clock=_CLOCK, ids=RandomIds()
+                self._store,
+                self._unreadable,
+                clock=_CLOCK,
+                ids=RandomIds(),
+                record_revocation=self._control.record_revocation,
             )
         return self._fallback_tokens
 

@@ -38,6 +38,7 @@ from decube.objects.pagination import ListQuery
 from decube.store.types import RangeRequest, Revision
 
 if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
     from datetime import datetime
 
     from decube.kit.clock import Clock
@@ -76,10 +77,22 @@ class CachedToken(msgspec.Struct, frozen=True):
 
 
 class BearerTokens:
-    """Creates, lists, revokes and looks up the bearer tokens of a store."""
+    """Creates, lists, revokes and looks up the bearer tokens of a store.
 
-    def __init__(self, store: Store, unreadable: UnreadableRows, *, clock: Clock, ids: Ids) -> None:
+    `record_revocation` keeps the id of a revoked token outside the store, in case of a restore.
+    """
+
+    def __init__(
+        self,
+        store: Store,
+        unreadable: UnreadableRows,
+        *,
+        clock: Clock,
+        ids: Ids,
+        record_revocation: Callable[[str], Awaitable[None]] | None = None,
+    ) -> None:
         self._store = store
+        self._record_revocation = record_revocation
         self._clock = clock
         self._ids = ids
         self.objects = Objects(store, TOKENS, unreadable, clock=clock, ids=ids)
@@ -113,6 +126,9 @@ class BearerTokens:
 
     async def revoke(self, token_id: str) -> bool:
         """Delete a token; return whether it existed. Raises `Invalid`."""
+        # Record it first: the deletion can take effect although this call is cancelled.
+        if self._record_revocation is not None:
+            await self._record_revocation(token_id)
         existed = await self.objects.delete("", token_id)
         with suppress(DecubeError):  # the token is deleted, whatever happens now
             after = await self._store.range(RangeRequest(range=TOKENS.scope(), limit=1))

@@ -1,0 +1,24 @@
+"""Revocations are recorded outside the store."""
+
+from pathlib import Path
+
+import pytest
+from tests.support.store.backends import embedded
+
+from decube.access.authentication.bearer_tokens.types import ID_LENGTH
+from decube.access.control import AccessControl
+from decube.access.revocations import RevocationList
+from decube.config.sections.access import AccessSettings
+from decube.objects.codec import UnreadableRows
+from decube.parts.access.tokens import Tokens
+
+
+@pytest.mark.parametrize("has_authenticator", [False, True])
+async def test_a_revocation_is_recorded(tmp_path: Path, *, has_authenticator: bool) -> None:
+    async with embedded() as store:
+        control = AccessControl(store, store, UnreadableRows(), AccessSettings(), pytest.fail)
+        if has_authenticator:
+            control.keep()
+        control.revocations = RevocationList(tmp_path)
+        await Tokens(store, UnreadableRows(), control).revoke("a" * ID_LENGTH)
+    assert (tmp_path / "revoked-tokens").read_text().split() == ["a" * ID_LENGTH]
