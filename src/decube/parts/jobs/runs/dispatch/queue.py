@@ -67,6 +67,8 @@ class RunQueue:
         # Slots reserved for assignments in flight. Another server may still take them first.
         self._reserved: dict[str, str] = {}
         self._reserved_counts: Counter[str] = Counter()
+        # The claims that lost a slot to another server, each with the end of its reservation.
+        self._blocked: asyncio.Queue[tuple[float, RunClaim]] = asyncio.Queue()
         # For each limit, one bit for each slot that a search has found taken or reserved.
         self._skipped: dict[str, int] = {}
         self._sessions: Counter[str] = Counter()
@@ -114,13 +116,8 @@ class RunQueue:
         With `is_blocked`, another server took a slot first. The slots then stay reserved for a
         moment, or until the cache shows who has them, so that no other run tries the same ones.
         """
-
-        def retry() -> None:
-            self.unreserve(claim)
-            self.wake_for_queued_runs()
-
         if is_blocked:
-            asyncio.get_running_loop().call_later(_SLOT_CONFLICT_DELAY_S, retry)
+            self._blocked.put_nowait((self._clock.monotonic_s() + _SLOT_CONFLICT_DELAY_S, claim))
         else:
             self.unreserve(claim)
         if (entry := self.runs.get(run_key(claim.run_id))) is not None:
@@ -182,6 +179,14 @@ class RunQueue:
             tasks.create_task(list_and_watch(self.limits.jobs, self._apply_job_changes))
             tasks.create_task(self._requeue_runs_of_changed_jobs())
             tasks.create_task(self._requeue_delayed_runs())
+            tasks.create_task(self._unreserve_blocked_claims())
+
+    async def _unreserve_blocked_claims(self) -> None:
+        while True:
+            due_s, claim = await self._blocked.get()
+            await self._clock.sleep(due_s - self._clock.monotonic_s())
+            self.unreserve(claim)
+            self.wake_for_queued_runs()
 
     async def _watch_runs(self) -> None:
         loads = 0
