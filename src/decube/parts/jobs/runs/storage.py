@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from decube.kit.errors import Conflict, Corrupt, DecubeError, NotFound, Unavailable
+from decube.model.metadata import ResourceVersion
 from decube.objects.codec import Codec
 from decube.objects.kind import ROOT, Kind
 from decube.parts.jobs.runs.ids import validate_run_id
@@ -268,7 +269,7 @@ class RunStorage:
                     continue
                 index = pending.position
                 if result.succeeded:
-                    results[index] = pending.new
+                    results[index] = _at_revision(pending.new, response.revision)
                     del rows[index]
                     self.on_change(pending.old, pending.new)
                     continue
@@ -362,3 +363,9 @@ def _concurrency_slot_key(slot: str) -> bytes:
 
 def _run_range_request(kind: Kind[Run], run_id: str) -> RangeRequest:
     return RangeRequest(range=KeyRange(kind.root.encode() + run_id.encode()))
+
+
+def _at_revision(run: Run, revision: int) -> Run:
+    """Return a copy, because an updated run shares its metadata with the old version."""
+    metadata = msgspec.structs.replace(run.metadata, resource_version=ResourceVersion(revision))
+    return msgspec.structs.replace(run, metadata=metadata)

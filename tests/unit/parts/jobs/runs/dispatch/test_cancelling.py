@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
 import pytest
@@ -106,3 +107,13 @@ async def test_a_cancelled_run_ends_and_leaves_its_place(
         await queue(store, limits=LIMIT)
         other = await FakeExecutor.connect(dispatcher, "other")
         assert len((await other.work(wait_s=20)).assignments) == 1
+
+
+async def test_a_cancelled_run_is_returned_with_its_new_version(store: EmbeddedStore) -> None:
+    """The response had the `resource_version` from before the cancellation."""
+    (run_id,) = await queue(store)
+    storage = RunStorage(store, UnreadableRows())
+    transition = partial(cancel, user="ada", now=SystemClock().now())
+    returned = await storage.update(RunUpdate(run_id, transition))
+    stored = await storage.get(run_id)
+    assert returned.metadata.resource_version == stored.metadata.resource_version
