@@ -145,10 +145,7 @@ class WorkflowEngine:
                 is_head = self._backlog.add(run_id, entry.view.spec.priority, full)
                 return _LIMIT_POLL_S if is_head else None
             self._backlog.remove(run_id)
-            requeue_after_s = await self._advance(run_id, claim.slots)
-            if claim.slots:  # Otherwise the next one tries the same slots, and loses its turn.
-                await self._dispatcher.wait_until_cached(run_id)
-            return requeue_after_s
+            return await self._advance(run_id, claim.slots)
         finally:
             self._queue.release(claim)
 
@@ -171,13 +168,15 @@ class WorkflowEngine:
             planned = await offload(
                 plan_weight(run, snapshot), plan, current, snapshot, self._new_id
             )
-            await self._write(run, planned)
+            stored = await self._write(run, planned)
         except Conflict:
             return _CONFLICT_DELAY_S
         except (Invalid, LookupError, ValueError) as error:
             await self._report_failure(run_id, error)
             raise
         await self._stop_children(planned, snapshot.now)
+        if slots:  # Otherwise the next workflow tries the same slots, and loses its turn.
+            await self._dispatcher.wait_until_cached(stored)
         if is_finished(planned.run):
             return None
         return min(planned.requeue_after_s or _RESYNC_INTERVAL_S, _RESYNC_INTERVAL_S)
@@ -205,10 +204,10 @@ class WorkflowEngine:
         required = required_labels(spec.task.requires, spec.executor, spec.features)
         return self._sessions.no_executor_reason(required)
 
-    async def _write(self, run: Run, planned: Plan) -> None:
-        """Store a plan. Raises `Conflict` if the run has changed since it was read."""
+    async def _write(self, run: Run, planned: Plan) -> Run:
+        """Store a plan, and return the stored run. Raises `Conflict` if the run has changed."""
         if planned.run is run:
-            return
+            return run
         run_id = run.metadata.name
 
         def apply(stored: Run) -> Run:
@@ -217,7 +216,7 @@ class WorkflowEngine:
             return planned.run
 
         update = RunUpdate(run_id, apply, planned.children)
-        await self._storage.update(update, cached_row(self._runs, run_id))
+        return await self._storage.update(update, cached_row(self._runs, run_id))
 
     async def _stop_children(self, planned: Plan, now: datetime) -> None:
         parent = planned.run.status

@@ -170,10 +170,9 @@ class Dispatcher:
             return [entry.row for entry in self.runs.select("state", state)]
         return None
 
-    async def wait_until_cached(self, run_id: str) -> None:
-        """Wait briefly until the cache has the stored version of a run."""
+    async def wait_until_cached(self, run: Run) -> None:
+        """Wait briefly until the cache has this version of a run."""
         with suppress(DecubeError):
-            run = await self._storage.get(run_id)
             await self._sync_cache(Revision(run.metadata.resource_version))
 
     async def _sync_cache(self, revision: Revision) -> bool:
