@@ -6,6 +6,8 @@ the location that it writes to; on a common one the sweeps repeat each other har
 
 from __future__ import annotations
 
+import asyncio
+from contextlib import suppress
 from datetime import timedelta
 from typing import TYPE_CHECKING, Final
 
@@ -55,18 +57,26 @@ class FileRetention:
         """Delete the expired files, and what interrupted uploads have left."""
         cutoff = self._clock.now() - timedelta(seconds=self._history_s)
         first_young_run = str(lowest_id_at(cutoff))
-        expired = [
-            stored.key
-            for folder in await self._location.list_folders(FILES_FOLDER)
-            if folder == UPLOADS or (folder.isdigit() and folder < first_young_run)
-            for stored in await self._location.list_objects(f"{FILES_FOLDER}/{folder}")
-            if stored.modified_at < cutoff
-        ]
-        if expired:
-            needed = await self._read_needed_prefixes()
-            await self._location.delete(
-                [key for key in expired if needed.isdisjoint((key, key.rpartition("/")[0]))]
-            )
+        expired: list[str] = []
+        empty: list[str] = []
+        for name in await self._location.list_folders(FILES_FOLDER):
+            if name == UPLOADS or (name.isdigit() and name < first_young_run):
+                folder = f"{FILES_FOLDER}/{name}"
+                objects = await self._location.list_objects(folder)
+                expired += [stored.key for stored in objects if stored.modified_at < cutoff]
+                if not objects and name != UPLOADS:
+                    empty.append(folder)
+        if not expired and not empty:
+            return
+        needed = await self._read_needed_prefixes()
+        await self._location.delete(
+            [key for key in expired if needed.isdisjoint((key, key.rpartition("/")[0]))]
+        )
+        # A failed upload leaves its directory, because another one may be about to write there.
+        if (files := self._location.files) is not None:
+            for folder in set(empty) - needed:
+                with suppress(OSError):
+                    await asyncio.to_thread(files.path(folder).rmdir)
 
     async def _read_needed_prefixes(self) -> set[str]:
         """Return the files and folders that unfinished runs need. Raises `Corrupt`."""

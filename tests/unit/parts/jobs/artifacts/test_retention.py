@@ -10,11 +10,12 @@ import pytest
 from tests.support.jobs.queued_runs import queue
 from tests.support.store.backends import embedded
 
-from decube.archives.location.directory import DirectoryLocation
+from decube.archives.location.directory import SMALL_BYTES_MAX, DirectoryLocation
 from decube.kit.clock import SystemClock
-from decube.kit.errors import Corrupt
+from decube.kit.errors import Corrupt, Invalid
 from decube.objects.codec import UnreadableRows
 from decube.parts.jobs.artifacts.retention import FileRetention
+from decube.parts.jobs.artifacts.storage import FileStorage
 from decube.parts.jobs.runs.ids import lowest_id_at
 from decube.parts.jobs.runs.storage import RunStorage, RunUpdate
 from decube.parts.jobs.runs.types import Run, RunStatus, StepRun, StepStatus
@@ -22,6 +23,7 @@ from decube.parts.jobs.types import InputFile, StoredFile
 from decube.store.types import Put, Txn
 
 if TYPE_CHECKING:
+    from collections.abc import AsyncIterator
     from pathlib import Path
 
 CLOCK = SystemClock()
@@ -56,3 +58,22 @@ async def test_files_expire_unless_an_unfinished_run_needs_them(tmp_path: Path) 
         with pytest.raises(Corrupt):
             await retention.remove_expired()
         assert (folder / "uploads" / "c").exists()
+
+
+async def test_the_directory_of_a_failed_upload_expires(tmp_path: Path) -> None:
+    """It stayed forever, because only the deletion of its last file removed a directory."""
+
+    async def chunks() -> AsyncIterator[bytes]:
+        yield bytes(SMALL_BYTES_MAX + 1)
+
+    location, young = DirectoryLocation(tmp_path), str(lowest_id_at(CLOCK.now()))
+    for run in (STEP, OTHER, young):
+        with pytest.raises(Invalid, match="SHA-256"):
+            await FileStorage(location, 1 << 20).write(run, "0" * 64, chunks())
+    async with embedded() as store:
+        (run_id,) = await queue(store)
+        status = RunStatus(steps=(StepStatus("build", runs=(StepRun(STEP),)),))
+        update = RunUpdate(run_id, lambda run: Run(run.metadata, run.spec, status))
+        await RunStorage(store, UnreadableRows()).update(update)
+        await FileRetention(location, store, 24 * 3600, CLOCK).remove_expired()
+    assert set(await location.list_folders("job-files")) == {STEP, young}
