@@ -582,12 +582,10 @@ def test_typing_in_the_filter_does_not_compute_the_calendar(
     publish_approval(server, name)
     run(server, "jobs", "schedule", "create", name, name, "--cron", "0 3 * * *")
     go(page, "#/schedules")
-    days = page.locator(".calendar li")
-    expect(days.nth(3).get_by_role("link", name=name)).to_have_count(1)
+    expect(page.locator(".calendar li").nth(3).get_by_role("link", name=name)).to_have_count(1)
     dates_formatted = page.evaluate(
         """async () => {
-          // Render a list that was just read again: otherwise the key would do that. No other
-          // response can arrive, because this function does not return to the event loop.
+          // Render a pending refresh, or the key would. No other can arrive within this task.
           dispatchEvent(new HashChangeEvent("hashchange"));
           await null;
           let calls = 0;
