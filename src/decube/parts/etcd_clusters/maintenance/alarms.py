@@ -29,9 +29,9 @@ if TYPE_CHECKING:
     from decube.parts.etcd_clusters.lifecycle import MemberLifecycle
     from decube.parts.etcd_clusters.machine.context import ManagerContext
 
-# Kept so that briefly interrupted watches can resume, unless the database stays nearly full.
+# Kept so that briefly interrupted watches can resume, unless the database stays half full.
 _REVISIONS_KEPT: Final = 1000
-_NEARLY_FULL_SHARE: Final = 0.8
+_USED_SHARE_MAX: Final = 0.5
 _NOSPACE_BACKOFF: Final = BackoffPolicy(initial_s=60.0, max_s=3600.0, jitter=0.0)
 _BACKOFF_RESET_S: Final = 3600.0
 # While writes are rejected, a little space is worth it. Every file has a few free pages.
@@ -91,7 +91,7 @@ class AlarmHandler:
             await self._compact(kept)
             await self._defragment(state)
             status = await self._context.etcd.status(options.local_url)
-            if status.db_size < _NEARLY_FULL_SHARE * options.member.tuning.quota_bytes:
+            if status.db_size < _USED_SHARE_MAX * options.member.tuning.quota_bytes:
                 return
 
     async def _compact(self, kept: int) -> None:
