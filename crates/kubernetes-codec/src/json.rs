@@ -6,6 +6,7 @@
 use std::borrow::Cow;
 use std::str::FromStr;
 
+use crate::brackets::container_length;
 use crate::{Error, Result};
 
 pub(crate) const NOT_JSON: Error = Error::Malformed("a value is not JSON");
@@ -28,8 +29,11 @@ impl<'a> Reader<'a> {
     }
 
     /// Returns the first byte of the next token, which tells the type of a value.
+    #[inline]
     pub(crate) fn peek(&mut self) -> Option<u8> {
-        self.rest = self.rest.trim_ascii_start();
+        if *self.rest.first()? <= b' ' {
+            self.rest = self.rest.trim_ascii_start();
+        }
         self.rest.first().copied()
     }
 
@@ -58,13 +62,21 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads a string without validating its UTF-8.
+    #[expect(clippy::inline_always, reason = "the call costs more than reading a short name")]
+    #[inline(always)]
     pub(crate) fn string_bytes(&mut self) -> Result<Cow<'a, [u8]>> {
-        self.peek();
-        let content = self.rest.strip_prefix(b"\"").ok_or(NOT_JSON)?;
-        if let (plain, [b'"', rest @ ..]) = content.split_at(plain_length(content)) {
+        if let [b'"', content @ ..] = self.rest
+            && let (plain, [b'"', rest @ ..]) = content.split_at(plain_length(content))
+        {
             self.rest = rest;
             return Ok(Cow::Borrowed(plain));
         }
+        self.parse_string()
+    }
+
+    /// Reads a string that has escapes, or follows whitespace.
+    #[cold]
+    fn parse_string(&mut self) -> Result<Cow<'a, [u8]>> {
         let unescaped: String = serde_json::from_slice(self.raw()?).or(Err(NOT_JSON))?;
         Ok(Cow::Owned(unescaped.into_bytes()))
     }
@@ -73,7 +85,7 @@ impl<'a> Reader<'a> {
     pub(crate) fn raw(&mut self) -> Result<&'a [u8]> {
         let length = match self.peek().ok_or(NOT_JSON)? {
             b'"' => string_length(self.rest)?,
-            b'{' | b'[' => container_length(self.rest)?,
+            b'{' | b'[' => container_length(self.rest).ok_or(NOT_JSON)?,
             _ => (self.rest.iter())
                 .take_while(|byte| byte.is_ascii_alphanumeric() || b"+-.".contains(byte))
                 .count(),
@@ -96,7 +108,7 @@ impl<'a> Reader<'a> {
         self.expect(open)?;
         if self.peek() != Some(close) {
             element(self)?;
-            while self.expect(b',').is_ok() {
+            while self.skip(b',') {
                 element(self)?;
             }
         }
@@ -104,7 +116,13 @@ impl<'a> Reader<'a> {
     }
 
     fn expect(&mut self, punctuation: u8) -> Result<()> {
-        if self.peek() == Some(punctuation) { self.take(1).map(drop) } else { Err(NOT_JSON) }
+        if self.skip(punctuation) { Ok(()) } else { Err(NOT_JSON) }
+    }
+
+    /// Reads a byte of punctuation if it is next.
+    #[inline]
+    fn skip(&mut self, punctuation: u8) -> bool {
+        self.peek() == Some(punctuation) && self.rest.split_off_first().is_some()
     }
 
     fn take(&mut self, length: usize) -> Result<&'a [u8]> {
@@ -129,6 +147,7 @@ fn string_length(text: &[u8]) -> Result<usize> {
 /// Returns the number of bytes before the first quote or backslash, or else all.
 ///
 /// It tests eight bytes at a time. Most strings are too short for a call of `memchr` to pay.
+#[inline]
 fn plain_length(text: &[u8]) -> usize {
     const ONES: u64 = u64::from_le_bytes([1; 8]);
     // The lowest bit of the result is in the first byte of `word` that equals `byte`.
@@ -144,21 +163,6 @@ fn plain_length(text: &[u8]) -> usize {
         }
     }
     8 * words.len() + tail.iter().take_while(|byte| !matches!(byte, b'"' | b'\\')).count()
-}
-
-/// Returns the length of the object or array at the start of `text`.
-fn container_length(text: &[u8]) -> Result<usize> {
-    let (mut length, mut depth) = (0, 0_usize);
-    while let Some(rest @ [first, ..]) = text.get(length..) {
-        length += if *first == b'"' { string_length(rest)? } else { 1 };
-        match first {
-            b'{' | b'[' => depth += 1,
-            b'}' | b']' if depth == 1 => return Ok(length),
-            b'}' | b']' => depth -= 1,
-            _ => {}
-        }
-    }
-    Err(NOT_JSON)
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@
 //! an object is the bytes `k8s\0` and a `runtime.Unknown` message, which has the object's
 //! `apiVersion`, its `kind` and its own message.
 
+mod brackets;
 mod json;
 mod schema;
 mod to_json;

@@ -76,6 +76,10 @@ impl Schema {
             Type::Struct(inlined) if field.name.is_empty() => {
                 out.message(field.number, |out| self.write_member(inlined, name, json, out, depth))
             }
+            // Most fields are strings, and these calls would be a twentieth of the time.
+            Type::String if json.peek() == Some(b'"') => {
+                json.string_bytes().map(|text| out.bytes(field.number, text))
+            }
             _ => self.write_value(field.number, &field.kind, json, out, depth),
         }
     }
