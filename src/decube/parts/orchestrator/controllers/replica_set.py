@@ -139,6 +139,7 @@ def _plan_pod_creates_or_deletes(
     replica_set: ReplicaSet, active: list[PodSummary], missing: int, snapshot: CacheSnapshot
 ) -> list[Step]:
     count = min(abs(missing), BURST_REPLICAS)
+    snapshot.keep_summaries(_SUMMARIZE_RELATED_POD)  # for the next step of a rollout
     if missing > 0:
         return [
             plan_pod_creates(pod_from_template(replica_set, replica_set["spec"]["template"]), count)

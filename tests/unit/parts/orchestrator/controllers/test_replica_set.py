@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from datetime import UTC, datetime
 
-from tests.support.orchestrator.controllers import Json, snapshot_of
+from tests.support.orchestrator.controllers import Json, indexers_of, snapshot_of
 
 from decube.parts.orchestrator.controllers.replica_set import ReplicaSetController
 from decube.parts.orchestrator.controllers.runtime.plan import (
@@ -13,6 +13,7 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
     ReconcilePlan,
     UpdateStep,
 )
+from decube.parts.orchestrator.controllers.runtime.snapshot import CacheSnapshot
 from decube.parts.orchestrator.model.metadata import new_controller_reference
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
@@ -110,13 +111,32 @@ def test_a_rejection_is_reported_until_a_plan_succeeds() -> None:
     assert "conditions" not in change.mutate(item)["status"]
 
 
-def test_a_rollout_first_deletes_the_old_pod_beside_a_new_one() -> None:
-    """The new pods were not counted, so a rollout could leave all replicas on one node."""
+def replica_sets_of_a_rollout() -> tuple[Json, Json]:
     old, new = replica_set(1), replica_set(1)
     owner = {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "d", "uid": "d"}}
     new["metadata"] |= {"name": "new", "uid": "n"}
     for item in (old, new):
         item["metadata"]["ownerReferences"] = [new_controller_reference(owner)]
+    return old, new
+
+
+def test_a_rollout_decodes_each_new_pod_once() -> None:
+    """A plan without deletions dropped their summaries, so each step decoded all of them."""
+    old, new = replica_sets_of_a_rollout()
+    indexers = indexers_of(old, new, pod("a", old), *(pod(f"new-{n}", new) for n in range(20)))
+    summaries, decoded = None, []
+    for replicas in (0, 1, 0):
+        old["spec"]["replicas"] = replicas
+        snapshot = CacheSnapshot(indexers.__getitem__, NOW, previous_summaries=summaries)
+        ReplicaSetController().plan(old, snapshot)
+        summaries = snapshot.summaries
+        decoded.append(snapshot.decode_count)
+    assert decoded == [2 + 21, 0, 2]  # A scale-down also decodes both ReplicaSets.
+
+
+def test_a_rollout_first_deletes_the_old_pod_beside_a_new_one() -> None:
+    """The new pods were not counted, so a rollout could leave all replicas on one node."""
+    old, new = replica_sets_of_a_rollout()
     pods = [pod("a", old), pod("b", old), pod("c", new)]
     for item, node in zip(pods, ("node-1", "node-2", "node-2"), strict=True):
         item["spec"]["nodeName"] = node

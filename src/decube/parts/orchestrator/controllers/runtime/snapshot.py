@@ -230,8 +230,9 @@ class CacheSnapshot:
             entries = index.select(min(labels, key=index.count))
         else:
             entries = indexer.entries() if scope is None else indexer.select(*scope)
-        matching = (entry for entry in entries if selector.matches(entry.view.labels))
-        return [CachedObject(kind, entry) for entry in sorted(matching, key=_STORAGE_KEY)]
+        if len(selector.requirements) > 1 or not labels:  # The index has matched one label.
+            entries = (entry for entry in entries if selector.matches(entry.view.labels))
+        return [CachedObject(kind, entry) for entry in sorted(entries, key=_STORAGE_KEY)]
 
     def pods_on_node(self, node_name: str) -> list[Pod]:
         """Return the pods that are bound to a node, sorted by namespace and name."""
@@ -294,6 +295,11 @@ class CacheSnapshot:
         self.summaries[summary_of] = current
         self.summary_count += len(current)
         return list(current.values())
+
+    def keep_summaries(self, summary_of: Callable[[CachedObject], object]) -> None:
+        """Pass on the summaries of a function that this reconciliation may not need."""
+        if previous := self._previous_summaries.get(summary_of):
+            self.summaries.setdefault(summary_of, previous)
 
     def object_labels(self, kind: ResourceKind, namespace: str, name: str) -> Mapping[str, str]:
         """Return the labels of an object without decoding it; none if it does not exist."""
