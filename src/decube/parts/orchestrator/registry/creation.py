@@ -126,9 +126,9 @@ class ObjectCreator:
         is_retry, generated_count, admitted = False, 1, None
         while self._clock.monotonic_s() < deadline_s:
             key = kind.key(metadata.get("namespace", ""), metadata["name"])
-            read_all = is_retry or options.is_dry_run
+            read_taken = is_retry or options.is_dry_run
             allocated, extra = await plan_ip_and_port_reservations(
-                self._store, kind, item, None, networks=self._networks, read_all=read_all
+                self._store, kind, item, None, networks=self._networks, read_taken=read_taken
             )
             if allocated != admitted:
                 attributes.new = admitted = allocated

@@ -8,7 +8,8 @@ allocate the same value:
     /decube/kubernetes/reserved/pod-ranges/10.240.3.0     worker-1
 
 The first attempt derives its values from the Service's uid and reads nothing. After a collision,
-the next attempt reads all reservations.
+and in a dry run, each chosen value is looked up until all are free. Only if a range is crowded are
+all reservations read.
 
 Each cluster IP also gets an IPAddress object. An address for which a client has created an
 IPAddress is not allocated.
@@ -20,12 +21,15 @@ or if a Service asks for an address outside of it.
 from __future__ import annotations
 
 import uuid
+from contextlib import suppress
 from ipaddress import ip_address
+from itertools import compress
 from typing import TYPE_CHECKING, Final, cast
 
 import msgspec
 
 from decube.kit.net.ip_families import ip_family_of
+from decube.kit.tasks import run_all
 from decube.parts.orchestrator.model.errors import StatusError, internal_error, invalid
 from decube.parts.orchestrator.model.field_errors import FieldErrorList
 from decube.parts.orchestrator.model.kinds import IP_ADDRESSES, NODES, SERVICES, ResourceKind
@@ -56,6 +60,7 @@ if TYPE_CHECKING:
 _KEY_PREFIX: Final = "/decube/kubernetes/reserved/"
 _RESERVATIONS_MAX: Final = 118
 """The most reservations that one write can change: etcd allows 128 operations in a transaction."""
+_LOOKUP_ROUNDS_MAX: Final = 16
 
 
 async def plan_ip_and_port_reservations(  # noqa: PLR0913 - a write, and where it allocates
@@ -65,12 +70,12 @@ async def plan_ip_and_port_reservations(  # noqa: PLR0913 - a write, and where i
     old_item: Object | None,
     *,
     networks: ClusterNetworks,
-    read_all: bool,
+    read_taken: bool,
 ) -> tuple[Object, ExtraTxnOperations]:
     """Reserve a Service's cluster IPs and node ports, or a Node's pod CIDRs. Raises `StatusError`.
 
     Returns the object with the allocated values, and the writes that reserve them (none for any
-    other kind). With `read_all`, reads the existing reservations first to avoid collisions.
+    other kind). With `read_taken`, first reads which values are taken.
     """
     if kind is NODES:
         return item, _operations_to_reserve_pod_cidrs(
@@ -84,10 +89,14 @@ async def plan_ip_and_port_reservations(  # noqa: PLR0913 - a write, and where i
         if old_item
         else set()
     )
-    taken = await _read_reserved_ips_and_ports(store) if read_all else set()
-    ranges = ClusterIpRanges(networks)
-    if read_all or not ranges.contains_all_addresses(_newly_requested_cluster_ips(service, held)):
+    ranges, requested = ClusterIpRanges(networks), _newly_requested_cluster_ips(service, held)
+    if read_taken or not ranges.contains_all_addresses(requested):
         await ranges.load_service_cidrs(store)
+    taken = (
+        await _find_collisions(store, service, ranges, held, is_new=old_item is None)
+        if read_taken
+        else set()
+    )
     allocator = _ServiceIpAndPortAllocator(service, ranges, held, taken)
     allocator.allocate(is_new=old_item is None)
     added, removed = (
@@ -106,6 +115,32 @@ async def plan_ip_and_port_reservations(  # noqa: PLR0913 - a write, and where i
     compares = tuple(is_absent(key) for key in keys)
     compares += ranges.service_cidr_preconditions(addresses)
     return cast("Object", allocator.service), ExtraTxnOperations(compares, writes)
+
+
+async def _find_collisions(
+    store: Store, service: Service, ranges: ClusterIpRanges, held: set[str], *, is_new: bool
+) -> set[str]:
+    """Return at least those taken IPs and ports that the allocation for a Service would choose."""
+    taken: set[str] = set()
+    for _ in range(_LOOKUP_ROUNDS_MAX):
+        allocator = _ServiceIpAndPortAllocator(service, ranges, held, taken)
+        with suppress(StatusError):  # An earlier value may be taken, whose error comes first.
+            allocator.allocate(is_new=is_new)
+        if len(names := list(allocator.reserved)) > _RESERVATIONS_MAX:
+            break
+        are_taken = await run_all(*(_is_ip_or_port_taken(store, name) for name in names))
+        if not any(are_taken):
+            return taken
+        taken.update(compress(names, are_taken))
+    return await _read_reserved_ips_and_ports(store)
+
+
+async def _is_ip_or_port_taken(store: Store, name: str) -> bool:
+    addresses = _cluster_ips_of_reservations([name])
+    for key in (_ip_or_port_reservation_key(name), *map(_ip_address_storage_key, addresses)):
+        if (await store.range(RangeRequest(range=KeyRange(key), keys_only=True))).kvs:
+            return True
+    return False
 
 
 def _newly_requested_cluster_ips(service: Service, held: set[str]) -> list[str]:

@@ -224,12 +224,12 @@ class ObjectUpdater:
             is_noop = is_noop_update(new, stored) and not needs_storage_version_migration(
                 store, kind, row
             )
-            read_all = is_retry or options.is_dry_run
+            read_taken = is_retry or options.is_dry_run
             new, extra = (
                 (new, NO_EXTRA_OPERATIONS)
                 if is_noop
                 else await plan_ip_and_port_reservations(
-                    self._store, kind, new, old, networks=self._networks, read_all=read_all
+                    self._store, kind, new, old, networks=self._networks, read_taken=read_taken
                 )
             )
             attributes.new = new

@@ -6,6 +6,7 @@ import asyncio
 from typing import TYPE_CHECKING, Any
 
 import pytest
+from tests.support.cost import calls_on_loop
 from tests.support.store.backends import embedded
 
 from decube.kit.clock import ManualClock
@@ -19,7 +20,7 @@ from decube.parts.orchestrator.registry.storage.rows import encode_for_storage
 from decube.store.types import KeyRange, Put, RangeRequest, Txn
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
+    from collections.abc import AsyncIterator, Iterable
 
     from decube.parts.orchestrator.model.metadata import Object
     from decube.store.protocol import Store
@@ -273,3 +274,46 @@ async def test_only_the_protocols_of_one_port_share_a_node_port(registry: Regist
         await create(registry, "a", type="NodePort", ports=[tcp, {**udp, "port": 54}])
     await create(registry, "a", type="NodePort", ports=[tcp, udp])
     await change(registry, "a", ports=[tcp, {**udp, "port": 54}])
+
+
+async def reserve_node_ports(store: Store, ports: Iterable[int]) -> None:
+    for port in ports:
+        put = Put(b"/decube/kubernetes/reserved/node-ports/%d" % port, b"default/other")
+        await store.txn(Txn(success=(put,)))
+
+
+async def dry_run_node_port(store: Store) -> int:
+    """Return the node port that a Service would get. Its uid is always the same."""
+    item = {
+        "metadata": {"name": "new", "namespace": "default"},
+        "spec": {"type": "NodePort", "ports": [PORT]},
+    }
+    registry = Registry(store, ManualClock(), SequentialIds())
+    created = await registry.create(SERVICES, item, WriteOptions(is_dry_run=True))
+    return int(created["spec"]["ports"][0]["nodePort"])
+
+
+async def test_the_cost_of_a_collision_does_not_depend_on_other_reservations(store: Store) -> None:
+    """Each dry run, and each retry after a collision, read the reservations of all Services."""
+    first = await dry_run_node_port(store)
+    await reserve_node_ports(store, [first])
+    alone = await calls_on_loop(lambda: dry_run_node_port(store))
+    await reserve_node_ports(store, range(first + 2, first + 1000))
+    assert await calls_on_loop(lambda: dry_run_node_port(store)) < 1.5 * alone
+    assert await dry_run_node_port(store) == first + 1
+
+
+async def test_a_free_node_port_is_found_after_many_collisions(store: Store) -> None:
+    first = await dry_run_node_port(store)
+    await reserve_node_ports(store, range(first, first + 50))
+    assert await dry_run_node_port(store) == first + 50
+
+
+async def test_a_taken_cluster_ip_is_reported_before_an_invalid_node_port(
+    registry: Registry,
+) -> None:
+    address = (await create(registry, "holder"))["clusterIP"]
+    spec = {"type": "NodePort", "clusterIP": address, "ports": [{**PORT, "nodePort": 80}]}
+    item = {"metadata": {"name": "new", "namespace": "default"}, "spec": spec}
+    with pytest.raises(StatusError, match="provided IP is already allocated"):
+        await registry.create(SERVICES, item, WriteOptions(is_dry_run=True))
