@@ -22,7 +22,7 @@ from decube.store.revisions import read_current_revision
 from decube.store.types import KeyRange, KeyValue, RangeRequest, Revision
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
+    from collections.abc import AsyncIterator, Iterable
 
     from decube.kit.clock import Clock
     from decube.objects.cache import Cache
@@ -34,11 +34,14 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.registry.webhooks.service_resolver import PodTunnelDialer
     from decube.store.protocol import Store
 
+    _ByEntry = dict[Entry[IndexedObjectFields], Any]
+
 _LISTS_MAX: Final = 10_000
 _POLL_INTERVAL_S: Final = 0.05
 _LOST_WRITE_CHECK_S: Final = 0.5
 _BATCH_SIZE: Final = 25
 _ROW_KEY: Final = attrgetter("key")
+_ENTRY_KEY: Final = attrgetter("row.key")
 
 
 class ObjectLister:
@@ -241,15 +244,25 @@ class ObjectLister:
             return last.objects
         entries = tuple(cache.select("namespace", namespace) if namespace else cache.entries())
         if last is not None and last.entries == entries:
-            objects = last.objects
+            by_entry, objects = last.by_entry, last.objects
         else:
-            stored = sorted((entry.row for entry in entries), key=_ROW_KEY)
-            rows = await convert_to_request_version(kind, stored, self.converter)
-            objects = [decode_stored_object(kind, row.value, row.mod_revision) for row in rows]
+            by_entry = await self._decode_sorted(kind, entries, last.by_entry if last else {})
+            objects = list(by_entry.values())
         if len(self._lists) >= _LISTS_MAX:
             self._lists.clear()
-        self._lists[key] = _DecodedList(kind, changes, entries, objects)
+        self._lists[key] = _DecodedList(kind, changes, entries, by_entry, objects)
         return objects
+
+    async def _decode_sorted(
+        self, kind: ResourceKind, entries: Iterable[Entry[IndexedObjectFields]], known: _ByEntry
+    ) -> _ByEntry:
+        """Return the object of each entry, sorted by key. Decodes those that are not `known`."""
+        by_entry = {entry: known.get(entry) for entry in sorted(entries, key=_ENTRY_KEY)}
+        new = [entry for entry, item in by_entry.items() if item is None]
+        rows = await convert_to_request_version(kind, [entry.row for entry in new], self.converter)
+        for entry, row in zip(new, rows, strict=True):
+            by_entry[entry] = decode_stored_object(kind, row.value, row.mod_revision)
+        return by_entry
 
 
 class _DecodedList(NamedTuple):
@@ -258,4 +271,5 @@ class _DecodedList(NamedTuple):
     kind: ResourceKind
     changes: int
     entries: tuple[Entry[IndexedObjectFields], ...]
+    by_entry: _ByEntry
     objects: list[Any]

@@ -124,6 +124,24 @@ async def test_a_list_is_decoded_again_only_after_a_change_in_its_namespace() ->
         running.cancel()
 
 
+async def test_only_the_changed_objects_of_a_list_are_decoded_again() -> None:
+    """After one ClusterRole or parameter of a policy changed, a request decoded all of them."""
+    async with embedded() as store, asyncio.TaskGroup() as tasks:
+        caches, clock = WatchCacheManager(store), SystemClock()
+        running = tasks.create_task(caches.run())
+        listers = ObjectLister(store, caches, clock)
+        registry = Registry(store, clock, RandomIds(), listers=listers)
+        for name in "cab":
+            await registry.create(NAMESPACES, {"metadata": {"name": name}}, WriteOptions())
+            if name == "a":
+                before = await listers.list_objects(NAMESPACES)
+        after = await listers.list_objects(NAMESPACES)
+        assert list(map(name_of, after)) == ["a", "b", "c"]
+        assert after[0] is before[0]
+        assert after[2] is before[1]
+        running.cancel()
+
+
 async def test_a_list_has_the_defaults_of_the_current_definition() -> None:
     """The parameters of a policy kept the old defaults until an object of their kind changed."""
     async with embedded() as store, asyncio.TaskGroup() as tasks:
