@@ -6,7 +6,7 @@ Admission rejects new objects in a terminating namespace, so the content can onl
 from __future__ import annotations
 
 from datetime import datetime, timedelta
-from itertools import islice
+from itertools import chain, islice
 from typing import TYPE_CHECKING, Final
 
 from typing_extensions import override
@@ -30,7 +30,7 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
     plan_update,
 )
 from decube.parts.orchestrator.model.api import Namespace
-from decube.parts.orchestrator.model.kinds import API_SERVICES, JOBS, NAMESPACES, PODS
+from decube.parts.orchestrator.model.kinds import API_SERVICES, JOBS, NAMESPACES
 from decube.parts.orchestrator.model.metadata import is_terminating, name_of, uid_of
 from decube.parts.orchestrator.model.namespaces import NAMESPACE_FINALIZER
 from decube.store.types import Revision
@@ -40,7 +40,6 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.runtime.snapshot import CacheSnapshot
     from decube.parts.orchestrator.registry.cache.owner_graph import OwnerGraph
 
-_POD_KEY_PREFIX: Final = PODS.key_prefix.encode()
 _JOB_KEY_PREFIX: Final = JOBS.key_prefix.encode()
 _DELETIONS_PER_PLAN_MAX: Final = 1000
 _DELETION_POLL_S: Final = 0.2
@@ -73,19 +72,19 @@ class NamespaceController(ObjectController[Namespace]):
         graph, name = self._graph, name_of(namespace)
         # The graph then has all that was created before admission began to reject new objects.
         await graph.wait_for_revision(Revision(int(namespace["metadata"]["resourceVersion"])))
-        content = list(graph.objects_in_namespace(name))
-        pods = [entry for entry in content if entry.row.key.startswith(_POD_KEY_PREFIX)]
+        # Lazily, because a plan deletes only the first objects of a large namespace.
+        pods, objects = graph.pods_in_namespace(name), graph.objects_in_namespace(name)
         # A Job can hold a pod's finalizer until it has a replacement, which admission rejects.
-        jobs = [entry for entry in content if entry.row.key.startswith(_JOB_KEY_PREFIX)]
-        live = (
-            entry for entry in (pods + jobs if pods else content) if not entry.view.is_terminating
-        )
+        jobs = (entry for entry in objects if entry.row.key.startswith(_JOB_KEY_PREFIX))
+        candidates = chain(pods, jobs) if pods else objects
+        live = (entry for entry in candidates if not entry.view.is_terminating)
         steps: list[Step] = [
             plan_delete_as_part_of_cascade(entry, graph)
             for entry in islice(live, _DELETIONS_PER_PLAN_MAX)
         ]
         if steps and not snapshot.last_rejection:
             return ReconcilePlan(steps, _DELETION_POLL_S)
+        content = list(graph.objects_in_namespace(name))
         aggregated = (
             None if pods or steps else await self._delete_aggregated_api_objects(namespace, context)
         )

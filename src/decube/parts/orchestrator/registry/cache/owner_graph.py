@@ -235,6 +235,11 @@ class OwnerGraph:
                 if self.is_key_of_served_kind(entry.row.key):
                     yield entry
 
+    def pods_in_namespace(self, namespace: str) -> list[Entry[GraphNode]]:
+        """Return the pods in a namespace, without visiting its other objects."""
+        _, pods = self.caches
+        return list(pods.select("namespace", namespace))
+
     def count_objects_by_kind(self, namespace: str) -> Counter[ResourceKind]:
         """Count the objects in a namespace, including those of extension API servers."""
         aggregated = self.aggregated.select("namespace", namespace)
