@@ -103,6 +103,11 @@ class PolicyCaches:
             + self.cluster_bindings.changes
         )
 
+    @property
+    def role_changes(self) -> int:
+        """A counter that increases whenever a role changes."""
+        return self._roles.changes + self.cluster_roles.changes
+
     async def run(self) -> None:
         """Watch the store until cancelled, or until the store is closed."""
         async with asyncio.TaskGroup() as tasks:

@@ -40,7 +40,7 @@ class RuleResolver:
 
     def __init__(self, policies: PolicyCaches) -> None:
         self._policies = policies
-        self._changes = -1
+        self._changes = self._role_changes = -1
         self._by_user: dict[tuple[str, tuple[str, ...], str], RuleSet] = {}
         self._by_role: dict[tuple[RoleRef, str], RuleSet] = {}
         # Users with the same roles share one rule set and its decisions, in all namespaces.
@@ -82,8 +82,11 @@ class RuleResolver:
     def _clear_cache(self) -> None:
         self._changes = self._policies.changes
         self._by_user.clear()
-        self._by_role.clear()
-        self._merge_rules.cache_clear()
+        # Bindings change more often, and resolving an aggregated role scans all ClusterRoles.
+        if self._role_changes != self._policies.role_changes:
+            self._role_changes = self._policies.role_changes
+            self._by_role.clear()
+            self._merge_rules.cache_clear()
 
     def _bound_roles(self, user: User, namespace: str) -> tuple[RuleSet, ...]:
         roles = dict.fromkeys(

@@ -8,7 +8,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.access.policies import Access, access_over, action, bind, meta, rule, user
+from tests.support.access.policies import KINDS, Access, access_over, action, bind, meta, rule, user
+from tests.support.cost import calls_on_loop
 from tests.support.store.backends import embedded
 
 from decube.access.authorization.rules import Rule
@@ -16,6 +17,7 @@ from decube.access.authorization.types import ClusterRole, Role
 from decube.access.permissions import PUBLIC, Attributes
 from decube.access.users import ADMINISTRATORS, ANONYMOUS, User
 from decube.kit.errors import Denied
+from decube.store.types import Delete, KeyRange, Txn
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -182,3 +184,31 @@ async def test_an_executor_does_only_its_own_work(access: Access) -> None:
     check(access, user("system:executor:one"), [], [f"{work} one"], "")
     found = access.authorizer.who_can(action(work, name="one"))
     assert [grant.subject.name for grant in found[1:2]] == ["system:executor:one"]
+
+
+async def test_a_new_binding_does_not_resolve_aggregated_roles_again(access: Access) -> None:
+    """After each change of any binding, a request of an `admin` scanned all ClusterRoles."""
+
+    async def authorize() -> None:
+        check(access, JANE, ["get pods"], [], "default")
+
+    async def calls_after_binding(subject: str) -> int:
+        await authorize()
+        await access.create(bind("view", subject, namespace="other"))
+        return await calls_on_loop(authorize)
+
+    await access.create(bind("admin", "jane", namespace="default"))
+    with_few_roles = await calls_after_binding("anna")
+    await access.create(*(ClusterRole(meta(f"role-{number}")) for number in range(100)))
+    assert await calls_after_binding("dave") < 1.2 * with_few_roles
+
+
+@pytest.mark.parametrize("namespace", ["", "default"])
+async def test_a_deleted_role_allows_nothing(access: Access, namespace: str) -> None:
+    kind = Role if namespace else ClusterRole
+    reader = kind(meta("reader", namespace), rules=(rule("get", "pods"),))
+    await access.create(reader, bind(reader, "jane", namespace="default"))
+    check(access, JANE, ["get pods"], [], "default")
+    key = f"{KINDS[kind].root}{namespace}/reader".replace("//", "/").encode()
+    await access.settle((await access.store.txn(Txn(success=(Delete(KeyRange(key)),)))).revision)
+    check(access, JANE, [], ["get pods"], "default")
