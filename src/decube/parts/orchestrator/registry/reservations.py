@@ -23,13 +23,11 @@ from __future__ import annotations
 import uuid
 from contextlib import suppress
 from ipaddress import ip_address
-from itertools import compress
 from typing import TYPE_CHECKING, Final, cast
 
 import msgspec
 
 from decube.kit.net.ip_families import ip_family_of
-from decube.kit.tasks import run_all
 from decube.parts.orchestrator.model.errors import StatusError, internal_error, invalid
 from decube.parts.orchestrator.model.field_errors import FieldErrorList
 from decube.parts.orchestrator.model.kinds import IP_ADDRESSES, NODES, SERVICES, ResourceKind
@@ -128,19 +126,25 @@ async def _find_collisions(
             allocator.allocate(is_new=is_new)
         if len(names := list(allocator.reserved)) > _RESERVATIONS_MAX:
             break
-        are_taken = await run_all(*(_is_ip_or_port_taken(store, name) for name in names))
-        if not any(are_taken):
+        if not (collisions := await _read_taken_ips_and_ports(store, names)):
             return taken
-        taken.update(compress(names, are_taken))
+        taken |= collisions
     return await _read_reserved_ips_and_ports(store)
 
 
-async def _is_ip_or_port_taken(store: Store, name: str) -> bool:
-    addresses = _cluster_ips_of_reservations([name])
-    for key in (_ip_or_port_reservation_key(name), *map(_ip_address_storage_key, addresses)):
-        if (await store.range(RangeRequest(range=KeyRange(key), keys_only=True))).kvs:
-            return True
-    return False
+async def _read_taken_ips_and_ports(store: Store, names: list[str]) -> set[str]:
+    """Return those of `names` that have a reservation or an IPAddress."""
+    names_by_key = {
+        key: name
+        for name in names
+        for key in (
+            _ip_or_port_reservation_key(name),
+            *map(_ip_address_storage_key, _cluster_ips_of_reservations([name])),
+        )
+    }
+    requests = [RangeRequest(range=KeyRange(key), keys_only=True) for key in names_by_key]
+    results = await pages.read_ranges(store, requests)
+    return {names_by_key[row.key] for result in results for row in result.kvs}
 
 
 def _newly_requested_cluster_ips(service: Service, held: set[str]) -> list[str]:
