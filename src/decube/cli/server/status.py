@@ -26,7 +26,9 @@ def status(
     *,
     exclude: Annotated[
         Literal["NOSPACE"] | None,
-        Parameter(help="An alarm to ignore, for checks that restart the server."),
+        Parameter(
+            help="Ignore an alarm and an outage of etcd, for checks that restart the server."
+        ),
     ] = None,
     server: Server = Server(),
     output: Output = "table",
@@ -34,8 +36,8 @@ def status(
     """Show the health of a server, and the state of all its parts.
 
     The exit code is 0 if the server is healthy, else 7. It is unhealthy if its
-    store stopped writing or has the alarm NOSPACE, and while its orchestrator
-    has unreadable objects or failing controllers.
+    store stopped writing, is unreachable or has the alarm NOSPACE, and while
+    its orchestrator has unreadable objects or failing controllers.
 
     For probes, `decube health` is faster and needs no credentials. The members
     of an etcd cluster are in `decube cluster status`.

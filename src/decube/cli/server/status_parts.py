@@ -17,7 +17,7 @@ from decube.client.local_token import as_owner
 from decube.client.rest import RestClient
 from decube.client.routes import ACCESS, EXECUTORS, PROBLEMS, SNAPSHOTS
 from decube.kit.clock import SystemClock
-from decube.kit.errors import DecubeError, Denied, Unauthenticated, Unimplemented
+from decube.kit.errors import DecubeError, Denied, NotFound, Unauthenticated, Unimplemented
 
 NodeInfo = Mapping[str, Any]
 """The response of `GET /node/info`."""
@@ -191,7 +191,8 @@ def read_parts(client: RestClient, node: NodeInfo) -> dict[str, PartState]:
 
 def read_etcd_outage(client: RestClient, node: NodeInfo) -> str:
     """Return why an external etcd is unavailable, or "". `/health` does not check it."""
-    with suppress(DecubeError):
+    # A timeout must not pass for health.
+    with suppress(Denied, Unauthenticated, Unimplemented, NotFound):
         if not node.get("engine") and client.call("GET", ACCESS)["backend"] == "etcd":
             for problem in client.call("GET", PROBLEMS)["problems"]:
                 if problem["reason"] == "StoreUnavailable":
