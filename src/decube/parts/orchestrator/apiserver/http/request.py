@@ -90,7 +90,9 @@ class ApiRequest:
     @property
     def server_address(self) -> str:
         """The address at which the client reached the server."""
-        host, port = self.scope["server"] or ("", None)
+        if (server := self.scope["server"]) is None:
+            return ""
+        host, port = server
         return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
     @property
