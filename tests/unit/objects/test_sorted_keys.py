@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import random
 from itertools import product
 
 import pytest
@@ -19,11 +18,11 @@ def test_ranges_stay_correct_while_chunks_split_and_disappear(
     monkeypatch: pytest.MonkeyPatch, initial_count: int
 ) -> None:
     monkeypatch.setattr(sorted_keys, "CHUNK_KEYS", 2)
-    chance = random.Random(initial_count)
-    model = set(chance.sample(KEYS, initial_count))
+    model = set(KEYS[:initial_count])
     keys = SortedKeys(model)
-    # Each pass toggles every key, so the second and fourth return to the start.
-    for key in (key for _ in range(4) for key in chance.sample(KEYS, len(KEYS))):
+    # Each pass adds or removes every key, in another order.
+    for step, number in product((1, 5, -1, 7, 11, 1), range(len(KEYS))):
+        key = KEYS[step * number % len(KEYS)]
         (keys.remove if key in model else keys.add)(key)
         model ^= {key}
         assert list(keys) == sorted(model)
