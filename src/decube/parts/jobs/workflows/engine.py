@@ -45,7 +45,7 @@ _WORKERS: Final = 8
 _RETRIES: Final = BackoffPolicy(initial_s=0.1, max_s=5.0)
 _LEADER_POLL_S: Final = 1.0
 _LIMIT_POLL_S: Final = 5.0
-"""Covers room under a concurrency limit that no event announces: an unused reservation."""
+"""Covers room under a limit that no event announces: a reservation that a poll did not use."""
 _CONFLICT_DELAY_S: Final = 0.05
 _RESYNC_INTERVAL_S: Final = 60.0
 """Covers what the cache does not report: children that ended while it was listed again."""
@@ -131,26 +131,43 @@ class WorkflowEngine:
         if not is_leader:
             self._deferred.add(run_id)
             return None
-        return None if entry.view.status.state == "PENDING" else await self._advance(run_id, None)
+        if entry.view.status.state == "PENDING":
+            return None
+        try:
+            return await self._advance(run_id, None)
+        except Conflict:
+            return _CONFLICT_DELAY_S
 
     async def _start_or_wait(self, run_id: str, entry: Entry[RunSummary]) -> float | None:
-        limits = self._queue.limits.of(entry)
-        if self._backlog.give_way(run_id, entry.view.spec.priority, limits):
+        limits, priority = self._queue.limits.of(entry), entry.view.spec.priority
+        if self._backlog.give_way(run_id, priority, limits):
             return None
         # Reserving before the first await keeps the order in which workflows were woken.
         claim = RunClaim(run_id, self._queue.reserve(run_id, limits))
+        reserved = set(map(limit_of_slot, claim.slots))
+        if full := [(name, size) for name, size in limits.items() if name not in reserved]:
+            self._queue.release(claim)
+            is_head = self._backlog.add(run_id, priority, full)
+            return _LIMIT_POLL_S if is_head else None
+        self._backlog.remove(run_id)
         try:
-            reserved = set(map(limit_of_slot, claim.slots))
-            if full := [(name, size) for name, size in limits.items() if name not in reserved]:
-                is_head = self._backlog.add(run_id, entry.view.spec.priority, full)
-                return _LIMIT_POLL_S if is_head else None
-            self._backlog.remove(run_id)
             return await self._advance(run_id, claim.slots)
+        except Conflict:
+            if not limits:
+                return _CONFLICT_DELAY_S
+            # It keeps its room while the cache catches up, and then its turn in the backlog.
+            await self._clock.sleep(_CONFLICT_DELAY_S)
+            self._backlog.add(run_id, priority, list(limits.items()))
+            return None
         finally:
             self._queue.release(claim)
+            self._backlog.wake_heads(limits)  # No event announces a reservation that was not used.
 
     async def _advance(self, run_id: str, slots: tuple[str, ...] | None) -> float | None:
-        """Plan and write once, and return when to look again. A pending run takes `slots`."""
+        """Plan and write once, and return when to look again. A pending run takes `slots`.
+
+        Raises `Conflict` if the run has changed, or if another run has one of the slots.
+        """
         try:
             run = await self._storage.get(run_id)
         except NotFound:
@@ -169,8 +186,6 @@ class WorkflowEngine:
                 plan_weight(run, snapshot), plan, current, snapshot, self._new_id
             )
             stored = await self._write(run, planned)
-        except Conflict:
-            return _CONFLICT_DELAY_S
         except (Invalid, LookupError, ValueError) as error:
             await self._report_failure(run_id, error)
             raise

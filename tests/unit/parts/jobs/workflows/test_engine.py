@@ -29,14 +29,14 @@ from decube.parts.jobs.runs.dispatch.environment import EnvironmentBuilder
 from decube.parts.jobs.runs.outbox import OUTBOX_KEYS, parse_outbox_key
 from decube.parts.jobs.runs.service import RunService
 from decube.parts.jobs.runs.states import mark_in_doubt
-from decube.parts.jobs.runs.storage import RunStorage
+from decube.parts.jobs.runs.storage import SLOTS_PREFIX, RunStorage
 from decube.parts.jobs.runs.types import RunRequest
 from decube.parts.jobs.schedules.runs import QueueSubmitter
 from decube.parts.jobs.types import JobSpec
 from decube.parts.jobs.workflows.approvals import Decision
 from decube.parts.jobs.workflows.service import WorkflowService
 from decube.parts.jobs.workflows.views import step_views_of
-from decube.store.types import Delete, RangeRequest, Txn
+from decube.store.types import Delete, KeyRange, Put, RangeRequest, Txn
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
@@ -258,6 +258,23 @@ async def test_new_workflows_do_not_overtake_a_backlog_that_is_starting(server: 
     await server.queue()
     started = [await take(executor, free=1) for _ in waiting]
     assert {task.environment["WORKFLOW_EXECUTION_ID"] for task in started} == waiting
+
+
+async def test_a_workflow_whose_start_conflicts_keeps_its_turn(server: Server) -> None:
+    """The slot is taken in the store but not in the caches, as after another server's write."""
+    await server.start(workflow(step("a"), max_running=1))
+    executor = await server.connect("one")
+    await take(executor, free=1)
+    slot = SLOTS_PREFIX + b"job/flow/1"
+    await server.store.txn(Txn(success=(Put(slot, b"other"),)))
+    first = await server.queue()
+    await server.jobs.update("flow", workflow(step("a"), max_running=2), {})
+    await server.queue()
+    for dispatcher in server.dispatchers:
+        await catch_up(server.store, dispatcher)
+    await server.store.txn(Txn(success=(Delete(KeyRange(slot)),)))
+    await server.queue()
+    assert (await take(executor, free=1)).environment["WORKFLOW_EXECUTION_ID"] == first
 
 
 async def test_later_steps_follow_the_current_max_running_of_their_job(server: Server) -> None:
