@@ -37,7 +37,9 @@ class ControlPlane:
     it starts all and kills them at the end of the block.
     """
 
-    def __init__(self, directory: Path, *stores: EtcdProcess | NodeProcess) -> None:
+    def __init__(
+        self, directory: Path, *stores: EtcdProcess | NodeProcess, node_timeout: str = "50s"
+    ) -> None:
         stores = stores or (EtcdProcess(directory),)
         self.kubeconfigs = [directory / f"kubeconfig{n or ''}" for n in range(len(stores))]
         self.kubeconfig = self.kubeconfigs[0]
@@ -52,6 +54,7 @@ class ControlPlane:
                 free_port(),
                 f"--kubeconfig={self.kubeconfig}",
                 "--leader-elect=false",
+                f"--node-monitor-grace-period={node_timeout}",
                 f"--service-account-private-key-file={accounts}",
                 f"--root-ca-file={certificates}/kube-apiserver/apiserver.crt",
                 *_UNLIMITED,

@@ -27,7 +27,7 @@ def summary_rows(text: str) -> list[str]:
 def clients_section(speed: float) -> Section:
     def run(speed: float) -> clients.Run:
         load = Load(3000, 30 / speed, 50 / speed, 0, "application/json", 20 / speed, 1, 1)
-        return clients.Run([load, load], load, load, 800 / speed)
+        return clients.Run([load, load], [load], [load], 800 / speed)
 
     return clients.section(BENCH, run(1), run(speed), run(2))
 
@@ -96,11 +96,14 @@ def test_reads_scale_until_the_shared_part_needs_a_core() -> None:
     ]
 
 
-def test_each_load_counts_with_its_own_median_round() -> None:
-    def run(seconds: float, p50_ms: float, memory_mib: float) -> clients.Run:
-        load = Load(100, seconds, p50_ms, 0, "", 0, 0, 0)
-        return clients.Run([load], load, load, memory_mib)
+def test_a_drift_that_all_control_planes_share_does_not_change_the_ratios() -> None:
+    def run(*seconds: float) -> clients.Run:
+        loads = [Load(1000, turn_s, 1, 0, "", 1, 1, 1) for turn_s in seconds]
+        return clients.Run(loads, loads, loads, 100)
 
-    median = clients.median_run([run(1, 20, 300), run(2, 30, 100), run(4, 10, 200)])
-    assert (median.pod_rate, median.config_maps.rate) == (50, 50)
-    assert (median.deployments.p50_ms, median.memory_mib) == (20, 200)
+    lines = clients.section(BENCH, run(8, 32), run(2, 8), run(2, 32)).lines
+    assert [line for line in lines if line.startswith("| pods per second")] == [
+        ("| pods per second | 62.5 | 250 | **4.00x** | >= 4x: met "
+        "| 125 | **2.00x** | >= 3x: **missed** |"),
+        "| pods per second | 4.00x to 4.00x | 1.00x to 4.00x |",
+    ]

@@ -80,6 +80,11 @@ class Cluster:
         self.nodes.request_result()
         return self.nodes.read_result()
 
+    def set_paused(self, *, is_paused: bool) -> None:
+        """Stop or resume the nodes' lease renewals."""
+        self.nodes.request_result("pause" if is_paused else "resume")
+        self.nodes.read_result()
+
 
 @contextmanager
 def cluster(plane: Plane, nodes: int) -> Iterator[Cluster]:

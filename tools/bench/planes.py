@@ -96,7 +96,7 @@ def decube(directory: Path, **settings: str) -> Iterator[Plane]:
 
 
 @contextmanager
-def decube_on_etcd(directory: Path) -> Iterator[Plane]:
+def decube_on_etcd(directory: Path, **settings: str) -> Iterator[Plane]:
     """Run a new server with the backend `cluster`, whose only member is its own etcd."""
     manager = directory / "data" / "cluster" / "manager"
     try:
@@ -105,6 +105,7 @@ def decube_on_etcd(directory: Path) -> Iterator[Plane]:
             DECUBE_STORE_BACKEND="cluster",
             DECUBE_NODE_PEER_ADDRESSES=f"127.0.0.1:{free_peer_port()}",
             DECUBE_CLUSTER_ETCD_BINARY=str(PEERS / "server"),
+            **settings,
         ) as plane:
             etcd = etcd_of_manager(manager)
             yield Plane(plane.kubeconfig, [*plane.pids, etcd], [etcd])
@@ -152,10 +153,10 @@ def decube_standby(directory: Path) -> Iterator[Plane]:
 
 
 @contextmanager
-def kubernetes(directory: Path) -> Iterator[Plane]:
+def kubernetes(directory: Path, **options: str) -> Iterator[Plane]:
     """Run a new real control plane with its etcd."""
     directory.mkdir(parents=True)
-    with ControlPlane(directory) as plane:
+    with ControlPlane(directory, **options) as plane:
         yield Plane(plane.kubeconfig, plane.pids)
 
 

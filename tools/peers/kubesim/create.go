@@ -12,8 +12,9 @@ import (
 
 // createCommand lets each client create ConfigMaps of 256 bytes, one after another.
 func createCommand(ctx context.Context, arguments []string) error {
-	const namespace = "bench-create"
 	flags, keep := newLoadFlags("create")
+	var namespace string
+	flags.StringVar(&namespace, "namespace", "bench-create", "namespace to create for the ConfigMaps")
 	count := flags.Int("clients", 32, "number of connections, each with one request at a time")
 	duration := flags.Duration("for", 10*time.Second, "duration of the load")
 	_ = flags.Parse(arguments)

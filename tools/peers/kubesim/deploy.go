@@ -11,11 +11,11 @@ import (
 	"k8s.io/client-go/kubernetes"
 )
 
-const deployNamespace = "bench-deploy"
-
 // deployCommand times Deployments of one replica, each from its request until a watch has seen its pod run.
 func deployCommand(ctx context.Context, arguments []string) error {
 	flags, keep := newLoadFlags("deploy")
+	var namespace string
+	flags.StringVar(&namespace, "namespace", "bench-deploy", "namespace to create for the Deployments")
 	times := flags.Int("times", 10, "number of Deployments, one at a time")
 	_ = flags.Parse(arguments)
 	s, err := connect(ctx)
@@ -24,13 +24,13 @@ func deployCommand(ctx context.Context, arguments []string) error {
 	}
 	clients := s.clients(len(s.configs))
 	client := clients[0]
-	if err := ensureNamespaceForPods(ctx, client, deployNamespace); err != nil {
+	if err := ensureNamespaceForPods(ctx, client, namespace); err != nil {
 		return err
 	}
 	var starts recorder
 	begun := begin()
 	for i := range *times {
-		if err := deploy(ctx, clients[i%len(clients)], fmt.Sprintf("one-%d", i), &starts); err != nil {
+		if err := deploy(ctx, clients[i%len(clients)], namespace, fmt.Sprintf("one-%d", i), &starts); err != nil {
 			return err
 		}
 	}
@@ -38,11 +38,11 @@ func deployCommand(ctx context.Context, arguments []string) error {
 	if *keep {
 		return nil
 	}
-	return deleteNamespace(ctx, client, deployNamespace)
+	return deleteNamespace(ctx, client, namespace)
 }
 
-func deploy(ctx context.Context, client *kubernetes.Clientset, app string, starts *recorder) error {
-	watcher, err := client.CoreV1().Pods(deployNamespace).Watch(ctx, metav1.ListOptions{LabelSelector: "app=" + app})
+func deploy(ctx context.Context, client *kubernetes.Clientset, namespace, app string, starts *recorder) error {
+	watcher, err := client.CoreV1().Pods(namespace).Watch(ctx, metav1.ListOptions{LabelSelector: "app=" + app})
 	if err != nil {
 		return err
 	}
@@ -55,7 +55,7 @@ func deploy(ctx context.Context, client *kubernetes.Clientset, app string, start
 		},
 	}
 	sent := time.Now()
-	if _, err := client.AppsV1().Deployments(deployNamespace).Create(ctx, deployment, metav1.CreateOptions{}); err != nil {
+	if _, err := client.AppsV1().Deployments(namespace).Create(ctx, deployment, metav1.CreateOptions{}); err != nil {
 		return err
 	}
 	for late := time.After(time.Minute); ; {

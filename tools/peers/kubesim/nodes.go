@@ -32,6 +32,7 @@ type fleet struct {
 	podAddresses       atomic.Uint32
 	renewals, statuses recorder
 	failures           atomic.Int64
+	isPaused           atomic.Bool
 }
 
 // Writes is the output of the nodes: their writes since the previous output.
@@ -43,7 +44,7 @@ type Writes struct {
 }
 
 // nodesCommand registers nodes, prints "ready", and runs them until its input is closed. For each
-// line of input it prints their Writes.
+// line of input it prints their Writes. After the line "pause", they renew no leases until the next.
 func nodesCommand(ctx context.Context, arguments []string) error {
 	flags := flag.NewFlagSet("kubesim nodes", flag.ExitOnError)
 	count := flags.Int("count", 100, "number of nodes")
@@ -63,6 +64,7 @@ func nodesCommand(ctx context.Context, arguments []string) error {
 	go f.runPods(ctx)
 	go f.renewLeases(ctx)
 	for input := bufio.NewScanner(os.Stdin); input.Scan(); {
+		f.isPaused.Store(input.Text() == "pause")
 		report(Writes{f.renewals.take(), f.statuses.take(), f.failures.Swap(0), time.Since(begun).Seconds()})
 		begun = time.Now()
 	}
@@ -142,6 +144,9 @@ func (f *fleet) renewLeases(ctx context.Context) {
 	begun, done := time.Now(), 0
 	for range time.Tick(max(renewInterval/time.Duration(f.count), time.Millisecond)) {
 		for due := int(time.Since(begun) * time.Duration(f.count) / renewInterval); done < due; done++ {
+			if f.isPaused.Load() {
+				continue
+			}
 			slots <- struct{}{}
 			go func(i int) {
 				defer func() { <-slots }()
