@@ -20,13 +20,17 @@ from decube.parts.orchestrator.controllers.garbage_collector import controller a
 from decube.parts.orchestrator.model.conditions import find_condition
 from decube.parts.orchestrator.model.kinds import CONFIG_MAPS, CUSTOM_RESOURCE_DEFINITIONS
 from decube.parts.orchestrator.model.metadata import new_controller_reference
+from decube.parts.orchestrator.registry.cache import watch_caches
 from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
-from decube.store.types import KeyRange, RangeRequest, Revision
+from decube.store.types import KeyRange, RangeRequest, RangeResult, Revision
+from decube.store.wrappers import DelegatingStore
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
     from tests.support.orchestrator.controllers import Json
+
+    from decube.store.protocol import Store
 
 DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 ROUTES = "/apis/example.com/v1/routes"
@@ -247,6 +251,43 @@ async def test_a_watch_ends_after_the_deletions_of_its_definition(api: OwnApi) -
     await api.send(Request("PATCH", path, {"metadata": {"finalizers": None}}, MERGE))
     async with asyncio.timeout(30):
         assert [b"DELETED" in event async for event in events] == [True]
+
+
+class _StoreWithHeldRoutes(DelegatingStore):
+    """Reads routes only after `is_open` is set."""
+
+    def __init__(self, store: Store) -> None:
+        super().__init__(store)
+        self.is_holding, self.is_open = asyncio.Event(), asyncio.Event()
+
+    async def range(self, request: RangeRequest) -> RangeResult:
+        if request.range.key.startswith(b"/decube/kubernetes/example.com/"):
+            self.is_holding.set()
+            await self.is_open.wait()
+        return await self._store.range(request)
+
+
+@pytest.mark.parametrize("sweep_count", [0, 2])
+async def test_a_watch_ends_if_its_definition_is_deleted_while_it_starts(
+    sweep_count: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """It went on for a minute or, if its cache was stopped before it had loaded, forever."""
+    monkeypatch.setattr(watch_caches, "_SYNC_WAIT_S_MAX", 0)
+    async with embedded() as opened, asyncio.timeout(30):
+        api = OwnApi(store := _StoreWithHeldRoutes(opened))
+        await api.start()
+        await establish(api, definition("example.com"))
+        path = f"{DEFINITIONS}/routes.example.com"
+        watch = asyncio.create_task(api.watch(ROUTES))
+        await store.is_holding.wait()
+        await api.send(Request("DELETE", path))
+        await api.send(Request("PATCH", path, {"metadata": {"finalizers": None}}, MERGE))
+        deleted = Revision(await api.registry.current_store_revision())
+        await api.watch_caches.definitions.wait_for_revision(deleted)
+        for _ in range(sweep_count):
+            api.watch_caches.sweep()
+        store.is_open.set()
+        assert [event async for event in await watch] == [b""]
 
 
 async def test_the_cache_of_a_version_stops_once_it_is_unserved_and_unused(api: OwnApi) -> None:

@@ -59,7 +59,11 @@ if TYPE_CHECKING:
     )
     from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.cache.listers import ObjectLister
-    from decube.parts.orchestrator.registry.cache.watch_cache import WatchCache, WatchEvent
+    from decube.parts.orchestrator.registry.cache.watch_cache import (
+        CacheWatcher,
+        WatchCache,
+        WatchEvent,
+    )
     from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
     from decube.parts.orchestrator.registry.storage.node_leases import NodeLeaseStore
 
@@ -185,9 +189,7 @@ class ReadHandler:
         try:
             await self._reject_watch_before_min_resource_version(watch_cache, query, revision)
             await self._reject_far_future_resource_version(watch_cache, revision)
-            subscription = await watch_cache.subscribe(
-                target.namespace, encoder.selection, revision
-            )
+            subscription = await self._subscribe(watch_cache, target, encoder.selection, revision)
         except StatusError as error:
             return encoder.streaming_response(_single_chunk_stream(encoder.encode_error(error)))
         request.cleanup_callbacks.callback(
@@ -221,6 +223,19 @@ class ReadHandler:
                     yield encoder.encode_bookmark(reached)
 
         return encoder.streaming_response(events())
+
+    async def _subscribe(
+        self,
+        watch_cache: WatchCache,
+        target: ResourceRequest,
+        selection: SelectionPredicate,
+        revision: int,
+    ) -> CacheWatcher:
+        """Subscribe to a watch cache. The watch ends at once if its CRD has changed meanwhile."""
+        subscription = await watch_cache.subscribe(target.namespace, selection, revision)
+        if self._watch_caches.is_watch_outdated(target.kind):
+            subscription.drain()
+        return subscription
 
     async def _start_revision_and_initial_events(
         self, target: ResourceRequest, query: QueryParameters, encoder: _WatchEncoder

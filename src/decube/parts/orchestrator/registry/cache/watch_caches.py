@@ -113,6 +113,8 @@ class WatchCacheManager:
             kind = watch_cache.kind
             if kind.custom is None or _cache_key(kind) in served or watch_cache.watchers():
                 continue
+            if not watch_cache.has_synced:  # A request that waits for the load would never end.
+                continue
             # A request may still use the cache. `for_kind` puts it back.
             if self._by_kind.pop(kind, None) is None:
                 del self._caches[_cache_key(kind)]
