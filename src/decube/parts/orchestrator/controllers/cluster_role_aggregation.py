@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 from typing_extensions import override
 
+from decube.model.selector import LabelSelector, Selector
 from decube.parts.orchestrator.controllers.runtime.controller import Controller
 from decube.parts.orchestrator.controllers.runtime.indexes import ObjectIndex
 from decube.parts.orchestrator.controllers.runtime.plan import ReconcilePlan, plan_update
@@ -25,21 +26,35 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.metadata import ObjectKey
 
 
+class _AggregationRule(msgspec.Struct, frozen=True, rename="camel"):
+    cluster_role_selectors: tuple[LabelSelector, ...] | None = None
+
+
 class _PartialClusterRole(msgspec.Struct, rename="camel"):
-    aggregation_rule: msgspec.Raw = msgspec.Raw(b"")
+    aggregation_rule: _AggregationRule = _AggregationRule()
 
 
 _AGGREGATION_RULE: Final = new_partial_object_decoder(_PartialClusterRole)
-_ROLES_BY_IS_AGGREGATED: Final = ObjectIndex(
-    CLUSTER_ROLES,
-    lambda role: [bool(role.decode_selected_fields(_AGGREGATION_RULE).aggregation_rule)],
-)
+
+
+def _selectors_of(role: CachedObject[ClusterRole]) -> list[Selector]:
+    rule = role.decode_selected_fields(_AGGREGATION_RULE).aggregation_rule
+    return [source.selector() for source in rule.cluster_role_selectors or ()]
+
+
+_ROLES_BY_SELECTOR: Final = ObjectIndex(CLUSTER_ROLES, _selectors_of)
 
 
 def _map_to_aggregated_cluster_roles(
-    _: CachedObject[ClusterRole], snapshot: CacheSnapshot
+    changed: CachedObject[ClusterRole], snapshot: CacheSnapshot
 ) -> list[ObjectKey]:
-    return _ROLES_BY_IS_AGGREGATED.find_keys(snapshot, value=True)
+    """Map a role to itself and to the roles that select it, directly or through others."""
+    roles, selectors = [changed], list(_ROLES_BY_SELECTOR.count_by_value(snapshot))
+    for role in roles:  # The list grows.
+        for selector in [selector for selector in selectors if selector.matches(role.labels)]:
+            selectors.remove(selector)  # Roles can select each other.
+            roles += _ROLES_BY_SELECTOR.find(snapshot, selector)
+    return [role.key for role in roles]
 
 
 class ClusterRoleAggregationController(Controller[ClusterRole]):
