@@ -174,6 +174,7 @@ def test_status_is_unhealthy_while_etcd_is_down(tmp_path: Path, etcd: EtcdProces
         assert cli("status").returncode == 0
         etcd.kill()
         wait_until(lambda: "StoreUnavailable" in get(server, "/api/v1/problems").text, "it is seen")
+        assert get(server, "/api/v1/problems?source=certificates").json()["problems"] == []
         done = cli("status", "-o", "json")
         health = json.loads(done.stdout)["health"]
         assert (done.returncode, health["status"]) == (7, "unhealthy")

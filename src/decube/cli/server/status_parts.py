@@ -17,7 +17,14 @@ from decube.client.local_token import as_owner
 from decube.client.rest import RestClient
 from decube.client.routes import ACCESS, EXECUTORS, PROBLEMS, SNAPSHOTS
 from decube.kit.clock import SystemClock
-from decube.kit.errors import DecubeError, Denied, NotFound, Unauthenticated, Unimplemented
+from decube.kit.errors import (
+    DecubeError,
+    Denied,
+    NotFound,
+    Unauthenticated,
+    Unavailable,
+    Unimplemented,
+)
 
 NodeInfo = Mapping[str, Any]
 """The response of `GET /node/info`."""
@@ -190,14 +197,20 @@ def read_parts(client: RestClient, node: NodeInfo) -> dict[str, PartState]:
 
 
 def read_etcd_outage(client: RestClient, node: NodeInfo) -> str:
-    """Return why an external etcd is unavailable, or "". `/health` does not check it."""
-    # A timeout must not pass for health.
-    with suppress(Denied, Unauthenticated, Unimplemented, NotFound):
-        if not node.get("engine") and client.call("GET", ACCESS)["backend"] == "etcd":
-            for problem in client.call("GET", PROBLEMS)["problems"]:
-                if problem["reason"] == "StoreUnavailable":
-                    return str(problem["message"])
-    return ""
+    """Return why an external etcd is unavailable or the server does not tell, or "".
+
+    `/health` does not check it. Only a server with such an etcd has the problem source `store`.
+    """
+    if node.get("engine"):
+        return ""
+    try:
+        problems = client.call("GET", PROBLEMS, query={"source": "store"})["problems"]
+    except (Denied, Unauthenticated, Unimplemented, NotFound):
+        return ""
+    except Unavailable as error:  # A timeout must not pass for health.
+        return f"cannot check the store: {error.message}"
+    outages = (problem for problem in problems if problem["reason"] == "StoreUnavailable")
+    return next((str(problem["message"]) for problem in outages), "")
 
 
 def _read_in_threads(read: Callable[[_ReadPart], PartState | None]) -> dict[str, PartState | None]:

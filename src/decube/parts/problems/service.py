@@ -40,11 +40,17 @@ class ProblemQuery:
     limit: int = 0
     resource: str = ""
     namespace: str = ""
+    source: str = ""
 
     def __post_init__(self) -> None:
         """Validate the limit."""
         if self.limit > LIMIT_MAX:
             raise Invalid(f"limit {self.limit} is not 1 to {LIMIT_MAX}", field="limit")
+
+    def selects(self, source: AnyProblemSource) -> bool:
+        """Return whether a source has to be evaluated."""
+        has_resource = not self.resource or isinstance(source, PerUserProblemSource)
+        return has_resource and self.source in ("", source.name)
 
     def matches(self, problem: Problem) -> bool:
         """Return whether a problem is in the namespace. A failed check concerns all of them."""
@@ -76,11 +82,7 @@ class Problems:
 
     async def list(self, user: User, query: ProblemQuery) -> ProblemList:
         """Return the first problems, and the totals. Raises `Unavailable`."""
-        asked = [
-            source
-            for source in self._sources
-            if not query.resource or isinstance(source, PerUserProblemSource)
-        ]
+        asked = [source for source in self._sources if query.selects(source)]
         visible = [source for source in asked if self._may_read(user, source)]
         results = await asyncio.gather(
             *(self._problems_of(source, user, query.resource) for source in visible)

@@ -61,6 +61,20 @@ async def test_a_failing_source_is_a_problem_in_every_namespace(
     assert (failure.reason, failure.message.endswith(cause)) == ("CheckFailed", True)
 
 
+async def test_a_query_for_one_source_evaluates_no_other() -> None:
+    calls = []
+
+    async def find() -> list[Problem]:
+        calls.append("other")
+        return []
+
+    other = ProblemSource(name="other", find=find, permission=READ)
+    problems = Problems([other, source_of(a_problem("a"))], OpenGuard(), ManualClock())
+    (problem,) = (await problems.list(OWNER, ProblemQuery(source="things"))).problems
+    assert (problem.name, calls) == ("a", [])
+    assert not (await problems.list(OWNER, ProblemQuery(source="absent"))).problems
+
+
 async def test_a_hanging_source_delays_a_response_only_briefly() -> None:
     clock = ManualClock()
     hanging = ProblemSource(name="slow", find=asyncio.Future, permission=READ)

@@ -26,6 +26,9 @@ Resource = Annotated[
     ),
 ]
 Namespace = Annotated[str, Query("Only objects in this namespace.", strip=True)]
+Source = Annotated[
+    str, Query("Only this source; the others are not evaluated.", example="store", strip=True)
+]
 
 
 class ProblemRoutes:
@@ -43,6 +46,7 @@ class ProblemRoutes:
         limit: ProblemLimit = 0,
         resource: Resource = "",
         namespace: Namespace = "",
+        source: Source = "",
     ) -> ProblemList:
         """List what needs attention, errors first.
 
@@ -50,7 +54,8 @@ class ProblemRoutes:
         cannot be checked has a problem with the reason `CheckFailed`. Results can be half a minute
         old.
         """
-        return await self._problems.list(user_of(scope), ProblemQuery(limit, resource, namespace))
+        query = ProblemQuery(limit, resource, namespace, source)
+        return await self._problems.list(user_of(scope), query)
 
     @get(
         f"{PROBLEMS}/watch",
@@ -64,11 +69,12 @@ class ProblemRoutes:
         limit: ProblemLimit = 0,
         resource: Resource = "",
         namespace: Namespace = "",
+        source: Source = "",
     ) -> ASGIApp:
         """Follow what needs attention.
 
         An endless stream of JSON lines. Each is the whole list: at once, after each change, and at
         least twice a minute.
         """
-        lists = self._problems.watch(user_of(scope), ProblemQuery(limit, resource, namespace))
-        return json_lines_response(self._streams, lists)
+        query = ProblemQuery(limit, resource, namespace, source)
+        return json_lines_response(self._streams, self._problems.watch(user_of(scope), query))
