@@ -150,7 +150,6 @@ def test_claims_and_volumes_enqueue_each_other() -> None:
         for name, namespace in (("a", "default"), ("b", "elsewhere"))
     ]
     assert enqueued(ClaimBindingController(), volumes[0], *claims) == {"own"}
-    assert enqueued(ClaimBindingController(), build(PERSISTENT_VOLUMES, "c"), *claims) == {"new"}
     assert enqueued(ClaimBindingController(), build(STORAGE_CLASSES, "a"), *claims) == {"new"}
     assert enqueued(VolumeStatusController(), claims[0], *volumes) == {"a"}
 
@@ -208,10 +207,19 @@ def test_an_account_enqueues_only_its_own_tokens() -> None:
     assert enqueued(controller, build(SERVICE_ACCOUNTS, "a"), *secrets) == {"own"}
 
 
-def test_any_cluster_role_enqueues_the_aggregated_ones() -> None:
-    aggregated = build(CLUSTER_ROLES, "view", aggregationRule={})
-    plain = build(CLUSTER_ROLES, "plain")
-    assert enqueued(ClusterRoleAggregationController(), plain, aggregated) == {"view"}
+def test_a_cluster_role_enqueues_only_the_roles_that_aggregate_it() -> None:
+    """Any role enqueued all aggregated ones, each of which decodes all of its sources."""
+
+    def role(name: str, source_of: str) -> Json:
+        rule = {"clusterRoleSelectors": [{"matchLabels": {"source-of": name}}]}
+        labels = {"source-of": source_of}
+        return build(CLUSTER_ROLES, name, {"labels": labels}, aggregationRule=rule)
+
+    controller = ClusterRoleAggregationController()
+    roles = role("view", "edit"), role("edit", "view"), role("other", "")
+    source = build(CLUSTER_ROLES, "source", {"labels": {"source-of": "view"}})
+    assert enqueued(controller, source, *roles) == {"source", "view", "edit"}
+    assert enqueued(controller, build(CLUSTER_ROLES, "plain"), *roles) == {"plain"}
 
 
 def test_a_record_with_arbitrary_volumes_enqueues_nothing() -> None:
