@@ -30,6 +30,7 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
 )
 from decube.parts.orchestrator.controllers.runtime.watches import Watch
 from decube.parts.orchestrator.controllers.volumes.matching import (
+    WaitingClaims,
     find_available_volume,
     find_prebound_volume,
     is_volume_prebound_to_claim,
@@ -96,36 +97,38 @@ _PROVISIONER_ANNOTATIONS: Final = (
 _VOLUME_FIELDS: Final = ("accessModes", "capacity", "currentVolumeAttributesClassName")
 
 
-def _map_volume_to_claims(
-    volume: CachedObject[PersistentVolume], snapshot: CacheSnapshot
-) -> Iterable[ObjectKey]:
-    """Map a PV to the PVCs that name it, and to its `claimRef` or else all unbound PVCs."""
-    yield from CLAIMS_BY_VOLUME_NAME.find_keys(snapshot, volume.name)
-    claim_key = claim_ref_namespace_and_name(volume)
-    yield from [claim_key] if any(claim_key) else map_to_unbound_claims(volume, snapshot)
-
-
 class ClaimBindingController(Controller[PersistentVolumeClaim]):
     """Binds a PersistentVolumeClaim to a matching volume, or asks a provisioner for one."""
 
     name = "persistentvolume-binder-controller"
     event_source = _EVENT_SOURCE
     kind = PERSISTENT_VOLUME_CLAIMS
-    watches = (
-        Watch(PERSISTENT_VOLUMES, _map_volume_to_claims),
-        Watch(STORAGE_CLASSES, map_to_unbound_claims),
-    )
 
     def __init__(self) -> None:
+        self.watches = (
+            Watch(PERSISTENT_VOLUMES, self._map_volume_to_claims),
+            Watch(STORAGE_CLASSES, map_to_unbound_claims),
+        )
+        self._waiting = WaitingClaims()
         # By unbound claim: the volume that it tried last, and the delay after that try.
         self._last_tries: dict[ObjectKey, tuple[str, float]] = {}
 
+    def _map_volume_to_claims(
+        self, volume: CachedObject[PersistentVolume], snapshot: CacheSnapshot
+    ) -> Iterable[ObjectKey]:
+        """Map a PV to the PVCs that name it, and to its `claimRef` or else to waiting PVCs."""
+        yield from CLAIMS_BY_VOLUME_NAME.find_keys(snapshot, volume.name)
+        claim_key = claim_ref_namespace_and_name(volume)
+        yield from [claim_key] if any(claim_key) else self._waiting.pop_for_volume(volume)
+
     @override
     def drop_state_of_deleted_object(self, key: ObjectKey) -> None:
+        self._waiting.discard(key)
         self._last_tries.pop(key, None)
 
     @override
     def plan(self, claim: PersistentVolumeClaim, snapshot: CacheSnapshot) -> ReconcilePlan:
+        self._waiting.discard(key_of(claim))
         last_try = self._last_tries.pop(key_of(claim), None)
         volume_name = claim["spec"].get("volumeName", "")
         volume = snapshot.get(PERSISTENT_VOLUMES, "", volume_name) if volume_name else None
@@ -147,12 +150,14 @@ class ClaimBindingController(Controller[PersistentVolumeClaim]):
         class_name = storage_class_of(claim)
         storage_class = snapshot.get(STORAGE_CLASSES, "", class_name) if class_name else None
         volume = find_prebound_volume(claim, snapshot)
-        if volume is None and not is_wait_for_first_consumer(
-            storage_class
-        ):  # otherwise the scheduler chooses
-            volume = find_available_volume(claim, snapshot)
-        if volume is None:
+        if volume is None and is_wait_for_first_consumer(storage_class):  # The scheduler chooses.
             return _plan_default_class_or_provisioning(claim, storage_class, snapshot)
+        volume = volume or find_available_volume(claim, snapshot)
+        if volume is None:
+            self._waiting.add(claim)
+            plan = _plan_default_class_or_provisioning(claim, storage_class, snapshot)
+            plan.requeue_after_s = _RETRY_S_MAX  # A volume may wake a claim that never takes it.
+            return plan
         # If another claim gets the volume first, no event names this one. The same volume again
         # can mean that a webhook undoes the write.
         delay_s = _LOST_RACE_RETRY_S

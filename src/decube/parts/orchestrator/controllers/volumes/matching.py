@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, NamedTuple
 from zlib import crc32
 
-from decube.model.selector import read_selector
+from decube.model.selector import Selector, read_selector
 from decube.parts.orchestrator.controllers.runtime.indexes import ObjectIndex
 from decube.parts.orchestrator.controllers.volumes.references import VOLUMES_BY_CLAIM
 from decube.parts.orchestrator.model.kinds import PERSISTENT_VOLUMES
@@ -16,6 +16,7 @@ from decube.parts.orchestrator.model.volumes import storage_class_of
 if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, CacheSnapshot
     from decube.parts.orchestrator.model.api import PersistentVolume, PersistentVolumeClaim
+    from decube.parts.orchestrator.model.metadata import ObjectKey
 
 
 def find_prebound_volume(
@@ -29,7 +30,7 @@ def find_prebound_volume(
         if is_terminating(volume) or not is_volume_prebound_to_claim(volume, claim):
             continue
         offer = _pv_matching_fields(volume)._replace(storage_class=storage_class_of(claim))
-        if not offer.mismatch_reason(claim):
+        if not offer.mismatch_reason(_requested_fields(claim)):
             return volume
     return None
 
@@ -41,10 +42,10 @@ def find_available_volume(
 
     The claim's uid picks among equal volumes, so that concurrent claims rarely compete for one.
     """
-    selector = read_selector(claim["spec"].get("selector") or {})
+    requested, selector = _requested_fields(claim), _selector_of(claim)
     offers = _AVAILABLE_VOLUMES.count_by_value(snapshot)
     for offer in sorted(offers, key=lambda offer: (len(offer.access_modes), offer.nanobytes)):
-        if offer.mismatch_reason(claim):
+        if offer.mismatch_reason(requested):
             continue
         equal = _AVAILABLE_VOLUMES.find(snapshot, offer)
         if selected := [volume for volume in equal if selector.matches(volume.labels)]:
@@ -68,7 +69,44 @@ def volume_mismatch_reason(volume: PersistentVolume, claim: PersistentVolumeClai
     """Return why a PV does not satisfy a PVC, or "" if it does. Like `checkVolumeSatisfyClaim`."""
     if is_terminating(volume):
         return f'the volume is marked for deletion "{name_of(volume)}"'
-    return _pv_matching_fields(volume).mismatch_reason(claim)
+    return _pv_matching_fields(volume).mismatch_reason(_requested_fields(claim))
+
+
+class WaitingClaims:
+    """The claims that have found no available volume, grouped by what they request.
+
+    Claims with equal requests are interchangeable. So a volume wakes only one of each group that it
+    satisfies; waking all would make binding N claims take N² reconciliations.
+    """
+
+    def __init__(self) -> None:
+        self._requests: dict[ObjectKey, _ClaimRequest] = {}
+        self._groups: dict[_ClaimRequest, dict[ObjectKey, None]] = {}
+
+    def add(self, claim: PersistentVolumeClaim) -> None:
+        """Add a claim that is not waiting yet."""
+        request = self._requests[key_of(claim)] = _requested_fields(claim), _selector_of(claim)
+        self._groups.setdefault(request, {})[key_of(claim)] = None
+
+    def discard(self, key: ObjectKey) -> None:
+        """Remove a claim if it is waiting."""
+        if request := self._requests.pop(key, None):
+            del self._groups[request][key]
+            if not self._groups[request]:
+                del self._groups[request]
+
+    def pop_for_volume(self, volume: CachedObject[PersistentVolume]) -> list[ObjectKey]:
+        """Remove and return the first claim of each group that an available volume satisfies."""
+        labels = volume.labels
+        keys = [
+            next(iter(group))
+            for offer in _index_available_pv_by_matching_fields(volume)
+            for (requested, selector), group in self._groups.items()
+            if selector.matches(labels) and not offer.mismatch_reason(requested)
+        ]
+        for key in keys:
+            self.discard(key)
+        return keys
 
 
 class _PvMatchingFields(NamedTuple):
@@ -80,19 +118,35 @@ class _PvMatchingFields(NamedTuple):
     volume_mode: str
     access_modes: frozenset[str]
 
-    def mismatch_reason(self, claim: PersistentVolumeClaim) -> str:
-        spec = claim["spec"]
-        requested_size = parse_quantity(spec["resources"]["requests"]["storage"]).nano
+    def mismatch_reason(self, requested: _PvMatchingFields) -> str:
         mismatches = {
-            "requested PV is too small": self.nanobytes < requested_size,
-            "storageClassName does not match": self.storage_class != storage_class_of(claim),
+            "requested PV is too small": self.nanobytes < requested.nanobytes,
+            "storageClassName does not match": self.storage_class != requested.storage_class,
             "volumeAttributesClassName does not match": (
-                self.attributes_class != spec.get("volumeAttributesClassName", "")
+                self.attributes_class != requested.attributes_class
             ),
-            "incompatible volumeMode": self.volume_mode != spec["volumeMode"],
-            "incompatible accessMode": not self.access_modes.issuperset(spec["accessModes"]),
+            "incompatible volumeMode": self.volume_mode != requested.volume_mode,
+            "incompatible accessMode": not self.access_modes.issuperset(requested.access_modes),
         }
         return next((message for message, applies in mismatches.items() if applies), "")
+
+
+_ClaimRequest = tuple[_PvMatchingFields, Selector]
+
+
+def _selector_of(claim: PersistentVolumeClaim) -> Selector:
+    return read_selector(claim["spec"].get("selector") or {})
+
+
+def _requested_fields(claim: PersistentVolumeClaim) -> _PvMatchingFields:
+    spec = claim["spec"]
+    return _PvMatchingFields(
+        parse_quantity(spec["resources"]["requests"]["storage"]).nano,
+        storage_class_of(claim),
+        spec.get("volumeAttributesClassName", ""),
+        spec["volumeMode"],
+        frozenset(spec["accessModes"]),
+    )
 
 
 def _pv_matching_fields(volume: PersistentVolume) -> _PvMatchingFields:

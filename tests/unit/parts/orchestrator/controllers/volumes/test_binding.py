@@ -13,6 +13,7 @@ from decube.parts.orchestrator.controllers.volumes.binding import (
     ClaimBindingController,
     VolumeStatusController,
 )
+from decube.parts.orchestrator.model.kinds import PERSISTENT_VOLUMES
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 
@@ -178,6 +179,53 @@ def test_concurrent_claims_spread_over_equal_volumes() -> None:
     assert plan(claims[0], *volumes).requeue_after_s is not None
     found = settle(*claims, *volumes)
     assert len({found[name]["spec"]["volumeName"] for name in names}) == len(names)
+
+
+def waiting(**claims: Json) -> ClaimBindingController:
+    """Return a controller that has found no volume for these claims."""
+    controller = ClaimBindingController()
+    for name, item in claims.items():
+        item["metadata"]["name"] = name
+        assert not controller.plan(item, snapshot_of(NOW, item)).steps
+    return controller
+
+
+def woken(controller: ClaimBindingController, changed: Json, *claims: Json) -> list[str]:
+    """Return the names of the claims that an event of a volume enqueues."""
+    snapshot = snapshot_of(NOW, changed, *claims)
+    (event,) = snapshot.list_undecoded_objects(PERSISTENT_VOLUMES)
+    (watch,) = (watch for watch in controller.watches if watch.kind is PERSISTENT_VOLUMES)
+    return [name for _, name in watch.keys(event, snapshot)]
+
+
+def test_a_free_volume_wakes_one_claim_for_each_request_that_it_satisfies() -> None:
+    """It woke all unbound claims, so that binding N claims took N² reconciliations."""
+    claims = {
+        "first": claim(),
+        "deleted": claim(),
+        "second": claim(),
+        "large": claim(resources={"requests": {"storage": "5Gi"}}),
+        "selects-b": claim(selector={"matchLabels": {"name": "b"}}),
+        "other-class": claim(storageClassName="fast"),
+    }
+    controller = waiting(**claims)
+    controller.drop_state_of_deleted_object(("default", "deleted"))
+    pending = volume("a") | {"status": {"phase": "Pending"}}
+    events = (pending, volume("a"), volume("b", "5Gi"), volume("c"))
+    assert [woken(controller, event, *claims.values()) for event in events] == [
+        [],
+        ["first"],
+        ["second", "large", "selects-b"],
+        [],
+    ]
+
+
+def test_a_woken_claim_waits_again_if_the_volume_is_gone() -> None:
+    controller = waiting(data=claim())
+    assert woken(controller, volume("a"), claim()) == ["data"]
+    # The timer finds a volume whose event went to a claim that was then deleted.
+    assert controller.plan(claim(), snapshot_of(NOW, claim())).requeue_after_s == 15
+    assert woken(controller, volume("b"), claim()) == ["data"]
 
 
 def test_a_reserved_volume_may_have_another_class() -> None:
