@@ -25,6 +25,8 @@ from tests.support.replication.three_machines import (
 from tests.support.waiting import WAIT_S_MAX, wait_until
 from tools.servers import EtcdProcess, NodeProcess
 
+from decube.client.rest import RestClient
+from decube.client.routes import PROBLEMS
 from decube.config.sections.node import NodeSettings
 from decube.config.settings import Settings
 from decube.daemon.recovery.etcd_timeline import EtcdTimeline
@@ -173,8 +175,18 @@ async def test_a_restore_with_the_same_cluster_id_is_corrected_once(
             await store.close()
 
 
+def problems_of_the_store(directory: Path) -> list[tuple[str, str]]:
+    """Return the severities and reasons that the server in a directory lists for its etcd."""
+    with closing(RestClient(f"unix:{directory}/data/rest.sock", WAIT_S_MAX)) as client:
+        problems = client.call("GET", PROBLEMS, query={"source": "store"})["problems"]
+    return [(problem["severity"], problem["reason"]) for problem in problems]
+
+
 def test_neither_an_empty_nor_an_undetected_restore_opens_a_server(tmp_path: Path) -> None:
-    """An empty etcd turned access control off, and a backup brought revoked tokens back."""
+    """An empty etcd turned access control off, and a backup brought revoked tokens back.
+
+    The problem list did not show that the etcd was emptied.
+    """
     etcd = EtcdProcess(tmp_path)
     server = NodeProcess(
         tmp_path, DECUBE_STORE_BACKEND="etcd", DECUBE_STORE_ENDPOINTS=etcd.etcd_address
@@ -198,6 +210,8 @@ def test_neither_an_empty_nor_an_undetected_restore_opens_a_server(tmp_path: Pat
         etcd.ensure_started()
         wait_until(has_state, "access control is on in the new etcd")
         assert call_rest(f"http://{server.rest_address}/api/v1/pods", None)[0] in (401, 503)
+        emptied = [("error", "StoreEmptied")]
+        wait_until(lambda: problems_of_the_store(tmp_path) == emptied, "the loss is a problem")
 
         server.kill()
         restore_snapshot(etcd, backup, has_new_id=False)
@@ -207,7 +221,10 @@ def test_neither_an_empty_nor_an_undetected_restore_opens_a_server(tmp_path: Pat
 
 
 def test_the_snapshots_of_an_emptied_etcd_neither_revoke_nor_hide_others(tmp_path: Path) -> None:
-    """They have the same cluster id, and a lower or a higher revision."""
+    """They have the same cluster id, and a lower or a higher revision.
+
+    The problem list did not show that the etcd was restored.
+    """
     etcd = EtcdProcess(tmp_path)
     server = NodeProcess(
         tmp_path, DECUBE_STORE_BACKEND="etcd", DECUBE_STORE_ENDPOINTS=etcd.etcd_address
@@ -243,6 +260,8 @@ def test_the_snapshots_of_an_emptied_etcd_neither_revoke_nor_hide_others(tmp_pat
         wait_until(lambda: "old-0" in cli("jobs", "list").stdout, "the data is corrected")
         tokens = json.loads(run("access", "tokens", "list", "-o", "json"))["tokens"]
         assert [token["user"] for token in tokens] == ["ada"]
+        restored = [("warning", "StoreRestored")]
+        wait_until(lambda: problems_of_the_store(tmp_path) == restored, "the restore is a problem")
 
 
 async def test_the_first_read_of_a_restored_etcd_waits_for_its_recovery(tmp_path: Path) -> None:

@@ -36,3 +36,24 @@ def test_the_last_timeline(
     for timeline in timelines[:-1]:
         detector.observe(timeline, 10, has_jumped=False)
     assert detector.needs_recovery(timelines[-1], has_jumped=has_jumped) == is_restored
+
+
+@pytest.mark.parametrize(
+    ("timelines", "is_emptied"),
+    [
+        ([ABSENT, ABSENT, FIRST, FIRST], False),
+        ([FIRST, ABSENT], True),
+        ([FIRST, ABSENT, REFILLED], True),
+        ([CORRECTED, REFILLED], True),
+        ([FIRST, CORRECTED], False),
+        ([FIRST, REFILLED, FIRST], False),
+        ([FIRST, ABSENT, CORRECTED], False),
+    ],
+)
+def test_an_etcd_counts_as_emptied_until_it_is_restored(
+    timelines: list[Timeline], *, is_emptied: bool
+) -> None:
+    detector = RestoreDetector()
+    for timeline in timelines:
+        detector.observe(timeline, 10, has_jumped=False)
+    assert detector.is_emptied == is_emptied

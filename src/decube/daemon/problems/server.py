@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from decube.access.permissions import Permission
+from decube.daemon.problems.etcd import find_etcd_problems
 from decube.election.leadership import Leadership
 from decube.kit.clock import SystemClock
-from decube.kit.errors import Unavailable
 from decube.model.problems import (
     ALARM_STEP,
     FULL_STORE_STEP,
@@ -20,7 +19,6 @@ from decube.model.problems import (
     Problem,
 )
 from decube.serving.problem_source import ProblemSource
-from decube.store.revisions import read_current_revision
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
@@ -28,13 +26,12 @@ if TYPE_CHECKING:
 
     from decube.config.settings import Settings
     from decube.daemon.node_state import NodeState
+    from decube.daemon.recovery.etcd_timeline import EtcdTimeline
     from decube.serving.node_info import NodeInfoSource
     from decube.store.protocol import Store
 
 _QUOTA_WARNING_FRACTION: Final = 0.8
 _CERTIFICATES_INTERVAL_S: Final = 30.0
-_ETCD_RESPONSE_S_MAX: Final = 1.5
-"""Less than a request waits for its sources, so that the first response has the problem."""
 _LOG_STEP: Final = "fix what it names; the server's log has the details"
 _LEADER_WORK: Final = {"jobs": "jobs", "orchestrator": "controllers"}
 _PERMISSION: Final = Permission("get", "nodeinfo")
@@ -45,8 +42,9 @@ def server_problem_sources(
     store: Store,
     statistics: Callable[[], Mapping[str, int]] | None,
     data_directory: Path,
+    timeline: EtcdTimeline | None,
 ) -> list[ProblemSource]:
-    """Return the server's own sources. Only an embedded store has `statistics`."""
+    """Return the server's own sources. An embedded store has `statistics`, an etcd a `timeline`."""
 
     async def find_own() -> list[Problem]:
         problems = [*find_server_problems(node), *find_storage_problems(node.storage_problem)]
@@ -65,32 +63,10 @@ def server_problem_sources(
             interval_s=_CERTIFICATES_INTERVAL_S,
         ),
     ]
-    if node.settings.store.backend == "etcd":
-        sources.append(_etcd_problem_source(node, store))
+    if node.settings.store.backend == "etcd" and timeline is not None:
+        find = partial(find_etcd_problems, node, store, timeline)
+        sources.append(ProblemSource(name="store", find=find, permission=_PERMISSION))
     return sources
-
-
-def _etcd_problem_source(node: NodeState, etcd: Store) -> ProblemSource:
-    """Return the source `store`, which checks that an external etcd serves reads."""
-    endpoints = ", ".join(node.settings.store.endpoints)
-
-    async def find() -> list[Problem]:
-        with suppress(TimeoutError, Unavailable):
-            async with asyncio.timeout(_ETCD_RESPONSE_S_MAX):
-                await read_current_revision(etcd)
-            return []
-        problem = Problem(
-            kind="Server",
-            resource="nodeinfo",
-            name=node.node_info().node_id,
-            severity="error",
-            reason="StoreUnavailable",
-            message=f"etcd at {endpoints} is unreachable, overloaded or without a quorum",
-            next_step="run `etcdctl endpoint health` on this server's machine",
-        )
-        return [problem]
-
-    return ProblemSource(name="store", find=find, permission=_PERMISSION)
 
 
 def find_server_problems(server: NodeInfoSource) -> Iterator[Problem]:

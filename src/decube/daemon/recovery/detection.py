@@ -18,6 +18,8 @@ class RestoreDetector:
         self.timeline: Timeline | None = None
         self.seen_revision = 0
         """A revision that etcd is known to have reached, by a read or a write."""
+        self.is_emptied = False
+        """Whether the last rollback left nothing of the known timeline, and no restore followed."""
         self._read_revision = 0
         self._last_recorded: Timeline | None = None
 
@@ -37,6 +39,11 @@ class RestoreDetector:
         """Remember a read of the timeline. Return whether it shows a rollback."""
         known = self.timeline or timeline
         is_rollback = has_jumped or (bool(known.cluster_id) and known != timeline)
+        if timeline.rolled_back_at:
+            self.is_emptied = False
+        elif is_rollback:
+            # Another server may have recorded a new timeline already.
+            self.is_emptied = not timeline.cluster_id or timeline.created_at > known.created_at
         self.timeline, self._read_revision = timeline, revision
         self.seen_revision = revision if is_rollback else max(self.seen_revision, revision)
         if timeline.cluster_id:

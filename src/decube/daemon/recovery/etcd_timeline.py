@@ -71,11 +71,23 @@ class EtcdTimeline:
         self._revocation_lock = asyncio.Lock()
         self._enforced_connect_count = 0
         self._failure = ""
+        self._rollback_seen_at = ""
         self._next_repair_s = -math.inf
 
     def problem(self) -> str:
         """Return why the data of a restored etcd is not corrected yet, or ""."""
         return self._failure
+
+    @property
+    def emptied_at(self) -> str:
+        """When this server found etcd emptied, or "". The new data has no record of that."""
+        return self._rollback_seen_at if self.detector.is_emptied else ""
+
+    @property
+    def restored_at(self) -> str:
+        """When any server last corrected the data after a restore, or ""."""
+        timeline = self.detector.timeline or Timeline()
+        return timeline.rolled_back_at if timeline.cause == "restore" else ""
 
     @property
     def has_unchecked_connection(self) -> bool:
@@ -139,6 +151,7 @@ class EtcdTimeline:
         if detector.observe(timeline, result.revision, has_jumped=has_jumped):
             # A watch that resumes after etcd has passed its revision again would notice nothing.
             self._store.expire_watches()
+            self._rollback_seen_at = rfc3339(self._clock.now())
         return status.cluster_id, timeline, written
 
     async def _replace_timeline(self, timeline: Timeline, mod_revision: int) -> None:
