@@ -157,7 +157,7 @@ def test_a_watch_that_a_restore_ends_prints_how_to_continue(cli: InnerCli) -> No
         (["kv", "get", "a", "b", "--prefix"], 2, "only one of END, --prefix and --from-key"),
         (["kv", "get", ""], 2, "the key is empty"),
         (["kv", "put", "a", "x", "--lease", "zz"], 2, "is not a lease"),
-        (["kv", "put", "a", "x", "--lease", "7"], 3, "lease"),
+        (["kv", "put", "a", "x", "--lease", "7"], 3, "lease 0000000000000007 does not"),
         (["kv", "lease", "ttl", "f" * 17], 2, "is not a lease"),
         (["kv", "lease", "ttl", "--", "-5"], 2, "is not a lease"),
         (["kv", "lease", "grant", "9" * 19], 2, "is too long for a TTL"),

@@ -40,6 +40,7 @@ from decube.store.types import (
     Revision,
     Txn,
     WatchRequest,
+    lease_not_found_error,
 )
 
 app = App(name="kv", help="Read and write the store over the etcd API.")
@@ -226,7 +227,12 @@ def watch(
 
 def _execute_operation(target: EtcdTarget, operation: Operation) -> Any:  # noqa: ANN401 - the caller checks
     async def run(store: Store) -> Any:  # noqa: ANN401
-        return (await store.txn(Txn(success=(operation,)))).results[0]
+        try:
+            return (await store.txn(Txn(success=(operation,)))).results[0]
+        except NotFound:
+            if isinstance(operation, Put):  # etcd's message does not name the lease
+                raise lease_not_found_error(operation.lease) from None
+            raise
 
     return asyncio.run(run_with_store(target, run))
 
