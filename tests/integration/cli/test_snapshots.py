@@ -337,7 +337,8 @@ def test_a_restore_fills_the_directories_of_a_configuration_file(
         ((ABSENT, "--identity-file", "key"), 2, "snapshot.encryption.identity_file"),
         (("--from", "old"), 2, "either --data-dir or --to-endpoint"),
         ((ABSENT, "--from", "/usr", "--data-dir", "n"), 3, f"there is no snapshot {ABSENT}"),
-        (("--from", "old", "--data-dir", "new", "--to-revision", "7"), 2, "--log-dir goes with"),
+        (("--from", "old", "--data-dir", "new", "--to-revision", "7"), 2, "needs --log-dir"),
+        (("--from", "old", "--data-dir", "new", "--log-dir", "l"), 2, "--log-dir goes with"),
         (("--from", "old", "--data-dir", "new", "--to-revision", "-5"), 2, "revisions start at 1"),
         (
             ("--from", "old", "--data-dir", "new", "--log-dir", "l", "--to-revision", "0"),

@@ -210,7 +210,13 @@ def _validate_offline_options(options: OfflineOptions) -> None:
     point = by_revision or bool(options.to_time)
     if point and options.to_endpoint:
         raise Invalid("a point in time can only be restored to --data-dir", field="to_endpoint")
-    if point != bool(options.log_dir):
+    if point and not options.log_dir:
+        raise Invalid(
+            "a restore to a point in time needs --log-dir: the data directory of the old server",
+            field="log_dir",
+            hint="its log has the writes after the snapshot; stop that server first",
+        )
+    if options.log_dir and not point:
         raise Invalid("--log-dir goes with --to-revision or --to-time", field="log_dir")
 
 
