@@ -48,6 +48,7 @@ if TYPE_CHECKING:
 V = TypeVar("V")
 _SEEN_S_MAX: Final = 5.0
 _BY_SUBJECT: Final = "subject"
+_BY_LABEL_KEY: Final = "label-key"
 
 
 class CachedRole(msgspec.Struct, frozen=True):
@@ -75,7 +76,11 @@ class PolicyCaches:
         by_subject = {_BY_SUBJECT: _subject_keys}
         self._roles = Cache(store, ROLES.scope(), view=_view(ROLES, unreadable, _role), clock=clock)
         self.cluster_roles = Cache(
-            store, CLUSTER_ROLES.scope(), view=_view(CLUSTER_ROLES, unreadable, _role), clock=clock
+            store,
+            CLUSTER_ROLES.scope(),
+            view=_view(CLUSTER_ROLES, unreadable, _role),
+            indexes={_BY_LABEL_KEY: lambda role: role.labels},
+            clock=clock,
         )
         self._bindings = Cache(
             store,
@@ -140,6 +145,12 @@ class PolicyCaches:
         else:
             entry = self._roles.get(f"{ROLES.root}{namespace}/{ref.name}".encode())
         return None if entry is None else entry.view
+
+    def select_cluster_roles(self, selector: Selector) -> Iterator[CachedRole]:
+        """Return the ClusterRoles that match a label selector."""
+        cache, required = self.cluster_roles, selector.required_labels
+        entries = cache.select(_BY_LABEL_KEY, required[0][0]) if required else cache.entries()
+        return (entry.view for entry in entries if selector.matches(entry.view.labels))
 
     def bindings(self) -> Iterator[CachedBinding]:
         """Return all bindings."""

@@ -82,7 +82,7 @@ class RuleResolver:
     def _clear_cache(self) -> None:
         self._changes = self._policies.changes
         self._by_user.clear()
-        # Bindings change more often, and resolving an aggregated role scans all ClusterRoles.
+        # Bindings change more often, and an aggregated role can have hundreds of sources.
         if self._role_changes != self._policies.role_changes:
             self._role_changes = self._policies.role_changes
             self._by_role.clear()
@@ -104,10 +104,9 @@ class RuleResolver:
             if current.selectors is None:
                 yield from current.rules
                 continue
-            for candidate in (entry.view for entry in self._policies.cluster_roles.entries()):
-                if candidate.name not in seen and any(
-                    selector.matches(candidate.labels) for selector in current.selectors
-                ):
+            selected = map(self._policies.select_cluster_roles, current.selectors)
+            for candidate in chain.from_iterable(selected):
+                if candidate.name not in seen:
                     seen.add(candidate.name)
                     pending.append(candidate)
 

@@ -203,6 +203,18 @@ async def test_a_new_binding_does_not_resolve_aggregated_roles_again(access: Acc
     assert await calls_after_binding("dave") < 1.2 * with_few_roles
 
 
+async def test_resolving_an_aggregated_role_visits_only_its_sources(access: Access) -> None:
+    """After each change of any role, a request of an `admin` scanned all ClusterRoles."""
+
+    async def authorize() -> None:
+        check(access, JANE, ["get pods"], [], "default")
+
+    await access.create(bind("admin", "jane", namespace="default"))
+    with_few_roles = await calls_on_loop(authorize)
+    await access.create(*(ClusterRole(meta(f"role-{number}")) for number in range(200)))
+    assert await calls_on_loop(authorize) < 1.2 * with_few_roles
+
+
 @pytest.mark.parametrize("namespace", ["", "default"])
 async def test_a_deleted_role_allows_nothing(access: Access, namespace: str) -> None:
     kind = Role if namespace else ClusterRole
