@@ -158,9 +158,7 @@ async def open_application(
         parts += await web_parts(
             node, backend, WebDependencies(store, metrics, access), web_sessions
         )
-        sources = server_problem_sources(
-            node, store, backend.statistics, data_directory, gate.timeline
-        )
+        sources = server_problem_sources(node, store, backend, data_directory, gate.timeline)
         parts += (ProblemsPart(sources, parts, access),)
         await listeners.open_rest(parts, metrics, access, mode, web_sessions)
     if settings.api.grpc.enabled:

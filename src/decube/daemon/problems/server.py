@@ -21,10 +21,11 @@ from decube.model.problems import (
 from decube.serving.problem_source import ProblemSource
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Mapping
+    from collections.abc import Iterator
     from pathlib import Path
 
     from decube.config.settings import Settings
+    from decube.daemon.backends.backend import Backend
     from decube.daemon.node_state import NodeState
     from decube.daemon.recovery.etcd_timeline import EtcdTimeline
     from decube.serving.node_info import NodeInfoSource
@@ -40,11 +41,12 @@ _PERMISSION: Final = Permission("get", "nodeinfo")
 def server_problem_sources(
     node: NodeState,
     store: Store,
-    statistics: Callable[[], Mapping[str, int]] | None,
+    backend: Backend,
     data_directory: Path,
     timeline: EtcdTimeline | None,
 ) -> list[ProblemSource]:
-    """Return the server's own sources. An embedded store has `statistics`, an etcd a `timeline`."""
+    """Return the server's own sources. Only an etcd has a `timeline`."""
+    statistics = backend.statistics
 
     async def find_own() -> list[Problem]:
         problems = [*find_server_problems(node), *find_storage_problems(node.storage_problem)]
