@@ -27,7 +27,10 @@ NOT_RUN: Final[dict[str, dict[str, str]]] = {
         "docker pull": _NO_DOCKER,
         "cp shop.yaml": _INSTALLED,
     },
-    "backup.md": {"age-keygen": "tests do not have the package age; DeCube does not need it"},
+    "backup.md": {
+        "age-keygen": "tests do not have the package age; DeCube does not need it",
+        "decube snapshots create  ": "its `...` stands for the flags of the reader's own etcd",
+    },
     "cluster.md": {
         "decube cluster certs init": "it is for three machines with systemd",
         "sudo": "it is for three machines with systemd",
