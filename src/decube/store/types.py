@@ -22,6 +22,8 @@ LATEST = Revision(0)
 
 REQUEST_BYTES_MAX = 1536 * 1024
 LEASE_TTL_S_MAX = 9_000_000_000
+USER_REJECTED = "user_rejected"
+"""The reason of an `Unavailable` when etcd no longer accepts the credentials of a server."""
 QUOTA = "quota"
 """The reason of an error when the store has reached its quota: waiting does not help."""
 QUOTA_HINT = (

@@ -14,7 +14,7 @@ from tests.support.cli import Cli
 from tests.support.node import EtcdProcess, NodeProcess, ServerProcess
 from tests.support.peers import PATIENT_ETCDCTL, peer
 from tests.support.store.backends import when_available
-from tests.support.waiting import WAIT_S_MAX, pause
+from tests.support.waiting import WAIT_S_MAX, pause, wait_until
 
 from decube.kit.errors import Denied, Unauthenticated, Unavailable
 from decube.pb.etcd import rpc_pb2 as rpc
@@ -242,11 +242,12 @@ async def test_with_authentication_an_etcd_that_does_not_respond_is_an_outage(
 def test_a_server_uses_the_user_of_its_settings(
     address: str, tmp_path: Path, servers: list[ServerProcess]
 ) -> None:
+    etcdctl_as_root(address, "user", "grant-role", "alice", "root")
     settings = {
         "DECUBE_STORE_BACKEND": "etcd",
         "DECUBE_STORE_ENDPOINTS": address,
-        "DECUBE_STORE_USERNAME": ROOT.username,
-        "DECUBE_STORE_PASSWORD": ROOT.password,
+        "DECUBE_STORE_USERNAME": ALICE.username,
+        "DECUBE_STORE_PASSWORD": ALICE.password,
     }
     directory = tmp_path / "node"
     directory.mkdir()
@@ -255,9 +256,11 @@ def test_a_server_uses_the_user_of_its_settings(
     node.ensure_started()
     cli = Cli({"DECUBE_ADDRESS": node.rest_address})
     assert cli("pods", "create", "web").returncode == 0
+    etcdctl_as_root(address, "user", "delete", "alice")
+    wait_until(lambda: "does not accept the user" in cli("status").stdout, "the status says why")
     assert node.stop() == 0
     shown = Cli(settings)("config", "show")
-    assert ROOT.password not in node.last_output() + shown.stdout
+    assert ALICE.password not in node.last_output() + shown.stdout
 
     wrong = {"DECUBE_NODE_DATA_DIR": str(directory), "DECUBE_STORE_PASSWORD": "guess"}
     rejected = Cli({**settings, **wrong})("up")

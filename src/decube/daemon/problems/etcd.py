@@ -11,10 +11,11 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from decube.kit.clock import SystemClock
-from decube.kit.errors import Unavailable
+from decube.kit.errors import Denied, Unavailable
 from decube.model.problems import Problem
 from decube.model.timestamps import rfc3339
 from decube.store.revisions import read_current_revision
+from decube.store.types import USER_REJECTED
 
 if TYPE_CHECKING:
     from decube.daemon.node_state import NodeState
@@ -24,6 +25,14 @@ if TYPE_CHECKING:
 _RESPONSE_S_MAX: Final = 1.5
 """Less than a request waits for its sources, so that the first response has the problem."""
 _LOSS_LISTED_TIME: Final = timedelta(days=1)
+_UNREACHABLE: Final = (
+    "is unreachable, overloaded or without a quorum",
+    "run `etcdctl endpoint health` on this server's machine",
+)
+_REJECTED: Final = (
+    "does not accept the user of this server",
+    "check store.username and store.password, and the user's roles with `etcdctl user get`",
+)
 _EMPTIED_STEP: Final = (
     "restore a backup from before that time: see docs/howto/backup.md#etcd-was-emptied-or-restored;"
     " if it was intended, restart this server"
@@ -39,13 +48,14 @@ async def find_etcd_problems(node: NodeState, etcd: Store, timeline: EtcdTimelin
     problem = partial(Problem, kind="Server", resource="nodeinfo", name=node.node_info().node_id)
     subject = f"etcd at {', '.join(node.settings.store.endpoints)}"
     problems = []
-    if not await _serves_reads(etcd):
+    if outage := await _find_outage(etcd):
+        cause, next_step = outage
         problems.append(
             problem(
                 severity="error",
                 reason="StoreUnavailable",
-                message=f"{subject} is unreachable, overloaded or without a quorum",
-                next_step="run `etcdctl endpoint health` on this server's machine",
+                message=f"{subject} {cause}",
+                next_step=next_step,
             )
         )
     oldest = rfc3339(SystemClock().now() - _LOSS_LISTED_TIME)
@@ -72,10 +82,15 @@ async def find_etcd_problems(node: NodeState, etcd: Store, timeline: EtcdTimelin
     return problems
 
 
-async def _serves_reads(etcd: Store) -> bool:
+async def _find_outage(etcd: Store) -> tuple[str, str] | None:
+    """Return why etcd serves no reads and the next step, or None if it does."""
     try:
         async with asyncio.timeout(_RESPONSE_S_MAX):
             await read_current_revision(etcd)
-    except (TimeoutError, Unavailable):
-        return False
-    return True
+    except TimeoutError:
+        return _UNREACHABLE
+    except Denied:
+        return _REJECTED
+    except Unavailable as error:
+        return _REJECTED if error.details.get("reason") == USER_REJECTED else _UNREACHABLE
+    return None

@@ -12,6 +12,7 @@ from decube.kit.backoff import Backoff
 from decube.kit.errors import DecubeError, Unauthenticated, Unavailable
 from decube.kit.grpc.status import RpcError
 from decube.store.remote.errors import NOT_EXECUTED, translate
+from decube.store.types import USER_REJECTED
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -28,7 +29,6 @@ Response = TypeVar("Response")
 # With it, a member that is cut off from its cluster rejects a call at once.
 REQUIRE_LEADER: Final[Metadata] = (("hasleader", "true"),)
 
-_USER_REJECTED: Final = "user_rejected"
 _ATTEMPT_S_MIN: Final = 0.25
 """A retry that times out hides the cause, and leaves the outcome of a rejected write unknown."""
 
@@ -125,7 +125,7 @@ class RpcCaller:
             return failure
         outage = Unavailable(
             f"etcd does not accept the user of this server any more: {failure.message}",
-            reason=_USER_REJECTED,
+            reason=USER_REJECTED,
         )
         outage.__cause__ = failure
         return outage
