@@ -41,16 +41,21 @@ from decube.parts.orchestrator.controllers.workloads.pods import (
     plan_pod_delete,
     pod_from_template,
 )
-from decube.parts.orchestrator.model.api import DaemonSet, DaemonSetStatus, Pod
+from decube.parts.orchestrator.model.api import DaemonSet, DaemonSetStatus, Node, Pod
 from decube.parts.orchestrator.model.kinds import CONTROLLER_REVISIONS, DAEMON_SETS, NODES, PODS
-from decube.parts.orchestrator.model.metadata import annotations_of, is_terminating
+from decube.parts.orchestrator.model.metadata import (
+    ObjectKey,
+    annotations_of,
+    is_terminating,
+    key_of,
+)
 from decube.parts.orchestrator.model.workloads import DAEMON_SET_GENERATION, REVISION_HASH_LABEL
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.controllers.runtime.snapshot import CacheSnapshot
+    from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, CacheSnapshot
 
 _NODE_CHANGES_S: Final = 0.1
-"""Nodes are often labeled or tainted in bulk, and each change concerns every DaemonSet."""
+"""Nodes are often labeled or tainted in bulk, and each DaemonSet then visits all of them."""
 _TEMPLATE_GENERATION_LABEL: Final = "pod-template-generation"
 
 
@@ -60,16 +65,38 @@ class DaemonSetController(Controller[DaemonSet]):
     name = "daemonset-controller"
     kind = DAEMON_SETS
     owns = (PODS, CONTROLLER_REVISIONS)
-    watches = (
-        watch_orphans_for_adoption(PODS, DAEMON_SETS),
-        watch_orphans_for_adoption(CONTROLLER_REVISIONS, DAEMON_SETS),
-        Watch(
-            NODES,
-            map_to_all_objects(DAEMON_SETS),
-            spec_labels_or_owners_changed,
-            debounce_s=_NODE_CHANGES_S,
-        ),
-    )
+
+    def __init__(self) -> None:
+        self.watches = (
+            watch_orphans_for_adoption(PODS, DAEMON_SETS),
+            watch_orphans_for_adoption(CONTROLLER_REVISIONS, DAEMON_SETS),
+            Watch(
+                NODES,
+                map_to_all_objects(DAEMON_SETS),
+                self._has_node_eligibility_changed,
+                debounce_s=_NODE_CHANGES_S,
+            ),
+        )
+        # Those of the last plans. A DaemonSet with a newer template is in the queue anyway.
+        self._matchers: dict[ObjectKey, DaemonNodeMatcher] = {}
+
+    def _has_node_eligibility_changed(
+        self, old: CachedObject[Node] | None, new: CachedObject[Node] | None
+    ) -> bool:
+        """Return whether a node's change concerns any DaemonSet, like `updateNode`."""
+        if old is None or new is None:
+            return True
+        if not spec_labels_or_owners_changed(old, new):
+            return False
+        before, after = summarize_node(old), summarize_node(new)
+        return any(
+            matcher.node_eligibility(before) != matcher.node_eligibility(after)
+            for matcher in self._matchers.values()
+        )
+
+    @override
+    def drop_state_of_deleted_object(self, key: ObjectKey) -> None:
+        self._matchers.pop(key, None)
 
     @override
     def plan(self, daemon_set: DaemonSet, snapshot: CacheSnapshot) -> ReconcilePlan:
@@ -77,7 +104,7 @@ class DaemonSetController(Controller[DaemonSet]):
         history = ControllerRevisionHistory(daemon_set, snapshot)
         owned, steps = plan_adoption_and_release(daemon_set, PODS, snapshot)
         pods = snapshot.get_or_compute_summaries(summarize_pod, owned)
-        placement = DaemonNodeMatcher(spec["template"])
+        placement = self._matchers[key_of(daemon_set)] = DaemonNodeMatcher(spec["template"])
         nodes = {
             node.name: placement.node_eligibility(node)
             for node in snapshot.get_or_compute_summaries(

@@ -13,6 +13,7 @@ from tests.support.orchestrator.token_key import shared_token_key
 from decube.parts.orchestrator.controllers.cluster_role_aggregation import (
     ClusterRoleAggregationController,
 )
+from decube.parts.orchestrator.controllers.daemon_set.controller import DaemonSetController
 from decube.parts.orchestrator.controllers.disruption import DisruptionController
 from decube.parts.orchestrator.controllers.endpoints.controller import EndpointSliceController
 from decube.parts.orchestrator.controllers.job.controller import JobPodFinalizerController
@@ -29,6 +30,7 @@ from decube.parts.orchestrator.controllers.volumes.ephemeral import EphemeralVol
 from decube.parts.orchestrator.model.kinds import (
     CLUSTER_ROLES,
     CSI_DRIVERS,
+    DAEMON_SETS,
     DEPLOYMENTS,
     JOBS,
     NODES,
@@ -220,6 +222,38 @@ def test_a_cluster_role_enqueues_only_the_roles_that_aggregate_it() -> None:
     source = build(CLUSTER_ROLES, "source", {"labels": {"source-of": "view"}})
     assert enqueued(controller, source, *roles) == {"source", "view", "edit"}
     assert enqueued(controller, build(CLUSTER_ROLES, "plain"), *roles) == {"plain"}
+
+
+@pytest.mark.parametrize(
+    ("labels", "spec", "expected"),
+    [
+        ({"disk": "ssd", "team": "a"}, {}, set()),
+        ({"disk": "ssd"}, {"unschedulable": True}, set()),
+        ({"disk": "hdd"}, {}, {"logs"}),
+        ({"disk": "ssd"}, {"taints": [{"key": "a", "effect": "NoSchedule"}]}, {"logs"}),
+    ],
+)
+def test_a_node_enqueues_daemon_sets_only_if_its_eligibility_changes(
+    labels: Json, spec: Json, expected: set[str]
+) -> None:
+    """Any new label of a node made each DaemonSet visit all nodes."""
+    daemon_set = build(
+        DAEMON_SETS,
+        "logs",
+        {"generation": 1},
+        spec={
+            "selector": {"matchLabels": {"app": "logs"}},
+            "template": {"metadata": {}, "spec": {"nodeSelector": {"disk": "ssd"}}},
+            "updateStrategy": {"type": "OnDelete"},
+            "revisionHistoryLimit": 10,
+        },
+    )
+    controller = DaemonSetController()
+    controller.plan(daemon_set, snapshot_of(NOW, daemon_set))
+    old = build(NODES, "a", {"labels": {"disk": "ssd"}}, spec={})
+    new = build(NODES, "a", {"labels": labels}, spec=spec)
+    assert enqueued(controller, new, daemon_set, old=old) == expected
+    assert enqueued(controller, new, daemon_set) == {"logs"}
 
 
 def test_a_record_with_arbitrary_volumes_enqueues_nothing() -> None:
