@@ -89,6 +89,8 @@ if TYPE_CHECKING:
 _LOST_RACE_RETRY_S: Final = 0.05
 _RETRY_S_MAX: Final = 15.0
 """Upstream's `pvclaimbinder-sync-period`."""
+_TURN_S_PER_EQUAL_CLAIM: Final = 1.0
+_TURN_S_MAX: Final = 300.0
 _EVENT_SOURCE: Final = "persistentvolume-controller"
 _PROVISIONER_ANNOTATIONS: Final = (
     "volume.beta.kubernetes.io/storage-provisioner",
@@ -154,9 +156,10 @@ class ClaimBindingController(Controller[PersistentVolumeClaim]):
             return _plan_default_class_or_provisioning(claim, storage_class, snapshot)
         volume = volume or find_available_volume(claim, snapshot)
         if volume is None:
-            self._waiting.add(claim)
             plan = _plan_default_class_or_provisioning(claim, storage_class, snapshot)
-            plan.requeue_after_s = _RETRY_S_MAX  # A volume may wake a claim that never takes it.
+            # A volume may wake a claim that never takes it. Many equal claims take turns to retry.
+            turn_s = self._waiting.add(claim) * _TURN_S_PER_EQUAL_CLAIM
+            plan.requeue_after_s = min(max(_RETRY_S_MAX, turn_s), _TURN_S_MAX)
             return plan
         # If another claim gets the volume first, no event names this one. The same volume again
         # can mean that a webhook undoes the write.

@@ -83,10 +83,11 @@ class WaitingClaims:
         self._requests: dict[ObjectKey, _ClaimRequest] = {}
         self._groups: dict[_ClaimRequest, dict[ObjectKey, None]] = {}
 
-    def add(self, claim: PersistentVolumeClaim) -> None:
-        """Add a claim that is not waiting yet."""
+    def add(self, claim: PersistentVolumeClaim) -> int:
+        """Add a claim that is not waiting yet, and return the size of its group."""
         request = self._requests[key_of(claim)] = _requested_fields(claim), _selector_of(claim)
         self._groups.setdefault(request, {})[key_of(claim)] = None
+        return len(self._groups[request])
 
     def discard(self, key: ObjectKey) -> None:
         """Remove a claim if it is waiting."""

@@ -228,6 +228,16 @@ def test_a_woken_claim_waits_again_if_the_volume_is_gone() -> None:
     assert woken(controller, volume("b"), claim()) == ["data"]
 
 
+def test_many_equal_claims_take_turns_to_retry() -> None:
+    """Each retried every 15 seconds, which kept an idle server busy."""
+    controller, delays_s = ClaimBindingController(), []
+    for number in range(400):
+        item = claim()
+        item["metadata"]["name"] = f"claim-{number}"
+        delays_s.append(controller.plan(item, snapshot_of(NOW, item)).requeue_after_s)
+    assert (delays_s[0], delays_s[99], delays_s[-1]) == (15, 100, 300)
+
+
 def test_a_reserved_volume_may_have_another_class() -> None:
     """A claim with the default class got a new, empty volume instead."""
     reserved = volume("kept", claimRef={"namespace": "default", "name": "data"})
