@@ -45,7 +45,7 @@ _WORKERS: Final = 8
 _RETRIES: Final = BackoffPolicy(initial_s=0.1, max_s=5.0)
 _LEADER_POLL_S: Final = 1.0
 _LIMIT_POLL_S: Final = 5.0
-"""Covers room under a limit that no event announces: a reservation that a poll did not use."""
+"""Covers room under a concurrency limit that no event announces: an unused reservation."""
 _CONFLICT_DELAY_S: Final = 0.05
 _RESYNC_INTERVAL_S: Final = 60.0
 """Covers what the cache does not report: children that ended while it was listed again."""
@@ -151,17 +151,19 @@ class WorkflowEngine:
             return _LIMIT_POLL_S if is_head else None
         self._backlog.remove(run_id)
         try:
-            return await self._advance(run_id, claim.slots)
+            requeue_after_s = await self._advance(run_id, claim.slots)
         except Conflict:
             if not limits:
                 return _CONFLICT_DELAY_S
             # It keeps its room while the cache catches up, and then its turn in the backlog.
             await self._clock.sleep(_CONFLICT_DELAY_S)
             self._backlog.add(run_id, priority, list(limits.items()))
-            return None
+            requeue_after_s = None
         finally:
             self._queue.release(claim)
-            self._backlog.wake_heads(limits)  # No event announces a reservation that was not used.
+        # Its slots may be free again. After an error, the next workflow would only fail too.
+        self._backlog.wake_heads(limits)
+        return requeue_after_s
 
     async def _advance(self, run_id: str, slots: tuple[str, ...] | None) -> float | None:
         """Plan and write once, and return when to look again. A pending run takes `slots`.

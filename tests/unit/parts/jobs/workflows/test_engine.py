@@ -17,7 +17,7 @@ from tests.support.store.backends import embedded
 
 from decube.daemon.recovery.planning import RowCollector, apply_plan, plan_recovery
 from decube.kit.clock import SystemClock
-from decube.kit.errors import Conflict, Denied, Invalid
+from decube.kit.errors import Conflict, Denied, Invalid, Unavailable
 from decube.kit.tasks import cancel_and_wait
 from decube.model.names import Name
 from decube.model.recovery import Rollback
@@ -37,6 +37,7 @@ from decube.parts.jobs.workflows.approvals import Decision
 from decube.parts.jobs.workflows.service import WorkflowService
 from decube.parts.jobs.workflows.views import step_views_of
 from decube.store.types import Delete, KeyRange, Put, RangeRequest, Txn
+from decube.store.wrappers import DelegatingStore
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
@@ -45,13 +46,28 @@ if TYPE_CHECKING:
     from decube.parts.jobs.protocol import Assignment
     from decube.parts.jobs.runs.dispatch.dispatcher import Dispatcher
     from decube.parts.jobs.runs.types import Run
-    from decube.store.protocol import Store
+    from decube.store.types import TxnResult
 
 WAIT_S = 30
 
 
+class FaultyStore(DelegatingStore):
+    """Can fail the writes that take a slot, and counts them."""
+
+    fails_slots = False
+    failure_count = 0
+
+    async def txn(self, txn: Txn) -> TxnResult:
+        checks = (check for item in txn.success if isinstance(item, Txn) for check in item.compares)
+        if self.fails_slots and any(SLOTS_PREFIX in check.range.key for check in checks):
+            self.failure_count += 1
+            await asyncio.sleep(0)
+            raise Unavailable("the store is unavailable")
+        return await self._store.txn(txn)
+
+
 class Server(NamedTuple):
-    store: Store
+    store: FaultyStore
     jobs: DefinitionService
     runs: RunService
     dispatcher: Dispatcher
@@ -101,7 +117,8 @@ async def any_size(_run: str, _sha256: str) -> int:
 async def server(tmp_path: Path) -> AsyncIterator[Server]:
     unreadable, clock, is_leader = UnreadableRows(), SystemClock(), asyncio.Event()
     is_leader.set()
-    async with embedded() as store, AsyncExitStack() as stack:
+    async with embedded() as opened, AsyncExitStack() as stack:
+        store = FaultyStore(opened)
         jobs = DefinitionService(store, unreadable)
         secrets = SecretService(store, SecretCipher(keyring_of(store, tmp_path)), unreadable)
         catalog = JobCatalog(jobs, secrets)
@@ -275,6 +292,19 @@ async def test_a_workflow_whose_start_conflicts_keeps_its_turn(server: Server) -
     await server.store.txn(Txn(success=(Delete(KeyRange(slot)),)))
     await server.queue()
     assert (await take(executor, free=1)).environment["WORKFLOW_EXECUTION_ID"] == first
+
+
+async def test_workflows_whose_starts_fail_do_not_wake_each_other(server: Server) -> None:
+    await server.start(workflow(step("a"), max_running=1))
+    executor = await server.connect("one")
+    running = await take(executor, free=1)
+    for _ in range(20):
+        await server.queue()
+    server.store.fails_slots = True
+    await executor.report(running, "SUCCEEDED", 0)
+    while server.store.failure_count < 2:
+        assert not (await executor.work(wait_s=0.5)).assignments
+    assert server.store.failure_count < 40
 
 
 async def test_later_steps_follow_the_current_max_running_of_their_job(server: Server) -> None:
