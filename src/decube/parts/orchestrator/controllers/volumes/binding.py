@@ -89,8 +89,6 @@ if TYPE_CHECKING:
 _LOST_RACE_RETRY_S: Final = 0.05
 _RETRY_S_MAX: Final = 15.0
 """Upstream's `pvclaimbinder-sync-period`."""
-_TURN_S_PER_EQUAL_CLAIM: Final = 1.0
-_TURN_S_MAX: Final = 300.0
 _EVENT_SOURCE: Final = "persistentvolume-controller"
 _PROVISIONER_ANNOTATIONS: Final = (
     "volume.beta.kubernetes.io/storage-provisioner",
@@ -108,6 +106,7 @@ class ClaimBindingController(Controller[PersistentVolumeClaim]):
 
     def __init__(self) -> None:
         self.watches = (
+            Watch(PERSISTENT_VOLUME_CLAIMS, self._map_claim_to_claims),
             Watch(PERSISTENT_VOLUMES, self._map_volume_to_claims),
             Watch(STORAGE_CLASSES, map_to_unbound_claims),
         )
@@ -115,13 +114,19 @@ class ClaimBindingController(Controller[PersistentVolumeClaim]):
         # By unbound claim: the volume that it tried last, and the delay after that try.
         self._last_tries: dict[ObjectKey, tuple[str, float]] = {}
 
+    def _map_claim_to_claims(
+        self, claim: CachedObject[PersistentVolumeClaim], snapshot: CacheSnapshot
+    ) -> Iterable[ObjectKey]:
+        """Map a PVC to itself and, if a PV has woken it, to the next one that waits."""
+        return [claim.key, *self._waiting.hand_over(claim.key, snapshot)]
+
     def _map_volume_to_claims(
         self, volume: CachedObject[PersistentVolume], snapshot: CacheSnapshot
     ) -> Iterable[ObjectKey]:
         """Map a PV to the PVCs that name it, and to its `claimRef` or else to waiting PVCs."""
         yield from CLAIMS_BY_VOLUME_NAME.find_keys(snapshot, volume.name)
         claim_key = claim_ref_namespace_and_name(volume)
-        yield from [claim_key] if any(claim_key) else self._waiting.pop_for_volume(volume)
+        yield from [claim_key] if any(claim_key) else self._waiting.wake_for(volume, snapshot)
 
     @override
     def drop_state_of_deleted_object(self, key: ObjectKey) -> None:
@@ -156,11 +161,8 @@ class ClaimBindingController(Controller[PersistentVolumeClaim]):
             return _plan_default_class_or_provisioning(claim, storage_class, snapshot)
         volume = volume or find_available_volume(claim, snapshot)
         if volume is None:
-            plan = _plan_default_class_or_provisioning(claim, storage_class, snapshot)
-            # A volume may wake a claim that never takes it. Many equal claims take turns to retry.
-            turn_s = self._waiting.add(claim) * _TURN_S_PER_EQUAL_CLAIM
-            plan.requeue_after_s = min(max(_RETRY_S_MAX, turn_s), _TURN_S_MAX)
-            return plan
+            self._waiting.add(claim)
+            return _plan_default_class_or_provisioning(claim, storage_class, snapshot)
         # If another claim gets the volume first, no event names this one. The same volume again
         # can mean that a webhook undoes the write.
         delay_s = _LOST_RACE_RETRY_S

@@ -8,7 +8,7 @@ from zlib import crc32
 from decube.model.selector import Selector, read_selector
 from decube.parts.orchestrator.controllers.runtime.indexes import ObjectIndex
 from decube.parts.orchestrator.controllers.volumes.references import VOLUMES_BY_CLAIM
-from decube.parts.orchestrator.model.kinds import PERSISTENT_VOLUMES
+from decube.parts.orchestrator.model.kinds import PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES
 from decube.parts.orchestrator.model.metadata import is_terminating, key_of, name_of, uid_of
 from decube.parts.orchestrator.model.quantities import parse_quantity
 from decube.parts.orchestrator.model.volumes import storage_class_of
@@ -76,18 +76,21 @@ class WaitingClaims:
     """The claims that have found no available volume, grouped by what they request.
 
     Claims with equal requests are interchangeable. So a volume wakes only one of each group that it
-    satisfies; waking all would make binding N claims take N² reconciliations.
+    satisfies, instead of all. That claim may be deleted or get another volume, so its next change
+    wakes a successor, until one finds no volume.
     """
 
     def __init__(self) -> None:
         self._requests: dict[ObjectKey, _ClaimRequest] = {}
         self._groups: dict[_ClaimRequest, dict[ObjectKey, None]] = {}
+        self._woken: dict[ObjectKey, _ClaimRequest] = {}
 
-    def add(self, claim: PersistentVolumeClaim) -> int:
-        """Add a claim that is not waiting yet, and return the size of its group."""
-        request = self._requests[key_of(claim)] = _requested_fields(claim), _selector_of(claim)
-        self._groups.setdefault(request, {})[key_of(claim)] = None
-        return len(self._groups[request])
+    def add(self, claim: PersistentVolumeClaim) -> None:
+        """Add a claim that has just found no volume, and is not waiting yet."""
+        key = key_of(claim)
+        request = self._requests[key] = _requested_fields(claim), _selector_of(claim)
+        self._groups.setdefault(request, {})[key] = None
+        self._woken.pop(key, None)
 
     def discard(self, key: ObjectKey) -> None:
         """Remove a claim if it is waiting."""
@@ -96,18 +99,32 @@ class WaitingClaims:
             if not self._groups[request]:
                 del self._groups[request]
 
-    def pop_for_volume(self, volume: CachedObject[PersistentVolume]) -> list[ObjectKey]:
-        """Remove and return the first claim of each group that an available volume satisfies."""
-        labels = volume.labels
-        keys = [
-            next(iter(group))
+    def wake_for(
+        self, volume: CachedObject[PersistentVolume], snapshot: CacheSnapshot
+    ) -> list[ObjectKey]:
+        """Return the first claim of each group that an available volume satisfies."""
+        satisfied = [
+            (requested, selector)
             for offer in _index_available_pv_by_matching_fields(volume)
-            for (requested, selector), group in self._groups.items()
-            if selector.matches(labels) and not offer.mismatch_reason(requested)
+            for requested, selector in self._groups
+            if selector.matches(volume.labels) and not offer.mismatch_reason(requested)
         ]
-        for key in keys:
-            self.discard(key)
-        return keys
+        return [key for request in satisfied for key in self._wake_first(request, snapshot)]
+
+    def hand_over(self, changed: ObjectKey, snapshot: CacheSnapshot) -> list[ObjectKey]:
+        """Remove a changed claim. If it was woken, return its successor."""
+        self.discard(changed)
+        request = self._woken.pop(changed, None)
+        return self._wake_first(request, snapshot) if request else []
+
+    def _wake_first(self, request: _ClaimRequest, snapshot: CacheSnapshot) -> list[ObjectKey]:
+        while group := self._groups.get(request):
+            self.discard(key := next(iter(group)))
+            # No event reports the deletions during a reload of the cache.
+            if snapshot.object_resource_version(PERSISTENT_VOLUME_CLAIMS, *key):
+                self._woken[key] = request
+                return [key]
+        return []
 
 
 class _PvMatchingFields(NamedTuple):

@@ -13,7 +13,6 @@ from decube.parts.orchestrator.controllers.volumes.binding import (
     ClaimBindingController,
     VolumeStatusController,
 )
-from decube.parts.orchestrator.model.kinds import PERSISTENT_VOLUMES
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 
@@ -191,15 +190,14 @@ def waiting(**claims: Json) -> ClaimBindingController:
 
 
 def woken(controller: ClaimBindingController, changed: Json, *claims: Json) -> list[str]:
-    """Return the names of the claims that an event of a volume enqueues."""
-    snapshot = snapshot_of(NOW, changed, *claims)
-    (event,) = snapshot.list_undecoded_objects(PERSISTENT_VOLUMES)
-    (watch,) = (watch for watch in controller.watches if watch.kind is PERSISTENT_VOLUMES)
-    return [name for _, name in watch.keys(event, snapshot)]
+    """Return the names of the claims that an event of a volume or claim enqueues."""
+    (watch,) = (watch for watch in controller.watches if watch.kind.kind == changed["kind"])
+    (event,) = snapshot_of(NOW, changed).list_undecoded_objects(watch.kind)
+    return [name for _, name in watch.keys(event, snapshot_of(NOW, *claims))]
 
 
 def test_a_free_volume_wakes_one_claim_for_each_request_that_it_satisfies() -> None:
-    """It woke all unbound claims, so that binding N claims took N² reconciliations."""
+    """It woke all unbound claims, each of which then looked for a volume."""
     claims = {
         "first": claim(),
         "deleted": claim(),
@@ -223,19 +221,19 @@ def test_a_free_volume_wakes_one_claim_for_each_request_that_it_satisfies() -> N
 def test_a_woken_claim_waits_again_if_the_volume_is_gone() -> None:
     controller = waiting(data=claim())
     assert woken(controller, volume("a"), claim()) == ["data"]
-    # The timer finds a volume whose event went to a claim that was then deleted.
-    assert controller.plan(claim(), snapshot_of(NOW, claim())).requeue_after_s == 15
+    assert controller.plan(claim(), snapshot_of(NOW, claim())).requeue_after_s is None
     assert woken(controller, volume("b"), claim()) == ["data"]
 
 
-def test_many_equal_claims_take_turns_to_retry() -> None:
-    """Each retried every 15 seconds, which kept an idle server busy."""
-    controller, delays_s = ClaimBindingController(), []
-    for number in range(400):
-        item = claim()
-        item["metadata"]["name"] = f"claim-{number}"
-        delays_s.append(controller.plan(item, snapshot_of(NOW, item)).requeue_after_s)
-    assert (delays_s[0], delays_s[99], delays_s[-1]) == (15, 100, 300)
+def test_a_woken_claim_hands_over_until_one_finds_no_volume() -> None:
+    claims = {name: claim() for name in ("vanished", "deleted", "bound", "waits", "last")}
+    controller = waiting(**claims)
+    _, deleted, bound, waits, last = claims.values()
+    assert woken(controller, volume("a"), deleted, bound, waits, last) == ["deleted"]
+    assert woken(controller, deleted, bound, waits, last) == ["deleted", "bound"]
+    assert woken(controller, bound, bound, waits, last) == ["bound", "waits"]
+    controller.plan(waits, snapshot_of(NOW, waits))
+    assert woken(controller, waits, bound, waits, last) == ["waits"]
 
 
 def test_a_reserved_volume_may_have_another_class() -> None:
