@@ -20,7 +20,6 @@ from decube.parts.orchestrator.controllers.garbage_collector import controller a
 from decube.parts.orchestrator.model.conditions import find_condition
 from decube.parts.orchestrator.model.kinds import CONFIG_MAPS, CUSTOM_RESOURCE_DEFINITIONS
 from decube.parts.orchestrator.model.metadata import new_controller_reference
-from decube.parts.orchestrator.registry.cache import watch_caches
 from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
 from decube.store.types import KeyRange, RangeRequest, RangeResult, Revision
 from decube.store.wrappers import DelegatingStore
@@ -268,11 +267,8 @@ class _StoreWithHeldRoutes(DelegatingStore):
 
 
 @pytest.mark.parametrize("sweep_count", [0, 2])
-async def test_a_watch_ends_if_its_definition_is_deleted_while_it_starts(
-    sweep_count: int, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_a_watch_ends_if_its_definition_is_deleted_while_it_starts(sweep_count: int) -> None:
     """It went on for a minute or, if its cache was stopped before it had loaded, forever."""
-    monkeypatch.setattr(watch_caches, "_SYNC_WAIT_S_MAX", 0)
     async with embedded() as opened, asyncio.timeout(30):
         api = OwnApi(store := _StoreWithHeldRoutes(opened))
         await api.start()

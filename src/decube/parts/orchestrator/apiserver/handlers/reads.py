@@ -231,10 +231,10 @@ class ReadHandler:
         selection: SelectionPredicate,
         revision: int,
     ) -> CacheWatcher:
-        """Subscribe to a watch cache. The watch ends at once if its CRD has changed meanwhile."""
+        """Subscribe to a watch cache. The watch ends soon if its CRD has changed meanwhile."""
         subscription = await watch_cache.subscribe(target.namespace, selection, revision)
         if self._watch_caches.is_watch_outdated(target.kind):
-            subscription.drain()
+            self._watch_caches.drain_outdated_watches_soon()
         return subscription
 
     async def _start_revision_and_initial_events(

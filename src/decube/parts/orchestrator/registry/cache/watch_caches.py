@@ -48,7 +48,7 @@ class WatchCacheManager:
 
     def _on_crd_change(self) -> None:
         self.catalogue.invalidate()
-        self._crd_changed.set()
+        self.drain_outdated_watches_soon()
 
     def for_kind(self, kind: ResourceKind) -> WatchCache:
         """Return the watch cache of a kind, starting it if necessary."""
@@ -135,6 +135,10 @@ class WatchCacheManager:
         if served is None or (new := served.custom) is None:
             return not has_events  # No later watch could get the last deletions.
         return new.spec_identity != old.spec_identity
+
+    def drain_outdated_watches_soon(self) -> None:
+        """End the watches whose CRD has changed, once their caches have the events until then."""
+        self._crd_changed.set()
 
     async def _drain_watches_of_changed_crds(self) -> None:
         while True:
