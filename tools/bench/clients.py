@@ -7,7 +7,7 @@ import time
 from contextlib import ExitStack
 from dataclasses import dataclass
 from platform import python_version
-from statistics import geometric_mean, mean
+from statistics import geometric_mean
 from typing import TYPE_CHECKING, NamedTuple
 
 from tools.bench import kubesim, planes
@@ -26,9 +26,9 @@ Then the pods are deleted. The other loads are {deployments} Deployments of one 
 and {seconds} s of ConfigMaps from 32 clients. Memory is that of a new server.
 
 A shared machine's speed drifts, so the control planes run side by side and take turns: {pod_turns}
-with pods, and {short_turns} with each other load. Nodes renew leases only during their turn.
-Figures are geometric means. Kubernetes is kube-apiserver, kube-controller-manager and
-kube-scheduler on etcd 3.7.1, without their rate limits. DeCube runs on Python {python}.
+with pods, and {short_turns} with each other load. Nodes renew leases only during their turn,
+and do not time out. Figures are geometric means. Kubernetes is kube-apiserver, its controller
+manager and scheduler on etcd 3.7.1, without their rate limits. DeCube runs on Python {python}.
 `store.backend: cluster` has one member here, so it shows the cost of etcd but not that of
 [replication](#three-servers) or of TLS between servers. CPU time and memory include etcd."""
 FLOOR = """\
@@ -124,8 +124,10 @@ def _take_turns(
 ) -> list[list[Load]]:
     """Run a load on one cluster after the other, several times. Return the loads of each."""
     loads: list[list[Load]] = [[] for _ in clusters]
+    first, *others = zip(clusters, loads, strict=True)
     for turn in range(turns):
-        for cluster, own in zip(clusters, loads, strict=True):
+        others.reverse()  # Each follows each other equally often, in case one leaves work behind.
+        for cluster, own in (first, *others):
             cluster.set_paused(is_paused=False)
             own.append(cluster.load(command, namespace=f"{command}-{turn}", **flags))
             cluster.set_paused(is_paused=True)
@@ -209,14 +211,16 @@ def _ranges(metric: Metric, peer: Run, *own: Run) -> list[str]:
 def _floor(run: Run, peer: Run, cores: int) -> list[str]:
     cells = []
     for loads, rate in ((run.pods, POD_RATE), (run.config_maps, CONFIG_MAP_RATE)):
-        cpu_ms = mean(load.clients_cpu_ms + load.nodes_cpu_ms + load.etcd_cpu_ms for load in loads)
+        cpu_ms = geometric_mean(
+            load.clients_cpu_ms + load.nodes_cpu_ms + load.etcd_cpu_ms for load in loads
+        )
         cells += [amount(cpu_ms), f"**{1000 * cores / cpu_ms / rate.value(peer):.2f}x**"]
     return cells
 
 
 def _details(name: str, run: Run) -> str:
     rates = ", ".join(map(amount, POD_RATE.turns(run)))
-    cpu_ms = mean(load.server_cpu_ms for load in run.config_maps)
+    cpu_ms = geometric_mean(load.server_cpu_ms for load in run.config_maps)
     return (
         f"- {name}: {rates} pods/s; {amount(cpu_ms)} ms of server CPU per "
         f"ConfigMap; clients use `{run.config_maps[0].content_type}`"

@@ -53,9 +53,9 @@ class Cluster:
 
     def load(self, command: str, **flags: float | str) -> Load:
         """Run a load until it has deleted its objects."""
-        before_s = self.plane.cpu_s()
         with _started(self.plane, command, flags) as clients, _limited(clients):
             clients.wait_for_output("ready")
+            before_s = self.plane.cpu_s()
 
             def used_s() -> tuple[float, float, float]:
                 return cpu_s(clients.pid), cpu_s(self.nodes.pid), self.plane.etcd.cpu_s()
