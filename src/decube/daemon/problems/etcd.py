@@ -64,7 +64,7 @@ async def find_etcd_problems(node: NodeState, etcd: Store, timeline: EtcdTimelin
             problem(
                 severity="error",
                 reason="StoreEmptied",
-                message=f"{subject} has lost its data: it was found emptied or replaced at {since}",
+                message=f"{subject} has lost data: it was found emptied or replaced at {since}",
                 next_step=_EMPTIED_STEP,
                 since=since,
             )

@@ -77,13 +77,13 @@ class DaemonSetController(Controller[DaemonSet]):
                 debounce_s=_NODE_CHANGES_S,
             ),
         )
-        # Those of the last plans. A DaemonSet with a newer template is in the queue anyway.
+        # The matcher of each DaemonSet's last plan. One with a newer template is queued anyway.
         self._matchers: dict[ObjectKey, DaemonNodeMatcher] = {}
 
     def _has_node_eligibility_changed(
         self, old: CachedObject[Node] | None, new: CachedObject[Node] | None
     ) -> bool:
-        """Return whether a node's change concerns any DaemonSet, like `updateNode`."""
+        """Return whether a node's change affects the placement of any DaemonSet."""
         if old is None or new is None:
             return True
         if not spec_labels_or_owners_changed(old, new):
