@@ -197,7 +197,7 @@ def read_parts(client: RestClient, node: NodeInfo) -> dict[str, PartState]:
 
 
 def read_etcd_outage(client: RestClient, node: NodeInfo) -> str:
-    """Return why an external etcd is unavailable or the server does not tell, or "".
+    """Return why an external etcd is unavailable or cannot be checked, or "".
 
     `/health` does not check it. Only a server with such an etcd has the problem source `store`.
     """
