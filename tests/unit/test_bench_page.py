@@ -103,7 +103,9 @@ def test_a_drift_that_all_control_planes_share_does_not_change_the_ratios() -> N
 
     lines = clients.section(BENCH, run(8, 32), run(2, 8), run(2, 32)).lines
     assert [line for line in lines if line.startswith("| pods per second")] == [
-        ("| pods per second | 62.5 | 250 | **4.00x** | >= 4x: met "
-        "| 125 | **2.00x** | >= 3x: **missed** |"),
+        (
+            "| pods per second | 62.5 | 250 | **4.00x** | >= 4x: met "
+            "| 125 | **2.00x** | >= 3x: **missed** |"
+        ),
         "| pods per second | 4.00x to 4.00x | 1.00x to 4.00x |",
     ]
