@@ -58,8 +58,10 @@ async def test_an_update_keeps_enough_pods_and_can_be_undone(running: Cluster) -
     numbers = []
 
     def is_updated() -> bool:
+        # As in Kubernetes, `maxSurge` limits the replicas: a new pod can precede a deletion.
+        replicas = sum(item["spec"]["replicas"] for item in running.all(REPLICA_SETS))
         pods = [pod for pod in running.all(PODS) if is_active(pod)]
-        numbers.append((len(pods), sum(map(is_ready, pods))))
+        numbers.append((replicas, sum(map(is_ready, pods))))
         return is_rolled_out(running, 2)
 
     await running.change(DEPLOYMENTS, "web", lambda item: use_image(item, "web:2"))

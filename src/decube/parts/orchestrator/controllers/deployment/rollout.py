@@ -1,8 +1,8 @@
 """Distributes the replicas of a Deployment over its ReplicaSets.
 
-RollingUpdate replaces old pods in steps: there are never more than `replicas + maxSurge` pods, and
-never fewer than `replicas - maxUnavailable` available ones. Recreate waits until all old pods are
-gone before it starts new ones.
+RollingUpdate replaces old pods in steps: the ReplicaSets never ask for more than `replicas +
+maxSurge` pods, and at least `replicas - maxUnavailable` stay available. Recreate waits until all
+old pods are gone before it starts new ones.
 """
 
 from __future__ import annotations
