@@ -89,7 +89,10 @@ def put(
     content = read_input() if value is None else value
     attached = parse_lease_id(lease) if lease else NO_LEASE
     operation = Put(key, content, attached, prev_kv=prev_kv)
-    result = _execute_operation(target, operation)
+    try:
+        result = _execute_operation(target, operation)
+    except NotFound:  # etcd's message does not name the lease
+        raise lease_not_found_error(attached) from None
     if not isinstance(result, PutResult):
         raise TypeError(result)
     if output in ("json", "yaml"):
@@ -227,12 +230,7 @@ def watch(
 
 def _execute_operation(target: EtcdTarget, operation: Operation) -> Any:  # noqa: ANN401 - the caller checks
     async def run(store: Store) -> Any:  # noqa: ANN401
-        try:
-            return (await store.txn(Txn(success=(operation,)))).results[0]
-        except NotFound:
-            if isinstance(operation, Put):  # etcd's message does not name the lease
-                raise lease_not_found_error(operation.lease) from None
-            raise
+        return (await store.txn(Txn(success=(operation,)))).results[0]
 
     return asyncio.run(run_with_store(target, run))
 
