@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 from tests.support.access.certificates import TestCa
+from tests.support.cost import calls_on_loop
 from tests.support.orchestrator.registries import registry_with_admission
 from tests.support.orchestrator.webhook_server import WebhookServer, patch
 from tools.ports import free_port
@@ -231,3 +232,26 @@ async def test_a_denial_with_a_malformed_patch_is_not_ignored(webhooks: WebhookS
     hook = webhooks.hook("/malformed", lambda _: response, failurePolicy="Ignore")
     async with registry_with("Mutating", hook) as registry:
         assert "denied the request" in await denial_message(registry)
+
+
+async def test_only_changed_match_conditions_are_compiled_again(webhooks: WebhookServer) -> None:
+    """Any change of any configuration, such as a new `caBundle`, compiled all of them again."""
+
+    def hook(result: str, **fields: object) -> dict[str, Any]:
+        condition = {"name": "long", "expression": f"{result} || 0 in {list(range(1, 200))}"}
+        return webhooks.hook(
+            "/deny", lambda _: {"allowed": False}, matchConditions=[condition], **fields
+        )
+
+    async def replace_hook(new: dict[str, Any]) -> None:
+        kind = built_in_kind(VERSION, "ValidatingWebhookConfiguration")
+        await registry.update(
+            kind, ("", "tested"), lambda old: {**old, "webhooks": [new]}, WriteOptions()
+        )
+
+    async with registry_with("Validating", hook("false")) as registry:
+        compiling = await calls_on_loop(lambda: create(registry, "a"))
+        await replace_hook(hook("false", timeoutSeconds=7))
+        assert await calls_on_loop(lambda: create(registry, "b")) < compiling / 3
+        await replace_hook(hook("true"))
+        assert "denied the request" in await denial_message(registry, "c")

@@ -240,26 +240,34 @@ class _WebhookLister:
         self._configurations: list[
             MutatingWebhookConfiguration | ValidatingWebhookConfiguration
         ] = []
-        self._webhooks_of = index_webhooks_or_policies_by_resource(list[_WebhookWithMatcher]())
+        self._by_key: dict[tuple[str, int], _WebhookWithMatcher] = {}
+        self._webhooks_of = index_webhooks_or_policies_by_resource(self._by_key.values())
 
     async def list_webhooks(self, kind: ResourceKind) -> list[_WebhookWithMatcher]:
         """Return the webhooks with a rule for a kind, cached until a configuration changes."""
         configurations = await self._listers.list_objects(self._kind)
         if configurations is not self._configurations:
-            self._webhooks_of = index_webhooks_or_policies_by_resource(
-                _WebhookWithMatcher(
-                    (name_of(configuration), index),
-                    source,
-                    RequestMatcher(source.get("rules") or (), source),
-                    self._new_match_condition_evaluator(source["name"])
-                    if source.get("matchConditions")
-                    else None,
-                )
+            webhooks = [
+                self._new_webhook((name_of(configuration), index), source)
                 for configuration in configurations
                 for index, source in enumerate(configuration.get("webhooks") or ())
-            )
+            ]
+            self._by_key = {webhook.key: webhook for webhook in webhooks}
+            self._webhooks_of = index_webhooks_or_policies_by_resource(webhooks)
             self._configurations = configurations
         return self._webhooks_of(kind.group, kind.resource)
+
+    def _new_webhook(
+        self, key: tuple[str, int], source: MutatingWebhook | ValidatingWebhook
+    ) -> _WebhookWithMatcher:
+        """Return a webhook with its matcher. Unchanged conditions keep their compiled CEL."""
+        conditions, old = source.get("matchConditions"), self._by_key.get(key)
+        if old and (old.name, old.source.get("matchConditions")) == (source["name"], conditions):
+            evaluator = old.expressions
+        else:
+            evaluator = self._new_match_condition_evaluator(source["name"]) if conditions else None
+        matcher = RequestMatcher(source.get("rules") or (), source)
+        return _WebhookWithMatcher(key, source, matcher, evaluator)
 
     def _new_match_condition_evaluator(self, name: str) -> ExpressionEvaluator:
         from decube.parts.orchestrator.registry.admission.expressions.evaluator import (  # noqa: PLC0415 - only conditions need CEL
