@@ -137,7 +137,7 @@ class ObjectLister:
         cache, key = self._watch_caches.for_kind(kind).cache, kind.key(namespace, name)
         entry = cache.get(key)
         if entry is None and not self._has_cache_seen_this_servers_writes(kind, cache):
-            await self._wait_for_cache_to_see_last_write(kind, cache)
+            cache = await self._wait_for_cache_to_see_last_write(kind)
             entry = cache.get(key)
         return {} if entry is None else entry.view.labels
 
@@ -147,7 +147,7 @@ class ObjectLister:
         """Return an object's key-value pair, once the watch cache has this server's own writes."""
         cache = self._watch_caches.for_kind(kind).cache
         if not self._has_cache_seen_this_servers_writes(kind, cache):
-            await self._wait_for_cache_to_see_last_write(kind, cache)
+            await self._wait_for_cache_to_see_last_write(kind)
         return await self.get_raw_from_cache_or_store(kind, namespace, name)
 
     async def iterate_namespace(
@@ -156,7 +156,7 @@ class ObjectLister:
         """Yield up to `count_max` objects of a built-in kind in a namespace, sorted by name."""
         cache = self._watch_caches.for_kind(kind).cache
         if not self._has_cache_seen_this_servers_writes(kind, cache):
-            await self._wait_for_cache_to_see_last_write(kind, cache)
+            cache = await self._wait_for_cache_to_see_last_write(kind)
         rows = sorted((entry.row for entry in cache.select("namespace", namespace)), key=_ROW_KEY)
         async for batch in cooperative_batches(rows[:count_max], _BATCH_SIZE):
             for row in batch:
@@ -183,7 +183,7 @@ class ObjectLister:
         for kind in kinds:
             cache = self._watch_caches.for_kind(kind).cache
             if not self._has_cache_seen_this_servers_writes(kind, cache):
-                await self._wait_for_cache_to_see_last_write(kind, cache)
+                cache = await self._wait_for_cache_to_see_last_write(kind)
             if cache.row_count:
                 return True
         return False
@@ -211,16 +211,21 @@ class ObjectLister:
         return cache.has(Revision(self._last_writes.get(kind.group_resource, 0)))
 
     async def _wait_for_cache_to_see_last_write(
-        self, kind: ResourceKind, cache: Cache[IndexedObjectFields]
-    ) -> None:
-        """Wait for this server's last write of a kind, unless a restore of etcd has lost it."""
-        await cache.wait_until_loaded()
+        self, kind: ResourceKind
+    ) -> Cache[IndexedObjectFields]:
+        """Return a kind's cache once it has this server's last write, unless a restore lost it."""
         written = Revision(self._last_writes.get(kind.group_resource, 0))
         timeout_s = _LOST_WRITE_CHECK_S
         while True:
+            # The cache of a kind that is no longer served can be stopped during the wait.
+            cache = self._watch_caches.for_kind(kind).cache
             with suppress(TimeoutError):
                 async with asyncio.timeout(timeout_s):
-                    return await cache.wait_until(written)
+                    await cache.wait_until_loaded()
+                    await cache.wait_until(written)
+                    return cache
+            if not cache.has(Revision(0)):  # It is still loading.
+                continue
             timeout_s *= 2  # The timeout also cancels a slow comparison with an old etcd.
             if (current := await read_current_revision(self._store)) < written:
                 if self._last_writes[kind.group_resource] == written:
@@ -234,7 +239,7 @@ class ObjectLister:
         """
         cache = self._watch_caches.for_kind(kind).cache
         if not self._has_cache_seen_this_servers_writes(kind, cache):
-            await self._wait_for_cache_to_see_last_write(kind, cache)
+            cache = await self._wait_for_cache_to_see_last_write(kind)
         key = (kind.group_resource, kind.version, namespace)
         last = self._lists.get(key)
         if last is not None and last.kind is not kind:  # a changed CRD can have other defaults

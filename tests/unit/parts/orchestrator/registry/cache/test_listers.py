@@ -5,11 +5,13 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Any
 
+import pytest
 from tests.support.access.certificates import TestCa
 from tests.support.cache_lag import LaggingStore
 from tests.support.orchestrator.api_servers import OwnApi, Request
 from tests.support.orchestrator.webhook_server import WebhookServer
 from tests.support.store.backends import embedded
+from tests.support.store.held_watches import HoldingStore
 
 from decube.kit.clock import SystemClock
 from decube.kit.ids import RandomIds
@@ -55,6 +57,11 @@ def establish(crd: dict[str, Any]) -> dict[str, Any]:
     conditions = [{"type": name, "status": "True"} for name in ("NamesAccepted", "Established")]
     status = {**crd["status"], "acceptedNames": crd["spec"]["names"], "conditions": conditions}
     return {**crd, "status": status}
+
+
+def stop_serving(crd: dict[str, Any]) -> dict[str, Any]:
+    versions = [{**version, "served": False} for version in crd["spec"]["versions"]]
+    return {**crd, "spec": {**crd["spec"], "versions": versions}}
 
 
 async def test_a_change_during_a_conversion_is_in_the_next_list(tmp_path: Path) -> None:
@@ -188,3 +195,38 @@ async def test_a_deleted_quota_does_not_apply_to_the_next_request() -> None:
         assert (await api.send(create)).status == 403
         await api.send(Request("DELETE", f"{path}/resourcequotas/none"))
         assert (await api.send(create)).status == 201
+
+
+@pytest.mark.parametrize("is_reloading", [False, True])
+async def test_a_list_ends_if_its_cache_is_stopped_while_it_waits(
+    monkeypatch: pytest.MonkeyPatch, *, is_reloading: bool
+) -> None:
+    """It waited forever for the cache of a CRD that was no longer served."""
+    monkeypatch.setattr(f"{ObjectLister.__module__}._LOST_WRITE_CHECK_S", 0.01)
+    async with embedded() as opened, asyncio.TaskGroup() as tasks, asyncio.timeout(10):
+        caches, clock = WatchCacheManager(store := HoldingStore(opened)), SystemClock()
+        running = tasks.create_task(caches.run())
+        listers = ObjectLister(store, caches, clock)
+        registry = Registry(store, clock, RandomIds(), listers=listers)
+        crd = definition({})
+        del crd["spec"]["conversion"]
+        await registry.create(CUSTOM_RESOURCE_DEFINITIONS, crd, WriteOptions())
+        key, options = ("", name_of(crd)), WriteOptions(subresource="status")
+        await registry.update(CUSTOM_RESOURCE_DEFINITIONS, key, establish, options)
+        await caches.definitions.wait_for_revision(await registry.current_store_revision())
+        _, kind = caches.catalogue.custom_kinds()
+        await caches.wait_until_synced(kind)
+        await registry.update(CUSTOM_RESOURCE_DEFINITIONS, key, stop_serving, WriteOptions())
+        await caches.definitions.wait_for_revision(await registry.current_store_revision())
+
+        store.delivers.clear()
+        if is_reloading:
+            caches.for_kind(kind).cache._loaded.clear()
+        box = await registry.create(kind, {"metadata": {"name": "a"}}, WriteOptions())
+        listing = tasks.create_task(listers.list_objects(kind))
+        await asyncio.sleep(0)
+        caches.sweep()
+        caches.sweep()
+        assert not any(cache.kind.custom for cache in caches.started_caches())
+        assert await listing == [box]
+        running.cancel()
