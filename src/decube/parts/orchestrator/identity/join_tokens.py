@@ -12,11 +12,11 @@ import base64
 import hashlib
 import hmac
 import secrets
-from contextlib import suppress
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Annotated, Final
 
 import msgspec
+import structlog
 
 from decube.access.users import User
 from decube.model.joining import Role
@@ -39,6 +39,7 @@ _NAMESPACE: Final = "kube-system"
 _NAME_PREFIX: Final = "node-token-"
 _SECRET_TYPE: Final = "decube.io/node-token"  # noqa: S105 - a type, not a secret
 TTL_S_MAX: Final = 7 * 24 * 3600
+_log = structlog.get_logger("decube.kubernetes")
 
 
 class _StoredJoinToken(msgspec.Struct):
@@ -136,13 +137,19 @@ class JoinTokenManager:
         return stored.role
 
     async def _delete_expired_tokens(self) -> None:
+        """Delete expired tokens. Errors are only logged: they must not prevent new tokens."""
         for secret in await self._listers.list_objects(SECRETS, _NAMESPACE):
             stored = _decode_join_token_secret(secret)
-            if stored is not None and stored.expires <= self._clock.now():
-                options = DeleteOptions(preconditions={"uid": uid_of(secret)})
-                # A concurrent request may have deleted it. Otherwise, the next one tries again.
-                with suppress(StatusError):
-                    await self._registry.delete(SECRETS, _NAMESPACE, name_of(secret), options)
+            if stored is None or stored.expires > self._clock.now():
+                continue
+            name, options = name_of(secret), DeleteOptions(preconditions={"uid": uid_of(secret)})
+            try:
+                await self._registry.delete(SECRETS, _NAMESPACE, name, options)
+            except StatusError as error:
+                if error.reason not in ("NotFound", "Conflict"):  # A concurrent request was first.
+                    _log.warning(
+                        "failed to delete an expired join token", secret=name, error=error.message
+                    )
 
 
 def is_join_token_secret(secret: Secret | Object) -> bool:
