@@ -73,26 +73,24 @@ class DaemonSetController(Controller[DaemonSet]):
             Watch(
                 NODES,
                 map_to_all_objects(DAEMON_SETS),
-                self._has_node_eligibility_changed,
+                spec_labels_or_owners_changed,
                 debounce_s=_NODE_CHANGES_S,
+                update_keys=self._map_node_update_to_daemon_sets,
             ),
         )
         # The matcher of each DaemonSet's last plan. One with a newer template is queued anyway.
         self._matchers: dict[ObjectKey, DaemonNodeMatcher] = {}
 
-    def _has_node_eligibility_changed(
-        self, old: CachedObject[Node] | None, new: CachedObject[Node] | None
-    ) -> bool:
-        """Return whether a node's change affects the placement of any DaemonSet."""
-        if old is None or new is None:
-            return True
-        if not spec_labels_or_owners_changed(old, new):
-            return False
+    def _map_node_update_to_daemon_sets(
+        self, old: CachedObject[Node], new: CachedObject[Node]
+    ) -> list[ObjectKey]:
+        """Return the DaemonSets for which a node's eligibility has changed."""
         before, after = summarize_node(old), summarize_node(new)
-        return any(
-            matcher.node_eligibility(before) != matcher.node_eligibility(after)
-            for matcher in self._matchers.values()
-        )
+        return [
+            key
+            for key, matcher in self._matchers.items()
+            if matcher.node_eligibility(before) != matcher.node_eligibility(after)
+        ]
 
     @override
     def drop_state_of_deleted_object(self, key: ObjectKey) -> None:

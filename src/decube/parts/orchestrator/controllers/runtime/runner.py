@@ -120,6 +120,11 @@ class ControllerRunner(CustomQueueController[ObjectKey]):
         self._kinds = controller.required_cache_kinds()
         self._start_revision: int | None = None
         self._states: dict[ObjectKey, _PreviousReconcileResult] = {}
+        # If a controller has state about objects, `_states` keeps the keys of all of them.
+        self._is_controller_stateful = (
+            type(controller).drop_state_of_deleted_object
+            is not ObjectController.drop_state_of_deleted_object
+        )
         self._summaries = SummaryCache()
         self._needs_resync = asyncio.Event()
 
@@ -146,6 +151,9 @@ class ControllerRunner(CustomQueueController[ObjectKey]):
                 )
                 tasks.create_task(informer, name=f"{name}-{kind.resource}")
             tasks.create_task(
+                self._enqueue_objects_lost_in_reloads(own_cache, queue), name=f"{name}-reloads"
+            )
+            tasks.create_task(
                 self._resync_after_event_handler_errors(context, queue), name=f"{name}-resync"
             )
             tasks.create_task(
@@ -167,6 +175,17 @@ class ControllerRunner(CustomQueueController[ObjectKey]):
                 await cache.run_handler(seen, lambda events: handle(map(OLD_AND_NEW, events)))
             seen = cache.revision
             await self._enqueue_all_objects(context, queue)
+
+    async def _enqueue_objects_lost_in_reloads(
+        self, cache: Cache[IndexedObjectFields], queue: WorkQueue[ObjectKey]
+    ) -> None:
+        """Enqueue objects that were deleted without a watch event, to drop their state."""
+        while True:
+            with suppress(Compacted):
+                await cache.run_handler(cache.revision, lambda _: None)
+            for key in self._states:
+                if cache.get(self._controller.kind.key(*key)) is None:
+                    queue.add(key)
 
     def _enqueue_affected_objects(  # noqa: PLR0913 - all but `changes` are bound once
         self,
@@ -190,13 +209,8 @@ class ControllerRunner(CustomQueueController[ObjectKey]):
             keys: list[ObjectKey] = []
             try:
                 for watch in watches:
-                    if watch.predicate is not None and not watch.predicate(old, new):
-                        continue
-                    if new is not None:
-                        keys += watch.keys(new, snapshot)
-                    # The cache interns views: the same view has the same labels, owners and node.
-                    if old is not None and (new is None or old.entry.view is not new.entry.view):
-                        keys += watch.keys(old, snapshot)
+                    if watch.predicate is None or watch.predicate(old, new):
+                        keys += watch.map_change(old, new, snapshot)
             except Exception:  # noqa: BLE001 - reconciling the malformed object reports the error
                 self._needs_resync.set()
             for key in keys:
@@ -234,7 +248,7 @@ class ControllerRunner(CustomQueueController[ObjectKey]):
             await self._wait_until_caches_see_writes(state, context)
             return await self._reconcile_and_send_writes(key, state, context)
         finally:
-            if state == _INITIAL_STATE:
+            if state == _INITIAL_STATE and not self._is_controller_stateful:
                 self._states.pop(key, None)
 
     async def _wait_until_caches_see_writes(

@@ -40,6 +40,22 @@ class Watch(NamedTuple):
     predicate: Predicate | None = None
     debounce_s: float = 0.0
     """How long the changes of this kind are batched."""
+    update_keys: Callable[[CachedObject, CachedObject], Iterable[ObjectKey]] | None = None
+    """Replaces `keys` for updates, if the keys depend on how the old and new object differ."""
+
+    def map_change(
+        self, old: CachedObject | None, new: CachedObject | None, snapshot: CacheSnapshot
+    ) -> Iterable[ObjectKey]:
+        """Return the keys to reconcile after a change that has passed the predicate."""
+        if old is None or new is None:
+            changed = new or old
+            return () if changed is None else self.keys(changed, snapshot)
+        if self.update_keys is not None:
+            return self.update_keys(old, new)
+        # The cache interns views: the same view has the same labels, owners and node.
+        if old.entry.view is new.entry.view:
+            return self.keys(new, snapshot)
+        return (*self.keys(new, snapshot), *self.keys(old, snapshot))
 
 
 def map_object_to_own_key(changed: CachedObject, _: CacheSnapshot) -> Iterable[ObjectKey]:

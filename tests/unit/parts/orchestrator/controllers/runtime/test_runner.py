@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from decube.objects.cache import Cache
     from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, CacheSnapshot
     from decube.parts.orchestrator.model.api import ReplicaSet
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.model.metadata import Object, ObjectKey
     from decube.store.protocol import Store
     from decube.store.types import WatchBatch
 
@@ -104,6 +104,7 @@ class Running(NamedTuple):
     clock: ManualClock
     registry: Registry
     pods: Cache[Any]
+    replica_sets: Cache[Any]
 
     async def settle(self, step_s: float = 1) -> int:
         """Let the controller do all that is due, and return the number of its plans."""
@@ -136,7 +137,8 @@ async def controller_with_pods(
         await registry.create(REPLICA_SETS, item, WriteOptions())
         controller = run_controller(counting, registry, caches, clock)
         tasks = [group.create_task(caches.run()), group.create_task(controller)]
-        running = Running(counting, clock, registry, caches.for_kind(PODS).cache)
+        pods, replica_sets = (caches.for_kind(kind).cache for kind in (PODS, REPLICA_SETS))
+        running = Running(counting, clock, registry, pods, replica_sets)
         async with asyncio.timeout(30):
             while len(running.pods) < replicas:
                 await running.settle(step_s=0)
@@ -207,6 +209,29 @@ async def test_a_deletion_that_a_relist_hides_is_noticed() -> None:
         running.pods._entries.remove(pod.row.key)
         running.pods._history.restart(running.pods.revision)
         assert await running.settle() > before
+
+
+async def test_the_state_of_an_object_whose_deletion_a_relist_hides_is_dropped() -> None:
+    """Controllers kept it forever, such as the node matcher of a DaemonSet."""
+    dropped: list[ObjectKey] = []
+
+    class Stateful(Counting):
+        def plan(self, item: ReplicaSet, snapshot: CacheSnapshot) -> ReconcilePlan:
+            plan = super().plan(item, snapshot)
+            plan.debounce_s = 0  # Otherwise the runner has a state of its own.
+            return plan
+
+        def drop_state_of_deleted_object(self, key: ObjectKey) -> None:
+            dropped.append(key)
+
+    async with controller_with_pods(1, Stateful()) as running:
+        while running.controller.plans < 3:
+            await running.settle()
+        cache = running.replica_sets
+        cache._entries.remove(REPLICA_SETS.key("default", "a"))
+        cache._history.restart(cache.revision)
+        await running.settle()
+        assert dropped == [("default", "a")]
 
 
 @pytest.mark.parametrize(("timer_s", "period_s"), [(10, 10), (0.2, 5)])

@@ -80,14 +80,14 @@ def enqueued(
     controller: ObjectController[Json], changed: Json, *others: Json, old: Json = None
 ) -> set[str]:
     """Return the names that the watches of a controller enqueue for a changed object."""
-    snapshot, event = snapshot_of(NOW, changed, *others), cached(changed)
+    snapshot = snapshot_of(NOW, changed, *others)
+    before, event = old and cached(old), cached(changed)
     watches = [
         watch
         for watch in controller.all_watches()
-        if watch.kind is event.kind
-        and (watch.predicate is None or watch.predicate(old and cached(old), event))
+        if watch.kind is event.kind and (watch.predicate is None or watch.predicate(before, event))
     ]
-    return {name for watch in watches for _, name in watch.keys(event, snapshot)}
+    return {name for watch in watches for _, name in watch.map_change(before, event, snapshot)}
 
 
 def test_a_pod_enqueues_its_controller_and_an_orphan_those_that_select_it() -> None:
@@ -237,23 +237,27 @@ def test_a_node_enqueues_daemon_sets_only_if_its_eligibility_changes(
     labels: Json, spec: Json, expected: set[str]
 ) -> None:
     """Any new label of a node made each DaemonSet visit all nodes."""
-    daemon_set = build(
-        DAEMON_SETS,
-        "logs",
-        {"generation": 1},
-        spec={
-            "selector": {"matchLabels": {"app": "logs"}},
-            "template": {"metadata": {}, "spec": {"nodeSelector": {"disk": "ssd"}}},
-            "updateStrategy": {"type": "OnDelete"},
-            "revisionHistoryLimit": 10,
-        },
-    )
+    daemon_sets = [
+        build(
+            DAEMON_SETS,
+            name,
+            {"generation": 1},
+            spec={
+                "selector": {"matchLabels": {"app": name}},
+                "template": {"metadata": {}, "spec": {"nodeSelector": {"disk": disk}}},
+                "updateStrategy": {"type": "OnDelete"},
+                "revisionHistoryLimit": 10,
+            },
+        )
+        for name, disk in (("logs", "ssd"), ("backup", "tape"))
+    ]
     controller = DaemonSetController()
-    controller.plan(daemon_set, snapshot_of(NOW, daemon_set))
+    for daemon_set in daemon_sets:
+        controller.plan(daemon_set, snapshot_of(NOW, daemon_set))
     old = build(NODES, "a", {"labels": {"disk": "ssd"}}, spec={})
     new = build(NODES, "a", {"labels": labels}, spec=spec)
-    assert enqueued(controller, new, daemon_set, old=old) == expected
-    assert enqueued(controller, new, daemon_set) == {"logs"}
+    assert enqueued(controller, new, *daemon_sets, old=old) == expected
+    assert enqueued(controller, new, *daemon_sets) == {"logs", "backup"}
 
 
 def test_a_record_with_arbitrary_volumes_enqueues_nothing() -> None:
