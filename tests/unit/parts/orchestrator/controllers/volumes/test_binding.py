@@ -122,6 +122,14 @@ def test_a_claim_waits_for_its_first_consumer() -> None:
     assert (found.steps, [event.reason for event in found.events]) == ([], ["WaitForFirstConsumer"])
 
 
+def test_a_claim_with_a_selected_node_reports_that_its_class_was_deleted() -> None:
+    waiting = claim(storageClassName="fast")
+    waiting["metadata"]["annotations"] = {"volume.kubernetes.io/selected-node": "a"}
+    (event,) = plan(waiting).events
+    assert event.reason == "ProvisioningFailed"
+    assert event.message == 'storageclass.storage.k8s.io "fast" not found'
+
+
 def test_a_provisioner_learns_that_it_is_needed() -> None:
     found = plan(claim(storageClassName="fast"), storage_class())
     (step,) = found.steps
