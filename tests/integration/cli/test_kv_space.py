@@ -6,6 +6,7 @@ import json
 import resource
 from typing import TYPE_CHECKING
 
+import pytest
 from tests.support.cli import InnerCli
 from tests.support.node import NodeProcess
 
@@ -61,6 +62,25 @@ def test_compact_removes_history_before_a_revision(cli: InnerCli) -> None:
     rejected = cli("kv", "compact", str(third + 100))
     assert (rejected.returncode, "future revision" in rejected.stderr) == (2, True)
     assert cli("kv", "compact", "-1").returncode == 2
+
+
+@pytest.mark.parametrize(
+    ("arguments", "message", "hint"),
+    [
+        (["get", "a", "--rev", "99999999"], "is a future revision", "to use the latest"),
+        (["get", "a", "--rev", "1"], "has been compacted", "a later --rev"),
+        (["compact", "99999999"], "is a future revision", "to use the latest"),
+        (["compact", "0"], "has been compacted", "nothing to do"),
+    ],
+)
+def test_a_revision_outside_the_history_has_a_hint(
+    cli: InnerCli, arguments: list[str], message: str, hint: str
+) -> None:
+    """The commands printed only etcd's `mvcc: ...`."""
+    assert cli("kv", "put", "a", "1").returncode == cli("kv", "compact").returncode == 0
+    first_line, _, rest = cli("kv", *arguments).stderr.partition("\n")
+    assert first_line == f"decube: required revision {message}"
+    assert hint in rest
 
 
 def test_a_latched_store_is_reported_without_misleading_hints(node: NodeProcess) -> None:

@@ -18,12 +18,12 @@ from decube.cli.kv.output import (
     print_events,
     print_key_values,
 )
-from decube.cli.kv.target import EtcdTarget, parse_lease_id, run_with_store
+from decube.cli.kv.target import EtcdTarget, parse_lease_id, revision_hints, run_with_store
 from decube.cli.options import Consistency
 from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.inputs import read_input
 from decube.cli.terminal.output import print_line, print_object
-from decube.kit.errors import Compacted, Invalid, NotFound
+from decube.kit.errors import Invalid, NotFound
 from decube.kit.text import unescape_bytes
 from decube.store.protocol import Store
 from decube.store.types import (
@@ -140,9 +140,10 @@ def get(
         count_only=count_only,
         serializable=consistency == "local",
     )
-    result = asyncio.run(
-        run_with_store(target, lambda store: _read_range_in_pages(store, first, limit))
-    )
+    with revision_hints(compacted="give a later --rev, or none to read the latest revision"):
+        result = asyncio.run(
+            run_with_store(target, lambda store: _read_range_in_pages(store, first, limit))
+        )
     if count_only:
         print_line(str(result.count))
         return
@@ -221,11 +222,8 @@ def watch(
             async for batch in batches:
                 print_events(batch.events, output)
 
-    try:
+    with revision_hints(compacted=_COMPACTED_HINT):
         asyncio.run(run_with_store(target, print_changes))
-    except Compacted as error:
-        error.details = {"hint": _COMPACTED_HINT, **error.details}
-        raise
 
 
 def _execute_operation(target: EtcdTarget, operation: Operation) -> Any:  # noqa: ANN401 - the caller checks

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Annotated
 
 from decube.cli.arguments import COUNT
 from decube.cli.kv.output import KvOutput
-from decube.cli.kv.target import EtcdTarget, run_with_store
+from decube.cli.kv.target import EtcdTarget, revision_hints, run_with_store
 from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.output import print_line, print_object
 from decube.store.types import Alarm, Revision
@@ -47,7 +47,8 @@ def compact(
         await store.compact(oldest, physical=physical)
         return oldest
 
-    compacted = asyncio.run(run_with_store(target, run))
+    with revision_hints(compacted="nothing to do: the history before it is already removed"):
+        compacted = asyncio.run(run_with_store(target, run))
     if output == "simple":
         print_line(f"compacted revision {compacted}")
     else:

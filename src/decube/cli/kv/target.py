@@ -6,7 +6,8 @@ import asyncio
 import re
 import socket
 import ssl
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Annotated, Final, TypeVar
 
@@ -18,7 +19,7 @@ from decube.client.logins import find_login
 from decube.client.rest import DEFAULT_ADDRESS, RestClient
 from decube.client.tls import handshake_error
 from decube.client.tokens import is_token_given
-from decube.kit.errors import NOT_SENT, Invalid, Unavailable, system_reason
+from decube.kit.errors import NOT_SENT, Compacted, Invalid, Unavailable, system_reason
 from decube.kit.net.unix_sockets import OWNER_SOCKET
 from decube.store.types import LeaseId
 
@@ -32,6 +33,7 @@ Result = TypeVar("Result")
 _LEASE_DIGITS: Final = re.compile(r"[0-9a-fA-F]{1,16}", re.ASCII)
 _PROBE_S_MAX: Final = 2.0
 _TLS_HINT: Final = "with TLS, write https://HOST:PORT and give the CA with --cacert"
+_FUTURE_HINT: Final = "the store has not reached this revision: leave it out to use the latest"
 _LOGIN_HINT: Final = (
     "a login does not apply to the etcd port: give its certificates with --cacert, --cert and "
     "--key, or run this as the owner on the server's machine"
@@ -152,6 +154,20 @@ async def run_with_store(
         raise
     finally:
         await store.close()
+
+
+@contextmanager
+def revision_hints(*, compacted: str) -> Iterator[None]:
+    """Add a hint to the error for a revision that is before or after the store's history."""
+    try:
+        yield
+    except Compacted as error:
+        error.details = {"hint": compacted, **error.details}
+        raise
+    except Invalid as error:
+        if error.field == "revision":
+            error.details = {"hint": _FUTURE_HINT, **error.details}
+        raise
 
 
 def _no_primary_error(endpoints: Sequence[str], chosen_by: str) -> Unavailable:

@@ -36,7 +36,7 @@ NO_LEADER = "no leader"
 UNHEALTHY = "unhealthy"
 LEARNER = "learner"
 TOO_MANY_OPERATIONS = "too_many_operations"
-COMPACTED = "mvcc: required revision has been compacted"
+COMPACTED = "required revision has been compacted"
 
 NOT_EXECUTED: Final = frozenset({NOT_SENT, NO_LEADER, LEARNER})
 """The reasons of an `Unavailable` whose call was certainly not executed."""
@@ -53,8 +53,8 @@ _USERS_HINT = (
 )
 _BY_TEXT: Mapping[str, Callable[[str], DecubeError]] = {
     COMPACTED: lambda text: Compacted(text, compact_revision=_UNKNOWN_REVISION),
-    "mvcc: required revision is a future revision": lambda text: Invalid(text, field="revision"),
-    "mvcc: database space exceeded": lambda text: Exhausted(text, reason=QUOTA, hint=QUOTA_HINT),
+    "required revision is a future revision": lambda text: Invalid(text, field="revision"),
+    "database space exceeded": lambda text: Exhausted(text, reason=QUOTA, hint=QUOTA_HINT),
     "too many requests": Exhausted,
     "too many operations in txn request": lambda text: Invalid(
         f"{text}: the limit is etcd's --max-txn-ops", reason=TOO_MANY_OPERATIONS
@@ -106,7 +106,7 @@ def translate(error: RpcError, *, request_bytes: int = 0) -> DecubeError:
         return Unavailable(f"the store is unavailable: {details}", reason=NOT_SENT)
     if code == StatusCode.DEADLINE_EXCEEDED:
         return Unavailable("the store did not respond in time")
-    text = details.removeprefix(PREFIX)
+    text = _without_prefixes(details)
     if text == "request is too large":
         return _request_too_large_error(
             request_bytes, limit_bytes=min(request_bytes, REQUEST_BYTES_MAX)
@@ -123,6 +123,11 @@ def translate(error: RpcError, *, request_bytes: int = 0) -> DecubeError:
     )
 
 
+def _without_prefixes(message: str) -> str:
+    """Remove the names of etcd's packages, which mean nothing to users."""
+    return message.removeprefix(PREFIX).removeprefix("mvcc: ")
+
+
 def _request_too_large_error(request_bytes: int, *, limit_bytes: int) -> TooLarge:
     """Return the error for a request above etcd's limit, which etcd does not always report."""
     return TooLarge(
@@ -134,11 +139,11 @@ def _request_too_large_error(request_bytes: int, *, limit_bytes: int) -> TooLarg
 
 def cancelled_watch_error(reason: str, compact_revision: int) -> DecubeError:
     """Return our error for a watch that the server cancelled."""
-    text = reason.removeprefix(PREFIX)
+    text = _without_prefixes(reason)
     if compact_revision > 0 or text == COMPACTED:
-        return Compacted(COMPACTED.removeprefix("mvcc: "), compact_revision=compact_revision)
+        return Compacted(COMPACTED, compact_revision=compact_revision)
     if "permission denied" in text:
         return Denied(text)
-    if text == "mvcc: watcher range is empty":
+    if text == "watcher range is empty":
         return Invalid(text, field="range")
     return Unavailable(f"the store cancelled the watch: {text or 'without a reason'}")
