@@ -261,6 +261,12 @@ def test_status_prints_the_facts_of_the_server(cli: Cli) -> None:
     assert cli("status").stdout.splitlines()[0].split() == ["FIELD", "VALUE"]
 
 
+def test_status_explains_the_role_none(cli: Cli) -> None:
+    """The table had only `role none`, as if the server did nothing."""
+    assert " none (neither a primary nor a standby)\n" in cli("status").stdout
+    assert json.loads(cli("status", "-o", "json").stdout)["role"] == "none"
+
+
 def test_apply_creates_and_updates_pods_and_keeps_equal_ones(cli: Cli) -> None:
     file = "{name: applied-a, labels: {app: x}}\n---\n{name: applied-b, status: new}\n"
     first = cli("pods", "apply", "-f", "-", typed=file)

@@ -60,7 +60,7 @@ def status(
         rows = [("node", str(info.get("node_id", ""))), ("health", str(health.get("status", "")))]
         rows += [("reason", str(health["reason"]))] if health.get("reason") else []
         rows += [
-            (title, _format_value(info[key]))
+            (title, _format_value(key, info[key]))
             for title, key in _ROWS
             if info.get(key) not in (None, "")
         ]
@@ -76,7 +76,9 @@ def status(
     return 0 if healthy else 7
 
 
-def _format_value(value: object) -> str:
+def _format_value(key: str, value: object) -> str:
+    if (key, value) == ("role", "none"):
+        return "none (neither a primary nor a standby)"
     if isinstance(value, bool):
         return "yes" if value else "no"
     return str(value)
