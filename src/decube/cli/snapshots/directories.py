@@ -16,7 +16,15 @@ from decube.config.settings import Settings
 from decube.config.store_directories import log_directories
 from decube.daemon.backends.stores import embedded_options, open_embedded
 from decube.daemon.data_directory import UNFINISHED_RESTORE_MARKER, choose_path, list_entries
-from decube.kit.errors import Conflict, Denied, Exhausted, Invalid, Unavailable, system_reason
+from decube.kit.errors import (
+    DISK_FULL_ERRNOS,
+    Conflict,
+    Denied,
+    Exhausted,
+    Invalid,
+    Unavailable,
+    system_reason,
+)
 from decube.kit.files import sync_directory
 from decube.kit.ownership import creating_files_for_owner
 
@@ -114,9 +122,10 @@ def _ensure_empty_directory(directory: Path, targets: list[Path]) -> bool:
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         entry = next((path for path in list_entries(directory) if path not in targets), None)
     except OSError as error:
-        reason = system_reason(error)
-        kind = {errno.ENOSPC: Exhausted, errno.EACCES: Denied}.get(error.errno or 0, Unavailable)
-        raise kind(f"cannot use the data directory {directory}: {reason}") from error
+        message = f"cannot use the data directory {directory}: {system_reason(error)}"
+        if error.errno in DISK_FULL_ERRNOS:
+            raise Exhausted(message) from error
+        raise (Denied if error.errno == errno.EACCES else Unavailable)(message) from error
     if entry is not None:
         raise Conflict(
             f"the data directory {directory} is not empty: it has {entry.name}",
