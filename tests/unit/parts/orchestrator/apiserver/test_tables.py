@@ -6,13 +6,14 @@ from datetime import UTC, datetime
 from typing import Any
 
 import pytest
+from tests.support.orchestrator.sample_objects import contents, kind_named
 
 from decube.parts.orchestrator.apiserver.tables.columns import human_duration
 from decube.parts.orchestrator.apiserver.tables.convertor import stored_objects_to_table
 from decube.parts.orchestrator.apiserver.tables.extensions import EXTENSION_COLUMNS
 from decube.parts.orchestrator.apiserver.tables.pods import POD_COLUMNS
 from decube.parts.orchestrator.apiserver.tables.workloads import AUTOSCALER_COLUMNS
-from decube.parts.orchestrator.model.kinds import built_in_kind
+from decube.parts.orchestrator.model.kinds import built_in_kind, built_in_kinds
 from decube.parts.orchestrator.registry.storage.rows import encode_for_storage
 from decube.store.types import KeyValue, Revision
 
@@ -148,3 +149,21 @@ def test_rows_of_pods_have_all_cells_and_no_managed_fields() -> None:
     assert short["cells"][1:5] == ["1/2", "Running", "0", "2m"]
     assert short["cells"][5:] == ["10.1.2.3", "node-1", "node-2", "1/1"]
     assert short["object"]["metadata"] == {**metadata, "resourceVersion": "7"}
+
+
+BODIES = {**contents("web"), "Event": {"involvedObject": {"kind": "Pod"}, "message": "Started"}}
+
+
+@pytest.mark.parametrize("kind_name", BODIES)
+def test_skipping_fields_changes_no_cell_and_no_metadata(kind_name: str) -> None:
+    metadata = {"name": "web", "labels": {"app": "web"}, "managedFields": [{"manager": "kubectl"}]}
+    value = encode_for_storage(kind_named(kind_name), {"metadata": metadata, **BODIES[kind_name]})
+    rows = [KeyValue(b"", value, Revision(7), Revision(7), 1)]
+    for version in (kind for kind in built_in_kinds() if kind.kind == kind_name):
+        (complete,), (short,) = (
+            stored_objects_to_table(version, rows, include, NOW)["rows"]
+            for include in ("Object", "Metadata")
+        )
+        del complete["object"]["metadata"]["managedFields"]
+        assert short["cells"] == complete["cells"]
+        assert short["object"]["metadata"] == complete["object"]["metadata"]

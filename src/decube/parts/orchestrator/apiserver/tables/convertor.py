@@ -12,9 +12,13 @@ import msgspec
 
 from decube.parts.orchestrator.apiserver.tables.cluster import CLUSTER_COLUMNS
 from decube.parts.orchestrator.apiserver.tables.columns import AGE, NAME, Column, format_age
+from decube.parts.orchestrator.apiserver.tables.decoders import (
+    FULL_DECODER,
+    partial_decoder_for_kind,
+)
 from decube.parts.orchestrator.apiserver.tables.extensions import EXTENSION_COLUMNS
 from decube.parts.orchestrator.apiserver.tables.network import NETWORK_AND_STORAGE_COLUMNS
-from decube.parts.orchestrator.apiserver.tables.pods import POD_COLUMNS, PRINTED_POD_DECODER
+from decube.parts.orchestrator.apiserver.tables.pods import POD_COLUMNS
 from decube.parts.orchestrator.apiserver.tables.workloads import (
     AUTOSCALER_COLUMNS,
     WORKLOAD_COLUMNS,
@@ -32,7 +36,7 @@ from decube.parts.orchestrator.registry.storage.versions import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping, Sequence
+    from collections.abc import Iterable, Iterator, Mapping, Sequence
     from datetime import datetime
 
     from decube.parts.orchestrator.apiserver.tables.columns import Cell
@@ -49,7 +53,6 @@ _COLUMNS_BY_RESOURCE: Final[Mapping[str, Sequence[Column]]] = {
     **AUTOSCALER_COLUMNS,
     **EXTENSION_COLUMNS,
 }
-_FULL_DECODER: Final = msgspec.json.Decoder()
 _PYTHON_TYPES: Final = {"integer": int, "number": float, "boolean": bool}
 
 
@@ -65,9 +68,16 @@ def stored_objects_to_table(
         if kind.custom
         else _COLUMNS_BY_RESOURCE.get(kind.group_resource, (NAME, AGE))
     )
-    return build_table_object(
-        columns, [_to_table_row(kind, columns, row, now, include) for row in rows]
-    )
+    table_rows = []
+    for obj, printed in _decode_objects(kind, rows, is_complete=include == "Object"):
+        table_row: dict[str, Any] = {"cells": _render_cells(columns, printed, now)}
+        if include == "Object":
+            table_row["object"] = obj
+        elif include != "None":
+            obj["metadata"].pop("managedFields", None)
+            table_row["object"] = partial_object_metadata(obj)
+        table_rows.append(table_row)
+    return build_table_object(columns, table_rows)
 
 
 def build_table_object(columns: Sequence[Column], rows: list[dict[str, Any]]) -> dict[str, Any]:
@@ -81,27 +91,20 @@ def build_table_object(columns: Sequence[Column], rows: list[dict[str, Any]]) ->
     }
 
 
-def _to_table_row(
-    kind: ResourceKind, columns: Sequence[Column], row: KeyValue, now: datetime, include: str
-) -> dict[str, Any]:
-    if kind.custom is not None:  # Usually this needs no defaulting.
-        obj = _FULL_DECODER.decode(
-            stored_object_to_response_json(kind, row.value, row.mod_revision)
-        )
-    else:
-        is_complete = include == "Object" or kind.group_resource != "pods"
-        decoder = _FULL_DECODER if is_complete else PRINTED_POD_DECODER
-        obj = decode_stored_object(kind, row.value, row.mod_revision, decoder)
+def _decode_objects(
+    kind: ResourceKind, rows: Iterable[KeyValue], *, is_complete: bool
+) -> Iterator[tuple[Object, Object]]:
+    """Yield each object in the requested version, and in the version that the columns read."""
+    is_partial = kind.custom is None and not is_complete
+    decoder = partial_decoder_for_kind(kind) if is_partial else FULL_DECODER
     # The columns of kinds with two versions read the stored one.
     is_converted = kind.group == EVENTS_GROUP or is_autoscaling_v1_hpa(kind)
-    printed = _FULL_DECODER.decode(row.value) if is_converted else obj
-    table_row: dict[str, Any] = {"cells": _render_cells(columns, printed, now)}
-    if include == "Object":
-        table_row["object"] = obj
-    elif include != "None":
-        obj["metadata"].pop("managedFields", None)
-        table_row["object"] = partial_object_metadata(obj)
-    return table_row
+    for row in rows:
+        if kind.custom is not None:  # Usually this needs no defaulting.
+            obj = decoder.decode(stored_object_to_response_json(kind, row.value, row.mod_revision))
+        else:
+            obj = decode_stored_object(kind, row.value, row.mod_revision, decoder)
+        yield obj, decoder.decode(row.value) if is_converted else obj
 
 
 def _render_cells(columns: Sequence[Column], obj: Object, now: datetime) -> list[object]:

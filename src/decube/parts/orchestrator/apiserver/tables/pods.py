@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final, TypedDict
-
-import msgspec
+from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.apiserver.tables.columns import (
     AGE,
@@ -177,37 +175,3 @@ POD_COLUMNS: Final = (
     Column("Nominated Node", field_cell_renderer("status.nominatedNodeName", NONE), is_wide=True),
     Column("Readiness Gates", _format_readiness_gates, is_wide=True),
 )
-
-
-class _PartialPodMetadata(TypedDict, total=False):
-    """The fields of `ObjectMeta` that are decoded to print a pod: all except `managedFields`."""
-
-    name: Any
-    generateName: Any
-    namespace: Any
-    uid: Any
-    generation: Any
-    creationTimestamp: Any
-    deletionTimestamp: Any
-    deletionGracePeriodSeconds: Any
-    labels: Any
-    annotations: Any
-    ownerReferences: Any
-    finalizers: Any
-
-
-class _PartialPodSpec(TypedDict, total=False):
-    containers: list[msgspec.Raw] | None
-    initContainers: Any
-    nodeName: Any
-    readinessGates: Any
-
-
-class _PartialPod(TypedDict, total=False):
-    metadata: _PartialPodMetadata
-    spec: _PartialPodSpec
-    status: Any
-
-
-PRINTED_POD_DECODER: Final = msgspec.json.Decoder(_PartialPod)
-"""Decodes only the fields that the table needs, in a third of the time."""
