@@ -28,6 +28,7 @@ async def list_and_watch(
     cache: Cache[V],
     handle: Callable[[Iterable[EntryChange[V]]], None],
     handle_listed: Callable[[Iterable[EntryChange[V]]], None] | None = None,
+    before_list: Callable[[], None] | None = None,
 ) -> None:
     """Pass a cache's contents and then its changes to `handle`, in batches, until cancelled.
 
@@ -35,10 +36,13 @@ async def list_and_watch(
     All entries are listed again if the cache reloads, or if its history overflows meanwhile.
     `handle_listed`, if given, gets the lists instead, with the most recently changed entry first:
     a new leader should start with what changed while there was none.
+    A list does not show what was deleted since the last event, so `before_list` can look for that.
     """
     while True:
         await cache.wait_until_loaded()
         revision = cache.revision
+        if before_list is not None:
+            before_list()
         async for entries in cooperative_batches(
             _newest_first(cache) if handle_listed else _in_key_order(cache), LIST_BATCH_SIZE
         ):

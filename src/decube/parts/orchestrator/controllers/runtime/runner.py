@@ -120,7 +120,7 @@ class ControllerRunner(CustomQueueController[ObjectKey]):
         self._kinds = controller.required_cache_kinds()
         self._start_revision: int | None = None
         self._states: dict[ObjectKey, _PreviousReconcileResult] = {}
-        # If a controller has state about objects, `_states` keeps the keys of all of them.
+        # Then `_states` keeps the keys of all objects, to find those that a relist lacks.
         self._is_controller_stateful = (
             type(controller).drop_state_of_deleted_object
             is not ObjectController.drop_state_of_deleted_object
@@ -139,20 +139,18 @@ class ControllerRunner(CustomQueueController[ObjectKey]):
         watches_by_kind: dict[ResourceKind, list[Watch]] = {}
         for watch in self._controller.all_watches():
             watches_by_kind.setdefault(watch.kind, []).append(watch)
+        on_list = partial(self._enqueue_missed_deletions, own_cache, queue)
         async with asyncio.TaskGroup() as tasks:
             for kind, watches in watches_by_kind.items():
                 handler = partial(
                     self._enqueue_affected_objects, context, queue, own_cache, watches
                 )
                 informer = (
-                    list_and_watch(own_cache, handler, partial(handler, is_list=True))
+                    list_and_watch(own_cache, handler, partial(handler, is_list=True), on_list)
                     if kind is self._controller.kind
                     else self._watch_related_kind(context, queue, kind, handler)
                 )
                 tasks.create_task(informer, name=f"{name}-{kind.resource}")
-            tasks.create_task(
-                self._enqueue_objects_lost_in_reloads(own_cache, queue), name=f"{name}-reloads"
-            )
             tasks.create_task(
                 self._resync_after_event_handler_errors(context, queue), name=f"{name}-resync"
             )
@@ -176,16 +174,13 @@ class ControllerRunner(CustomQueueController[ObjectKey]):
             seen = cache.revision
             await self._enqueue_all_objects(context, queue)
 
-    async def _enqueue_objects_lost_in_reloads(
+    def _enqueue_missed_deletions(
         self, cache: Cache[IndexedObjectFields], queue: WorkQueue[ObjectKey]
     ) -> None:
         """Enqueue objects that were deleted without a watch event, to drop their state."""
-        while True:
-            with suppress(Compacted):
-                await cache.run_handler(cache.revision, lambda _: None)
-            for key in self._states:
-                if cache.get(self._controller.kind.key(*key)) is None:
-                    queue.add(key)
+        for key in self._states:
+            if cache.get(self._controller.kind.key(*key)) is None:
+                queue.add(key)
 
     def _enqueue_affected_objects(  # noqa: PLR0913 - all but `changes` are bound once
         self,
