@@ -1,6 +1,6 @@
 """JSON decoders of stored objects that skip what a table does not show.
 
-`managedFields` can be half of an object, and a pod's containers much of the rest.
+`managedFields` can be half of an object. A pod's containers and a CRD's schemas are larger still.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Final, TypedDict
 
 import msgspec
 
-from decube.parts.orchestrator.model.kinds import EVENTS, PODS
+from decube.parts.orchestrator.model.kinds import CUSTOM_RESOURCE_DEFINITIONS, EVENTS, PODS
 from decube.parts.orchestrator.model.schema.types import (
     META,
     go_struct_name_of_kind,
@@ -31,6 +31,12 @@ class _PartialPodSpec(TypedDict, total=False):
     readinessGates: Any
 
 
+_SPEC_TYPES: Final[dict[ResourceKind, object]] = {
+    PODS: _PartialPodSpec,
+    CUSTOM_RESOURCE_DEFINITIONS: msgspec.Raw,
+}
+
+
 @cache
 def partial_decoder_for_kind(kind: ResourceKind) -> msgspec.json.Decoder[Any]:
     """Return a decoder of the fields that a built-in kind's columns and table rows need."""
@@ -39,8 +45,8 @@ def partial_decoder_for_kind(kind: ResourceKind) -> msgspec.json.Decoder[Any]:
     metadata = _untyped_fields(META)
     del metadata["managedFields"]
     fields["metadata"] = _dictionary_with_only(metadata)
-    if kind is PODS:
-        fields["spec"] = _PartialPodSpec
+    if kind in _SPEC_TYPES:
+        fields["spec"] = _SPEC_TYPES[kind]
     return msgspec.json.Decoder(_dictionary_with_only(fields))
 
 
