@@ -224,6 +224,19 @@ async def test_a_watch_ends_when_its_schema_has_changed(api: OwnApi) -> None:
     assert b'"port":80' in await anext(await api.watch(ROUTES, query))
 
 
+async def test_a_request_with_an_old_schema_does_not_change_later_events(api: OwnApi) -> None:
+    """It put its definition back on the shared watch cache, whose events then lacked defaults."""
+    await establish(api, definition("example.com"))
+    await api.send(Request("POST", ROUTES, ROUTE))
+    (old,) = api.watch_caches.catalogue.custom_kinds()
+    route = {"type": "object", "properties": {"port": {"type": "integer", "default": 80}}}
+    await set_versions(api, {"schema": {"openAPIV3Schema": route}})
+    (new,) = api.watch_caches.catalogue.custom_kinds()
+    cache = api.watch_caches.for_kind(new)
+    assert api.watch_caches.for_kind(old) is cache
+    assert cache.kind is new
+
+
 @pytest.mark.parametrize("versions", [[{}, {"name": "v2", "storage": False}], [{"served": False}]])
 async def test_an_idle_watch_ends_when_its_definition_changes(
     api: OwnApi, versions: list[Json]

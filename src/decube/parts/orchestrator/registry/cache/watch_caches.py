@@ -64,9 +64,11 @@ class WatchCacheManager:
         if watch_cache is None:
             watch_cache = self._caches[key] = WatchCache(self.store, kind)
             self._unstarted.put_nowait(watch_cache)
-        self._by_kind.pop(watch_cache.kind, None)  # the definition of a custom kind can change
-        self._by_kind[kind] = watch_cache
-        watch_cache.kind = kind
+        elif not self.is_watch_outdated(kind, has_events=True):
+            # Events follow a changed CRD, but not a slow request that still has its old definition.
+            self._by_kind.pop(watch_cache.kind, None)
+            watch_cache.kind = kind
+        self._by_kind[watch_cache.kind] = watch_cache
         return watch_cache
 
     def started_caches(self) -> list[WatchCache]:

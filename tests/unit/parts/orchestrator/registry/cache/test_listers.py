@@ -221,7 +221,9 @@ async def test_a_list_ends_if_its_cache_is_stopped_while_it_waits(
 
         store.delivers.clear()
         if is_reloading:
-            caches.for_kind(kind).cache._loaded.clear()
+            cache = caches.for_kind(kind).cache
+            cache._loaded.clear()
+            cache.loaded_revision = -1
         box = await registry.create(kind, {"metadata": {"name": "a"}}, WriteOptions())
         listing = tasks.create_task(listers.list_objects(kind))
         await asyncio.sleep(0)
