@@ -120,7 +120,7 @@ class ControllerRunner(CustomQueueController[ObjectKey]):
         self._kinds = controller.required_cache_kinds()
         self._start_revision: int | None = None
         self._states: dict[ObjectKey, _PreviousReconcileResult] = {}
-        # Then `_states` keeps the keys of all objects, to find those that a relist lacks.
+        # For such a controller, `_states` has the key of each object, to find missed deletions.
         self._is_controller_stateful = (
             type(controller).drop_state_of_deleted_object
             is not ObjectController.drop_state_of_deleted_object
@@ -270,7 +270,6 @@ class ControllerRunner(CustomQueueController[ObjectKey]):
         controller = self._controller
         snapshot = context.new_cache_snapshot(state.last_rejection, self._summaries.pop(key))
         if snapshot.is_object_unreadable(controller.kind, *key):
-            del self._states[key]
             return controller.resync_period_s
         obj = snapshot.get(controller.kind, *key)
         if obj is None:

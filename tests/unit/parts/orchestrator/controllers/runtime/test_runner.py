@@ -23,7 +23,7 @@ from decube.parts.orchestrator.model.kinds import NAMESPACES, PODS, REPLICA_SETS
 from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
 from decube.parts.orchestrator.registry.options import WriteOptions
 from decube.parts.orchestrator.registry.service import Registry
-from decube.store.types import KeyRange, RangeRequest
+from decube.store.types import KeyRange, Put, RangeRequest, Txn
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -211,7 +211,10 @@ async def test_a_deletion_that_a_relist_hides_is_noticed() -> None:
         assert await running.settle() > before
 
 
-async def test_the_state_of_an_object_whose_deletion_a_relist_hides_is_dropped() -> None:
+@pytest.mark.parametrize("is_unreadable", [False, True])
+async def test_the_state_of_an_object_whose_deletion_a_relist_hides_is_dropped(
+    *, is_unreadable: bool
+) -> None:
     """Controllers kept it forever, such as the node matcher of a DaemonSet."""
     dropped: list[ObjectKey] = []
 
@@ -227,8 +230,15 @@ async def test_the_state_of_an_object_whose_deletion_a_relist_hides_is_dropped()
     async with controller_with_pods(1, Stateful()) as running:
         while running.controller.plans < 3:
             await running.settle()
-        cache = running.replica_sets
-        cache._entries.remove(REPLICA_SETS.key("default", "a"))
+        cache, key = running.replica_sets, REPLICA_SETS.key("default", "a")
+        if is_unreadable:
+            await cache._store.txn(Txn(success=(Put(key, b"junk"),)))
+            while key not in cache.unreadable:
+                await running.settle()
+            await running.start_pods()
+            await running.settle()
+            cache.unreadable.clear()
+        cache._entries.remove(key)
         cache._history.restart(cache.revision)
         await running.settle()
         assert dropped == [("default", "a")]
