@@ -10,6 +10,7 @@ from tests.support.orchestrator.sample_objects import contents, kind_named
 
 from decube.parts.orchestrator.apiserver.tables.columns import human_duration
 from decube.parts.orchestrator.apiserver.tables.convertor import stored_objects_to_table
+from decube.parts.orchestrator.apiserver.tables.decoders import partial_decoder_for_kind
 from decube.parts.orchestrator.apiserver.tables.extensions import EXTENSION_COLUMNS
 from decube.parts.orchestrator.apiserver.tables.pods import POD_COLUMNS
 from decube.parts.orchestrator.apiserver.tables.workloads import AUTOSCALER_COLUMNS
@@ -152,12 +153,26 @@ def test_rows_of_pods_have_all_cells_and_no_managed_fields() -> None:
 
 
 BODIES = {**contents("web"), "Event": {"involvedObject": {"kind": "Pod"}, "message": "Started"}}
+METADATA = {
+    "name": "web-1",
+    "generateName": "web-",
+    "namespace": "default",
+    "uid": "1",
+    "generation": 2,
+    "creationTimestamp": "2020-01-01T00:00:00Z",
+    "deletionTimestamp": "2020-01-02T00:00:00Z",
+    "deletionGracePeriodSeconds": 30,
+    "labels": {"app": "web"},
+    "annotations": {"team": "shop"},
+    "ownerReferences": [{"apiVersion": "v1", "kind": "Node", "name": "a", "uid": "2"}],
+    "finalizers": ["example.com/wait"],
+    "managedFields": [{"manager": "kubectl"}],
+}
 
 
 @pytest.mark.parametrize("kind_name", BODIES)
 def test_skipping_fields_changes_no_cell_and_no_metadata(kind_name: str) -> None:
-    metadata = {"name": "web", "labels": {"app": "web"}, "managedFields": [{"manager": "kubectl"}]}
-    value = encode_for_storage(kind_named(kind_name), {"metadata": metadata, **BODIES[kind_name]})
+    value = encode_for_storage(kind_named(kind_name), {"metadata": METADATA, **BODIES[kind_name]})
     rows = [KeyValue(b"", value, Revision(7), Revision(7), 1)]
     for version in (kind for kind in built_in_kinds() if kind.kind == kind_name):
         (complete,), (short,) = (
@@ -167,3 +182,4 @@ def test_skipping_fields_changes_no_cell_and_no_metadata(kind_name: str) -> None
         del complete["object"]["metadata"]["managedFields"]
         assert short["cells"] == complete["cells"]
         assert short["object"]["metadata"] == complete["object"]["metadata"]
+        assert "managedFields" not in partial_decoder_for_kind(version).decode(value)["metadata"]
