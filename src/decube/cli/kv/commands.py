@@ -52,6 +52,8 @@ End = Annotated[bytes, BYTES, Parameter(help="The end of a range, which is not i
 PrevKv = Annotated[bool, Parameter(negative=(), help="Also print the previous value.")]
 Rev = Annotated[int, COUNT, Parameter(help="A revision of the store.")]
 _PAGE_KEYS = 1000
+_OLD_REVISION_HINT = "give a later --rev, or none to read the latest revision"
+_COMPACTED_PAGE_HINT = "the store was compacted between two pages: run the command again"
 _COMPACTED_HINT = (
     "these changes are not in the history any more: read the keys with `decube kv get -o json`, "
     "then watch with --rev from the revision after the printed one"
@@ -140,7 +142,7 @@ def get(
         count_only=count_only,
         serializable=consistency == "local",
     )
-    with revision_hints(compacted="give a later --rev, or none to read the latest revision"):
+    with revision_hints(compacted=_OLD_REVISION_HINT if rev else _COMPACTED_PAGE_HINT):
         result = asyncio.run(
             run_with_store(target, lambda store: _read_range_in_pages(store, first, limit))
         )
