@@ -113,7 +113,19 @@ def test_a_named_file_is_the_only_one_that_counts(lost: Orchestrator, tmp_path: 
     (tmp_path / "wrong").write_text("x" * 40)
     with server_in(tmp_path) as new:
         restore(new, tmp_path / "old", "--secret-file", str(tmp_path / "wrong"), code=DENIED)
-        restore(new, tmp_path / "old")
+        assert "later snapshots" not in restore(new, tmp_path / "old")
+
+
+def test_a_restore_warns_if_another_secret_becomes_current(
+    lost: Orchestrator, tmp_path: Path
+) -> None:
+    """A title above the saved secret silently became the secret of all later snapshots."""
+    saved = tmp_path / "saved"
+    saved.write_text("Production\n" + run(lost, "cluster-secret", "show"))
+    with server_in(tmp_path) as new:
+        output = restore(new, lost.directory / "backups", "--secret-file", str(saved))
+        assert f"later snapshots will need the secret {secret_id(new)}" in output
+        assert f"delete its line from {tmp_path / 'data' / SECRET_FILE}" in output
 
 
 def test_a_server_starts_only_with_the_secret_of_its_store(

@@ -12,6 +12,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
+from decube.cli.terminal.errors import report
 from decube.config.load import load
 from decube.keyring import row as rows
 from decube.keyring import sources
@@ -95,11 +96,17 @@ class RestoreSecret:
         finally:
             await store.close()
         self.encryption = Encryption(unlocked.keys.kubernetes, KUBERNETES)
+        file, secrets = directory / sources.SECRET_FILE, self._secrets_to_write(unlocked.secret)
+        if unlocked.secret and unlocked.secret != secrets[0]:
+            report(
+                f"later snapshots will need the secret {rows.secret_id(secrets[0])}, because it is "
+                "listed before that of this snapshot",
+                "that is right after a rotation; if it is a title and not a secret, delete its "
+                f"line from {file} before the first start",
+            )
         try:
             if unlocked.secret or self._lost_ids:
-                sources.write_secrets(
-                    directory / sources.SECRET_FILE, self._secrets_to_write(unlocked.secret)
-                )
+                sources.write_secrets(file, secrets)
             if not unlocked.secret:
                 _write_key_files(directory, unlocked.keys)
         except OSError as error:
