@@ -58,6 +58,10 @@ def test_compact_removes_history_before_a_revision(cli: InnerCli) -> None:
     assert cli("kv", "compact", str(second)).stdout == f"compacted revision {second}\n"
     assert cli("kv", "get", "history", "--rev", str(first)).returncode == COMPACTED
     assert cli("kv", "get", "history", "--rev", str(second)).stdout == "history\n2\n"
+    assert (
+        f"no key later at revision {second}"
+        in cli("kv", "get", "later", "--rev", str(second)).stderr
+    )
     assert cli("kv", "compact", str(first)).returncode == COMPACTED
     rejected = cli("kv", "compact", str(third + 100))
     assert (rejected.returncode, "future revision" in rejected.stderr) == (2, True)

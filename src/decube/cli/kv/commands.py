@@ -130,7 +130,7 @@ def get(
     For example:
 
         decube kv get greeting
-        decube kv get --prefix /decube/ --keys-only
+        decube kv get --prefix /shop/ --keys-only
         decube kv get greeting --rev 5 -o json
     """
     keys = key_range(key, end, prefix=prefix, from_key=from_key, escaped=escaped)
@@ -150,10 +150,13 @@ def get(
         print_line(str(result.count))
         return
     if not result.kvs and not keys.end:
-        raise NotFound(
-            f"there is no key {to_printable_line(key)}",
-            hint="--prefix reads all keys that start with it",
-        )
+        name = to_printable_line(key)
+        if rev:
+            raise NotFound(
+                f"there is no key {name} at revision {rev}",
+                hint="leave out --rev to read the latest revision",
+            )
+        raise NotFound(f"there is no key {name}", hint="--prefix reads all keys that start with it")
     print_key_values(result.kvs, output, keys_only=keys_only, revision=result.revision)
 
 
@@ -210,7 +213,7 @@ def watch(
     For example:
 
         decube kv watch greeting
-        decube kv watch --prefix /decube/pods/ -o json
+        decube kv watch --prefix /shop/ -o json
     """
     request = WatchRequest(
         range=key_range(key, end, prefix=prefix, from_key=from_key, escaped=escaped),
