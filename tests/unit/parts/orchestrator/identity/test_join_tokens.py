@@ -30,7 +30,7 @@ async def test_a_failure_to_delete_an_expired_token_is_logged(
 
     create = Request("POST", "/decube/v1/node-tokens", {"ttlSeconds": 60})
     async with embedded() as store:
-        api = OwnApi(store)
+        api = OwnApi(store, with_admission=True)  # Only then do lists wait for earlier writes.
         await api.start()
         await api.registry.create(NAMESPACES, {"metadata": {"name": "kube-system"}}, WriteOptions())
         await api.send(create)
