@@ -115,7 +115,10 @@ class EventRecorder:
             try:
                 await self._write_event_batch(batch)
             except (StatusError, DecubeError) as error:
-                _log.debug("events were not written", count=len(batch), error=str(error))
+                # An agent without a server, or a full store, would fill the log.
+                is_conflict = isinstance(error, StatusError) and error.reason == "Conflict"
+                log = _log.warning if is_conflict else _log.debug
+                log("events were not written", count=len(batch), error=str(error))
 
     async def _wait_for_event_batch(self) -> list[tuple[PendingEvent, datetime]]:
         """Wait for queued events and return a batch, after a short delay if it is not yet full."""

@@ -130,34 +130,64 @@ async def create_many(
     """Create already defaulted objects in batches, and return how many were created.
 
     The objects of a batch share one `resourceVersion`, so this is only for Events and the objects
-    that the server creates by default. Objects in a missing or terminating namespace are skipped.
+    that the server creates by default. Objects that exist, or whose namespace is missing or
+    terminating, are skipped. Raises `StatusError` if others keep conflicting, after the rest.
     """
-    created = 0
+    created = conflicting = 0
+
+    async def create(batch: Sequence[Object]) -> int | None:
+        return await _create_in_one_transaction(store, namespaces, kind, batch, lease)
+
     for start in range(0, len(items), _CREATE_BATCH_SIZE):
         batch = items[start : start + _CREATE_BATCH_SIZE]
-        for _ in range(_ATTEMPTS_MAX):
-            puts: list[Put] = []
-            compares: dict[bytes, Compare] = {}
-            for item in batch:
-                metadata = item["metadata"]
-                try:
-                    namespace_conditions = await namespaces.active_namespace_preconditions(
-                        kind, metadata
-                    )
-                except StatusError:
-                    continue
-                key = kind.key(metadata.get("namespace", ""), metadata["name"])
-                compares |= {
-                    compare.range.key: compare
-                    for compare in (is_absent(key), *namespace_conditions)
-                }
-                puts.append(Put(key, encode_for_storage(kind, item), lease))
-            if not puts:
-                break
-            result = await store.txn(Txn(compares=tuple(compares.values()), success=tuple(puts)))
-            if result.succeeded:
-                created += len(puts)
-                break
-            for item in batch:
-                namespaces.invalidate_cached_namespace(item["metadata"].get("namespace", ""))
+        counts = [await create(batch)]
+        if counts == [None]:  # One busy namespace must not cost the objects of the others.
+            counts = await run_all(*(create([item]) for item in batch))
+        created += sum(count or 0 for count in counts)
+        conflicting += counts.count(None)
+    if conflicting:
+        raise StatusError(
+            "Conflict",
+            f"{conflicting} of {len(items)} {kind.group_resource} were not created, because others "
+            "change their namespaces all the time: try again",
+        )
     return created
+
+
+async def _create_in_one_transaction(
+    store: Store,
+    namespaces: NamespaceLifecycle,
+    kind: ResourceKind,
+    items: Sequence[Object],
+    lease: LeaseId,
+) -> int | None:
+    """Create the objects that are absent, and return how many; None if conflicts persist."""
+    existing: set[bytes] = set()
+    for _ in range(_ATTEMPTS_MAX):
+        puts: dict[bytes, Put] = {}
+        compares: dict[bytes, Compare] = {}
+        for item in items:
+            metadata = item["metadata"]
+            key = kind.key(metadata.get("namespace", ""), metadata["name"])
+            if key in existing:
+                continue
+            try:
+                conditions = await namespaces.active_namespace_preconditions(kind, metadata)
+            except StatusError:
+                continue
+            compares |= {compare.range.key: compare for compare in (is_absent(key), *conditions)}
+            puts[key] = Put(key, encode_for_storage(kind, item), lease)
+        if not puts:
+            return 0
+        reads = tuple(RangeRequest(range=KeyRange(key), keys_only=True) for key in puts)
+        result = await store.txn(
+            Txn(compares=tuple(compares.values()), success=tuple(puts.values()), failure=reads)
+        )
+        if result.succeeded:
+            return len(puts)
+        existing.update(
+            row.key for read in result.results if isinstance(read, RangeResult) for row in read.kvs
+        )
+        for item in items:
+            namespaces.invalidate_cached_namespace(item["metadata"].get("namespace", ""))
+    return None

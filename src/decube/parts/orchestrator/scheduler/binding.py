@@ -114,7 +114,7 @@ class Binder:
         self, failures: Sequence[SchedulingFailure]
     ) -> set[QueuedPod]:
         """Record why pods are unschedulable, and delete their victims. Return the pods to retry."""
-        now, updates = rfc3339(self._clock.now()), []
+        now = rfc3339(self._clock.now())
         to_retry: set[QueuedPod] = set()
         for failure in failures:
             pod, message = failure.pod, failure.message
@@ -122,8 +122,8 @@ class Binder:
             self._recorder.record(
                 PendingEvent(involved, "FailedScheduling", message, "Scheduling", "Warning")
             )
-            if message != pod.message:
-                updates.append(_new_unschedulable_status_update(failure, now))
+        changed = [failure for failure in failures if failure.message != failure.pod.message]
+        updates = [_new_unschedulable_status_update(failure, now) for failure in changed]
 
         async def preempt(failure: SchedulingFailure) -> None:
             for key, victim in failure.victims:
@@ -131,9 +131,10 @@ class Binder:
                     to_retry.add(failure.pod)
 
         try:
-            await self._registry.update_many(PODS, updates)
-            for failure in failures:
-                failure.pod.message = failure.message
+            revisions = await self._registry.update_many(PODS, updates)
+            for failure, revision in zip(changed, revisions, strict=True):
+                if revision:  # Otherwise the pod's next failure writes its status again.
+                    failure.pod.message = failure.message
             preemptions = (failure for failure in failures if failure.victims)
             await for_each_concurrently(preemptions, preempt)
         except (StatusError, DecubeError) as error:
@@ -220,7 +221,10 @@ def _new_unschedulable_status_update(failure: SchedulingFailure, now: str) -> Ba
             status["nominatedNodeName"] = failure.nominated_node
         else:
             status.pop("nominatedNodeName", None)
-        return None if status == pod.get("status") else {**pod, "status": status}
+        if status == pod.get("status"):
+            failure.pod.message = failure.message  # A former leader has written it.
+            return None
+        return {**pod, "status": status}
 
     return BatchUpdateItem(failure.pod.row, update_status)
 
