@@ -72,5 +72,6 @@ def test_only_passed_specs_count() -> None:
         "1 of 3 specs passed",
     ]
     assert "**1 of the 3**" in page(results)
+    assert "except\nfor `orchestrator.address=172.30.0.10:6443`." in page(results)
     assert "| sig-apps | 1 | 0 |\n| sig-node | 2 | 1 |" in page(results)
     assert "[sig-node] need\n[sig-apps] wait\n" in page(results)

@@ -53,8 +53,8 @@ _SECOND_RUNTIME_HANDLER: Final = """\
 """The specs of RuntimeClasses expect it."""
 _CONTAINERD_SOCKET: Final = "/run/containerd/containerd.sock"
 _CONTAINERD_VERSION_MIN: Final = ContainerdVersion(2, 1)
-_COMPACTION: Final = "DECUBE_ETCD_AUTO_COMPACTION_RETENTION=4m"
-"""A spec waits for less than 10 minutes until a list is compacted, which can take twice this."""
+SERVER_SETTINGS: Final = {"orchestrator.address": _API_ADDRESS}
+"""Whatever differs from the defaults. `docs/conformance.md` names these beside the result."""
 
 
 class Lab:
@@ -134,8 +134,8 @@ class Lab:
         services = (sys.executable, "-m", "tools.conformance.services", _CONTROL_ADDRESS)
         control.start(self.logs / "services.log", *services, images, ADDED_IMAGES, directory=ROOT)
         server = ("decube", "up", "--orchestrator", f"--data-dir={self._data}")
-        address = ("--set", f"orchestrator.address={_API_ADDRESS}")
-        control.start(self.logs / "server.log", "env", _COMPACTION, *server, *address)
+        settings = (f"--set={name}={value}" for name, value in SERVER_SETTINGS.items())
+        control.start(self.logs / "server.log", *server, *settings)
 
     def _connect(self, node: Machine, address: str) -> None:
         # `ip` finds the node's namespace by a process, which only the host sees.

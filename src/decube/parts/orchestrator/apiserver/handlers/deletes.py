@@ -132,7 +132,7 @@ class DeleteHandler:
         """
         validate_list_options(request.query, is_watch=False)
         negotiate_object_table_or_metadata(request.header(b"accept"))  # A 406 must delete nothing.
-        kind, query = target.kind, parse_list_query(target, request.query)
+        kind, query = target.kind, parse_list_query(target, request.query, self._clock)
         store = store_with_version_conversion(self._store, kind, self._converter)
         listing = ListIterator(store, kind, query)
         while not listing.is_complete:

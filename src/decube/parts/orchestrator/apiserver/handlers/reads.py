@@ -147,7 +147,7 @@ class ReadHandler:
         if revision := request.query.get_int("resourceVersion"):
             await self._reject_too_large_resource_version(watch_cache, revision)
         revision_min = _parse_min_resource_version(request.query)
-        query = parse_list_query(target, request.query)
+        query = parse_list_query(target, request.query, self._clock)
         listing = self._delegator.new_list_iterator(watch_cache, query, revision_min)
         return await list_response(target.kind, listing, request, self._clock.now())
 
@@ -245,7 +245,7 @@ class ReadHandler:
             return revision, None
         listing = self._delegator.new_list_iterator(
             self._watch_caches.for_kind(target.kind),
-            parse_list_query(target, query, limit=0),
+            parse_list_query(target, query, self._clock, limit=0),
             _parse_min_resource_version(query),
         )
         rows = await listing.next_chunk()
@@ -424,7 +424,7 @@ def _parse_min_resource_version(query: QueryParameters) -> int | None:
 
 
 def parse_list_query(
-    target: ResourceRequest, query: QueryParameters, limit: int | None = None
+    target: ResourceRequest, query: QueryParameters, clock: Clock, limit: int | None = None
 ) -> ListParameters:
     """Parse the selectors, paging and revision of a list request. Raises `StatusError`."""
     revision = LATEST
@@ -438,4 +438,5 @@ def parse_list_query(
         limit=limit,
         token=query.get("continue", ""),
         revision=revision,
+        received_unix_s=int(clock.unix_s()),
     )

@@ -28,6 +28,8 @@ CHUNK_BYTES: Final = 128 * 1024
 """Larger chunks would delay other requests, and each running list holds one in memory."""
 _FIRST_READ_KEYS: Final = 8
 """Few, because a row can have 1.5 MiB. The sizes of these rows determine the next read."""
+CONTINUE_TOKEN_TTL_S: Final = 360
+"""Kubernetes compacts every 5 minutes, so its tokens last 5 to 10. Our history is kept longer."""
 _REVISION_EXPIRED: Final = "The resourceVersion for the provided list is too old."
 _CONTINUE_EXPIRED: Final = (
     "The provided continue parameter is too old to display a consistent list result. You can start "
@@ -46,6 +48,8 @@ class ListParameters(msgspec.Struct, frozen=True, kw_only=True):
     limit: int = 0
     token: str = ""
     revision: int = LATEST
+    received_unix_s: int = 0
+    """When the request arrived. It decides if `token` has expired, and dates the next one."""
 
     @property
     def single_object_key(self) -> bytes:
@@ -84,7 +88,7 @@ class ListIterator:
         query: ListParameters,
         cache: Cache[IndexedObjectFields] | None = None,
     ) -> None:
-        """Parse the query's `continue` token. Raises `StatusError` if it is invalid.
+        """Parse the query's `continue` token. Raises `StatusError` if it is invalid or expired.
 
         Objects found in the watch `cache` are known to be decodable, and are not checked again.
         """
@@ -110,6 +114,8 @@ class ListIterator:
             # Anyone can compute a token, and the request is authorized only for this prefix.
             if not self._continue_from.last_key.startswith(key_prefix):
                 raise bad_request("continue key is not valid: it belongs to another list")
+            if 0 < self._continue_from.issued_unix_s < query.received_unix_s - CONTINUE_TOKEN_TTL_S:
+                raise self._expired_revision_error()
             last = self._continue_from.last_key.encode(errors="surrogateescape")
             self._keys = KeyRange(last + b"\0", self._keys.end)
         elif key := query.single_object_key:
@@ -154,7 +160,7 @@ class ListIterator:
         self._keys = KeyRange(last_key + b"\0", self._keys.end)
         if self.is_complete:
             last = last_key.decode(errors="surrogateescape")
-            position = ListCursor(ResourceVersion(self.revision), last)
+            position = ListCursor(ResourceVersion(self.revision), last, self._query.received_unix_s)
             self.token = encode_cursor(position, self._digest)
             if self._query.selection.matches_everything:
                 self.remaining = page.count - scanned
@@ -206,7 +212,7 @@ class ListIterator:
         return result
 
     def _expired_revision_error(self) -> StatusError:
-        """Return the 410 error for a compacted revision, with a token to continue a paged list."""
+        """Return the 410 error for an expired revision, with a token to continue a paged list."""
         if self._continue_from is None:
             return StatusError("Expired", _REVISION_EXPIRED)
         error = StatusError("Expired", _CONTINUE_EXPIRED)

@@ -14,6 +14,7 @@ from decube.objects.continue_token import ListCursor, encode_cursor, listing_dig
 from decube.parts.orchestrator.model.kinds import built_in_kind
 from decube.parts.orchestrator.registry.storage.listing import (
     CHUNK_BYTES,
+    CONTINUE_TOKEN_TTL_S,
     ListIterator,
     ListParameters,
     read_list_page,
@@ -133,6 +134,22 @@ async def test_a_list_can_go_on_when_its_history_is_gone(api: OwnApi, store: Sto
     assert rest["metadata"]["remainingItemCount"] == 2
     assert int(rest["metadata"]["resourceVersion"]) > int(first["resourceVersion"])
     assert "continue" in rest["metadata"]
+
+
+async def test_a_continue_token_expires_without_a_compaction(api: OwnApi) -> None:
+    """It lasted for an hour, but a conformance spec waits only ten minutes."""
+    token = (await api.send(Request("GET", f"{MAPS}?limit=5"))).item["metadata"]["continue"]
+    for _ in range(2):  # Each page has the whole time.
+        await api.clock.advance(CONTINUE_TOKEN_TTL_S)
+        page = await api.send(Request("GET", f"{MAPS}?limit=5&continue={token}"))
+        token = page.item["metadata"]["continue"]
+    assert (await api.send(Request("DELETE", f"{MAPS}/{NAMES[15]}"))).status == 200
+    await api.clock.advance(CONTINUE_TOKEN_TTL_S + 1)
+    rejected = await api.send(Request("GET", f"{MAPS}?continue={token}"))
+    assert (rejected.status, rejected.item["reason"]) == (410, "Expired")
+    token = rejected.item["metadata"]["continue"]
+    rest = (await api.send(Request("GET", f"{MAPS}?continue={token}"))).item
+    assert [item["metadata"]["name"] for item in rest["items"]] == NAMES[16:]
 
 
 async def test_a_watch_from_an_old_revision_ends_with_an_event(api: OwnApi) -> None:
