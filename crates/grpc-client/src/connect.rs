@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use decube_tls::{Connector, Socket};
 use http::uri::{Authority, Scheme};
+use socket2::{SockRef, TcpKeepalive};
 use tokio::net::{TcpStream, UnixStream, lookup_host};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -19,6 +20,11 @@ use crate::keep_alive::KeepAlive;
 
 /// The delay before the next address, while the previous one has not responded.
 const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
+
+/// Keeps the path through a NAT open while there is no call, and so no ping. With the user timeout,
+/// the interval lets a few probes get lost.
+const TCP_KEEP_ALIVE: TcpKeepalive =
+    TcpKeepalive::new().with_time(Duration::from_secs(30)).with_interval(Duration::from_secs(5));
 
 /// Long enough for the system's resolver to try its other name servers.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -76,9 +82,10 @@ impl Channel {
 async fn connect_to(address: SocketAddr, options: ConnectOptions) -> io::Result<Channel> {
     let stream = TcpStream::connect(address).await?;
     stream.set_nodelay(true)?;
+    SockRef::from(&stream).set_tcp_keepalive(&TCP_KEEP_ALIVE)?;
     // An unacknowledged request reveals a dead server long before the next ping does.
     #[cfg(target_os = "linux")]
-    socket2::SockRef::from(&stream).set_tcp_user_timeout(Some(options.keep_alive.timeout))?;
+    SockRef::from(&stream).set_tcp_user_timeout(Some(options.keep_alive.timeout))?;
     let name = options.server_name.as_ref().unwrap_or(&options.host);
     let (scheme, socket) = match &options.tls {
         Some(tls) => (Scheme::HTTPS, tls.connect(name, stream).await?),

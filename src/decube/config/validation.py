@@ -17,6 +17,7 @@ if TYPE_CHECKING:
 _POSITIVE_DURATIONS: Final = frozenset(
     {
         "access.max_staleness",
+        "api.rest.idle_timeout",
         "api.rest.timeout",
         "cluster.replace_after",
         "etcd.auth_token_ttl",

@@ -204,6 +204,7 @@ class Listeners:
             body_bytes_max=rest.max_body_bytes,
             connections_max=min(rest.max_connections, open_file_limit() // 2),
             timeout_s=rest.timeout.seconds,
+            keep_alive_s=rest.idle_timeout.seconds,
             certificate=self._certificates.for_listener("rest"),
             handshake_timeout_s=self._settings.security.handshake_timeout.seconds,
             owner_socket=self._data_directory / OWNER_SOCKET,

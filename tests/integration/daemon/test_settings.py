@@ -15,9 +15,10 @@ import httpx2
 import pytest
 from google.rpc import error_details_pb2
 from grpc_status import rpc_status
+from tests.support.network.keepalive import has_keepalive_timer
 from tests.support.node import NodeProcess
 from tests.support.peers import peer
-from tests.support.waiting import WAIT_S_MAX
+from tests.support.waiting import WAIT_S_MAX, wait_until
 
 from decube.client.rest import RestClient
 from decube.pb.decube import decube_pb2, decube_pb2_grpc
@@ -37,6 +38,7 @@ LOW_LIMITS = {
     "DECUBE_API_REST_MAX_BODY_BYTES": "2048",
     "DECUBE_API_REST_MAX_CONNECTIONS": "2",
     "DECUBE_API_REST_TIMEOUT": "1s",
+    "DECUBE_API_REST_IDLE_TIMEOUT": "2s",
     "DECUBE_API_GRPC_MAX_MESSAGE_BYTES": "2048",
     "DECUBE_LOGGING_LEVEL": "warning",
     "DECUBE_LOGGING_FORMAT": "console",
@@ -112,6 +114,23 @@ def test_bodies_connections_and_slow_clients_of_rest_have_limits(
             response = waiting.recv(1024)
             assert response == b"" or b" 408 " in response
     assert "too many connections" in limited.last_output()
+
+
+def test_an_idle_connection_to_rest_is_closed(limited: NodeProcess) -> None:
+    """The time was always 75 s, less than that of many load balancers."""
+    host, _, port = limited.rest_address.rpartition(":")
+    with socket.create_connection((host, int(port)), 60) as idle, idle.makefile("rb") as responses:
+        idle.sendall(f"GET /health HTTP/1.1\r\nHost: {limited.rest_address}\r\n\r\n".encode())
+        response = responses.read()
+    assert response.startswith(b"HTTP/1.1 200 ")
+    assert b"connection: close" not in response.lower()
+
+
+def test_the_etcd_port_probes_idle_connections(limited: NodeProcess) -> None:
+    """Without TCP keep-alive, a NAT dropped quiet watches."""
+    host, _, port = limited.etcd_address.rpartition(":")
+    with socket.create_connection((host, int(port)), WAIT_S_MAX) as idle:
+        wait_until(lambda: has_keepalive_timer(int(port), idle.getsockname()[1]), "TCP keep-alive")
 
 
 def test_a_grpc_message_above_the_limit_is_rejected(limited: NodeProcess) -> None:

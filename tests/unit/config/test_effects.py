@@ -183,6 +183,7 @@ KEY_TESTS = {
     "test_a_cluster_is_shown_once_with_its_members_also_after_a_failure",
     "api.rest.max_body_bytes": LIMITS_OF_REST,
     "api.rest.max_connections": LIMITS_OF_REST,
+    "api.rest.idle_timeout": f"{SETTINGS}::test_an_idle_connection_to_rest_is_closed",
     "api.rest.timeout": LIMITS_OF_REST,
     "api.grpc.enabled": f"{SETTINGS}::test_a_disabled_api_is_not_served",
     "api.grpc.address": f"{SERVER}::test_the_port_chosen_for_0_is_in_the_node_file_and_the_log",

@@ -13,6 +13,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use decube_tls::Socket;
 use http::Request;
+use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, copy, sink};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -30,6 +31,17 @@ const HTTP2_START: &[u8] = b"PRI ";
 /// connection, and the client would not receive the reason.
 const GOAWAY_TIME: Duration = Duration::from_secs(1);
 
+/// As in etcd. Without TCP keep-alive, a NAT or load balancer drops a quiet watch within minutes.
+const TCP_KEEP_ALIVE: TcpKeepalive =
+    TcpKeepalive::new().with_time(Duration::from_secs(30)).with_interval(Duration::from_secs(30));
+
+/// Sets the options of a connection to or from an etcd port.
+pub(crate) fn configure(stream: &TcpStream) -> io::Result<()> {
+    // The last frame of a message is short and must not wait for an acknowledgement.
+    stream.set_nodelay(true)?;
+    SockRef::from(stream).set_tcp_keepalive(&TCP_KEEP_ALIVE)
+}
+
 /// Serves the connections of one worker.
 pub(crate) struct Connections<Router> {
     http2: decube_http2::Server,
@@ -45,9 +57,8 @@ impl<Router: Handler> Connections<Router> {
 
     /// Serves one connection until it ends or, while draining, until its calls are complete.
     pub(crate) async fn serve(self: Arc<Self>, stream: TcpStream) {
-        // The last frame of a response is short and must not wait for an acknowledgement.
-        if let Err(error) = stream.set_nodelay(true) {
-            tracing::debug!(%error, "cannot set TCP_NODELAY");
+        if let Err(error) = configure(&stream) {
+            tracing::debug!(%error, "cannot set the options of a socket");
         }
         let Ok(address) = stream.local_addr() else { return };
         let accepted = tokio::select! {

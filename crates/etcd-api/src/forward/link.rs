@@ -125,7 +125,7 @@ impl Link {
             ));
         }
         let stream = TcpStream::connect(address).await?;
-        stream.set_nodelay(true)?;
+        crate::connection::configure(&stream)?;
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
         let socket = match &self.tls {
             Some(tls) => tls.connect(host.trim_matches(['[', ']']), stream).await?,

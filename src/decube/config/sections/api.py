@@ -69,6 +69,13 @@ class RestSettings(Section, frozen=True, kw_only=True):
         Duration,
         Meta(description="Time that a client has to send a request, or to accept a chunk."),
     ] = parse_duration("15s")
+    idle_timeout: Annotated[
+        Duration,
+        Meta(
+            description="Time after which a connection without requests is closed. Set it above "
+            "the time for which a load balancer reuses its connections."
+        ),
+    ] = parse_duration("75s")
 
 
 class GrpcSettings(Section, frozen=True, kw_only=True):
