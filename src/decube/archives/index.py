@@ -16,7 +16,15 @@ import structlog
 
 from decube.archives.location.protocol import IN_ARCHIVE_TIER, PEER_UNREACHABLE
 from decube.archives.manifest import MANIFEST_BYTES_MAX, MANIFEST_NAME, ManifestT
-from decube.kit.errors import Damaged, DecubeError, Denied, NotFound, Unavailable, Unimplemented
+from decube.kit.errors import (
+    Conflict,
+    Damaged,
+    DecubeError,
+    Denied,
+    NotFound,
+    Unavailable,
+    Unimplemented,
+)
 from decube.kit.tasks import wait_at_most
 
 if TYPE_CHECKING:
@@ -280,8 +288,9 @@ class UnfinishedChunks:
             # The listing is old by now: the writer may have continued.
             current = await self._index.location.list_objects(self._index.folder(item_id))
             if frozenset(current) == seen.objects and item_id not in own_ids():
-                await self._index.location.delete([stored.key for stored in current])
-                removed.append(item_id)
+                with suppress(Conflict):  # Another server still uses that earlier location.
+                    await self._index.location.delete([stored.key for stored in current])
+                    removed.append(item_id)
         self._is_first_exclusive_pass = False
         return removed
 

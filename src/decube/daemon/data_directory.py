@@ -7,6 +7,8 @@ It contains, next to the store's own files:
 * `incarnation`: with a shared store, identifies the last server process that held the lock.
 * `node.json`: pid and bound addresses of the running server, written when it is ready and removed
   when it stops. After `kill -9` it is stale.
+* `snapshot-locations`, `job-log-locations`: the values that `snapshot.location` and
+  `jobs.log_location` have had.
 * `store-location`: the directory of the embedded store's log, if that is not the default one.
 * `unfinished-restore/`: exists while a restore fills the directory, and after it was killed.
 

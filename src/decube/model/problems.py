@@ -10,6 +10,7 @@ LEADER_LACKS_PART: Final = "LeaderLacksPart"
 """The reason of the problem that the leader runs no jobs or no controllers."""
 NO_LEADER: Final = "NoLeader"
 MAINTENANCE_FAILED: Final = "MaintenanceFailed"
+EARLIER_LOCATION_FAILED: Final = "EarlierLocationFailed"
 FULL_STORE_STEP: Final = (
     "delete data, or raise etcd.quota_backend_bytes; `decube kv --help` lists how to compact and "
     "to clear the alarm"

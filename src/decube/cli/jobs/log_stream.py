@@ -13,13 +13,13 @@ from decube.cli.terminal.errors import report
 from decube.client.rest import RestClient
 from decube.client.routes import RUNS
 from decube.kit.errors import DecubeError, Exhausted, NotLeader, Unavailable
+from decube.model.run_logs import missing_log_error
 
 _SILENCE_S_MAX: Final = 60.0
 """A quiet job and a dead connection look the same, so the request is repeated after this time."""
 _FAILOVER_SILENCE_S: Final = 5.0
 """The same while the run is unfinished and there are other servers, to leave one that hangs."""
 _FAILURES_AFTER_END_MAX: Final = 4
-_MISSING_CAUSES: Final = "logs expire, and are not part of snapshots"
 
 
 class ChunkPrinter(Protocol):
@@ -51,14 +51,20 @@ class LogStream:
         self.query = query
         self._is_one_attempt = "attempt" in query
         self._is_over = False
+        self._is_awaited = False
         self._printed_bytes = 0
 
     def print_stored(self) -> None:
-        """Print the log as far as it exists. Servers drop a reader that pauses, such as `less`."""
+        """Print the log as far as it exists. Raises `NotFound` if it is missing.
+
+        Servers drop a reader that pauses, such as `less`.
+        """
         while True:
             printed_bytes = self._printed_bytes
             try:
                 self._print_response({}, _SILENCE_S_MAX)
+                if self._is_awaited:
+                    self._print_response({"follow": "true"}, _SILENCE_S_MAX)
             except Unavailable:
                 if self._printed_bytes == printed_bytes:
                     raise
@@ -77,12 +83,27 @@ class LogStream:
                 offset += len(chunk)
                 self.query["offset"] = str(offset)
         if headers.get("decube-log-missing") == "true":
-            self._notify(f"the server has no log of run {self._run}: {_MISSING_CAUSES}")
+            raise missing_log_error(self._run)
         self._is_over = headers["decube-run-over"] == "true"
+        is_complete, size = (
+            headers["decube-log-complete"] == "true",
+            int(headers["decube-log-size"]),
+        )
         # A response that follows the log for so long has waited for a finished run's last upload.
         has_waited = self._is_over and silence_s >= _SILENCE_S_MAX
-        is_complete = headers["decube-log-complete"] == "true" or has_waited
-        return is_complete and offset >= int(headers["decube-log-size"])
+        self._is_awaited = self._is_over and not (is_complete or size or offset)
+        if self._is_awaited and has_waited and extra_query:
+            self._require_arrival()
+        return (is_complete or has_waited) and offset >= size
+
+    def _require_arrival(self) -> None:
+        """Raise `NotFound` unless the log that a finished run still lacked has arrived, empty."""
+        query = {"attempt": self.query["attempt"], "limit": "0"}
+        with self._client.read(self._path, query, idle_timeout_s=_SILENCE_S_MAX) as (headers, _):
+            has_end = headers["decube-log-complete"] == "true"
+            has_arrived = has_end or headers["decube-log-size"] != "0"
+            if not has_arrived or headers.get("decube-log-missing") == "true":
+                raise missing_log_error(self._run)
 
     def follow(self, *, is_known: bool) -> None:
         """Print the log until the run finishes.

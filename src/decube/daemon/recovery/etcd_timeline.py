@@ -27,7 +27,7 @@ from decube.kit.errors import Conflict, DecubeError, Unavailable
 from decube.model.recovery import TIMELINE_KEY, Rollback, Rows, Timeline, read_timeline
 from decube.model.reserved_keys import LEADER_KEY
 from decube.model.timestamps import rfc3339, rfc3339_micro
-from decube.parts.snapshots.locations import SnapshotIndex, open_configured_location
+from decube.parts.snapshots.locations import SnapshotIndex, open_configured_location, open_history
 from decube.store.types import KeyRange, Put, RangeRequest, Txn, has_revision
 
 if TYPE_CHECKING:
@@ -224,7 +224,9 @@ class EtcdTimeline:
         identity = self._snapshots.encryption.identity_file
         try:
             async with asyncio.timeout(READING_S_MAX):
-                index = SnapshotIndex(open_configured_location(self._snapshots, self._directory)[0])
+                location, _ = open_configured_location(self._snapshots, self._directory)
+                history = open_history(self._snapshots, self._directory, location)
+                index = SnapshotIndex(history.combined_with(location))
                 file = Path(identity) if identity else None
                 newer = NewerSnapshots(
                     index,

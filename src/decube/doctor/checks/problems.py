@@ -11,6 +11,7 @@ from decube.client.routes import PROBLEMS
 from decube.doctor.findings import Check, Result, ok_unless, result_of
 from decube.kit.errors import Unimplemented
 from decube.model.problems import (
+    EARLIER_LOCATION_FAILED,
     LEADER_LACKS_PART,
     MAINTENANCE_FAILED,
     NO_LEADER,
@@ -27,7 +28,7 @@ if TYPE_CHECKING:
 WORKLOADS_CHECK: Final = "cluster/workloads"
 _SOURCES: Final = ("kubernetes", "schedules", "runs", "issuers")
 """Other checks apply the rules of the other sources, and of nodes, also without a server."""
-_SERVER_REASONS: Final = (LEADER_LACKS_PART, MAINTENANCE_FAILED, NO_LEADER)
+_SERVER_REASONS: Final = (EARLIER_LOCATION_FAILED, LEADER_LACKS_PART, MAINTENANCE_FAILED, NO_LEADER)
 """The server's own problems that no other check can see."""
 _READ_MAX: Final = 1000
 _SHOWN_MAX: Final = 20

@@ -113,6 +113,7 @@ class Manager:
         disk = MemberDisk(options.member.directory, options.member.wal_directory)
         disk.prepare()
         options.directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+        dependencies.backups.record_location()
         await remove_orphaned_etcd(options.directory)
         state_file = ManagerStateFile(options.directory)
         binaries = await EtcdBinaries.find(options.binary, options.binaries, state_file)

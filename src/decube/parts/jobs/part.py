@@ -33,6 +33,7 @@ from decube.parts.jobs.definitions.service import DefinitionService
 from decube.parts.jobs.key_rotation import KeyRotation
 from decube.parts.jobs.logs.run_lookup import StoredRunLookup
 from decube.parts.jobs.logs.service import open_logs
+from decube.parts.jobs.logs.storage import LOGS_FOLDER
 from decube.parts.jobs.metrics.automation import AutomationMetrics
 from decube.parts.jobs.metrics.queues import QueueMetrics
 from decube.parts.jobs.metrics.transitions import TransitionMetrics
@@ -71,6 +72,7 @@ if TYPE_CHECKING:
     from decube.archives.location.distributed import Peers
     from decube.config.settings import Settings
     from decube.keyring.service import Keyring
+    from decube.model.problems import Problem
     from decube.objects.codec import UnreadableRows
     from decube.parts.jobs.runs.types import Run
     from decube.store.protocol import Store
@@ -123,7 +125,7 @@ class JobsPart(Part):
         dispatcher.reconciler.limits_of = runs.limits_of
 
         lookup = StoredRunLookup(storage, dispatcher.runs)
-        logs = open_logs(settings, needs.data_directory, lookup, needs.peers)
+        logs, self._locations = open_logs(settings, needs.data_directory, lookup, needs.peers)
         dispatcher.assigner.log_bytes_max = settings.jobs.log_max_bytes
         files = FileStorage(logs.storage.location, settings.jobs.file_max_bytes)
         artifacts = ArtifactService(files, storage, environments.build)
@@ -226,9 +228,14 @@ class JobsPart(Part):
         """Return the sources `schedules` and `runs`."""
         problems = JobProblems(self.services, self._storage, self._clock)
         admits = self.services.access.admits
+
+        async def of_runs() -> list[Problem]:
+            of_locations = await self._locations.find_problems(LOGS_FOLDER, "runs")
+            return [*await problems.of_runs(), *of_locations]
+
         return tuple(
             ProblemSource(name=name, find=find, permission=Permission("list", name), admits=admits)
-            for name, find in (("schedules", problems.of_schedules), ("runs", problems.of_runs))
+            for name, find in (("schedules", problems.of_schedules), ("runs", of_runs))
         )
 
     def health_problem(self) -> str:

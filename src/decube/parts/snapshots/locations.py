@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from decube.archives.encryption import DecryptionKeys, Recipients
 from decube.archives.index import ManifestIndex
 from decube.archives.location import factory
+from decube.archives.location.history import SNAPSHOT_HISTORY_FILE, LocationHistory
 from decube.archives.settings import prefix_errors_with_setting
 from decube.kit.errors import Invalid
 from decube.parts.snapshots.manifest import SNAPSHOT_FORMAT, Manifest
@@ -91,3 +92,14 @@ def open_configured_location(
         return location, None
     with prefix_errors_with_setting("snapshot.encryption.recipients"):
         return location, Recipients.parse(settings.encryption.recipients)
+
+
+def open_history(
+    settings: SnapshotSettings, data_directory: Path, current: Location
+) -> LocationHistory:
+    """Return the earlier values of `snapshot.location`, without any request to them."""
+    return LocationHistory(
+        data_directory / SNAPSHOT_HISTORY_FILE,
+        current.url,
+        lambda url: open_location(url, os.environ, metadata_allowed=settings.metadata_credentials),
+    )

@@ -15,7 +15,12 @@ from decube.kit.clock import SystemClock
 from decube.kit.version import product_version
 from decube.parts.snapshots.api.rest import STREAMED_SUFFIX, SnapshotRoutes, refine_schemas
 from decube.parts.snapshots.dependencies import ServerRole, SnapshotDependencies, SnapshotOptions
-from decube.parts.snapshots.locations import SnapshotIndex, open_configured_location
+from decube.parts.snapshots.locations import (
+    FOLDER,
+    SnapshotIndex,
+    open_configured_location,
+    open_history,
+)
 from decube.parts.snapshots.metrics import SnapshotMetrics
 from decube.parts.snapshots.problems import (
     RECENT_COUNT,
@@ -67,8 +72,9 @@ class SnapshotsPart(Part):
         location, recipients = open_configured_location(settings, data_directory)
         # The data directory is locked by this process.
         self._is_exclusive = not settings.location and role.peers is None
-        if role.peers is not None and not settings.location:
-            location = DistributedLocation(location, role.peers)
+        self._history = open_history(settings, data_directory, location)
+        self._history.record()
+        location = self._history.combined_with(location, role.peers)
         self._is_shared = "://" in settings.location or isinstance(location, DistributedLocation)
         index = SnapshotIndex(location)
         if isinstance(location, DistributedLocation):
@@ -131,7 +137,8 @@ class SnapshotsPart(Part):
         plan = SchedulePlan(
             interval_s=settings.interval.seconds if settings.enabled else None,
             retention_count=settings.retention_count,
-            exclusive=self._is_exclusive,
+            exclusive=self._is_exclusive and self._history.changed_at is None,
+            location_changed_at=self._history.changed_at,
         )
         schedule = SnapshotSchedule(self._service, self._store, plan, self._role.is_leader)
         return (Task("snapshots", schedule.run),)
@@ -150,7 +157,10 @@ class SnapshotsPart(Part):
         snapshots = (await self._service.list_own(RECENT_COUNT)).snapshots
         uptime_s = self._clock.monotonic_s() - self._started_s
         state = BackupState(snapshots, None, uptime_s, self._clock.now())
-        problems = [*find_failed_backup(state)]
+        problems = [
+            *find_failed_backup(state),
+            *await self._history.find_problems(FOLDER, "snapshots"),
+        ]
         # Only the leader takes snapshots, so a directory of another server need not have any.
         if self._settings.enabled and (self._is_shared or self._role.is_leader()):
             state = state._replace(revision=(await self._store.status()).revision)

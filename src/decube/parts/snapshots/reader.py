@@ -5,6 +5,8 @@
 
 from __future__ import annotations
 
+import asyncio
+import os
 from contextlib import aclosing, asynccontextmanager
 from dataclasses import dataclass
 from functools import partial
@@ -73,7 +75,7 @@ class SnapshotReader(ChunkReader):
     ) -> AsyncIterator[AsyncIterator[DumpPiece]]:
         """Yield the dump for `Store.restore`: as file references if the chunks are plain files."""
         local = self._location.files
-        if self.is_plain and local is not None and rewrite is None:
+        if self.is_plain and local is not None and rewrite is None and await self._is_in(local):
             async with aclosing(self._files(local, on_progress, digested=check_hashes)) as files:
                 yield files
             return
@@ -81,6 +83,10 @@ class SnapshotReader(ChunkReader):
         rewritten = dump if rewrite is None else rewrite(dump)
         async with aclosing(dump), aclosing(rewritten), read_ahead(rewritten) as ahead:
             yield ahead
+
+    async def _is_in(self, local: LocalFiles) -> bool:
+        """Return whether the snapshot is among these files, and not in an earlier location."""
+        return await asyncio.to_thread(os.path.exists, local.path(self._folder))
 
     async def _files(
         self, local: LocalFiles, on_progress: Callable[[int, int], None], *, digested: bool

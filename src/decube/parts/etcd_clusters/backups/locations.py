@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import os
 import re
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 from urllib.parse import unquote, urlsplit
@@ -18,6 +19,7 @@ from decube.archives.encryption import DecryptionKeys, Recipients
 from decube.archives.index import ManifestIndex
 from decube.archives.location.credentials import METADATA_SETTING
 from decube.archives.location.factory import open_location
+from decube.archives.location.history import LocationHistory
 from decube.archives.location.s3_endpoint import ENDPOINT_VARIABLES
 from decube.archives.settings import prefix_errors_with_setting
 from decube.kit.errors import Invalid, Unauthenticated
@@ -32,6 +34,7 @@ if TYPE_CHECKING:
     from decube.parts.etcd_clusters.backups.settings import BackupSettings
 
 FOLDER: Final = "etcd-backups"
+_HISTORY_FILE: Final = "backup-locations"
 E2D_KEY: Final = "etcd.snapshot"
 _SPACES: Final = re.compile(r"https?://([a-z0-9-]+)\.digitaloceanspaces\.com(?:/|$)", re.IGNORECASE)
 _SPACES_KEYS: Final = ("SPACES_ACCESS_KEY", "SPACES_SECRET_KEY")
@@ -61,12 +64,18 @@ def open_backups(
         )
     recipients, load_keys = _backup_encryption_keys(settings, e2d_key)
     locations = open_locations(settings, directory, os.environ, metadata_allowed=metadata_allowed)
+    prefix = f"{parent}/" if parent else ""
+    allowed = settings.metadata_credentials or metadata_allowed
+    url = settings.location if _SPACES.match(settings.location) else locations.location.url
+    history = LocationHistory(
+        directory / _HISTORY_FILE,
+        f"{url.rstrip('/')}/{parent}".rstrip("/"),
+        partial(_open_location, environment=os.environ, metadata_allowed=allowed),
+    )
+    location = history.combined_with(locations.location, prefix=prefix)
     store = BackupStore(
-        index=ManifestIndex(
-            locations.location,
-            BACKUP_FORMAT,
-            f"{parent}/{locations.folder}" if parent else locations.folder,
-        ),
+        index=ManifestIndex(location, BACKUP_FORMAT, prefix + locations.folder),
+        history=history,
         is_own=locations.is_own,
         e2d=E2dFile(*locations.e2d, e2d_key) if locations.e2d else None,
     )

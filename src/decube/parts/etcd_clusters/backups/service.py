@@ -21,8 +21,9 @@ import structlog
 
 from decube.archives.index import UnfinishedChunks
 from decube.archives.location.directory import PARTIAL, DirectoryLocation, translate_os_error
+from decube.archives.location.earlier import CombinedLocation
 from decube.kit.clock import Clock, SystemClock
-from decube.kit.errors import Damaged, DecubeError, Unavailable, system_reason
+from decube.kit.errors import Conflict, Damaged, DecubeError, Unavailable, system_reason
 from decube.kit.ids import Ids, RandomIds
 from decube.model.timestamps import rfc3339
 from decube.parts.etcd_clusters.backups.e2d import E2D_ID, E2dFile
@@ -34,6 +35,7 @@ if TYPE_CHECKING:
 
     from decube.archives.encryption import DecryptionKeys, Recipients
     from decube.archives.index import ManifestIndex
+    from decube.archives.location.history import LocationHistory
     from decube.archives.manifest import Compression
     from decube.parts.etcd_clusters.backups.restore_tool import RestoreTool
 
@@ -56,6 +58,7 @@ class BackupStore:
     index: ManifestIndex[BackupManifest]
     is_own: bool = False
     e2d: E2dFile | None = None
+    history: LocationHistory | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -79,6 +82,7 @@ class BackupService:
         self._index = store.index
         self._is_own = store.is_own
         self._e2d = store.e2d
+        self._history = store.history
         self._options = options
         abandoned_after_s = ABANDONED_LOCALLY_AFTER_S if store.is_own else ABANDONED_AFTER_S
         self._unfinished = UnfinishedChunks(store.index, options.clock, abandoned_after_s)
@@ -86,6 +90,11 @@ class BackupService:
         self._verify_lock = asyncio.Lock()
         # Only checksums count: the restore tool can also fail for a reason of this machine.
         self._damaged_ids: set[str] = set()
+
+    def record_location(self) -> None:
+        """Remember the location, so that its backups are still found after it has changed."""
+        if self._history is not None:
+            self._history.record()
 
     async def create(
         self, database: AsyncIterator[bytes], *, revision: int, cluster_id: str, etcd_version: str
@@ -111,7 +120,7 @@ class BackupService:
             except DecubeError:
                 await self._require_backup_directory()  # it may be gone
                 raise
-        return self._backup_from_manifest(manifest, verified=False)
+        return await self._backup_from_manifest(manifest, verified=False)
 
     async def list(self) -> Sequence[Backup]:
         """List the complete backups, newest first, followed by e2d's snapshot file.
@@ -141,12 +150,14 @@ class BackupService:
     async def find_intact(self, revision: int, cluster_id: str) -> Backup | None:
         """Return the newest backup of a revision, unless it is known to be damaged.
 
-        An older one does not count, because restores take the newest. Raises as `newest` does.
+        An older one does not count, because restores take the newest; nor does one in an earlier
+        location. Raises as `newest` does.
         """
         await self._check_newest_manifest()
         for backup in await self._list_decube_backups():
             if (backup.revision, backup.cluster_id) == (revision, cluster_id):
-                return None if backup.id in self._damaged_ids else backup
+                is_intact = backup.id not in self._damaged_ids
+                return backup if is_intact and self._is_in_current_location(backup) else None
         return None
 
     async def fetch(self, backup: Backup, to: Path) -> None:
@@ -207,10 +218,12 @@ class BackupService:
         """Delete expired backups, and the remains of unfinished ones; return their number.
 
         Backups that this process is reading stay until the next call. A damaged one displaces no
-        intact one.
+        intact one. In earlier locations, those of other clusters stay: this one may be their copy.
         """
         options = self._options
-        backups = await self._list_decube_backups()
+        listed = await self._list_decube_backups()
+        own = {backup.cluster_id for backup in listed if self._is_in_current_location(backup)}
+        backups = [backup for backup in listed if backup.cluster_id in own]
         removed = len(await self._unfinished.remove_abandoned(lambda: set(self._in_use)))
         expired_of = partial(
             expired,
@@ -221,9 +234,10 @@ class BackupService:
         intact = [backup for backup in backups if backup.id not in self._damaged_ids]
         damaged = [backup for backup in expired_of(backups) if backup.id in self._damaged_ids]
         for backup in (*expired_of(intact), *damaged):
-            if not self._in_use[backup.id] and await self._index.delete(backup.id):
-                _log.info("an old backup was deleted", id=backup.id)
-                removed += 1
+            with suppress(Conflict):  # Another machine still uses that earlier location.
+                if not self._in_use[backup.id] and await self._index.delete(backup.id):
+                    _log.info("an old backup was deleted", id=backup.id)
+                    removed += 1
         return removed
 
     async def _list_decube_backups(self) -> Sequence[Backup]:
@@ -234,7 +248,9 @@ class BackupService:
             return []
         stored = {entry.key for entry in await self._index.location.list_objects(self._index.root)}
         return [
-            self._backup_from_manifest(manifest, verified=self._marker_path(manifest.id) in stored)
+            await self._backup_from_manifest(
+                manifest, verified=self._marker_path(manifest.id) in stored
+            )
             for manifest in manifests
         ]
 
@@ -294,7 +310,16 @@ class BackupService:
     def _marker_path(self, backup_id: str) -> str:
         return f"{self._index.folder(backup_id)}/{VERIFIED}"
 
-    def _backup_from_manifest(self, manifest: BackupManifest, *, verified: bool) -> Backup:
+    def _current_url_of(self, backup_id: str) -> str:
+        return f"{self._index.location.url}/{self._index.folder(backup_id)}"
+
+    def _is_in_current_location(self, backup: Backup) -> bool:
+        return backup.location == self._current_url_of(backup.id)
+
+    async def _backup_from_manifest(self, manifest: BackupManifest, *, verified: bool) -> Backup:
+        location, earlier_url = self._index.location, ""
+        if isinstance(location, CombinedLocation):
+            earlier_url = await location.earlier_url_of(self._index.folder(manifest.id))
         return Backup(
             id=manifest.id,
             created_at=datetime.fromisoformat(manifest.created_at),
@@ -303,7 +328,7 @@ class BackupService:
             etcd_version=manifest.etcd_version,
             size_bytes=manifest.size_bytes,
             checksum=manifest.database_checksum,
-            location=f"{self._index.location.url}/{self._index.folder(manifest.id)}",
+            location=earlier_url or self._current_url_of(manifest.id),
             verified=verified,
         )
 

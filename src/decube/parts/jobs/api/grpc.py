@@ -188,7 +188,7 @@ class RunRpcHandlers:
         for field in ("attempt", "offset", "tail"):
             _validate_count(field, getattr(request, field))
         reader = self._services.logs.reader
-        log = await reader.select(request.id, request.attempt)
+        log = await reader.select_stored(request.id, request.attempt)
         offset = request.offset
         if request.HasField("tail"):
             offset = await reader.offset_of_tail(log.id, request.tail)

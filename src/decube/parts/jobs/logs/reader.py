@@ -17,6 +17,7 @@ from decube.archives.location.distributed import DistributedLocation
 from decube.config.local_files import LOGS_REMEDY
 from decube.kit.errors import NotFound
 from decube.kit.tasks import wait_for_any
+from decube.model.run_logs import missing_log_error
 from decube.parts.jobs.logs.blocks import ENDED, LogId
 from decube.parts.jobs.logs.storage import LISTING_S_MAX, LogStorage
 from decube.parts.jobs.runs.ids import created_at
@@ -148,6 +149,20 @@ class RunLogReader:
         if log is None or (self._storage.is_shared and not flags & ENDED):
             end, flags = max((end, flags), await self._storage.extent(log_id))
         return LogState(end, bool(flags & ENDED))
+
+    async def is_missing(self, log: SelectedLog) -> bool:
+        """Return whether a job has run, but nothing of its log is stored or on its way."""
+        if not log.has_exit_code or log.may_grow or any(await self.state(log.id)):
+            return False
+        self._storage.expire_listing(log.id, LISTING_S_MAX)  # A location may be back.
+        return not any(await self.state(log.id))
+
+    async def select_stored(self, run_id: str, attempt: int = 0) -> SelectedLog:
+        """Like `select`, for protocols that cannot tell a missing log from an empty one."""
+        log = await self.select(run_id, attempt)
+        if await self.is_missing(log):
+            raise missing_log_error(run_id)
+        return log
 
     async def read(self, log_id: LogId, offset: int, limit: int = CHUNK_BYTES) -> bytes:
         """Read up to `limit` bytes of a run's log. The result is empty only at the log's end."""

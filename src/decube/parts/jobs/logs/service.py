@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import os
 from dataclasses import dataclass
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from decube.archives.location.distributed import DistributedLocation
 from decube.archives.location.factory import open_location
+from decube.archives.location.history import LOG_HISTORY_FILE, LocationHistory
 from decube.archives.settings import prefix_errors_with_setting
 from decube.kit.clock import Clock, SystemClock
 from decube.kit.ids import RandomIds
@@ -57,24 +58,25 @@ class LogService:
 
 def open_logs(
     settings: Settings, data_directory: Path, runs: RunLookup, peers: Peers | None = None
-) -> LogService:
-    """Create the log service from the settings, without I/O. Raises `Invalid` for a bad URL.
+) -> tuple[LogService, LocationHistory]:
+    """Create the log service from the settings, with its earlier locations. Raises `Invalid`.
 
-    Without a configured location, the logs in the directories of `peers` are read too.
+    The logs in the data directories of `peers` are read too. No location gets a request.
     """
     jobs = settings.jobs
+    open_url = partial(
+        open_location,
+        environment=os.environ,
+        metadata_allowed=settings.snapshot.metadata_credentials,
+    )
     with prefix_errors_with_setting("jobs.log_location"):
-        location = open_location(
-            jobs.log_location or str(data_directory),
-            os.environ,
-            metadata_allowed=settings.snapshot.metadata_credentials,
-        )
-    if peers is not None and not jobs.log_location:
-        location = DistributedLocation(location, peers)
+        location = open_url(jobs.log_location or str(data_directory))
+    history = LocationHistory(data_directory / LOG_HISTORY_FILE, location.url, open_url)
+    history.record()
     options = RunLogOptions(
         log_bytes_max=jobs.log_max_bytes,
         history_s=jobs.history.seconds,
         is_shared=bool(jobs.log_location) or peers is not None,
         server=settings.node.id,
     )
-    return LogService(location, runs, options)
+    return LogService(history.combined_with(location, peers), runs, options), history

@@ -152,7 +152,7 @@ class LogStorage:
         """Delete the log folders that are unmodified for `history_s`, and return their count."""
         now = self._clock.now()
         first_kept = int((now.timestamp() - history_s) * 1000) << _MILLISECOND_BITS
-        removed = 0
+        expired: dict[str, list[str]] = {}
         for name in await self.location.list_folders(LOGS_FOLDER):
             folder = f"{LOGS_FOLDER}/{name}"
             if not name.isdigit() or last_run_of(folder) >= first_kept:
@@ -160,10 +160,16 @@ class LogStorage:
             # Runs can be queued, and can run, for longer than the history.
             objects = await self.location.list_objects(folder)
             if all((now - file.modified_at).total_seconds() > history_s for file in objects):
-                await self.location.delete([file.key for file in objects])
+                expired[folder] = [file.key for file in objects]
+        if not expired:
+            return 0
+        try:
+            # In one call, so that a read-only earlier location does not stop the current one.
+            await self.location.delete([key for keys in expired.values() for key in keys])
+        finally:
+            for folder in expired:
                 self._catalog.forget(folder)
-                removed += 1
-        return removed
+        return len(expired)
 
 
 async def _join_small_buffers(parts: Sequence[bytes]) -> AsyncIterator[bytes]:

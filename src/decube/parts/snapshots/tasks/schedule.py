@@ -44,12 +44,14 @@ _log = structlog.get_logger("decube.snapshots")
 class SchedulePlan:
     """The interval between automatic snapshots, and how many of them to keep.
 
-    Without an interval none are created. No other server writes to an `exclusive` location.
+    Without an interval none are created. No other server writes to an `exclusive` location. A
+    snapshot from before `location_changed_at` is no reason to leave the new location empty.
     """
 
     interval_s: float | None
     retention_count: int = 10
     exclusive: bool = False
+    location_changed_at: datetime | None = None
 
     def __post_init__(self) -> None:
         """Check the values."""
@@ -163,6 +165,8 @@ class SnapshotSchedule:
     async def _is_backup_of(self, manifest: Manifest, revision: int) -> bool:
         """Return whether a snapshot has this revision, all its chunks, and no known damage."""
         if manifest.etcd_revision != str(revision):
+            return False
+        if (changed_at := self._plan.location_changed_at) and _creation_time(manifest) < changed_at:
             return False
         await self._service.damaged.check_chunk_sizes(manifest)
         return not self._service.damaged.error_of(manifest.id)

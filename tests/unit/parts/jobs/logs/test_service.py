@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 
 def opened(directory: Path, jobs: JobsSettings) -> LogService:
-    return open_logs(Settings(jobs=jobs), directory / "data", KnownRuns())
+    return open_logs(Settings(jobs=jobs), directory / "data", KnownRuns())[0]
 
 
 def files(directory: Path) -> list[Path]:

@@ -205,9 +205,9 @@ class LogRoutes:
         return LogOutcome(next_offset)
 
     async def _read_log_info(self, log: SelectedLog, offset: int) -> _LogInfo:
+        is_missing = await self._reader.is_missing(log)
         size, has_end = await self._reader.state(log.id)
         is_complete = has_end or not log.may_grow
-        is_missing = log.has_exit_code and not (size or has_end or log.may_grow)
         headers = (
             (b"decube-log-attempt", b"%d" % log.id.attempt),
             (b"decube-log-offset", b"%d" % offset),

@@ -72,7 +72,7 @@ class OctaviusClientCalls:
         """Return a run's log so far, or only its tail if it exceeds the message size limit."""
         self._access.caller_of(caller)
         reader = self._logs.reader
-        log = (await reader.select(request.job_name)).id
+        log = (await reader.select_stored(request.job_name)).id
         size = (await reader.state(log)).size
         if not size and (run := await self._runs.get(request.job_name)).spec.is_workflow:
             # Octavius' client has no other call that shows a result.

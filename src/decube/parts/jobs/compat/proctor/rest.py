@@ -7,6 +7,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from decube.kit.errors import DecubeError, Invalid, NotFound
+from decube.model.run_logs import missing_log_error
 from decube.parts.jobs.api.rest.log_responses import AsgiExchange, send_log
 from decube.parts.jobs.compat.proctor.messages import (
     BAD_REQUEST,
@@ -125,6 +126,8 @@ class ProctorRoutes:
             selected = await self._services.logs.reader.select(run_id)
         except (Invalid, NotFound):
             return self._close_socket(f"No execution context found with id {run_id[:20]}")
+        if await self._services.logs.reader.is_missing(selected):
+            return self._close_socket(missing_log_error(run_id).message)
         return self._stream_log(selected)
 
     def _close_socket(self, reason: str) -> ASGIApp:
