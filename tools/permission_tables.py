@@ -22,6 +22,7 @@ from decube.config.sections.jobs import JobsSettings
 from decube.config.sections.snapshot import SnapshotSettings
 from decube.config.settings import Settings
 from decube.daemon.api.part import NodePart
+from decube.daemon.location_check import LocationCheck
 from decube.kit.clock import SystemClock
 from decube.objects.codec import UnreadableRows
 from decube.parts.access.local_access import LocalAccessPart
@@ -257,6 +258,7 @@ def parts(*, optional: bool = False) -> tuple[Part, ...]:
         LeasesPart(_NOTHING, unreadable),
         KeysPart(_NOTHING, control),
         snapshots,
+        LocationCheck(_NOTHING, tuple),
         ReplicationPart(_NOTHING, None, _NOTHING, metrics),
         AccessPart(_NOTHING, unreadable, control, "embedded"),
         LocalAccessPart(control, _NOTHING),

@@ -24,6 +24,7 @@ from decube.config.local_files import serves_files_of_peers
 from decube.daemon.api.part import NodePart
 from decube.daemon.health.server import HealthSocket
 from decube.daemon.keyring import open_keyring
+from decube.daemon.location_check import LocationCheck
 from decube.daemon.metrics import node_metrics
 from decube.daemon.problems.server import server_problem_sources
 from decube.daemon.process import ping_watchdog, watchdog_interval_s
@@ -272,6 +273,7 @@ def _create_core_parts(
         PodsPart(store, unreadable, real_pods),
         LeasesPart(store, unreadable),
         snapshots,
+        LocationCheck(settings, lambda: node.peer_directories()),  # noqa: PLW0108 - it is replaced
         ReplicationPart(store, replication, node, metrics),
         maintenance,
         KeysPart(store, guard),

@@ -13,13 +13,13 @@ from decube.model.replication import NOT_REPLICATED, ReplicationState
 from decube.serving.node_info import NodeInfo
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Sequence
     from pathlib import Path
 
-    from decube.archives.location.distributed import Peers
     from decube.config.listeners import ListenerName
     from decube.config.settings import Settings
     from decube.daemon.cluster_metrics import ClusterMetrics
+    from decube.daemon.peer_files.client import PeerFileClient
     from decube.model.joining import Server, ServerList
     from decube.parts.etcd_clusters.service import ClusterService
 
@@ -132,7 +132,7 @@ class NodeState:
         # The files with which the owner's commands reach the etcd port, if the server issues them.
         self.etcd_client_files: tuple[Path, ...] = ()
         # Returns the directories of the other servers, with their job logs and snapshots.
-        self.peer_directories: Peers = tuple
+        self.peer_directories: Callable[[], Sequence[PeerFileClient]] = tuple
         self.peer_address = ""
         self.rest_address = ""
         self.grpc_address = ""

@@ -135,7 +135,8 @@ class Orchestrator:
             node.part_problems.append(self.part.add_manifest_applier_task(directory, name))
         limits, certificate = CONNECTION_LIMITS, self.certificates.serving
         options = ListenerOptions(listen=self._listen, limits=limits, certificate=certificate)
-        self._listener = HttpListener(PeerFileServer(self.part.api, data_directory), options)
+        api = PeerFileServer(self.part.api, data_directory, node.settings)
+        self._listener = HttpListener(api, options)
         self._peer_files = PeerFileClients(self.part.servers, certificate)
         node.peer_directories = self._peer_files.current
 

@@ -8,12 +8,13 @@ from __future__ import annotations
 
 import os
 import re
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from decube.archives.location.factory import validate_location
+from decube.archives.location.history import LOG_HISTORY_FILE, SNAPSHOT_HISTORY_FILE, read_history
 from decube.config.keys import setting_value
 from decube.config.load import ConfigError, load
 from decube.config.sources import read_file, read_flags
@@ -94,10 +95,23 @@ class ServerSettings:
         }
         return addresses | ({"api.grpc.address": api.grpc.address} if api.grpc.enabled else {})
 
+    def location_directories(self) -> dict[Path, str]:
+        """Return the directories of snapshots and job logs that are set, each with its key."""
+        values = {key: str(setting_value(self.settings, key)) for key in _LOCATION_KEYS}
+        return {Path(value): key for key, value in values.items() if value and "://" not in value}
+
+    def earlier_directories(self, layout: Layout) -> list[Path]:
+        """Return the former values of `location_directories`, whose files still expire."""
+        paths: set[Path] = set()
+        for name in (SNAPSHOT_HISTORY_FILE, LOG_HISTORY_FILE):
+            with suppress(OSError, ValueError):
+                paths |= {Path(url) for url in read_history(layout.server_data / name)}
+        paths -= {layout.server_data, *self.location_directories()}
+        return sorted(filter(Path.is_absolute, paths))
+
     def outside_directories(self, layout: Layout) -> dict[Path, str]:
         """Return the directories that the server writes besides its own, each with its key."""
-        values = {key: str(setting_value(self.settings, key)) for key in _LOCATION_KEYS}
-        paths = {Path(value): key for key, value in values.items() if value and "://" not in value}
+        paths = self.location_directories()
         for key in _LOG_KEYS:
             if (output := str(setting_value(self.settings, key))) not in _LOG_STREAMS:
                 paths[Path(output).parent] = key

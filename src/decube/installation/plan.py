@@ -6,7 +6,6 @@ starts and then joins itself, while any other machine joins and then starts.
 
 from __future__ import annotations
 
-import pwd
 from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Final
@@ -14,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 from msgspec.structs import replace
 
 from decube.client.join import parse_server_address, pinned_fingerprint
-from decube.installation import releases, server_data, services, systemd
+from decube.installation import releases, server_data, services
 from decube.installation.checks import Finding, check_machine, reject_problems
 from decube.installation.configuration import resolve_settings
 from decube.installation.credentials import Credentials, create_invitation
@@ -25,12 +24,11 @@ from decube.installation.server_list import has_server_list, prepare_first_serve
 from decube.installation.steps import (
     Step,
     directory_step,
-    file_step,
     link_step,
     service_steps,
     write_file,
 )
-from decube.installation.units import render_users
+from decube.installation.users import user_steps
 from decube.kit.errors import Unauthenticated
 from decube.kit.net.local_addresses import default_route_host, source_for_server
 from decube.kit.release import running_release
@@ -237,9 +235,7 @@ def _machine_steps(
         partial(layout.write_installation, installation),
     )
     if installation.roles != ("node",):
-        yield file_step(layout.users, render_users(layout))
-        create_users = partial(systemd.create_users, layout.users)
-        yield Step(f"create the users {SERVER_USER} and {JOB_USER}", _users_exist, create_users)
+        yield from user_steps(layout, server.location_directories() if server else ())
     if server:
         yield from _server_file_steps(layout, server)
     if "node" in installation.roles:
@@ -250,10 +246,6 @@ def _machine_steps(
         yield directory_step(layout.job_home, 0o700, JOB_USER)
     if installation.containerd:
         yield from runtime_steps(layout, installation, units[CONTAINERD_UNIT])
-
-
-def _users_exist() -> bool:
-    return {SERVER_USER, JOB_USER} <= {user.pw_name for user in pwd.getpwall()}
 
 
 def _server_file_steps(layout: Layout, server: ServerSettings) -> Iterator[Step]:
@@ -269,7 +261,7 @@ def _server_file_steps(layout: Layout, server: ServerSettings) -> Iterator[Step]
 
 
 def _server_steps(layout: Layout, units: dict[str, str]) -> list[Step]:
-    unit, inputs = UNITS["server"], [layout.settings, layout.environment]
+    unit, inputs = UNITS["server"], [layout.settings, layout.environment, layout.users]
     find_problem = partial(services.find_server_problem, layout)
     return service_steps(layout.units / unit, units[unit], inputs, find_problem)
 

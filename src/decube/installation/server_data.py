@@ -13,8 +13,10 @@ import subprocess
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
+from decube.archives.location.directory import shared_group_of, sharing_remedy
 from decube.installation.layout import SERVER_USER, STORE_LOCATION_FILE
 from decube.installation.steps import Step, directory_step, is_owned_by
+from decube.installation.users import may_be_a_server, server_groups
 from decube.kit.errors import Denied
 from decube.kit.files import PARTIAL, replace_file, sync_directory
 
@@ -115,15 +117,22 @@ def outside_directory_step(directory: Path, key: str) -> Step:
     """Return the step that provides the directory of a setting. Others' files keep their owner."""
 
     def apply() -> None:
-        if directory.exists() and any(entry.name != "lost+found" for entry in directory.iterdir()):
+        if directory.exists() and not _is_unclaimed(directory):
             raise Denied(
                 f"the user {SERVER_USER} cannot write to {directory}, the server's {key}",
-                hint=f"set {key} to a directory of its own; only if all files in this one are "
-                f"DeCube's, run `chown -R {SERVER_USER}: {directory}`",
+                hint=f"set {key} to a directory of its own; if all files in this one are "
+                f"DeCube's, {sharing_remedy(str(directory))}",
             )
         directory_step(directory, _PRIVATE, SERVER_USER).apply()
 
     return Step(f"create {directory}", lambda: _can_server_write(directory), apply)
+
+
+def _is_unclaimed(directory: Path) -> bool:
+    """Return whether a directory is empty, and was not prepared by or for another server."""
+    if may_be_a_server(directory.stat().st_uid) or shared_group_of(directory) is not None:
+        return False
+    return all(entry.name == "lost+found" for entry in directory.iterdir())
 
 
 def _can_server_write(directory: Path) -> bool:
@@ -131,12 +140,11 @@ def _can_server_write(directory: Path) -> bool:
         user = pwd.getpwnam(SERVER_USER)
     except KeyError:
         return False
-    groups = os.getgrouplist(SERVER_USER, user.pw_gid)
     done = subprocess.run(  # noqa: S603 - only a process of that user gets the kernel's verdict
         ["/usr/bin/env", "test", "-w", directory],
         user=user.pw_uid,
         group=user.pw_gid,
-        extra_groups=groups,
+        extra_groups=server_groups(),
         check=False,
     )
     return done.returncode == 0

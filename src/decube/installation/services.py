@@ -41,8 +41,10 @@ def render_units(
         rendered[CONTAINERD_UNIT] = units.render_containerd_unit(layout, containerd)
     if "server" in installation.roles:
         server = server or resolve_settings(layout, installation, {})
-        writable = server.outside_directories(layout)
-        rendered[UNITS["server"]] = units.render_server_unit(layout, installation, writable)
+        writable, earlier = server.outside_directories(layout), server.earlier_directories(layout)
+        rendered[UNITS["server"]] = units.render_server_unit(
+            layout, installation, writable, earlier
+        )
     if "node" in installation.roles:
         rendered[UNITS["node"]] = units.render_agent_unit(layout, installation)
     if "executor" in installation.roles:

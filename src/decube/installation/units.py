@@ -12,11 +12,11 @@ from typing import TYPE_CHECKING, Final
 
 from decube.containers.containerd_config import ENVIRONMENT
 from decube.containers.managed_containerd import ROOT_DIRECTORY
-from decube.installation.layout import JOB_USER, SERVER_USER
+from decube.installation.layout import JOB_USER
 from decube.installation.server_list import SERVER_STATE_FILE
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
+    from collections.abc import Collection, Iterable, Mapping
     from pathlib import Path
 
     from decube.installation.layout import Installation, Layout
@@ -103,13 +103,22 @@ def server_identity(installation: Installation) -> dict[str, str]:
 
 
 def render_server_unit(
-    layout: Layout, installation: Installation, writable: Iterable[Path] = ()
+    layout: Layout,
+    installation: Installation,
+    writable: Collection[Path] = (),
+    earlier: Iterable[Path] = (),
 ) -> str:
-    """Return the server's unit. Besides its data directory, it may write to `writable`."""
+    """Return the server's unit.
+
+    Besides its data directory, it may write to `writable`, and to those of `earlier` that exist.
+    """
     command = [layout.program(installation), "up", "--config", layout.settings]
     for key, value in server_identity(installation).items():
         command += ["--set", f"{key}={value}"]
     paths = [f"ReadWritePaths={_quote(path)}" for path in (layout.server_data, *writable)]
+    paths += [f"ReadWritePaths=-{_quote(path)}" for path in earlier]
+    # Folders in a shared directory pass on its group, by their setgid bit.
+    setgid = {"RestrictSUIDSGID": ["RestrictSUIDSGID=no"]} if writable else {}
     template = resources.files(__package__).joinpath("decube.service").read_text()
     return HEADER + _replace_settings(
         template[template.index("[Unit]") :],
@@ -127,6 +136,7 @@ def render_server_unit(
                 f"InaccessiblePaths=-{_quote(layout.agent_data)}",
             ],
             "StateDirectoryMode": [],
+            **setgid,
         },
     )
 
@@ -170,15 +180,6 @@ def render_containerd_unit(layout: Layout, containerd: Path) -> str:
         path=_quote(f"PATH={containerd.parent}{os.pathsep}{_SYSTEM_PATH}"),
         environment=layout.environment,
         command=_command_line([containerd, "--config", layout.containerd_settings]),
-    )
-
-
-def render_users(layout: Layout) -> str:
-    """Return the users of an installation, in the format of `sysusers.d`."""
-    return (
-        "# Written by DeCube.\n"
-        f'u {SERVER_USER} - "DeCube control plane" {layout.server_data}\n'
-        f'u {JOB_USER} - "DeCube jobs" {layout.job_home}\n'
     )
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import errno
 import os
 import stat
@@ -52,3 +53,18 @@ def test_the_hint_for_a_missing_permission_names_the_access(what: str, access: s
         what, Path("/srv/a"), PermissionError(errno.EACCES, "Permission denied")
     )
     assert str(rejected.details["hint"]).startswith(f"allow this user to {access}")
+
+
+@pytest.mark.parametrize(
+    ("root_mode", "modes"),
+    [(0o2770, (0o2770, 0o640)), (0o775, (0o700, 0o600)), (0o2755, (0o2700, 0o600))],
+)
+@pytest.mark.parametrize("size", [1, 1 << 20])
+def test_only_a_directory_that_is_open_to_a_group_is_shared(
+    tmp_path: Path, root_mode: int, modes: tuple[int, int], size: int
+) -> None:
+    """Only the first server's user could use a shared directory."""
+    tmp_path.chmod(root_mode)
+    asyncio.run(DirectoryLocation(tmp_path).write("top/folder/file", stream(bytes(size))))
+    top, folder, file = (path.stat().st_mode & 0o7777 for path in sorted(tmp_path.rglob("*")))
+    assert (top, folder, file) == (modes[0], *modes)

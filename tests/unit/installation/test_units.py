@@ -50,7 +50,8 @@ def test_the_server_has_the_sandbox_of_the_unit_in_deploy(tmp_path: Path) -> Non
     changed = {
         key for key, values in unit_settings(by_hand).items() if installed.get(key) != values
     }
-    assert changed == {"Description", "ExecStart", "StateDirectory", "StateDirectoryMode"}
+    own = {"Description", "ExecStart", "StateDirectory", "StateDirectoryMode"}
+    assert changed == {*own, "RestrictSUIDSGID"}  # A directory outside may be shared by a group.
     assert installed["ReadWritePaths"] == ["/var/lib/decube", '"/srv/100%% safe"']
     assert installed["InaccessiblePaths"] == ["-/var/lib/decube/agent"]
     assert not units.is_written_by_decube(by_hand)

@@ -2,8 +2,11 @@
 
 An object is a file. It is written under another name, synced and renamed, and then its directory is
 synced, so a key exists only when its content is durable. Data is synced in small steps: a sync of a
-whole chunk would delay the store's own syncs on the same disk. Only this user can read the files,
-because a snapshot contains all data of the store.
+whole chunk would delay the store's own syncs on the same disk.
+
+Only this user can read the files, because a snapshot contains all data of the store. The exception
+is a directory that its owner has opened to a group (`chmod 2770`): servers with different user ids
+share it through that group.
 """
 
 from __future__ import annotations
@@ -13,6 +16,8 @@ import contextlib
 import errno
 import functools
 import os
+import shlex
+import stat
 from contextlib import ExitStack, asynccontextmanager
 from datetime import UTC, datetime
 from itertools import takewhile
@@ -45,9 +50,13 @@ SYNC_BYTES: Final = 8 << 20
 RANGE_BYTES: Final = 2 << 20
 SMALL_BYTES_MAX: Final = 64 << 10
 """Up to this size, switching to a thread and back for each step would take longer than the step."""
+SHARED_GID: Final = 61101
+"""The group that messages suggest. Neither Debian nor systemd assigns this number."""
 
 _PRIVATE_DIRECTORY: Final = 0o700
 _PRIVATE_FILE: Final = 0o600
+_SHARED_DIRECTORY: Final = stat.S_ISGID | 0o770
+_SHARED_FILE: Final = 0o640
 _NO_DIRECTORY_SYNC: Final = (errno.EINVAL, errno.EBADF)
 _RANDOM_IDS: Final = RandomIds()
 
@@ -133,7 +142,7 @@ class DirectoryLocation:
         """Write a file atomically and durably. Blocks."""
         partial, created = self._partial_path(path), self._create_folders(path)
         try:
-            with _create_private_file(partial) as file:
+            with self._create_empty_file(partial) as file:
                 file.write(content)
                 _flush_and_fsync(file)
             _rename_durably(partial, path)
@@ -170,7 +179,20 @@ class DirectoryLocation:
         """Open a new file, and create its missing directories durably; `opened` closes it."""
         for folder in self._create_folders(path):
             _sync_directory(folder.parent)
-        return opened.enter_context(_create_private_file(partial))
+        return opened.enter_context(self._create_empty_file(partial))
+
+    def _create_empty_file(self, path: Path) -> BinaryIO:
+        flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC
+        file = os.fdopen(os.open(path, flags, _PRIVATE_FILE), "wb")
+        self._open_to_group(path, _SHARED_FILE)
+        return file
+
+    def _open_to_group(self, path: Path, mode: int) -> None:
+        """Set the mode of a new entry of a shared directory, whatever the umask is."""
+        # Some file servers have fixed modes. `decube doctor` finds an entry that stays private.
+        with contextlib.suppress(OSError):
+            if shared_group_of(self._root) is not None:
+                path.chmod(mode)
 
     def _create_folders(self, path: Path) -> list[Path]:
         """Create the missing directories above a file, and return them. Syncs nothing."""
@@ -182,6 +204,7 @@ class DirectoryLocation:
                 folder.mkdir(mode=_PRIVATE_DIRECTORY, exist_ok=True)
             except OSError as error:
                 raise translate_os_error("create the directory", folder, error) from error
+            self._open_to_group(folder, _SHARED_DIRECTORY)
         return missing
 
     async def _write_and_sync_pieces(
@@ -228,9 +251,20 @@ async def _prepended(head: bytes, pieces: AsyncIterator[bytes]) -> AsyncIterator
         yield piece
 
 
-def _create_private_file(path: Path) -> BinaryIO:
-    flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC
-    return os.fdopen(os.open(path, flags, _PRIVATE_FILE), "wb")
+def shared_group_of(directory: Path) -> int | None:
+    """Return the id of the group to which a directory is open, or None. Raises `OSError`."""
+    status = directory.stat()
+    return status.st_gid if status.st_mode & _SHARED_DIRECTORY == _SHARED_DIRECTORY else None
+
+
+def sharing_remedy(directory: str) -> str:
+    """Return how to let servers with different user ids share a directory."""
+    path = shlex.quote(directory)
+    return (
+        f"open it to a group that all servers' users are in: `chgrp -R {SHARED_GID} {path} && "
+        f"chmod -R g+rwX {path} && find {path} -type d -exec chmod g+s {{}} +`; then run "
+        "`decube install` on each installed server, which joins that group"
+    )
 
 
 def _read_file_range(path: Path, offset: int, length: int) -> bytes:
@@ -274,8 +308,13 @@ def _list_subdirectories(path: Path) -> list[str]:
 
 
 def _list_stored_objects(root: Path, path: Path) -> list[StoredObject]:
+    def on_error(error: OSError) -> None:
+        # Folders below can be another user's, but a forbidden prefix must not look empty.
+        if isinstance(error, PermissionError) and error.filename == str(path):
+            raise error
+
     objects = []
-    for folder, _, names in os.walk(path):
+    for folder, _, names in os.walk(path, onerror=on_error):
         for name in names:
             file = Path(folder) / name
             # A file can disappear during the listing.

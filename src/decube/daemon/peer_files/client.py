@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 import structlog
 
+from decube.archives.location.probe import PROBE_S_MAX
 from decube.archives.location.protocol import PEER_UNREACHABLE, StoredObject
 from decube.client.destination import Destination
 from decube.client.http_client import HttpClient, Request
@@ -17,6 +18,7 @@ from decube.kit.crypto.pem import load_pem_pair
 from decube.kit.crypto.trust import client_context
 from decube.kit.errors import NotFound, Unavailable
 from decube.kit.net.addresses import parse_address
+from decube.model.locations import LocationFault
 
 if TYPE_CHECKING:
     import ssl
@@ -111,6 +113,11 @@ class PeerFileClient:
         """Delete files."""
         for start in range(0, len(keys), protocol.KEYS_MAX):
             await self._send(protocol.Delete(tuple(keys[start : start + protocol.KEYS_MAX])))
+
+    async def probe_locations(self, request: protocol.ProbeLocations) -> list[LocationFault]:
+        """Let the server test the shared locations."""
+        response = await self._send(request, _TIMEOUT_S + 2 * PROBE_S_MAX)
+        return msgspec.json.decode(response, type=list[LocationFault])
 
     def close(self) -> None:
         """Close the idle connections."""

@@ -51,4 +51,13 @@ class Delete(msgspec.Struct, frozen=True, tag=True):
     keys: Annotated[tuple[Key, ...], msgspec.Meta(max_length=KEYS_MAX)]
 
 
-FileRequest = Read | Find | ListFolders | ListObjects | Delete
+class ProbeLocations(msgspec.Struct, frozen=True, tag=True):
+    """Asks to read the test objects of `server` in the shared locations, and to write others."""
+
+    id: Annotated[str, msgspec.Meta(pattern=r"\A[0-9a-f]{1,64}\Z")]
+    writer: int
+    server: str
+    folders: tuple[str, ...]
+
+
+FileRequest = Read | Find | ListFolders | ListObjects | Delete | ProbeLocations

@@ -10,6 +10,7 @@ import msgspec
 from cryptography import x509
 
 from decube.archives.location.directory import DirectoryLocation
+from decube.daemon.location_check import respond_to_probe
 from decube.daemon.peer_files import protocol
 from decube.kit.crypto.certificates import certificate_info, subject_of
 from decube.kit.errors import DecubeError, Denied, Invalid, status_codes_for_error
@@ -20,6 +21,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable
     from pathlib import Path
 
+    from decube.config.settings import Settings
     from decube.parts.orchestrator.apiserver.app import KubernetesApi
     from decube.serving.rest.asgi import Message, Receive, Scope, Send
 
@@ -30,7 +32,8 @@ _DECODER: Final = msgspec.json.Decoder(protocol.FileRequest)
 class PeerFileServer:
     """An ASGI application that serves one path to other servers, and passes on all others."""
 
-    def __init__(self, api: KubernetesApi, data_directory: Path) -> None:
+    def __init__(self, api: KubernetesApi, data_directory: Path, settings: Settings) -> None:
+        self._settings = settings
         self._api = api
         self._directory = DirectoryLocation(data_directory)
 
@@ -63,6 +66,8 @@ class PeerFileServer:
             case protocol.Delete(keys):
                 await directory.delete(keys)
                 return b""
+            case protocol.ProbeLocations():
+                return encode(await respond_to_probe(self._settings, request))
 
 
 def _require_server(certificate: bytes | None) -> None:

@@ -5,24 +5,26 @@ from __future__ import annotations
 import asyncio
 import os
 import sys
+from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 import msgspec
 from msgspec.structs import replace
 
-from decube.client.routes import SNAPSHOTS
+from decube.client.routes import LOCATION_CHECK, SNAPSHOTS
 from decube.config.cluster_paths import (
     SERVER_MANAGER_DIRECTORY,
 )
 from decube.config.local_files import describe_local_files
 from decube.config.store_directories import log_directories
 from decube.doctor.checks.secret import secret_sources
-from decube.doctor.findings import Check, Result, ok_unless, result_of
+from decube.doctor.findings import Check, Result, join_names, ok_unless, result_of
 from decube.doctor.metrics import read_gauges
 from decube.installation.server_list import effective_backend
 from decube.keyring.row import secret_id
 from decube.kit.clock import SystemClock
-from decube.kit.errors import DecubeError, Invalid, NotFound, Unavailable
+from decube.kit.errors import DecubeError, Invalid, NotFound, Unavailable, Unimplemented
+from decube.model.locations import LocationReport
 from decube.parts.etcd_clusters.machine.state_file import ManagerStateFile
 from decube.parts.snapshots.activity import view_of
 from decube.parts.snapshots.damage import DamagedSnapshots
@@ -43,6 +45,9 @@ if TYPE_CHECKING:
     from decube.client.rest import RestClient
     from decube.config.settings import Settings
     from decube.doctor.target import Target
+
+
+_LOCATION_CHECK_S: Final = 20.0
 
 
 def check_snapshots(target: Target) -> Iterator[Result]:
@@ -132,13 +137,29 @@ def _backup_state(target: Target, snapshots: list[SnapshotView]) -> BackupState:
 
 
 def check_locations(target: Target) -> Iterator[Result]:
-    """Warn about snapshots and job logs that would be lost with this machine."""
+    """Test the locations from each server, and warn about files that only this machine has."""
     if target.settings is None or target.server is None:
         return
     backend = effective_backend(target.settings, target.server.directory)
     settings = replace(target.settings, store=replace(target.settings.store, backend=backend))
-    problems = (Result("warning", *files) for files in describe_local_files(settings))
-    yield from ok_unless(problems, f"snapshots are in {target.settings.snapshot.location}")
+    problems = [Result("warning", *files) for files in describe_local_files(settings)]
+    fine = f"snapshots are in {settings.snapshot.location}"
+    if target.api is not None:
+        with suppress(Unimplemented):  # The running server is older.
+            response = target.api.client(_LOCATION_CHECK_S).call("POST", LOCATION_CHECK)
+            report = msgspec.convert(response, LocationReport)
+            problems += _results_of_report(report)
+            fine += f", tested from {join_names(sorted(report.servers))}"
+    yield from ok_unless(problems, fine)
+
+
+def _results_of_report(report: LocationReport) -> Iterator[Result]:
+    for fault in report.faults:
+        message = f"server {fault.server} cannot use {fault.setting}: {fault.message}"
+        yield Result("error", message, fault.next_step)
+    for server in report.unreachable_servers:
+        message = f"server {server} has not tested the locations: it is down, or older"
+        yield Result("warning", message, "run `decube doctor` on that server")
 
 
 CHECKS: Final = (

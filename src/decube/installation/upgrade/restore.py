@@ -16,6 +16,7 @@ from decube.archives.location.credentials import METADATA_VARIABLE
 from decube.installation.layout import SERVER_USER
 from decube.installation.server_list import EMBEDDED_DIRECTORY, effective_backend
 from decube.installation.server_settings import load_server_settings, read_service_environment
+from decube.installation.users import server_groups
 from decube.keyring.sources import SecretSources
 from decube.kit.errors import Unavailable
 from decube.kit.files import file_signature, sync_directory
@@ -124,7 +125,7 @@ def _run_as_server(*command: object, **variables: str) -> None:
         env=user_environment() | variables,
         user=SERVER_USER,
         group=SERVER_USER,
-        extra_groups=(),
+        extra_groups=server_groups(),
         umask=0o077,
         check=False,
     )

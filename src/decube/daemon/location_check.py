@@ -1,0 +1,126 @@
+"""Tests the locations of snapshots and job logs from each server, for `decube doctor`.
+
+This server writes an object. Each other one reads it, and writes its own, which this one reads and
+deletes. That finds a directory that is not mounted, and one that only its first user can use.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from typing import TYPE_CHECKING, Final
+
+from decube.archives.location.factory import open_location
+from decube.archives.location.probe import Probe
+from decube.client.routes import LOCATION_CHECK
+from decube.daemon.peer_files.protocol import ProbeLocations
+from decube.kit.errors import Unavailable
+from decube.kit.ids import RandomIds
+from decube.model.locations import LocationFault, LocationReport
+from decube.parts.snapshots.locations import FOLDER, parse_snapshot_url
+from decube.serving.part import Part
+from decube.serving.rest.permissions import needs
+from decube.serving.rest.routing import RestRoutes, RestStreams, post
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable, Iterable, Sequence
+
+    from decube.config.settings import Settings
+    from decube.daemon.peer_files.client import PeerFileClient
+
+_JOB_FOLDERS: Final = ("job-logs", "job-files")
+
+
+class LocationCheck(Part):
+    """The route that tests the locations. `peers` returns the other servers, if they are known."""
+
+    def __init__(self, settings: Settings, peers: Callable[[], Sequence[PeerFileClient]]) -> None:
+        self._settings = settings
+        self._peers = peers
+
+    def rest_routes(self, streams: RestStreams) -> RestRoutes:  # noqa: ARG002
+        """Return the route of the check."""
+        return RestRoutes(self)
+
+    @post(LOCATION_CHECK, needs("create", "snapshots"))
+    async def check_locations(self) -> LocationReport:
+        """Test `snapshot.location` and `jobs.log_location`.
+
+        A small object is written, read and deleted. With the orchestrator and a shared store, all
+        running servers take part, and must see each other's objects.
+        """
+        probes, probe_id = _open_probes(self._settings), RandomIds().request_id()
+        server = self._settings.node.id
+        report = LocationReport(servers=[server], unreachable_servers=[], faults=[])
+        faults = await _gather(probe.write(probe_id, 0) for probe in probes)
+        working = _without_faulty(probes, faults)
+        peers, folders = self._peers() if working else (), tuple(probe.top for probe in working)
+        try:
+            faults += await _gather(
+                _check_peer(
+                    peer, ProbeLocations(probe_id, number, server, folders), working, report
+                )
+                for number, peer in enumerate(peers, start=1)
+            )
+        finally:
+            writers = range(len(peers) + 1)
+            faults += await _gather(probe.delete(probe_id, writers) for probe in probes)
+        first_faults = {(fault.server, fault.setting): fault for fault in reversed(faults)}
+        report.faults.extend(fault for _, fault in sorted(first_faults.items()))
+        return report
+
+
+async def _check_peer(
+    peer: PeerFileClient, request: ProbeLocations, probes: Sequence[Probe], report: LocationReport
+) -> list[LocationFault]:
+    try:
+        faults = await peer.probe_locations(request)
+    except Unavailable:
+        report.unreachable_servers.append(peer.name)
+        return []
+    report.servers.append(peer.name)
+    return faults + await _gather(
+        probe.read(request.id, request.writer, peer.name)
+        for probe in _without_faulty(probes, faults)
+    )
+
+
+async def respond_to_probe(settings: Settings, request: ProbeLocations) -> list[LocationFault]:
+    """Read the objects of the server that asks, and write those of this one."""
+
+    async def respond(probe: Probe) -> list[LocationFault]:
+        faults = await probe.read(request.id, 0, request.server)
+        return faults or await probe.write(request.id, request.writer)
+
+    probes = _open_probes(settings)
+    return await _gather(respond(probe) for probe in probes if probe.top in request.folders)
+
+
+def _open_probes(settings: Settings) -> list[Probe]:
+    """Return a probe for each top folder of the locations that are set."""
+    folders = []
+    if url := settings.snapshot.location:
+        folders.append(("snapshot.location", parse_snapshot_url(url).location, FOLDER))
+    if settings.jobs.enabled and (url := settings.jobs.log_location):
+        folders += [("jobs.log_location", url, top) for top in _JOB_FOLDERS]
+    allowed = settings.snapshot.metadata_credentials
+    # For a cluster, a missing directory is a disk that is not mounted.
+    must_exist = settings.store.backend == "cluster"
+    return [
+        Probe(
+            settings.node.id,
+            setting,
+            open_location(url, os.environ, metadata_allowed=allowed, must_exist=must_exist),
+            top,
+        )
+        for setting, url, top in folders
+    ]
+
+
+def _without_faulty(probes: Iterable[Probe], faults: Sequence[LocationFault]) -> list[Probe]:
+    faulty = {fault.setting for fault in faults}
+    return [probe for probe in probes if probe.setting not in faulty]
+
+
+async def _gather(tests: Iterable[Awaitable[list[LocationFault]]]) -> list[LocationFault]:
+    return [fault for faults in await asyncio.gather(*tests) for fault in faults]
