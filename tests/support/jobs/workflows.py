@@ -17,7 +17,7 @@ from decube.parts.jobs.definitions.steps import in_execution_order
 from decube.parts.jobs.runs.dispatch.matching import required_labels
 from decube.parts.jobs.runs.states import cancel
 from decube.parts.jobs.runs.types import Run, RunSpec, RunStatus
-from decube.parts.jobs.types import JobSpec, Task
+from decube.parts.jobs.types import JobSpec, StepJob, Task
 from decube.parts.jobs.workflows.approvals import Decision, decide
 from decube.parts.jobs.workflows.plan import Snapshot, active_children, plan
 from decube.parts.jobs.workflows.resuming import resume_from_failure
@@ -58,7 +58,12 @@ class PlannedRun:
     """
 
     def __init__(
-        self, spec: JobSpec, *, retry_of: PlannedRun | None = None, **arguments: str
+        self,
+        spec: JobSpec,
+        *,
+        retry_of: PlannedRun | None = None,
+        jobs: dict[str, JobSpec] | None = None,
+        **arguments: str,
     ) -> None:
         validate_steps(spec)
         self.run = Run(
@@ -70,12 +75,14 @@ class PlannedRun:
                 arguments=arguments,
                 is_workflow=True,
                 steps=in_execution_order(spec.steps),
+                step_jobs={name: StepJob(job) for name, job in (jobs or {}).items()},
                 earlier_users=() if retry_of is None else (retry_of.run.spec.user,),
             ),
         )
+        self.now: datetime = datetime(2026, 1, 1, tzinfo=UTC) if retry_of is None else retry_of.now
         if retry_of is not None:
-            self.run = resume_from_failure(retry_of.run, self.run)
-        self.now = datetime(2026, 1, 1, tzinfo=UTC)
+            self.run = resume_from_failure(retry_of.run, self.run, self.now)
+        self.started: set[str] = set()
         roles = {**{f"web{number}": "web" for number in range(1, 6)}, "db": "db"}
         self.executors = {
             name: required_labels({"role": role}, name, ()) for name, role in roles.items()
@@ -89,7 +96,9 @@ class PlannedRun:
         """Let time pass, and plan until nothing changes."""
         self.now += timedelta(seconds=after_s)
         while not self.run.status.finished_at:
-            snapshot = Snapshot(self.ended, self.executors, self.unservable, self.now)
+            snapshot = Snapshot(
+                self.ended, self.executors, self.unservable, self.now, frozenset(self.started)
+            )
             self.plan = plan(self.run, snapshot, IDS.new)
             if self.plan.run is self.run:
                 assert not self.plan.children
@@ -97,8 +106,14 @@ class PlannedRun:
             self.run = self.plan.run
             for child in self.plan.children:
                 name = "@".join(filter(None, (child.spec.step, child.spec.executor)))
-                assert name not in self.children, f"{name} started twice"
+                assert name not in self.children or self._was_withdrawn(name), (
+                    f"{name} started twice"
+                )
                 self.children[name] = child
+
+    def _was_withdrawn(self, name: str) -> bool:
+        child = self.ended.get(self.children[name].metadata.name)
+        return child is not None and not child.status.attempt
 
     @property
     def active(self) -> list[str]:
@@ -127,9 +142,15 @@ class PlannedRun:
             self.ended[child.metadata.name] = replace(child, status=status)
             self.settle()
 
-    def decide(self, user: User = BOB, *, is_approved: bool = True) -> None:
-        """Decide on the step `approve`."""
-        self.run = decide(self.run, Decision("approve", user, is_approved), self.now)
+    def end_nested(self, name: str, inner: PlannedRun) -> None:
+        """End the step that names a workflow, as another run of that workflow has ended."""
+        child = self.children[name]
+        self.ended[child.metadata.name] = replace(child, status=inner.run.status)
+        self.settle()
+
+    def decide(self, user: User = BOB, *, is_approved: bool = True, name: str = "approve") -> None:
+        """Decide on an approval."""
+        self.run = decide(self.run, Decision(name, user, is_approved), self.now)
         self.settle()
 
     def cancel(self, user: User = ANN, *, is_forced: bool = False) -> list[str]:

@@ -40,7 +40,8 @@ def create(*, job_path: JobFile, server: Server = Server(), output: Output = "ta
     """Publish the jobs of a file. Exit code 4 if one exists.
 
     The file is Octavius' metadata.json, or the same as YAML. A job has a `command`,
-    a list of words, an `image_name`, or both.
+    a list of words, an `image_name`, or both. A warning names each approval of a
+    workflow that guards no step.
 
     For example:
 
@@ -104,7 +105,7 @@ def _send_job_definition(
 
 
 def stored_job_of(response: Object) -> Object:
-    """Return the job in the response to a creation or update, and print its warnings."""
+    """Return the job in a response, and print its warnings."""
     for warning in response.get("warnings", ()):
         report(f"warning: {escape_controls(warning)}")
     stored: Object = response["job"]
@@ -221,10 +222,11 @@ def describe(
     """
     if bool(name) == bool(job_name):
         raise Invalid("name one job: `decube jobs describe NAME`", field="job_name")
-    job = job_client(server).call("GET", JOB.path(name or job_name))["job"]
+    response = job_client(server).call("GET", JOB.path(name or job_name))
     if output != "table":
-        JOB.print_item(job, output)
+        JOB.print_item(response["job"], output)
         return
+    job = stored_job_of(response)
     print_line(f"Job name: {job['name']}")
     print_line(f"Job Description: {_escape_multiline_text(job['description'])}")
     for title, value in _job_detail_fields(job):

@@ -13,7 +13,7 @@ _STRING_FIELDS: Final = frozenset(
     {"name", "description", "image_name", "command", "labels", "requires", "resource_version"}
     | {"authorized_groups", "author", "contributors", "organization"}
     | {"choices", "default", "pattern", "outputs", "results"}
-    | {"job", "needs", "arguments", "groups", "message", "machines_of"}
+    | {"job", "needs", "arguments", "groups", "message", "machines_of", "undoes"}
     | {"step", "value", "file", "parameter", "equals", "not_equals"}
 )
 """The fields that hold only strings, where YAML would read 3, true or a date as another type."""

@@ -17,6 +17,7 @@ from decube.cli.terminal.table import Columns, escape_controls
 from decube.client.rest import RestClient
 from decube.client.routes import RUNS, USER
 from decube.kit.errors import Conflict, Denied, Invalid, NotFound
+from decube.model.names import quoted
 
 _NOT_IN_STATUS: Final = ("attempts", "files", "is_workflow", "resource_version")
 _LIMIT_DEFAULT: Final = 50
@@ -209,6 +210,13 @@ def retry(
         decube jobs retry 1851234567890123456 --from-failed
         decube jobs retry --in-doubt
     """
+    if argument := next((word for word in runs if "=" in word), ""):
+        # Otherwise the old value would run, with its approval, before this word is rejected.
+        raise Invalid(
+            f"a retry keeps the parameters of its run, so it cannot take {quoted(argument)}",
+            field="run",
+            hint="`decube jobs run JOB NAME=VALUE` starts a run with other values",
+        )
     query = {"from_failed": "true"} if from_failed else {}
     identities = _select_runs(runs, server, in_doubt=in_doubt)
     client = job_client(server)

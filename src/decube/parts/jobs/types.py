@@ -18,6 +18,7 @@ ParameterType = Literal["string", "integer", "number", "boolean", "file"]
 
 TIMEOUT_S_DEFAULT: Final = 3600
 APPROVAL_TIMEOUT_S_DEFAULT: Final = 24 * 3600
+APPROVAL_VALID_S_DEFAULT: Final = 24 * 3600
 PRIORITY_DEFAULT: Final = 50
 PRIORITY_MAX: Final = 100
 OUTPUTS_MAX: Final = 100
@@ -191,13 +192,15 @@ class Approval(msgspec.Struct, frozen=True, omit_defaults=True):
     """Makes a step wait until a member of one of `groups` approves or rejects it.
 
     The user who started the run cannot decide, unless `allow_requester` is set. `message` is shown
-    to approvers. `timeout_seconds` 0 means no limit.
+    to approvers. `timeout_seconds` limits the wait for the decision. If no step that it guards has
+    started `valid_seconds` after that, also in a retry, it is requested again. 0 means no limit.
     """
 
     groups: tuple[str, ...] = ()
     message: str = ""
     timeout_seconds: int = APPROVAL_TIMEOUT_S_DEFAULT
     allow_requester: bool = False
+    valid_seconds: int = APPROVAL_VALID_S_DEFAULT
 
 
 class Step(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -206,7 +209,10 @@ class Step(msgspec.Struct, frozen=True, omit_defaults=True):
     It starts when all steps in `needs` have ended, if `when` and all `conditions` hold. `success`:
     each of them succeeded, has `allow_failure`, or was skipped by its own conditions. `failure`:
     one of them failed. Without `needs`, a step that runs on `failure` or `always` waits for all
-    steps that run on `success`.
+    steps that run on `success`. A step that runs on `success` also needs all approvals before it.
+
+    `undoes` names the earlier steps that a retry must repeat once this one has run. By default, a
+    step that runs on `failure` undoes the step in `machines_of`, or else all steps before it.
 
     Its variables are the workflow's parameters, its own `arguments` and its `inputs`; a `job` gets
     those that it declares as parameters. `outputs` and `results` are as in `Task`. The last fields
@@ -235,6 +241,7 @@ class Step(msgspec.Struct, frozen=True, omit_defaults=True):
     log_bytes_max: int | None = None
     memory_bytes: int | None = None
     cpus: float | None = None
+    undoes: tuple[str, ...] | None = None
 
 
 class JobSpec(Task, frozen=True, omit_defaults=True):

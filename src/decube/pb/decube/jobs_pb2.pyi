@@ -505,12 +505,15 @@ class StepApproval(_message.Message):
     EXPIRES_AT_FIELD_NUMBER: _builtins.int
     DECIDED_BY_FIELD_NUMBER: _builtins.int
     COMMENT_FIELD_NUMBER: _builtins.int
+    VALID_UNTIL_FIELD_NUMBER: _builtins.int
     message: _builtins.str
     allow_requester: _builtins.bool
     expires_at: _builtins.str
     """empty: no deadline"""
     decided_by: _builtins.str
     comment: _builtins.str
+    valid_until: _builtins.str
+    """empty: not given, or it does not expire"""
     @_builtins.property
     def groups(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
@@ -522,10 +525,11 @@ class StepApproval(_message.Message):
         expires_at: _builtins.str = ...,
         decided_by: _builtins.str = ...,
         comment: _builtins.str = ...,
+        valid_until: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["allow_requester", b"allow_requester", "comment", b"comment", "decided_by", b"decided_by", "expires_at", b"expires_at", "groups", b"groups", "message", b"message"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["allow_requester", b"allow_requester", "comment", b"comment", "decided_by", b"decided_by", "expires_at", b"expires_at", "groups", b"groups", "message", b"message", "valid_until", b"valid_until"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

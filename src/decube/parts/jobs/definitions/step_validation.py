@@ -74,6 +74,8 @@ def validate_steps(spec: JobSpec) -> None:
                 raise Invalid("when is failure, but no step can fail before it", field="when")
             if step.fan_out is not None:
                 _validate_fan_out(step.fan_out, earlier)
+            for undone in step.undoes or ():
+                _earlier_step(undone, earlier, "undoes")
             for taken in step.inputs:
                 _validate_input(taken, step, spec, earlier)
             if len(step.conditions) > CONDITIONS_MAX:
@@ -160,7 +162,7 @@ def _validate_action(step: Step, spec: JobSpec) -> None:
     if is_command + bool(step.job) + (step.approval is not None) != 1:
         raise Invalid("it needs exactly one of command (or image_name), job and approval")
     if step.approval is not None:
-        reject_fields(step, (*_EXECUTION_FIELDS, *OVERRIDES), "an approval")
+        reject_fields(step, (*_EXECUTION_FIELDS, *OVERRIDES, "undoes"), "an approval")
         _validate_approval(step.approval)
         return
     if step.job:
@@ -191,6 +193,7 @@ def _validate_approval(approval: Approval) -> None:
             raise Invalid(f"{field} has {quoted(group)}, which {reason}", field=field)
     _validate_text(approval.message, "approval.message")
     _validate_range(approval.timeout_seconds, "approval.timeout_seconds", 0, SECONDS_MAX)
+    _validate_range(approval.valid_seconds, "approval.valid_seconds", 0, SECONDS_MAX)
 
 
 def _validate_fan_out(fan_out: FanOut, earlier: Mapping[str, Step]) -> None:

@@ -69,6 +69,17 @@ def ancestors_of(ordered: Sequence[Step]) -> dict[str, set[str]]:
     return ancestors
 
 
+def waits_for_success(step: Step, earlier: str) -> bool:
+    """Return whether a step is meant to run only if an earlier approval was given.
+
+    A condition on the state of that approval can say so too, or that the step handles a rejection.
+    """
+    tested = [set(test.states) for test in step.conditions if test.step == earlier and test.states]
+    if any(states.isdisjoint(("SUCCEEDED", "SKIPPED")) for states in tested):
+        return False
+    return step.when == "success" or any(states <= {"SUCCEEDED", "SKIPPED"} for states in tested)
+
+
 def task_of_step(step: Step, defaults: Task, jobs: Mapping[str, StepJob]) -> Task:
     """Return what a step executes. `defaults` is its workflow's task; `jobs` has its job."""
     base = jobs[step.job].spec if step.job else defaults

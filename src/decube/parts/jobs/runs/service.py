@@ -163,7 +163,10 @@ class RunService:
         if not is_finished(run):
             transition = partial(supersede, user=user.name, now=self._clock.now())
             await self._storage.update(RunUpdate(run_id, transition))
-        (queued,) = await self._store_runs([draft])
+        companions = NO_COMPANIONS
+        if spec.is_workflow and not run.status.is_retried:  # Only one retry gets its approvals.
+            companions = await self._storage.retry_marking(run_id)
+        (queued,) = await self._store_runs([draft], companions)
         return queued
 
     def prepare_record(self, run: Run) -> tuple[Operation, ...]:

@@ -23,6 +23,7 @@ from decube.kit.errors import Conflict, Corrupt, DecubeError, NotFound, Unavaila
 from decube.model.metadata import ResourceVersion
 from decube.objects.codec import Codec
 from decube.objects.kind import ROOT, Kind
+from decube.objects.objects import Companions
 from decube.parts.jobs.runs.ids import validate_run_id
 from decube.parts.jobs.runs.index import index_entries, state_entry
 from decube.parts.jobs.runs.outbox import approval_writes, loss_writes, outbox_writes
@@ -145,6 +146,16 @@ class RunStorage:
             puts += outbox_writes(run)
         txn = Txn(compares=(is_absent(key), is_absent(finished_key)), success=tuple(puts))
         return RunWrite(txn, () if revision is None else (revision,))
+
+    async def retry_marking(self, run_id: str) -> Companions:
+        """Return the write that marks a finished run as retried, once. Raises `Conflict`."""
+        (row,) = await self.rows([run_id.encode()])
+        if row is None or (old := self._codec_of(row).decode(row)).status.is_retried:
+            raise Conflict(f"run {run_id} has just been retried or removed: look at its job's runs")
+        status = msgspec.structs.replace(old.status, is_retried=True)
+        value = self._finished.encode_change(row, old, msgspec.structs.replace(old, status=status))
+        unchanged = has_revision(row.key, row.mod_revision)
+        return Companions(compares=(unchanged,), writes=(Put(row.key, value),))
 
     async def get_all(self, run_ids: Sequence[str]) -> list[Run | DecubeError]:
         """Read runs, finished or not, and return them or their errors in order."""

@@ -50,6 +50,20 @@ class Attempt(msgspec.Struct, frozen=True, omit_defaults=True):
     reason: str = ""
 
 
+class NestedApprovals(msgspec.Struct, frozen=True, omit_defaults=True):
+    """What became of the approvals of a workflow that ran as a step.
+
+    `are_given`: each was given or unnecessary. `is_rejected`: it failed for no other reason, and no
+    approved step ran. `is_final`: one guards no step there, so it stands for those that follow in
+    the outer workflow, until `valid_until`.
+    """
+
+    are_given: bool = False
+    is_rejected: bool = False
+    is_final: bool = False
+    valid_until: str = ""
+
+
 class StepRun(msgspec.Struct, frozen=True, omit_defaults=True):
     """One execution of a step, as the workflow records it. `id` is its child run, once created.
 
@@ -68,6 +82,7 @@ class StepRun(msgspec.Struct, frozen=True, omit_defaults=True):
     outputs: dict[str, str] = {}
     files: tuple[StoredFile, ...] = ()
     absent_since: str = ""
+    approvals: NestedApprovals | None = None
 
 
 class StepStatus(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -75,8 +90,8 @@ class StepStatus(msgspec.Struct, frozen=True, omit_defaults=True):
 
     `is_bypassed`: its conditions skipped it, which does not hold up later steps. `is_clean_up`: it
     started after the workflow was cancelled. `reused_from` is the earlier run of the workflow that
-    executed it. `decided_by` and `comment` record the decision on an approval. `waiting_since` is
-    when a fan-out first found too few machines.
+    executed it. `decided_by` and `comment` record the decision on an approval, which expires at
+    `valid_until`. `waiting_since` is when a fan-out first found too few machines.
     """
 
     name: str
@@ -91,6 +106,7 @@ class StepStatus(msgspec.Struct, frozen=True, omit_defaults=True):
     decided_by: str = ""
     comment: str = ""
     waiting_since: str = ""
+    valid_until: str = ""
 
 
 class RunSpec(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -158,7 +174,7 @@ class RunStatus(msgspec.Struct, frozen=True, omit_defaults=True):
     dispatched. `is_notified` says that its notifications were sent before the rollback.
 
     A workflow has `steps`, in the order of `RunSpec.steps`. It `is_aborted` once it was cancelled
-    by force, which also stops its clean-up.
+    by force, which also stops its clean-up. Once it `is_retried`, its approvals are spent.
     """
 
     state: State = "PENDING"
@@ -186,6 +202,7 @@ class RunStatus(msgspec.Struct, frozen=True, omit_defaults=True):
     steps: tuple[StepStatus, ...] = ()
     is_aborted: bool = False
     lost_at: str = ""
+    is_retried: bool = False
 
 
 class Run(Resource, frozen=True, rename="camel", omit_defaults=True):

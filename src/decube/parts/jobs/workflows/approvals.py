@@ -42,6 +42,12 @@ def deadline_of(approval: Approval, status: StepStatus) -> datetime | None:
     return datetime.fromisoformat(status.started_at) + timedelta(seconds=approval.timeout_seconds)
 
 
+def end_of_validity(approval: Approval, given_at: str) -> str:
+    """Return when an approval expires, or "" if it does not."""
+    end = datetime.fromisoformat(given_at) + timedelta(seconds=approval.valid_seconds)
+    return rfc3339_micro(end) if approval.valid_seconds else ""
+
+
 def decide(run: Run, decision: Decision, now: datetime) -> Run:
     """Record a decision; repeating it changes nothing.
 
@@ -67,6 +73,7 @@ def decide(run: Run, decision: Decision, now: datetime) -> Run:
         reason=f"{'approved' if decision.is_approved else 'rejected'} by {user.name}",
         decided_by=user.name,
         comment=decision.comment,
+        valid_until=end_of_validity(approval, rfc3339_micro(now)) if decision.is_approved else "",
     )
     steps = tuple(decided if other is status else other for other in run.status.steps)
     # The leader sets the next reason, a moment later.

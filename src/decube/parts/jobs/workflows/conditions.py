@@ -36,29 +36,23 @@ def is_satisfied(step: Step, status: StepStatus) -> bool:
     return status.state == "SUCCEEDED" or status.is_bypassed or is_tolerated
 
 
-def unmet_when(step: Step, steps: Mapping[str, Step], statuses: Mapping[str, StepStatus]) -> str:
-    """Return why the results of a step's needs do not match its `when`, or "" if they do."""
-    needs = [statuses[name] for name in step.needs]
-    if step.when == "failure" and all(need.state not in FAILED_STATES for need in needs):
-        return "no step that it needs has failed"
-    if step.when == "success":
-        for need in needs:
-            if not is_satisfied(steps[need.name], need):
-                return outcome_of(need)
-    return ""
+def has_run(status: StepStatus) -> bool:
+    """Return whether a step has executed something, or may have."""
+    return any(
+        entry.attempt or entry.started_at or entry.state == "RUNNING" for entry in status.runs
+    )
 
 
-def unmet_condition(
-    step: Step, arguments: Mapping[str, str], statuses: Mapping[str, StepStatus]
-) -> str:
-    """Return why the first false condition of a step is false, or "" if all hold."""
-    reasons = (_evaluate(condition, arguments, statuses) for condition in step.conditions)
-    return next(filter(None, reasons), "")
+def unmet_need(step: Step, steps: Mapping[str, Step], statuses: Mapping[str, StepStatus]) -> str:
+    """Return the outcome of the first need that has not succeeded, or "" if all have."""
+    unmet = (name for name in step.needs if not is_satisfied(steps[name], statuses[name]))
+    return next((outcome_of(statuses[name]) for name in unmet), "")
 
 
-def _evaluate(
+def evaluate(
     condition: StepCondition, arguments: Mapping[str, str], statuses: Mapping[str, StepStatus]
 ) -> str:
+    """Return why a condition is false, or "" if it holds."""
     if condition.parameter:
         value = arguments.get(condition.parameter, "")
         return _compare(condition, f"parameter {condition.parameter}", value)

@@ -208,7 +208,13 @@ class WorkflowEngine:
             elif isinstance(child, Run) and is_finished(child):
                 ended[child_id] = child
         unservable = {child: self._unservable_reason(child) for child in active}
-        return Snapshot(ended, self._sessions.offers(), unservable, self._clock.now())
+        started = frozenset(filter(self._has_started, active))
+        return Snapshot(ended, self._sessions.offers(), unservable, self._clock.now(), started)
+
+    def _has_started(self, run_id: str) -> bool:
+        if (entry := self._runs.get(run_key(run_id))) is None:
+            return False
+        return entry.view.status.state != "PENDING" or entry.view.status.attempt > 0
 
     def _unservable_reason(self, run_id: str) -> str:
         """Return why the machine to which a pending run is bound cannot take it, or ""."""

@@ -6,6 +6,9 @@
 A step leaves WAITING only when all steps that it needs have ended, even to be cancelled. So a
 clean-up never overlaps a step that is still stopping. Steps are visited in execution order, so one
 plan records a result and starts what waited for it. Planning again without news changes nothing.
+
+`gates.py` says which approvals a step needs. One that expires before any of its steps has started
+awaits approval again, and their queued runs are withdrawn.
 """
 
 from __future__ import annotations
@@ -24,7 +27,7 @@ from decube.parts.jobs.definitions.steps import task_of_step
 from decube.parts.jobs.file_names import selects
 from decube.parts.jobs.runs.dispatch.matching import no_executor_reason, required_labels
 from decube.parts.jobs.runs.index import FINISHED_STATES
-from decube.parts.jobs.runs.types import StepRun, StepStatus
+from decube.parts.jobs.runs.types import NestedApprovals, StepRun, StepStatus
 from decube.parts.jobs.types import Approval, FanOut, Step
 from decube.parts.jobs.workflows.approvals import deadline_of
 from decube.parts.jobs.workflows.children import build_child
@@ -32,9 +35,9 @@ from decube.parts.jobs.workflows.conditions import (
     FAILED_STATES,
     is_satisfied,
     outcome_of,
-    unmet_condition,
-    unmet_when,
 )
+from decube.parts.jobs.workflows.expiry import ApprovalExpiry
+from decube.parts.jobs.workflows.gates import Gates, gates_of
 from decube.parts.jobs.workflows.inputs import used_products
 
 if TYPE_CHECKING:
@@ -64,12 +67,14 @@ class Snapshot(NamedTuple):
     `ended` has the children that have finished, by id; None means that the store has no such run.
     `executors` has the labels that each connected executor offers. `unservable` says for each
     pending child that is bound to a machine why that machine cannot take it, if it cannot.
+    `started` has the active children that have left the queue.
     """
 
     ended: Mapping[str, Run | None]
     executors: Mapping[str, Mapping[str, str]]
     unservable: Mapping[str, str]
     now: datetime
+    started: frozenset[str] = frozenset()
 
 
 class Plan(NamedTuple):
@@ -120,6 +125,15 @@ class _Planner:
         self._steps = {step.name: step for step in steps}
         self._statuses = {name: StepStatus(name) for name in self._steps}
         self._statuses |= {status.name: status for status in run.status.steps}
+        self._gates = Gates(run.spec, self._statuses)
+        started = snapshot.started | {
+            child_id
+            for child_id, child in snapshot.ended.items()
+            if child is None or child.status.attempt or child.status.started_at
+        }
+        self._expiry = ApprovalExpiry(
+            run.metadata.name, self._gates, self._statuses, started, snapshot.now
+        )
         self._passed_bytes = sum(
             _passed_bytes(entry) for status in run.status.steps for entry in status.runs
         )
@@ -139,6 +153,7 @@ class _Planner:
             if status.state == "RUNNING":
                 status = self._advance(step, status)
             self._statuses[name] = status
+        self._delays_s += self._expiry.delays_s()
         run, run_status = self._run, self._run_status()
         return Plan(
             run if run_status == run.status else replace(run, status=run_status),
@@ -173,7 +188,8 @@ class _Planner:
 
     def _begin(self, step: Step, status: StepStatus) -> StepStatus:
         """Start, skip or cancel a waiting step, once all steps that it needs have ended."""
-        if not all(self._statuses[need].finished_at for need in step.needs):
+        needs = (*step.needs, *self._gates.before(step))
+        if not all(self._statuses[need].finished_at for need in needs):
             return status
         workflow = self._run.status
         may_clean_up = step.when == "always" and step.approval is None
@@ -181,11 +197,50 @@ class _Planner:
             not may_clean_up or workflow.is_aborted or workflow.is_in_doubt
         ):
             return self._cancelled(status)
-        if reason := unmet_when(step, self._steps, self._statuses):
+        if ended := self._end_without_running(step, status):
+            return ended
+        if workflow.is_in_doubt:
+            return status
+        if lapsed := self._expiry.lapsed_gates(step):
+            self._statuses |= {gate: self._expired(gate) for gate in lapsed}
+            return status
+        return self._start(step, status)
+
+    def _end_without_running(self, step: Step, status: StepStatus) -> StepStatus | None:
+        """Return the end of a step that `when`, its conditions or its gates keep from running."""
+        gates = self._gates
+        if reason := gates.unmet_when(step):
             return self._ended(status, "SKIPPED", reason)
-        if reason := unmet_condition(step, self._run.spec.arguments, self._statuses):
+        if reason := gates.unmet_condition(step, is_trusted=step.name in gates.names):
             return self._ended(replace(status, is_bypassed=True), "SKIPPED", reason)
-        return status if workflow.is_in_doubt else self._start(step, status)
+        if reason := gates.closed_reason(step):
+            return self._ended(status, "SKIPPED", reason)
+        # If a check has crashed, a person decides. A whole workflow cannot run on that suspicion.
+        if step.job and (reason := gates.unmet_condition(step)):
+            reason = f"it has an approval, and its conditions cannot be evaluated: {reason}"
+            return self._ended(status, "FAILED", reason)
+        return None
+
+    def _expired(self, gate: str) -> StepStatus:
+        """Request an approval again. A nested workflow has ended, so only a retry can do that."""
+        step, status = self._steps[gate], self._statuses[gate]
+        if step.approval is not None:
+            status = self._start(step, StepStatus(gate))
+            return replace(status, reason=_shortened(f"{status.reason}, because it has expired"))
+        entry = replace(status.runs[0], approvals=NestedApprovals(is_rejected=True, is_final=True))
+        reason = "its approval has expired: retry from the failed step"
+        return self._ended(replace(status, runs=(entry,)), "TIMED_OUT", reason)
+
+    def _withdraw(self, step: Step, status: StepStatus, runs: Sequence[StepRun]) -> StepStatus:
+        """End the queued runs of a step whose approval has expired, and then let it wait again."""
+        if queued := [entry.id for entry in runs if entry.state == "RUNNING"]:
+            self._expirations |= dict.fromkeys(queued, "its approval expired before it started")
+            return replace(status, runs=tuple(runs))
+        machines = (
+            entry if entry.state == "SUCCEEDED" else StepRun(executor=entry.executor)
+            for entry in runs
+        )
+        return StepStatus(step.name, runs=tuple(machines) if step.fan_out else ())
 
     def _start(self, step: Step, status: StepStatus) -> StepStatus:
         is_clean_up = bool(self._run.status.cancelled_by)
@@ -305,6 +360,12 @@ class _Planner:
         may_clean_up = status.is_clean_up and not workflow.is_aborted and not workflow.is_in_doubt
         is_cancelled = bool(workflow.cancelled_by) and not may_clean_up
         runs = [self._observe(step, entry) for entry in status.runs]
+        if (
+            not workflow.cancelled_by
+            and not workflow.is_in_doubt
+            and self._expiry.lapsed_gates(step)
+        ):
+            return self._withdraw(step, status, runs)
         if is_cancelled:
             self._cancellations += [entry.id for entry in runs if entry.state == "RUNNING"]
             runs = [
@@ -418,6 +479,7 @@ def _record_of(child: Run, steps: Sequence[Step]) -> StepRun:
             for file in status.files
             if any(selects(pattern, file.name) for pattern in used.files)
         ),
+        approvals=gates_of(child).summary() if child.spec.is_workflow else None,
     )
 
 

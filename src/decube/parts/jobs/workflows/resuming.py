@@ -2,7 +2,10 @@
 
 The new run has the current definition, so a user can correct the step that failed. A result is
 reused only if the step would do the same again: its definition is unchanged, and so are the results
-of all steps that it needs.
+of all steps that it needs. Nor may a rollback have undone it.
+
+An approval is reused only for what was approved, and only by one retry. One that is too old is
+reused too, and the planner asks again: so the steps that it has let run need not be repeated.
 """
 
 from __future__ import annotations
@@ -11,51 +14,31 @@ from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
 
-from decube.parts.jobs.definitions.steps import ancestors_of, jobs_named_by, task_of_step
+from decube.model.timestamps import rfc3339_micro
+from decube.parts.jobs.definitions.steps import jobs_named_by, task_of_step
 from decube.parts.jobs.file_names import selects
 from decube.parts.jobs.runs.types import StepRun, StepStatus
 from decube.parts.jobs.types import InputFile
-from decube.parts.jobs.workflows.conditions import is_satisfied
+from decube.parts.jobs.workflows.approvals import end_of_validity
+from decube.parts.jobs.workflows.conditions import FAILED_STATES, has_run, is_satisfied
+from decube.parts.jobs.workflows.expiry import has_expired
+from decube.parts.jobs.workflows.gates import gates_of, nested_approvals
 from decube.parts.jobs.workflows.inputs import used_products
 
 if TYPE_CHECKING:
+    from collections.abc import Collection
+    from datetime import datetime
+
     from decube.parts.jobs.runs.types import Run, RunSpec
     from decube.parts.jobs.types import Step
 
-_APPROVED_FIELDS: Final = ("steps", "step_jobs", "task", "arguments")
+_APPROVED_FIELDS: Final = ("steps", "step_jobs", "task", "arguments", "secret_names", "inputs")
 
 
-def resume_from_failure(earlier: Run, run: Run) -> Run:
+def resume_from_failure(earlier: Run, run: Run, now: datetime) -> Run:
     """Return the new run of a workflow with the results that it reuses of an earlier one."""
-    results = {status.name: status for status in earlier.status.steps}
-    rolled_back = _rolled_back_steps(earlier)
-    statuses: dict[str, StepStatus] = {}
-    for step in run.spec.steps:
-        result = results.get(step.name)
-        statuses[step.name] = StepStatus(step.name)
-        if result is None or not _is_unchanged(step, earlier.spec, run.spec):
-            continue
-        if result.decided_by and _was_vetoed(earlier):
-            continue
-        if not all(statuses[need].finished_at for need in step.needs):
-            continue
-        is_done = result.state == "SKIPPED" or (
-            is_satisfied(step, result) and result.state != "CANCELLED"
-        )
-        if is_done and step.name not in rolled_back:
-            origin = result.reused_from or earlier.metadata.name
-            statuses[step.name] = replace(result, reused_from=origin)
-        elif step.fan_out is not None:
-            # All machines stay listed, so that the retry cannot succeed without one of them.
-            is_intact = not _has_later_step_run(earlier, step.name)
-            runs = tuple(
-                entry
-                if is_intact and entry.state == "SUCCEEDED"
-                else StepRun(executor=entry.executor)
-                for entry in result.runs
-            )
-            statuses[step.name] = StepStatus(step.name, runs=runs)
-    return replace(run, status=replace(run.status, steps=tuple(statuses.values())))
+    statuses = _Resumption(earlier, run.spec, now).statuses()
+    return replace(run, status=replace(run.status, steps=statuses))
 
 
 def reused_files(run: Run) -> dict[str, InputFile]:
@@ -73,16 +56,132 @@ def reused_files(run: Run) -> dict[str, InputFile]:
     }
 
 
+class _Resumption:
+    def __init__(self, earlier: Run, spec: RunSpec, now: datetime) -> None:
+        self._earlier = earlier
+        self._spec = spec
+        self._now = now
+        self._gates = gates_of(earlier)
+        self._results = {status.name: status for status in earlier.status.steps}
+        self._unchanged = {
+            step.name
+            for step in spec.steps
+            if step.name in self._results and self._is_unchanged(step)
+        }
+
+    def statuses(self) -> tuple[StepStatus, ...]:
+        """Return the first status of each step of the new run."""
+        reused = {
+            step.name
+            for step in self._spec.steps
+            if step.name in self._unchanged and self._is_done(step)
+        }
+        # A step that runs again can void earlier ones, which voids later ones in turn.
+        while void := reused & self._void_steps(reused):
+            reused -= void
+        return tuple(self._first_status(step, reused) for step in self._spec.steps)
+
+    def _is_decision(self, name: str) -> bool:
+        """Return whether a step is an approval, or a workflow that only ends with one."""
+        nested = nested_approvals(self._results[name])
+        if nested is not None:
+            return nested.is_final
+        return name in self._gates.names and not has_run(self._results[name])
+
+    def _is_unchanged(self, step: Step) -> bool:
+        old, new = self._earlier.spec, self._spec
+        if step.approval is not None or self._is_decision(step.name):
+            # The approver has agreed to what follows, too.
+            return all(getattr(old, field) == getattr(new, field) for field in _APPROVED_FIELDS)
+        return step in old.steps and _meaning_of(step, old) == _meaning_of(step, new)
+
+    def _is_done(self, step: Step) -> bool:
+        result = self._results[step.name]
+        if step.name in self._gates.names and not self._gates.is_open(step.name):
+            return False
+        if result.state == "SKIPPED":
+            return True
+        if self._is_decision(step.name):
+            is_spent = self._earlier.status.is_retried or has_expired(result, self._now)
+            if _was_vetoed(self._earlier) or (step.approval is None and is_spent):
+                return False
+        return is_satisfied(step, result) and result.state != "CANCELLED"
+
+    def _void_steps(self, reused: set[str]) -> set[str]:
+        """Return the steps that must run again because those outside of `reused` do."""
+        void = {step.name for step in self._spec.steps if not reused.issuperset(step.needs)}
+        for step in self._earlier.spec.steps:
+            # What a later retry has done is not known here.
+            status = self._results.get(step.name, StepStatus(step.name))
+            if step.name not in reused and (has_run(status) or self._earlier.status.is_retried):
+                void.update(self._undone_by(step))
+        for gate in reused.intersection(self._gates.names):
+            if self._is_decision(gate) and not reused.issuperset(self._subject_of(gate)):
+                void.add(gate)
+        return void
+
+    def _undone_by(self, step: Step) -> Collection[str]:
+        """Return the steps whose work a step may undo. A rollback that names none undoes all."""
+        if step.undoes is not None:
+            return step.undoes
+        is_rollback = step.approval is None and (
+            step.when == "failure"
+            or any(
+                test.states and FAILED_STATES.issuperset(test.states) for test in step.conditions
+            )
+        )
+        if step.fan_out and step.fan_out.machines_of and (is_rollback or step.when == "always"):
+            return (step.fan_out.machines_of,)
+        earlier = self._gates.ancestors[step.name] if is_rollback else ()
+        return [name for name in earlier if name in self._results and has_run(self._results[name])]
+
+    def _subject_of(self, gate: str) -> set[str]:
+        """Return the steps on which those behind a gate depend, and which it does not precede."""
+        ancestors = self._gates.ancestors
+        needed: set[str] = set().union(*(ancestors[name] for name in self._gates.behind(gate)))
+        return {
+            name for name in needed if gate not in ancestors[name] and name not in self._gates.names
+        }
+
+    def _first_status(self, step: Step, reused: set[str]) -> StepStatus:
+        if step.name in reused:
+            result = self._results[step.name]
+            if step.approval is not None and result.decided_by:
+                until = end_of_validity(step.approval, result.finished_at)
+                is_spent = self._earlier.status.is_retried
+                result = replace(
+                    result, valid_until=rfc3339_micro(self._now) if is_spent else until
+                )
+            return replace(result, reused_from=result.reused_from or self._earlier.metadata.name)
+        if step.fan_out and step.name in self._unchanged and reused.issuperset(step.needs):
+            # All machines stay listed, so that the retry cannot succeed without one of them.
+            is_intact = not self._may_be_undone(step.name)
+            runs = tuple(
+                entry
+                if is_intact and entry.state == "SUCCEEDED"
+                else StepRun(executor=entry.executor)
+                for entry in self._results[step.name].runs
+            )
+            return StepStatus(step.name, runs=runs)
+        return StepStatus(step.name)
+
+    def _may_be_undone(self, name: str) -> bool:
+        """Return whether a step that ran after a fan-out may have undone its successes."""
+        for step in self._earlier.spec.steps:
+            if name in self._gates.ancestors[step.name]:
+                if self._results[step.name].runs and step.undoes is None:
+                    return True
+                may_have_run = self._results[step.name].runs or self._earlier.status.is_retried
+                if may_have_run and name in self._undone_by(step):
+                    return True
+        return False
+
+
 def _was_vetoed(run: Run) -> bool:
-    """Return whether somebody other than its requester cancelled a run: its approvals are void."""
-    return run.status.cancelled_by not in ("", run.spec.user)
-
-
-def _is_unchanged(step: Step, old: RunSpec, new: RunSpec) -> bool:
-    if step.approval is not None:
-        # The approver has agreed to what follows, too.
-        return all(getattr(old, field) == getattr(new, field) for field in _APPROVED_FIELDS)
-    return step in old.steps and _meaning_of(step, old) == _meaning_of(step, new)
+    """Return whether a run or one of its steps was cancelled, except by the run's user."""
+    if run.status.cancelled_by:
+        return run.status.cancelled_by != run.spec.user
+    return any(entry.state == "CANCELLED" for step in run.status.steps for entry in step.runs)
 
 
 def _meaning_of(step: Step, spec: RunSpec) -> object:
@@ -92,23 +191,3 @@ def _meaning_of(step: Step, spec: RunSpec) -> object:
         jobs_named_by((step,), spec.step_jobs),
         used_products(step.name, spec.steps),
     )
-
-
-def _has_later_step_run(run: Run, name: str) -> bool:
-    """Return whether a step ran after `name`. It may have undone the work of that one."""
-    ancestors = ancestors_of(run.spec.steps)
-    return any(status.runs and name in ancestors[status.name] for status in run.status.steps)
-
-
-def _rolled_back_steps(run: Run) -> set[str]:
-    """Return the steps on whose machines a rollback ran, after a failure that is not tolerated."""
-    steps = {step.name: step for step in run.spec.steps}
-    results = {status.name: status for status in run.status.steps}
-    return {
-        step.fan_out.machines_of
-        for step in run.spec.steps
-        if step.when == "failure"
-        and step.fan_out is not None
-        and results.get(step.name, StepStatus(step.name)).runs
-        and not all(is_satisfied(steps[need], results[need]) for need in step.needs)
-    }

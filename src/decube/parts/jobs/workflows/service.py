@@ -94,7 +94,8 @@ class WorkflowService:
 
     async def _resume(self, earlier: Run, run: Run) -> Run:
         """Return a retry with the results that it reuses. Raises `Conflict` if files are gone."""
-        resumed, run_id = resume_from_failure(earlier, run), earlier.metadata.name
+        resumed = resume_from_failure(earlier, run, self._clock.now())
+        run_id = earlier.metadata.name
         for step, entry in reused_files(resumed).items():
             try:
                 await self._file_size(entry.run, entry.file.sha256)

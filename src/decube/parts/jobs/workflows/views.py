@@ -34,7 +34,10 @@ class StepRunView(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ApprovalView(msgspec.Struct, frozen=True, kw_only=True):
-    """Who may decide on a step until when, and who did. `expires_at` is "" without a deadline."""
+    """Who may decide on a step until when, and who did. `expires_at` is "" without a deadline.
+
+    An approval that was given is requested again if no step has used it by `valid_until`.
+    """
 
     groups: tuple[str, ...]
     message: str
@@ -42,6 +45,7 @@ class ApprovalView(msgspec.Struct, frozen=True, kw_only=True):
     expires_at: str
     decided_by: str
     comment: str
+    valid_until: str
 
 
 class StepView(msgspec.Struct, frozen=True, kw_only=True):
@@ -118,6 +122,7 @@ def _approval_view(approval: Approval, status: StepStatus) -> ApprovalView:
         expires_at="" if deadline is None else rfc3339_micro(deadline),
         decided_by=status.decided_by,
         comment=status.comment,
+        valid_until=status.valid_until,
     )
 
 

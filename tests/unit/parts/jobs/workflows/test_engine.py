@@ -421,6 +421,30 @@ async def test_a_retry_by_another_user_does_not_let_the_requester_approve(server
             )
 
 
+async def test_only_one_retry_gets_an_approval(server: Server) -> None:
+    """Each retry of a failed release deployed it again, also after newer ones."""
+    gate = step("go", approval={"groups": ["release"]})
+    first = await server.start(workflow(gate, step("deploy", "go")))
+    await server.until(first, lambda run: run.status.steps)
+    await server.workflows.decide(first, Decision("go", BOB, is_approved=True))
+    executor = await server.connect("one")
+    await executor.report(await take(executor), "FAILED", 1)
+    await server.ended(first)
+    await server.workflows.retry(first, ANN, is_from_failed=True)
+    await succeed(executor)
+    third = await server.workflows.retry(first, ANN, is_from_failed=True)
+    await server.until(third.metadata.name, lambda run: "awaits approval" in run.status.reason)
+
+
+async def test_a_step_that_waits_for_an_executor_loses_its_approval(server: Server) -> None:
+    gate = step("go", approval={"groups": ["release"], "valid_seconds": 1})
+    run_id = await server.start(workflow(gate, step("deploy", "go")))
+    await server.until(run_id, lambda run: run.status.steps)
+    await server.workflows.decide(run_id, Decision("go", BOB, is_approved=True))
+    await server.until(run_id, lambda run: "has expired" in run.status.reason)
+    assert not (await (await server.connect("one")).work()).assignments
+
+
 async def test_a_step_cannot_send_a_job_to_other_machines(server: Server) -> None:
     await server.publish("inner", requires={"zone": "vault"})
     with pytest.raises(Invalid, match="step a: job inner requires zone=vault"):

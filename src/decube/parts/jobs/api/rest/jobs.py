@@ -16,6 +16,7 @@ from decube.kit.errors import Invalid
 from decube.model import labels
 from decube.model.names import quoted
 from decube.model.selector import parse_selector
+from decube.parts.jobs.definitions.step_warnings import step_warnings
 from decube.parts.jobs.definitions.validation import VARIABLE_LENGTH_MAX
 from decube.parts.jobs.types import (
     Approval,
@@ -159,7 +160,8 @@ class JobView(JobSpec, frozen=True, kw_only=True, omit_defaults=False):
 class JobStored(msgspec.Struct, frozen=True):
     """The response to creating or updating a job.
 
-    `warnings` names the schedules and triggers that cannot start this definition, with the reasons.
+    `warnings` names the schedules and triggers that cannot start this definition, with the reasons,
+    and the steps that probably do not do what was meant, such as an approval that guards nothing.
     """
 
     job: JobView
@@ -168,10 +170,11 @@ class JobStored(msgspec.Struct, frozen=True):
 
 
 class JobFound(msgspec.Struct, frozen=True):
-    """The response with one job."""
+    """The response with one job, and the `warnings` about its steps."""
 
     job: JobView
     found: Literal[True] = True
+    warnings: tuple[str, ...] = ()
 
 
 class JobList(msgspec.Struct, frozen=True):
@@ -277,7 +280,8 @@ class JobRoutes:
     async def get_job(self, name: JobName) -> ASGIApp:
         """Read a job."""
         view = job_view_of(await self._jobs.get(name))
-        return json_response(200, JobFound(view), etag_header(view.resource_version))
+        found = JobFound(view, warnings=tuple(step_warnings(view.steps)))
+        return json_response(200, found, etag_header(view.resource_version))
 
     @put(
         "/api/v1/jobs/{name}",
@@ -347,6 +351,7 @@ class JobRoutes:
     async def _stored_response(self, status: int, job: Job) -> ASGIApp:
         view = job_view_of(job)
         warnings = (
+            *step_warnings(job.spec.steps),
             *await self._schedules.warnings_for(job),
             *await self._triggers.warnings_for(job),
         )

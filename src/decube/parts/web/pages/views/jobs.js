@@ -6,7 +6,7 @@ import { useAllowedOwn } from "../core/permissions.js";
 import { to, useGo } from "../core/router.js";
 import { useSource } from "../core/source.js";
 import { Heading, Problem, State, Waiting } from "../show/basics.js";
-import { useTask } from "../show/dialog.js";
+import { useLoaded, useTask } from "../show/dialog.js";
 import { ageColumn, DataTable, stateColumn } from "../show/table.js";
 import { Age } from "../show/time.js";
 import { Duration, secondsOf } from "./duration.js";
@@ -59,11 +59,20 @@ export function Job({ path: [name] }) {
       ${
         job
           ? html`<p>${job.description}</p>
+              ${job.steps.some((step) => step.approval) && html`<${Warnings} key=${job.resource_version} name=${name} />`}
               ${job.steps.length > 0 && html`<${StepGraph} steps=${job.steps} />`}
               <${RunForm} job=${job} />
               <h2>Runs</h2><${RunTable} job=${name} />`
           : html`<div class="note">There is no job with this name.</div>`
       }<//>`;
+}
+
+/** What the server warned of when the job was published. @param {{name: string}} props */
+function Warnings({ name }) {
+  const { value } = useLoaded(() => call(`api/v1/jobs/${encodeURIComponent(name)}`));
+  return (value?.warnings ?? []).map(
+    (warning) => html`<p key=${warning} class="note warning">${warning}</p>`,
+  );
 }
 
 /** Upload a file, and return the argument that refers to it. @param {File} file */
