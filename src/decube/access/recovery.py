@@ -14,6 +14,7 @@ import msgspec
 from decube.access.authentication.bearer_tokens.types import TOKENS
 from decube.access.authorization.rules import Rule
 from decube.access.authorization.types import GROUP, ClusterRole, ClusterRoleBinding
+from decube.access.executor_labels import RESERVED_LABELS
 from decube.model.access_state import KEY, decode_state
 from decube.model.recovery import decode_object, key_suffix, rows_with_prefix
 from decube.model.reserved_keys import SIGNING_KEYS_PREFIX
@@ -26,7 +27,7 @@ if TYPE_CHECKING:
 
 RBAC: Final = f"{ROOT}kubernetes/{GROUP}/".encode()
 _TOKENS: Final = TOKENS.root.encode()
-PREFIXES: Final = (KEY, _TOKENS, SIGNING_KEYS_PREFIX, RBAC)
+PREFIXES: Final = (KEY, _TOKENS, SIGNING_KEYS_PREFIX, RBAC, RESERVED_LABELS)
 
 
 def plan_revocations(rollback: Rollback, plan: RecoveryPlan) -> None:
@@ -48,6 +49,7 @@ def plan_revocations(rollback: Rollback, plan: RecoveryPlan) -> None:
                         "token", key_suffix(key, _TOKENS), "revoked", f"of {user}: stays revoked"
                     )
     writes |= dict.fromkeys(rows_with_prefix(SIGNING_KEYS_PREFIX, restored).keys() - later.keys())
+    writes |= rows_with_prefix(RESERVED_LABELS, later)  # a reservation only takes access away
     for key, value in rows_with_prefix(RBAC, restored).items():
         if (narrowed := _intersect_versions(value, later.get(key))) != value:
             writes[key] = narrowed

@@ -12,6 +12,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
 
 Method = Literal["anonymous", "certificate", "token", "signed-token", "jwt", "socket", "internal"]
+ExecutorLabels = tuple[tuple[str, str], ...]
 
 AUTHENTICATED: Final = "system:authenticated"
 UNAUTHENTICATED: Final = "system:unauthenticated"
@@ -27,7 +28,7 @@ class User(msgspec.Struct, frozen=True, kw_only=True):
     """A user and its groups, like `user.Info`. `credential` is the non-secret id of a credential.
 
     `uid` is set by issuers with permanent user ids. `extra` has more attributes of the credential,
-    such as the pod of a service account.
+    such as the pod of a service account. `executor_labels` are those that its token grants.
     """
 
     name: str
@@ -38,6 +39,7 @@ class User(msgspec.Struct, frozen=True, kw_only=True):
     # When the credential expires, in seconds since 1970; 0: never. Long requests end with it.
     expires_at_s: float = 0.0
     extra: tuple[tuple[str, tuple[str, ...]], ...] = ()
+    executor_labels: ExecutorLabels = ()
 
 
 ANONYMOUS: Final = User(name="system:anonymous", groups=(UNAUTHENTICATED,), method="anonymous")

@@ -60,3 +60,14 @@ def parse_lease_ttl_seconds(text: str) -> int:
             f"--ttl {text} is out of bounds: {TTL_S_MIN} to {TTL_S_MAX} seconds", field="ttl"
         )
     return seconds
+
+
+def parse_key_value_pairs(option: str, arguments: tuple[str, ...]) -> dict[str, str]:
+    """Parse the values of a repeated option. Raises `Invalid`."""
+    pairs = {}
+    for pair in arguments:
+        key, equals, value = pair.partition("=")
+        if not equals:
+            raise Invalid(f'--{option} "{pair}" is not KEY=VALUE', field=option)
+        pairs[key] = value
+    return pairs

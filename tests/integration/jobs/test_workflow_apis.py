@@ -54,7 +54,9 @@ def test_steps_are_approved_rejected_and_retried(node: NodeProcess) -> None:
         owner_of(node).call(
             "POST", JOBS, body={**GATES, "steps": [step("a", fan_out={"parallel": 1})]}
         )
-    owner_of(node).call("POST", JOBS, body=GATES)
+    warnings = owner_of(node).call("POST", JOBS, body=GATES)["warnings"]
+    assert warnings[0].startswith("approval first guards nothing")
+    assert owner_of(node).call("GET", f"{JOBS}/gates")["warnings"] == warnings
     ann, bob, eve = user(node, "ann", "release"), user(node, "bob", "release"), user(node, "eve")
     late = step("late", approval={"groups": ["release"], "timeout_seconds": 1})
     owner_of(node).call("POST", JOBS, body={"name": "hurried", "steps": [late]})

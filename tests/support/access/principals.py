@@ -139,3 +139,13 @@ def is_call_admitted(channel: grpc.Channel, name: str, principal: Principal) -> 
         assert call.code() is not grpc.StatusCode.UNIMPLEMENTED, f"{name} is not served"
     rejections = ("UNAUTHENTICATED", "PERMISSION_DENIED", "RESOURCE_EXHAUSTED")
     return call.code().name not in rejections
+
+
+def user_with_rules(admin: RestClient, name: str, rules: object) -> RestClient:
+    """Create a user with a role of their own, and return their client."""
+    role = {"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "ClusterRole", "rules": rules}
+    admin.call("PUT", f"{ACCESS}/clusterroles/{name}", body=role)
+    admin.call("PUT", f"{ACCESS}/grants", query={"role": name, "user": name})
+    client = RestClient(admin.address, _TIMEOUT_S)
+    client.token = admin.call("POST", TOKENS, body={"name": name})["token"]
+    return client

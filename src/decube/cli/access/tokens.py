@@ -7,17 +7,17 @@ from functools import partial
 from typing import Annotated, Any, Final, NamedTuple
 
 from decube.cli.access.control import ADMINISTRATORS, print_token
-from decube.cli.arguments import parse_ttl_seconds
+from decube.cli.arguments import parse_key_value_pairs, parse_ttl_seconds
 from decube.cli.options import Output, Server
 from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.resources import Object, RestResource, read_all_pages
 from decube.cli.terminal.errors import report
-from decube.cli.terminal.output import OutputFormat, print_line
+from decube.cli.terminal.output import OutputFormat, format_pairs, print_line
 from decube.cli.terminal.table import Columns
 from decube.client import servers
 from decube.client.rest import RestClient
-from decube.client.routes import SIGNED_TOKENS, TOKENS
-from decube.kit.errors import Denied, Invalid, NotFound, Unimplemented
+from decube.client.routes import EXECUTOR_LABELS, EXECUTORS, SIGNED_TOKENS, TOKENS
+from decube.kit.errors import DecubeError, Denied, Invalid, NotFound, Unimplemented
 
 app = App(name="tokens", help="Create, list and revoke tokens.")
 
@@ -57,6 +57,10 @@ def create(
         tuple[str, ...], Parameter(negative=(), help="A group of the user; can be repeated.")
     ] = (),
     executor: Annotated[str, Parameter(help="Instead of a user: the name of an executor.")] = "",
+    label: Annotated[
+        tuple[str, ...],
+        Parameter(negative=(), help="KEY=VALUE that the executor is granted; can be repeated."),
+    ] = (),
     service: Annotated[str, Parameter(help="Instead of a user: the name of a service.")] = "",
     expires: Annotated[
         str, Parameter(help="The time until it expires, like 90d; by default, or with 0, never.")
@@ -80,6 +84,9 @@ def create(
     machine is printed. If the server issues its certificates, so is the
     `decube login` command for a user.
 
+    A granted label is reserved: only executors whose token has it get the runs
+    that require it. `decube executor labels` lists and releases such labels.
+
     With --signed, your own credential is exchanged for a token that lasts a day at
     most, and expires with yours. It is not listed, and without a name it is for you.
 
@@ -87,6 +94,7 @@ def create(
 
         decube access tokens create ada --expires 90d --note laptop
         decube access tokens create --executor build-1
+        decube access tokens create --executor prod-1 --label env=production
         decube access tokens create --signed --expires 10m
         decube access tokens create --service web --signed
     """
@@ -97,6 +105,10 @@ def create(
     body: dict[str, Any] = {"groups": list(group)}
     if given:
         body["kind"], body["name"] = given[0]
+    if label:  # older servers reject the field
+        if signed or not executor:
+            raise Invalid("--label needs --executor, and no --signed", field="label")
+        body["labels"] = parse_key_value_pairs("label", label)
     if expires:
         body["expires_in_seconds"] = parse_ttl_seconds(expires)
     if signed:
@@ -115,7 +127,10 @@ def _create_stored_token(server: Server, body: dict[str, Any], output: OutputFor
         client.use_local_token()  # a token without a known creator counts only with access control
     # First, so that no token is created and then lost to an error.
     target = _find_remote_target(client) if output == "table" else None
+    claimants = _executors_with_new_labels(client, body["labels"]) if "labels" in body else []
     created = client.call("POST", TOKENS, body=body)
+    for name, labels in claimants:
+        report(f"warning: executor {name} loses {format_pairs(labels)} until its token grants that")
     if target is None:
         print_token(created, output)
     elif body["kind"] == "executor":
@@ -129,6 +144,20 @@ def _create_stored_token(server: Server, body: dict[str, Any], output: OutputFor
     else:
         print_token(created, output)
         _print_usage_hint(created, target, is_service=body["kind"] == "service")
+
+
+def _executors_with_new_labels(
+    client: RestClient, labels: dict[str, str]
+) -> list[tuple[str, dict[str, str]]]:
+    """Return the connected executors that claim labels which are about to be reserved."""
+    try:
+        executors = client.call("GET", EXECUTORS)["executors"]
+        reserved = {entry["label"] for entry in client.call("GET", EXECUTOR_LABELS)["labels"]}
+    except DecubeError:  # The user may not list them, or the server has no jobs.
+        return []
+    new = {(key, value) for key, value in labels.items() if f"{key}={value}" not in reserved}
+    claims = ((entry["name"], dict(sorted(new & entry["labels"].items()))) for entry in executors)
+    return [(name, claimed) for name, claimed in claims if claimed]
 
 
 class _RemoteTarget(NamedTuple):

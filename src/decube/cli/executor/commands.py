@@ -4,14 +4,15 @@ import dataclasses
 from pathlib import Path
 from typing import Annotated, Any, Literal
 
+from decube.cli.arguments import parse_key_value_pairs
 from decube.cli.executor.start import build_executor_options, run_executor_until_signal
 from decube.cli.options import Address, CaFingerprint, Credentials, Output, Timeout
 from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.output import print_line, print_object
-from decube.kit.errors import Invalid
 
 app = App(name="executor", help="Run jobs on this machine for a server.")
 app.command("decube.cli.executor.listing:list_executors", name="list")
+app.command("decube.cli.executor.labels:app", name="labels")
 
 
 @Parameter(name="*")
@@ -132,7 +133,7 @@ def start_executor(
     """
     flags: dict[str, Any] = {
         "name": name,
-        "labels": _parse_key_value_pairs("label", label),
+        "labels": parse_key_value_pairs("label", label),
         "capacity": capacity,
         "runtime": runtime,
         "containerd": containerd,
@@ -196,15 +197,5 @@ def _cluster_options(cluster: KubernetesFlags) -> dict[str, Any]:
         "context": cluster.context,
         "namespace": cluster.namespace,
         "service_account": cluster.service_account,
-        "annotations": _parse_key_value_pairs("annotation", cluster.annotation),
+        "annotations": parse_key_value_pairs("annotation", cluster.annotation),
     }
-
-
-def _parse_key_value_pairs(option: str, arguments: tuple[str, ...]) -> dict[str, str]:
-    pairs = {}
-    for pair in arguments:
-        key, equals, value = pair.partition("=")
-        if not equals:
-            raise Invalid(f'--{option} "{pair}" is not KEY=VALUE', field=option)
-        pairs[key] = value
-    return pairs

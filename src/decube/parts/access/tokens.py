@@ -9,8 +9,9 @@ from __future__ import annotations
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Final
 
-from decube.access.authentication.bearer_tokens.types import Token, TokenSpec
+from decube.access.authentication.bearer_tokens.types import Token, TokenSpec, validate_token_spec
 from decube.access.authentication.signed_tokens.types import SignedTokenRequest
+from decube.access.executor_labels import reserve_labels
 from decube.access.permissions import Attributes, Permission
 from decube.access.users import ADMINISTRATORS, EXECUTORS, User
 from decube.kit.clock import SystemClock
@@ -61,6 +62,8 @@ class Tokens:
                 f"expires_in_seconds is not between 0 and {_SECONDS_MAX}",
                 field="expires_in_seconds",
             )
+        if draft.labels and draft.kind != "executor":
+            raise Invalid("only the token of an executor has labels", field="labels")
         user, groups = identity_of(draft)
         self._authorize_token_creation(acting_user(self._control, creator), draft, user, groups)
         spec = TokenSpec(
@@ -68,7 +71,10 @@ class Tokens:
             groups=groups,
             note=draft.note,
             created_by=creator.name,
+            executor_labels=draft.labels,
         )
+        validate_token_spec(spec)
+        await reserve_labels(self._store, draft.labels)
         seconds = draft.expires_in_seconds
         return await self._tokens.create(spec, timedelta(seconds=seconds) if seconds else None)
 
@@ -116,7 +122,9 @@ class Tokens:
                 hint="use the credential from which it came",
             )
         if draft.kind == "executor" and ADMINISTRATORS not in creator.groups:
-            attributes = Attributes(Permission("create", "executors"), name=draft.name)
+            # A label gets the runs of other executors, so the right to one name is not enough.
+            name = "" if draft.labels else draft.name
+            attributes = Attributes(Permission("create", "executors"), name=name)
             authorizer_of(self._control).check(creator, attributes)
             return
         authorize_impersonation(self._control, creator, user, groups)

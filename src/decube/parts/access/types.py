@@ -31,7 +31,7 @@ class AccessStatus(msgspec.Struct, frozen=True, kw_only=True):
 class TokenDraft(msgspec.Struct, frozen=True, kw_only=True):
     """A token to create, for a user, or for an executor or service with that name.
 
-    Without `expires_in_seconds` it does not expire.
+    Without `expires_in_seconds` it does not expire. `labels` are granted to an executor.
     """
 
     name: str
@@ -39,6 +39,7 @@ class TokenDraft(msgspec.Struct, frozen=True, kw_only=True):
     groups: tuple[str, ...] = ()
     note: str = ""
     expires_in_seconds: int = 0
+    labels: dict[str, str] = {}
 
 
 class TokenView(msgspec.Struct, frozen=True, kw_only=True):
@@ -52,6 +53,7 @@ class TokenView(msgspec.Struct, frozen=True, kw_only=True):
     created_at: str = ""
     expires_at: str = ""
     last_used_at: str = ""
+    labels: dict[str, str] = {}
 
 
 class SignedTokenDraft(msgspec.Struct, frozen=True, kw_only=True):
@@ -137,4 +139,5 @@ def view_of(token: Token) -> TokenView:
         created_at=token.metadata.creation_timestamp,
         expires_at=spec.expires_at,
         last_used_at=token.status.last_used_at,
+        labels=spec.executor_labels,
     )

@@ -13,7 +13,7 @@ from decube.kit.ids import RandomIds
 from decube.objects.objects import Objects
 from decube.parts.jobs.api.local_access import LocalAccess
 from decube.parts.jobs.api.rest.authentication import authenticated
-from decube.parts.jobs.api.rest.executors import ExecutorRoutes
+from decube.parts.jobs.api.rest.executors import ExecutorLabelRoutes, ExecutorRoutes
 from decube.parts.jobs.api.rest.files import STREAMED_SUFFIX, FileRoutes
 from decube.parts.jobs.api.rest.jobs import JobRoutes, refine_job_schemas
 from decube.parts.jobs.api.rest.logs import LogRoutes
@@ -123,6 +123,8 @@ class JobsPart(Part):
         environments = EnvironmentBuilder(catalog)
         dispatcher = Dispatcher(storage, sessions, environments.for_batch, clock, settings.node.id)
         dispatcher.reconciler.limits_of = runs.limits_of
+        dispatcher.labels.is_enforced = lambda: needs.guard.is_on
+        runs.authorize_read = access.authorize_read
 
         lookup = StoredRunLookup(storage, dispatcher.runs)
         logs, self._locations = open_logs(settings, needs.data_directory, lookup, needs.peers)
@@ -189,6 +191,7 @@ class JobsPart(Part):
             RunRoutes(services, streams),
             StepRoutes(services),
             ExecutorRoutes(services.dispatcher, streams),
+            ExecutorLabelRoutes(self._needs.store),
             ScheduleRoutes(services.schedules),
             TriggerRoutes(services.triggers),
         )

@@ -102,8 +102,8 @@ class StoredFile(msgspec.Struct, frozen=True):
 class InputFile(msgspec.Struct, frozen=True, omit_defaults=True):
     """A file that a run gets at `path` below `$DECUBE_INPUTS`.
 
-    `run` is the run that produced it, or "" for an upload. The environment variable `variable`, if
-    one is named, holds its absolute path.
+    `run` is the run that produced it, or the folder of an upload. The environment variable
+    `variable`, if one is named, holds its absolute path.
     """
 
     path: str

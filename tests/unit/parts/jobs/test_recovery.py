@@ -19,6 +19,7 @@ from tests.support.jobs.queued_runs import queue
 from tests.support.jobs.workflows import PlannedRun, step, workflow
 from tests.support.store.backends import embedded
 
+from decube.access.executor_labels import reservation_key
 from decube.archives.location.directory import DirectoryLocation
 from decube.daemon.recovery.planning import RowCollector, apply_plan, plan_recovery
 from decube.kit.clock import SystemClock
@@ -231,3 +232,23 @@ async def test_a_remembered_result_keeps_its_outputs_and_files(tmp_path: Path) -
             ("SUCCEEDED", {"VERSION": "1.2"}, stored),
             ("SUCCEEDED", {}, ()),
         ]
+
+
+async def test_an_executor_cannot_claim_a_run_in_doubt_that_requires_other_labels() -> None:
+    """Any executor could adopt it, download its inputs, and report its result."""
+    async with embedded() as store, dispatching(store) as dispatcher:
+        active, ended = await queue(store, 2, task=Task(requires={"env": "production"}))
+        await roll_back(store)
+        claims = {
+            "resumed": (AttemptId(active, 1),),
+            "results": (Report(run=ended, attempt=1, state="SUCCEEDED", exit_code=0),),
+        }
+        rows = RunStorage(store, UnreadableRows())
+        for name, states in (("test", "PENDING PENDING"), ("production", "RUNNING SUCCEEDED")):
+            await FakeExecutor.connect(dispatcher, name, labels={"env": name}, **claims)
+            assert [(await rows.get(run)).status.state for run in (active, ended)] == states.split()
+
+
+def test_a_label_that_was_granted_after_the_snapshot_stays_reserved() -> None:
+    key = reservation_key("env", "production")
+    assert plan_of({}, later={key: b"{}"}).writes[key] == b"{}"

@@ -14,12 +14,15 @@ import msgspec
 
 from decube.access.users import User, groups_of_user, user_name_error
 from decube.kit.errors import Invalid
+from decube.model.labels import validate_labels
 from decube.model.metadata import Resource
 from decube.objects.kind import ROOT, Kind
 
 PREFIX: Final = "decube_"
 ID_LENGTH: Final = 12
 NOTE_LENGTH_MAX: Final = 256
+LABELS_MAX: Final = 20
+"""They must fit into a signed token."""
 
 
 class TokenSpec(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
@@ -31,6 +34,7 @@ class TokenSpec(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True)
     created_by: str = ""
     expires_at: str = ""
     digest: str = ""
+    executor_labels: dict[str, str] = {}
 
 
 class TokenStatus(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
@@ -55,12 +59,17 @@ class Token(Resource, frozen=True, rename="camel", omit_defaults=True):
             method="token",
             credential=self.metadata.name,
             expires_at_s=to_unix_time(expires_at) if expires_at else 0.0,
+            executor_labels=tuple(self.spec.executor_labels.items()),
         )
 
 
 def validate_token(token: Token) -> None:
-    """Validate a token's user, groups and note. Raises `Invalid`."""
-    spec = token.spec
+    """Validate a stored token. Raises `Invalid`."""
+    validate_token_spec(token.spec)
+
+
+def validate_token_spec(spec: TokenSpec) -> None:
+    """Validate a token's user, groups, note and labels. Raises `Invalid`."""
     for field, name in (("user", spec.user), *(("groups", group) for group in spec.groups)):
         if error := user_name_error(name):
             raise Invalid(f"{field} {error}", field=field)
@@ -68,6 +77,11 @@ def validate_token(token: Token) -> None:
         raise Invalid(f"note has more than {NOTE_LENGTH_MAX} characters", field="note")
     if not spec.note.isprintable():
         raise Invalid("note has characters that cannot be printed", field="note")
+    if len(spec.executor_labels) > LABELS_MAX:
+        raise Invalid(f"labels has more than {LABELS_MAX} entries", field="labels")
+    validate_labels(spec.executor_labels)
+    if "runtime" in spec.executor_labels:
+        raise Invalid("labels cannot grant runtime: each executor sets it itself", field="labels")
 
 
 def token_sha256(token: str) -> bytes:

@@ -96,6 +96,8 @@ class SignedTokens:
             "nbf": now_s,
             "exp": ends_at_s,
         }
+        if (origin := request.origin) and origin.executor_labels and origin.name == request.user:
+            claims["labels"] = [f"{label}={value}" for label, value in origin.executor_labels]
         text = jwt.encode({"alg": _ALGORITHM, "kid": key.name}, claims, key.key)
         return NewSignedToken(text, token_id, ttl_s, ends_at_s)
 
@@ -134,12 +136,14 @@ class SignedTokens:
             raise token_error("its signature is wrong, or its key was deleted")
         if token.string_list_claim("aud") != [audience]:
             raise token_error(f"it is for another audience than {audience}")
+        labels = (label.partition("=") for label in token.string_list_claim("labels"))
         user = User(
             name=token.string_claim("sub"),
             groups=groups_of_user(token.string_list_claim("groups")),
             method="signed-token",
             credential=token.string_claim("jti"),
             expires_at_s=token.end_s(self._clock.unix_s(), LEEWAY_S),
+            executor_labels=tuple((label, value) for label, _, value in labels),
         )
         return VerifiedToken(user, self, _TokenOrigin(key, token.string_claim("parent")))
 

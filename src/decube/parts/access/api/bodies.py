@@ -34,13 +34,17 @@ class FirstAdministrator(msgspec.Struct, frozen=True, forbid_unknown_fields=True
 
 
 class TokenCreation(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """A token to create: for a user, or for an executor or service with that name."""
+    """A token to create: for a user, or for an executor or service with that name.
+
+    `labels` are granted to an executor. From then on, no executor can claim them itself.
+    """
 
     name: str
     kind: TokenKind = "user"
     groups: tuple[str, ...] = ()
     note: str = ""
     expires_in_seconds: int = 0
+    labels: dict[str, str] = {}
 
 
 class SignedTokenCreation(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):

@@ -195,7 +195,8 @@ class AccessRoutes:
         """Create a token.
 
         Only this response contains its secret. A token for another user needs the permission to
-        impersonate that user, one for an executor the permission to create it.
+        impersonate that user, one for an executor the permission to create it, and with `labels`
+        to create any executor.
         """
         created = await self._tokens.create(
             user_of(scope), TokenDraft(**msgspec.structs.asdict(body))

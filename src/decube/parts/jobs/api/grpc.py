@@ -236,14 +236,13 @@ class FileRpcHandlers:
         self, request: pb.UploadFileRequest, caller: Caller
     ) -> pb.UploadFileResponse:
         """Store a file for a parameter."""
-        self._user_of(caller)
-        content = request.content
+        user, content = self._user_of(caller), request.content
 
         async def chunks() -> AsyncIterator[bytes]:
             yield content
 
         sha256 = hashlib.sha256(content).hexdigest()
-        await self._artifacts.upload(sha256, chunks(), len(content))
+        await self._artifacts.upload(user, sha256, chunks(), len(content))
         return pb.UploadFileResponse(argument=UPLOAD_PREFIX + sha256)
 
     async def list_files(

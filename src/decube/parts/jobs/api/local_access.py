@@ -80,6 +80,11 @@ class LocalAccess:
         else:
             self._deny_if_server_exposed()
 
+    def authorize_read(self, user: User, resource: str, run_id: str) -> None:
+        """Check that a user may read a run, or its subresource. Raises `Denied`."""
+        if self._guard.is_on:
+            self._guard.check(user, Attributes(Permission("get", resource), name=run_id))
+
     def has_role_for_runs(self, user: User) -> bool:
         """Return whether a user's roles allow creating runs, or access control is off."""
         try:

@@ -60,11 +60,11 @@ class FileRetention:
         expired: list[str] = []
         empty: list[str] = []
         for name in await self._location.list_folders(FILES_FOLDER):
-            if name == UPLOADS or (name.isdigit() and name < first_young_run):
+            if name.startswith(UPLOADS) or (name.isdigit() and name < first_young_run):
                 folder = f"{FILES_FOLDER}/{name}"
                 objects = await self._location.list_objects(folder)
                 expired += [stored.key for stored in objects if stored.modified_at < cutoff]
-                if not objects and name != UPLOADS:
+                if not objects and name.isdigit():
                     empty.append(folder)
         if not expired and not empty:
             return

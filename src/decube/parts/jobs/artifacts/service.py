@@ -12,9 +12,10 @@ from typing import TYPE_CHECKING, NamedTuple
 import structlog
 from msgspec.structs import replace
 
+from decube.access.users import ADMINISTRATORS
 from decube.kit.errors import DecubeError, Invalid, NotFound
 from decube.model.names import quoted
-from decube.parts.jobs.artifacts.storage import validate_digest
+from decube.parts.jobs.artifacts.storage import uploads_of, validate_digest
 from decube.parts.jobs.file_names import file_name_error
 from decube.parts.jobs.runs.states import StaleAttempt, can_be_adopted, is_dispatched
 from decube.parts.jobs.runs.storage import RunUpdate
@@ -29,8 +30,9 @@ from decube.parts.jobs.types import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
+    from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping, Sequence
 
+    from decube.access.users import User
     from decube.parts.jobs.artifacts.storage import FileStorage
     from decube.parts.jobs.protocol import Artifacts
     from decube.parts.jobs.runs.storage import RunStorage
@@ -41,7 +43,7 @@ _log = structlog.get_logger("decube.jobs.files")
 
 
 class RunFile(NamedTuple):
-    """A file, and the id of the run that produced it; "" for an upload."""
+    """A file, and the id of the run that produced it, or the folder of an upload."""
 
     run: str
     file: StoredFile
@@ -63,28 +65,48 @@ class ArtifactService:
         self._runs = runs
         self._environment = environment
 
-    async def upload(self, sha256: str, chunks: AsyncIterator[bytes], expected_bytes: int) -> int:
-        """Store a file for a parameter, and return its size. Raises like `FileStorage.write`."""
-        return await self._files.write("", sha256, chunks, expected_bytes)
+    async def upload(
+        self, user: User, sha256: str, chunks: AsyncIterator[bytes], expected_bytes: int
+    ) -> int:
+        """Store a user's file for a parameter, and return its size. Raises like `FileStorage`."""
+        return await self._files.write(uploads_of(user.name), sha256, chunks, expected_bytes)
 
-    async def inputs_of(self, job: Job, arguments: Mapping[str, str]) -> tuple[InputFile, ...]:
-        """Return the uploads that the valid arguments of a job name. Raises `Invalid`."""
+    async def inputs_of(
+        self, job: Job, arguments: Mapping[str, str], user: User, retried: Sequence[InputFile]
+    ) -> tuple[InputFile, ...]:
+        """Return the uploads that the valid arguments of a job name. Raises `Invalid`.
+
+        A digest finds only the user's own files, and the inputs of a run that is `retried`.
+        """
         inputs = []
         for parameter in job.spec.env_vars.args:
             name = parameter.name
             if parameter.type != "file" or name not in arguments:
                 continue
-            sha256 = arguments[name].removeprefix(UPLOAD_PREFIX)
-            try:
-                size = await self._files.size("", sha256)
-            except NotFound as error:
+            folders = [entry.run for entry in retried if entry.variable == name]
+            folders.append(uploads_of(user.name))
+            if ADMINISTRATORS in user.groups:
+                folders.append("")  # the uploads of earlier releases, whose users are unknown
+            found = await self._find_upload(name, arguments[name], folders)
+            if found is None:
                 raise Invalid(
-                    f"the file of parameter {name} was not uploaded, or has expired",
+                    f"the file of parameter {name} was not uploaded, has expired, or is "
+                    "another user's",
                     field=name,
                     hint=f"`decube jobs run {job.metadata.name} --upload {name}=PATH` sends it",
-                ) from error
-            inputs.append(InputFile(name, StoredFile(name, sha256, size), variable=name))
+                )
+            inputs.append(found)
         return tuple(inputs)
+
+    async def _find_upload(
+        self, name: str, argument: str, folders: Sequence[str]
+    ) -> InputFile | None:
+        sha256 = argument.removeprefix(UPLOAD_PREFIX)
+        for folder in folders:
+            with contextlib.suppress(NotFound):
+                size = await self._files.size(folder, sha256)
+                return InputFile(name, StoredFile(name, sha256, size), folder, name)
+        return None
 
     async def list_files(self, run_id: str) -> list[RunFile]:
         """Return the result files of a run. Raises `Invalid` and `NotFound`.

@@ -1,7 +1,8 @@
 """Stores the files of runs in the directory or bucket of the logs.
 
     job-files/1767225600123456789/SHA256    a result of this run
-    job-files/uploads/SHA256                a file that a user sent for a parameter
+    job-files/uploads-USER/SHA256           a file that a user sent for a parameter
+    job-files/uploads/SHA256                the same, of an earlier release, which kept no user
 
 An object is named after its content, which is verified before the object appears. So a write can be
 repeated, also at another server, and never changes what a reader gets.
@@ -40,7 +41,7 @@ _MISSING_HINT: Final = (
 
 
 class FileStorage:
-    """Writes and reads files by run and digest. The run "" stands for uploads.
+    """Writes and reads files by run and digest. A user's `uploads_of` stands in for a run.
 
     `own_location` is where this server writes, without the directories of other servers.
     """
@@ -134,6 +135,11 @@ def _spare_bytes(directory: Path) -> float:
             continue
         return usage.free - min(_RESERVE_BYTES_MAX, usage.total * _RESERVE_FRACTION)
     return float("inf")
+
+
+def uploads_of(user: str) -> str:
+    """Return the folder of a user's uploads. A name can have any characters, so it is hashed."""
+    return f"{UPLOADS}-{hashlib.sha256(user.encode()).hexdigest()[:32]}"
 
 
 def validate_digest(sha256: str) -> None:

@@ -39,6 +39,10 @@ if TYPE_CHECKING:
     from decube.store.protocol import Store
     from decube.store.types import KeyValue, Operation
 
+    InputsOf = Callable[
+        [Job, Mapping[str, str], User, Sequence[InputFile]], Awaitable[tuple[InputFile, ...]]
+    ]
+
 IDEMPOTENCY_KEY_LENGTH_MAX: Final = 256
 BATCH_RUNS_MAX: Final = 1000
 """The maximum number of runs in one batch request."""
@@ -46,14 +50,15 @@ _RUNS_PER_YIELD: Final = 20
 _task_fields_of: Final = attrgetter(*Task.__struct_fields__)
 
 
-async def _no_inputs(_job: Job, _arguments: Mapping[str, str]) -> tuple[InputFile, ...]:
+async def _no_inputs(*_request: object) -> tuple[InputFile, ...]:
     return ()
 
 
 class RunService:
     """Queues, reads, cancels and retries runs.
 
-    `inputs_of` looks up the uploads that the arguments of a job name.
+    `inputs_of` looks up the uploads that the arguments of a job name. `authorize_read` raises
+    `Denied` unless a user may read a resource of a run.
     """
 
     def __init__(
@@ -64,9 +69,8 @@ class RunService:
         self._catalog = catalog
         self._clock = clock
         self.new_id = RunIdGenerator(clock).new
-        self.inputs_of: Callable[[Job, Mapping[str, str]], Awaitable[tuple[InputFile, ...]]] = (
-            _no_inputs
-        )
+        self.inputs_of: InputsOf = _no_inputs
+        self.authorize_read: Callable[[User, str, str], None] = lambda _user, _resource, _id: None
 
     async def queue(
         self,
@@ -115,6 +119,22 @@ class RunService:
         """Read a run. Raises `Invalid` and `NotFound`."""
         return await self._storage.get(run_id)
 
+    async def get_for_retry(self, run_id: str, user: User, *, takes_results: bool) -> Run:
+        """Read a run of the user, or one that they may read with all that its retry gets of it.
+
+        Raises `Invalid`, `NotFound` and `Denied`.
+        """
+        try:
+            run = await self.get(run_id)
+        except NotFound:
+            self.authorize_read(user, "runs", run_id)
+            raise
+        if run.spec.user != user.name:
+            self.authorize_read(user, "runs", run_id)
+            if run.spec.inputs or takes_results:
+                self.authorize_read(user, "runs/files", run_id)
+        return run
+
     async def cancel(self, run_id: str, user: User, *, is_forced: bool = False) -> Run:
         """Cancel a run. An active run ends once its executor has stopped it. Raises `NotFound`.
 
@@ -157,7 +177,7 @@ class RunService:
             retry_of=run_id,
             earlier_users=tuple(dict.fromkeys((*spec.earlier_users, spec.user))),
         )
-        draft = await self._build_run(user, request, self._catalog)
+        draft = await self._build_run(user, request, self._catalog, spec.inputs)
         if adapt is not None:
             draft = await adapt(run, draft)
         if not is_finished(run):
@@ -180,8 +200,14 @@ class RunService:
         except (NotFound, Invalid, Corrupt):
             return {}
 
-    async def _build_run(self, user: User, request: RunRequest, catalog: JobCatalog) -> Run:
-        """Validate a request and build its run, without storing it."""
+    async def _build_run(
+        self,
+        user: User,
+        request: RunRequest,
+        catalog: JobCatalog,
+        retried: Sequence[InputFile] = (),
+    ) -> Run:
+        """Validate a request and build its run, without storing it. It may use `retried` files."""
         job = await catalog.get(request.job)
         arguments = await catalog.admit(job, user, request.arguments)
         priority = job.spec.priority if request.priority is None else request.priority
@@ -196,7 +222,9 @@ class RunService:
             )
         if request.callback_url:
             parse_webhook_url(request.callback_url, "callback_url")
-        secret, inputs = arguments.secret, await self.inputs_of(job, arguments.plain)
+        if request.trigger or request.schedule:
+            _reject_files(job, arguments.plain)
+        secret, inputs = arguments.secret, await self.inputs_of(job, arguments.plain, user, retried)
         spec = RunSpec(
             job=request.job,
             task=Task(*_task_fields_of(job.spec)),
@@ -297,6 +325,16 @@ class RunService:
     def _decrypted_arguments(self, run: Run) -> dict[str, str]:
         """Return all arguments of a run, with the secret ones decrypted. Raises `KeyMissing`."""
         return {**run.spec.arguments, **self._catalog.open(run.spec.secret_arguments)}
+
+
+def _reject_files(job: Job, arguments: Mapping[str, str]) -> None:
+    """Keep a webhook from naming its owner's uploads, after a parameter has become a file."""
+    for parameter in job.spec.env_vars.args:
+        if parameter.type == "file" and parameter.name in arguments:
+            raise Invalid(
+                f"parameter {parameter.name} is a file, which no schedule or trigger can give",
+                field=parameter.name,
+            )
 
 
 def _read_idempotency_key(run: Run) -> RangeRequest:

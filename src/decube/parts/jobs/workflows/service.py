@@ -74,7 +74,7 @@ class WorkflowService:
 
         Raises like `RunService.retry`.
         """
-        run = await self._runs.get(run_id)
+        run = await self._runs.get_for_retry(run_id, user, takes_results=is_from_failed)
         if is_from_failed and not run.spec.is_workflow and not run.spec.parent:
             raise Invalid(f"run {run_id} has no steps: retry all of it", field="from_failed")
         if is_from_failed and run.status.state == "SUCCEEDED":

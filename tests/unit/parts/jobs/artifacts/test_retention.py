@@ -35,7 +35,9 @@ async def test_files_expire_unless_an_unfinished_run_needs_them(tmp_path: Path) 
     """`jobs.file_history`."""
     folder = tmp_path / "job-files"
     kept = {f"{STEP}/a", f"{PRODUCER}/b", "uploads/c", "uploads/young", f"{OTHER}/young"}
-    for name in kept | {f"{PRODUCER}/d", f"{OTHER}/e", "uploads/f", "uploads/g.partial-1"}:
+    kept |= {"uploads-0a/h", "uploads-0a/young"}
+    expired = {f"{PRODUCER}/d", f"{OTHER}/e", "uploads/f", "uploads/g.partial-1", "uploads-0a/c"}
+    for name in kept | expired:
         (folder / name).parent.mkdir(parents=True, exist_ok=True)
         (folder / name).touch()
         if not name.endswith("young"):
@@ -44,6 +46,7 @@ async def test_files_expire_unless_an_unfinished_run_needs_them(tmp_path: Path) 
         inputs = (
             InputFile("b", StoredFile("b", "b", 0), PRODUCER),
             InputFile("c", StoredFile("c", "c", 0)),
+            InputFile("h", StoredFile("h", "h", 0), "uploads-0a"),
         )
         (run_id,) = await queue(store, inputs=inputs)
         status = RunStatus(steps=(StepStatus("build", runs=(StepRun(STEP),)),))

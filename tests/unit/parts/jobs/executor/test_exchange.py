@@ -117,5 +117,6 @@ def test_the_outcome_of_an_upload_counts_once_it_is_complete(
 def test_only_the_latest_small_files_stay_in_memory() -> None:
     recent = RecentFiles()
     for number in range(100):
-        recent.add(str(number), b"%d" % number)
-    assert (recent.get("0"), recent.get("99")) == (None, b"99")
+        recent.add("run", str(number), b"%d" % number)
+    assert (recent.get("run", "0"), recent.get("run", "99")) == (None, b"99")
+    assert recent.get("another run", "99") is None

@@ -6,7 +6,10 @@ from typing import TYPE_CHECKING, Annotated, Final
 
 import msgspec
 
-from decube.kit.errors import Unavailable
+from decube.access.executor_labels import read_reserved_labels, release_label
+from decube.access.users import EXECUTOR_PREFIX
+from decube.kit.errors import Invalid, Unavailable
+from decube.model.names import quoted
 from decube.parts.jobs.protocol import (
     Registration,
     Reports,
@@ -16,9 +19,10 @@ from decube.parts.jobs.protocol import (
     Work,
     WorkRequest,
 )
+from decube.serving.rest.access import set_object, user_of
 from decube.serving.rest.asgi import Scope
 from decube.serving.rest.openapi.schemas import NON_EMPTY_STRING
-from decube.serving.rest.parameters import Path
+from decube.serving.rest.parameters import Path, Query
 from decube.serving.rest.permissions import needs
 from decube.serving.rest.responses import Deleted
 from decube.serving.rest.routing import STORE_ERRORS, delete, get, post
@@ -28,6 +32,7 @@ if TYPE_CHECKING:
     from decube.parts.jobs.runs.dispatch.dispatcher import Dispatcher
     from decube.parts.jobs.runs.dispatch.sessions import Executor
     from decube.serving.rest.routing import RestStreams
+    from decube.store.protocol import Store
 EXECUTOR_WORK: Final = needs("update", "executors/work", name="name")
 """The permission of all requests that an executor sends."""
 _EXAMPLE_SESSION: Final = "0123456789abcdef01234567"
@@ -52,6 +57,20 @@ class ExecutorList(msgspec.Struct, frozen=True):
     """The connected executors, sorted by name."""
 
     executors: list[ExecutorView]
+    count: int
+
+
+class ReservedLabel(msgspec.Struct, frozen=True):
+    """A label, as `KEY=VALUE`, that only tokens can grant, and the executors that have one."""
+
+    label: str
+    executors: list[str]
+
+
+class ReservedLabelList(msgspec.Struct, frozen=True):
+    """The reserved labels, sorted."""
+
+    labels: list[ReservedLabel]
     count: int
 
 
@@ -93,9 +112,14 @@ class ExecutorRoutes:
         errors=(409, *STORE_ERRORS),
         ignores_query=True,
     )
-    async def open_executor_session(self, name: ExecutorName, body: Registration) -> Session:
-        """Register an executor and open its session."""
-        return await self._dispatcher.register(name, body)
+    async def open_executor_session(
+        self, scope: Scope, name: ExecutorName, body: Registration
+    ) -> Session:
+        """Register an executor and open its session.
+
+        It gets the labels that its token grants. A reserved label cannot be claimed otherwise.
+        """
+        return await self._dispatcher.register(name, body, granted=user_of(scope).executor_labels)
 
     @delete(
         "/api/v1/executors/{name}/sessions/{session}",
@@ -123,7 +147,8 @@ class ExecutorRoutes:
                 raise Unavailable(f"executor {name} has disconnected")
             await self._streams.recheck(scope)
 
-        return await self._dispatcher.work(name, body, recheck, self._streams.drain.calls)
+        granted = user_of(scope).executor_labels
+        return await self._dispatcher.work(name, body, recheck, self._streams.drain.calls, granted)
 
     @post(
         "/api/v1/executors/{name}/reports",
@@ -135,3 +160,41 @@ class ExecutorRoutes:
     async def report_attempts(self, name: ExecutorName, body: Reports) -> Verdicts:
         """Report the status of attempts."""
         return await self._dispatcher.report(name, body)
+
+
+class ExecutorLabelRoutes:
+    """The REST handlers that list and release the labels that only tokens can grant."""
+
+    def __init__(self, store: Store) -> None:
+        self._store = store
+
+    @get("/api/v1/executor-labels", needs("list", "executors"), errors=STORE_ERRORS)
+    async def list_reserved_labels(self) -> ReservedLabelList:
+        """List the reserved labels of executors.
+
+        A label is reserved when a token grants it, and stays so without any token.
+        """
+        labels = [
+            ReservedLabel(
+                label, sorted({token.spec.user.removeprefix(EXECUTOR_PREFIX) for token in tokens})
+            )
+            for label, tokens in (await read_reserved_labels(self._store)).items()
+        ]
+        return ReservedLabelList(labels, len(labels))
+
+    @delete("/api/v1/executor-labels", needs("delete", "executors"), errors=(409, *STORE_ERRORS))
+    async def release_reserved_label(
+        self,
+        scope: Scope,
+        label: Annotated[str, Query("`KEY=VALUE`.", required=True, example="zone=a")] = "",
+    ) -> Deleted:
+        """Let every executor claim a label again.
+
+        409 while a token grants it. `deleted` is false if it was not reserved.
+        """
+        key, equals, value = label.partition("=")
+        if not equals:
+            raise Invalid(f"label {quoted(label)} is not KEY=VALUE", field="label")
+        is_released = await release_label(self._store, key, value)
+        set_object(scope, label)
+        return Deleted(is_released)

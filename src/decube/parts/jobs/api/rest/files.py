@@ -12,6 +12,7 @@ from decube.parts.jobs.api.rest.log_responses import range_response
 from decube.parts.jobs.api.rest.runs import RunId
 from decube.parts.jobs.protocol import Artifacts
 from decube.parts.jobs.types import UPLOAD_PREFIX, StoredFile
+from decube.serving.rest.access import user_of
 from decube.serving.rest.asgi import ASGIApp, Scope
 from decube.serving.rest.headers import headers_of
 from decube.serving.rest.openapi.schemas import BINARY
@@ -75,14 +76,15 @@ class FileRoutes:
         response=FileReceived,
         errors=(413, *STORE_ERRORS),
     )
-    async def upload_file(self, sha256: Digest) -> ASGIApp:
+    async def upload_file(self, scope: Scope, sha256: Digest) -> ASGIApp:
         """Upload a file for a parameter of a job.
 
-        Pass the `argument` of the response when you run the job. The file expires after
-        `jobs.file_history`, unless an unfinished run has it.
+        Pass the `argument` of the response when you run the job; it works for no other user. The
+        file expires after `jobs.file_history`, unless an unfinished run has it.
         """
         return _receive_file(
-            sha256, lambda chunks, size: self._artifacts.upload(sha256, chunks, size)
+            sha256,
+            lambda chunks, size: self._artifacts.upload(user_of(scope), sha256, chunks, size),
         )
 
     @get(

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Annotated, Final, NamedTuple, cast
 
 import msgspec
 
-from decube.access.users import EXECUTORS
+from decube.access.users import ADMINISTRATORS
 from decube.kit.errors import DecubeError, Invalid
 from decube.model.names import quoted
 from decube.parts.jobs.api.rest.executors import EXECUTOR_WORK, ExecutorName
@@ -186,8 +186,8 @@ class LogRoutes:
 
         As `appendRunLog`, with at most one append for each log. Each has its own outcome.
         """
-        # A user who is not an executor was granted this permission for all attempts.
-        executor = name if EXECUTORS in user_of(scope).groups else ""
+        # The permission can be for one name. Administrators may write any log.
+        executor = "" if ADMINISTRATORS in user_of(scope).groups else name
         outcomes = await asyncio.gather(*(self._append(chunk, executor) for chunk in body.appends))
         return LogOutcomes(tuple(outcomes))
 

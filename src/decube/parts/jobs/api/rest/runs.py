@@ -270,7 +270,8 @@ class RunRoutes:
     ) -> RunFound:
         """Retry a finished run, as a new run.
 
-        A run in doubt that waits for a decision ends as `LOST` first.
+        A run in doubt that waits for a decision ends as `LOST` first. The run of another user
+        also needs the permission to read it, and its files if the new run gets any.
         """
         run = await self._workflows.retry(run_id, user_of(scope), is_from_failed=from_failed)
         set_object(scope, run.metadata.name)

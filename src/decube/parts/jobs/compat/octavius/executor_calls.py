@@ -81,8 +81,8 @@ class OctaviusExecutorCalls:
 
     async def get(self, request: pb.ExecutorID, caller: Caller) -> pb.Job:
         """Assign the next pending run to an executor, if there is one."""
-        self._access.caller_of(caller)
-        run = await self._executors.next_run(executor_name(request.ID))
+        granted = self._access.caller_of(caller).executor_labels
+        run = await self._executors.next_run(executor_name(request.ID), granted)
         if run is None:
             return pb.Job(has_job=False)
         return pb.Job(

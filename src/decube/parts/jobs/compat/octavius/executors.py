@@ -36,6 +36,7 @@ from decube.parts.jobs.runs.storage import RUNS
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterator
 
+    from decube.access.users import ExecutorLabels
     from decube.kit.clock import Clock
     from decube.model.names import Name
     from decube.objects.codec import UnreadableRows
@@ -72,13 +73,13 @@ class OctaviusExecutors:
 
         await self._call_in_session(name, heartbeat)
 
-    async def next_run(self, name: Name) -> Assignment | None:
+    async def next_run(self, name: Name, granted: ExecutorLabels = ()) -> Assignment | None:
         """Assign a run and mark it as started; None if there is none for this executor."""
 
         async def poll(session: str) -> Assignment | None:
             for _ in range(_REJECTED_RUNS_PER_POLL_MAX):
                 request = WorkRequest(session=session, free=1, wait_seconds=0)
-                work = await self._dispatcher.work(name, request)
+                work = await self._dispatcher.work(name, request, granted=granted)
                 if not work.assignments:
                     break
                 run = work.assignments[0]

@@ -46,20 +46,23 @@ class RecentArtifacts:
 
 
 class RecentFiles:
-    """The content of the latest small result files, by SHA-256. It is thread-safe."""
+    """The content of the latest small result files, by run and SHA-256. It is thread-safe.
+
+    Another executor can list any digest as its result, so a digest alone must find nothing.
+    """
 
     def __init__(self) -> None:
-        self._contents: dict[str, bytes] = {}
+        self._contents: dict[tuple[str, str], bytes] = {}
         self._lock = threading.Lock()
 
-    def add(self, sha256: str, content: bytes) -> None:
+    def add(self, run: str, sha256: str, content: bytes) -> None:
         """Remember a file instead of the oldest one."""
         with self._lock:
-            self._contents[sha256] = content
+            self._contents[run, sha256] = content
             if len(self._contents) > _SMALL_FILES_MAX:
                 del self._contents[next(iter(self._contents))]
 
-    def get(self, sha256: str) -> bytes | None:
-        """Return the content with a digest, or None if it must be downloaded."""
+    def get(self, run: str, sha256: str) -> bytes | None:
+        """Return the content of a result, or None if it must be downloaded."""
         with self._lock:
-            return self._contents.get(sha256)
+            return self._contents.get((run, sha256))

@@ -73,13 +73,13 @@ class FileTransfer:
     def __init__(
         self, server: FileServer, attempt: str, directory: ExchangeDirectory, recent: RecentFiles
     ) -> None:
-        run, self._number = parse_attempt_key(attempt)
+        self._run, self._number = parse_attempt_key(attempt)
         self.aborted = threading.Event()
         self.recorded: Artifacts | None = None
         self._server = server
         self._directory = directory
         self._recent = recent
-        self._path = f"/api/v1/executors/{quote(server.executor, safe='')}/runs/{run}"
+        self._path = f"/api/v1/executors/{quote(server.executor, safe='')}/runs/{self._run}"
 
     def download(self, inputs: Sequence[InputFile]) -> str:
         """Download the inputs. Returns why that failed, or ""."""
@@ -149,7 +149,7 @@ class FileTransfer:
             for chunk in self._read_chunks(file, status.st_size):
                 digest.update(chunk)
                 if len(chunk) == status.st_size <= SMALL_FILE_BYTES_MAX:
-                    self._recent.add(digest.hexdigest(), chunk)
+                    self._recent.add(self._run, digest.hexdigest(), chunk)
             is_executable = bool(status.st_mode & stat.S_IXUSR)
             stored = StoredFile(name, digest.hexdigest(), status.st_size, is_executable)
             try:
@@ -184,7 +184,7 @@ class FileTransfer:
     def _download_file(self, entry: InputFile, client: RestClient) -> None:
         digest, stored = hashlib.sha256(), entry.file
         with self._directory.create_input(entry.path, is_executable=stored.is_executable) as file:
-            if (content := self._recent.get(stored.sha256)) is not None:
+            if (content := self._recent.get(entry.run, stored.sha256)) is not None:
                 file.write(content)
                 return
             with client.download(self._content_path(stored)) as (_, chunks):

@@ -12,6 +12,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 import structlog
+from msgspec.structs import replace
 
 from decube.kit.errors import DecubeError, Unavailable
 from decube.kit.tasks import wait_at_most
@@ -19,6 +20,7 @@ from decube.model.names import Name
 from decube.objects.cache import Cache
 from decube.parts.jobs.protocol import Session, Verdicts, Work
 from decube.parts.jobs.runs.dispatch.assigner import RunAssigner
+from decube.parts.jobs.runs.dispatch.labels import LabelPolicy
 from decube.parts.jobs.runs.dispatch.limits import CurrentLimits
 from decube.parts.jobs.runs.dispatch.long_poll import LongPoll
 from decube.parts.jobs.runs.dispatch.pending_reasons import with_pending_reason
@@ -51,6 +53,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
     from contextlib import AbstractContextManager
 
+    from decube.access.users import ExecutorLabels
     from decube.kit.clock import Clock
     from decube.model.metadata import ResourceVersion
     from decube.objects.cache_storage import Entry
@@ -121,6 +124,7 @@ class Dispatcher:
         self.queue = RunQueue(self.runs, CurrentLimits(storage.store, self.runs), clock)
         self._storage = storage
         self.sessions = sessions
+        self.labels = LabelPolicy(storage.store)
         self.assigner = RunAssigner(storage, self.queue, environments, clock, server)
         self.reconciler = RollbackReconciler(storage, self.queue, clock, server)
         self._clock = clock
@@ -134,6 +138,7 @@ class Dispatcher:
             tasks.create_task(self.queue.limits.jobs.run())
             tasks.create_task(self.sessions.cache.run())
             tasks.create_task(self.sessions.pause.cache.run())
+            tasks.create_task(self.labels.cache.run())
             tasks.create_task(self.queue.run())
 
     def executors(self) -> list[tuple[Executor, int]]:
@@ -202,12 +207,24 @@ class Dispatcher:
                 await self.queue.wait_until_finished(run_id)
 
     async def register(
-        self, name: str, registration: Registration, *, stops_jobs: bool = True
+        self,
+        name: str,
+        registration: Registration,
+        *,
+        granted: ExecutorLabels = (),
+        stops_jobs: bool = True,
     ) -> Session:
         """Open a session for an executor, and move its still valid attempts to that session.
 
-        An executor that never stops its jobs, such as Octavius', needs no time for that.
+        An executor that never stops its jobs, such as Octavius', needs no time for that. Raises
+        `Denied` for a reserved label that is not `granted`. If that would end running jobs, the
+        executor only loses the label.
         """
+        await self.labels.cache.wait_until_loaded()
+        if not registration.resumed:
+            self.labels.authorize(name, registration.labels, granted)
+        labels = self.labels.admitted(registration.labels, granted)
+        registration = replace(registration, labels=labels)
         ttl_s = self.sessions.ttl_s
         lease_s = self.sessions.lease_s if stops_jobs else ttl_s
         executor = await self.sessions.open(name, registration, lease_s)
@@ -248,14 +265,20 @@ class Dispatcher:
         request: WorkRequest,
         recheck: Callable[[], Awaitable[None]] = _skip_reauthorization,
         on_shutdown: Callable[[Callable[[], None]], AbstractContextManager[object]] = nullcontext,
+        granted: ExecutorLabels = (),
     ) -> Work:
         """Serve an executor's long poll: wait for attempts to start or to stop, and return them.
 
         `recheck` raises if the executor's credentials were revoked during the wait. `on_shutdown`
-        registers the callback that ends the wait. Raises `Conflict` if the session has expired.
+        registers the callback that ends the wait. `granted` are the labels of this request's token.
+        Raises `Conflict` if the session has expired.
         """
         executor = await self.sessions.renew(name, request.session)
         verdicts = await self._apply_reports(name, request.session, request.reports)
+        await self.labels.cache.wait_until_loaded()
+        labels = self.labels.admitted(executor.metadata.labels, granted)
+        if labels != executor.metadata.labels:
+            executor = await self.sessions.relabel(executor, labels)
         free = min(request.free, executor.spec.capacity, _ASSIGNMENTS_PER_POLL_MAX)
         poll = LongPoll(offered_labels(executor), request.session, free)
         wait_s_max = executor.status.lease_seconds * _LONG_POLL_LEASE_FRACTION
@@ -265,9 +288,13 @@ class Dispatcher:
         self.queue.join(poll)
         try:
             with on_shutdown(poll.end):
-                while not poll.is_ended:
+                while not poll.is_ended and self.labels.admitted(labels, granted) == labels:
                     self.queue.mark_idle(poll)
-                    assignments = [*await self.assigner.unacknowledged(request.session)]
+                    assignments = [
+                        assignment
+                        for assignment in await self.assigner.unacknowledged(request.session)
+                        if assignment.task.requires.items() <= poll.labels.items()
+                    ]
                     await self.queue.wait_until_requeued()
                     if free > len(assignments) and not poll.is_ended:
                         claims = self.queue.take(poll, free - len(assignments))

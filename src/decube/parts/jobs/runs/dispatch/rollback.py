@@ -8,7 +8,8 @@ again, and lists its active attempts and its latest results:
 * A running job whose run the store lost gets a new record, so that it continues and counts toward
   the concurrency limits of its job.
 
-A run that no executor knows ends as LOST, or awaits an operator's decision if it was pending.
+An executor's word counts only for runs that it could have been given. A run that no executor knows
+ ends as LOST, or awaits an operator's decision if it was pending.
 """
 
 from __future__ import annotations
@@ -18,13 +19,16 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 import structlog
+from msgspec.structs import replace
 
 from decube.kit.errors import Corrupt, Invalid, NotFound
 from decube.model.metadata import ObjectMeta
 from decube.model.names import Name
 from decube.model.recovery import TIMELINE_KEY, Timeline, read_timeline
 from decube.model.timestamps import rfc3339
+from decube.parts.jobs.runs.dispatch.matching import required_labels
 from decube.parts.jobs.runs.dispatch.queue import RunClaim, RunQueue
+from decube.parts.jobs.runs.dispatch.sessions import offered_labels
 from decube.parts.jobs.runs.ids import created_at, validate_run_id
 from decube.parts.jobs.runs.states import adopt, can_be_adopted, mark_in_doubt, replay_result
 from decube.parts.jobs.runs.storage import RunStorage, RunUpdate, SlotTaken
@@ -36,7 +40,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
     from decube.kit.clock import Clock
-    from decube.parts.jobs.protocol import Artifacts, AttemptId, Registration
+    from decube.parts.jobs.protocol import Artifacts, AttemptId, Registration, Report
     from decube.parts.jobs.runs.dispatch.sessions import Executor
 
     LimitsOf = Callable[[str], Awaitable[dict[str, int]]]
@@ -70,6 +74,7 @@ class RollbackReconciler:
         timeline = read_timeline(rows[0].value) if rows else Timeline()
         if not timeline.rolled_back_at:
             return
+        registration = await self._without_foreign_runs(executor, registration)
         await self._restore_all_artifacts(registration)
         replay = partial(
             replay_result,
@@ -89,6 +94,24 @@ class RollbackReconciler:
             run = await self._find_or_recreate_run(attempt, registration, timeline)
             if run is not None and can_be_adopted(run, attempt.attempt):
                 await self._adopt_attempt(run, attempt, executor)
+
+    async def _without_foreign_runs(
+        self, executor: Executor, registration: Registration
+    ) -> Registration:
+        """Drop the attempts that an executor cannot have: it would get their inputs and results."""
+        attempts: tuple[AttemptId | Report, ...] = (*registration.resumed, *registration.results)
+        unfinished = await self._storage.unfinished([*{Name(entry.run) for entry in attempts}])
+        runs = dict(zip(unfinished, await self._storage.get_all(unfinished), strict=True))
+
+        def is_own(entry: AttemptId | Report) -> bool:
+            run = runs.get(Name(entry.run))
+            return not isinstance(run, Run) or _may_have(executor, run, entry.attempt)
+
+        return replace(
+            registration,
+            resumed=tuple(filter(is_own, registration.resumed)),
+            results=tuple(filter(is_own, registration.results)),
+        )
 
     async def _restore_all_artifacts(self, registration: Registration) -> None:
         """Give runs in doubt the outputs and files of the attempts that they are about to get."""
@@ -143,3 +166,12 @@ class RollbackReconciler:
             self._queue.release(RunClaim(attempt.run, slots))
             raise
         _log.info("a run in doubt continues", run=attempt.run, executor=executor.metadata.name)
+
+
+def _may_have(executor: Executor, run: Run, attempt: int) -> bool:
+    """Return whether an attempt was assigned to an executor, or could have been."""
+    spec, status = run.spec, run.status
+    if status.executor and attempt == status.attempt:
+        return status.executor == executor.metadata.name
+    required = required_labels(spec.task.requires, spec.executor, ())
+    return not spec.is_workflow and required.items() <= offered_labels(executor).items()

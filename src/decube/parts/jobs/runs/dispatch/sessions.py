@@ -222,6 +222,25 @@ class ExecutorSessions:
         with contextlib.suppress(NotFound):
             await self._objects.update("", executor.metadata.name, change)
 
+    async def relabel(self, executor: Executor, labels: dict[str, str]) -> Executor:
+        """Give a session other labels, because its token or the reserved labels have changed."""
+        name, session = executor.metadata.name, executor.status.session
+
+        def change(current: Executor) -> Executor:
+            if current.status.session != session:
+                raise session_over(name)
+            return replace(current, metadata=replace(current.metadata, labels=labels))
+
+        try:
+            relabeled = await self._objects.update("", name, change)
+        except NotFound as error:
+            raise session_over(name) from error
+        if lost := sorted(executor.metadata.labels.keys() - labels.keys()):
+            _log.warning(
+                "an executor lost labels that only a token can grant", executor=name, labels=lost
+            )
+        return relabeled
+
     async def is_lost(self, name: str, session: str) -> bool:
         """Return whether an executor's session has ended and the executor is not reconnecting."""
         try:

@@ -1,0 +1,71 @@
+"""The labels that tokens grant to executors, each reserved by a key of its own.
+
+    /decube/access/executor-labels/env=production
+
+No executor can claim a reserved label. The key outlasts the tokens: otherwise the revocation of a
+leaked one would open its label, and the secrets of its jobs, to all executors.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+
+from decube.access.authentication.bearer_tokens.types import TOKENS, Token
+from decube.kit.errors import Conflict
+from decube.model.labels import validate_labels
+from decube.objects.kind import ROOT
+from decube.store.pages import read_all
+from decube.store.types import Delete, DeleteResult, KeyRange, Put, Txn
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from decube.store.protocol import Store
+
+RESERVED_LABELS: Final = f"{ROOT}access/executor-labels/".encode()
+
+
+def reservation_key(key: str, value: str) -> bytes:
+    """Return the store key that reserves a label."""
+    return RESERVED_LABELS + f"{key}={value}".encode()
+
+
+async def reserve_labels(store: Store, labels: Mapping[str, str]) -> None:
+    """Reserve valid labels. Call this before the token that grants them exists."""
+    if labels:
+        puts = tuple(Put(reservation_key(*label), b"{}") for label in labels.items())
+        await store.txn(Txn(success=puts))
+
+
+async def read_reserved_labels(store: Store) -> dict[str, list[Token]]:
+    """Return each reserved label as `KEY=VALUE`, with the tokens that grant it."""
+    reserved: dict[str, list[Token]] = {
+        row.key.removeprefix(RESERVED_LABELS).decode(errors="replace"): []
+        async for row in read_all(store, KeyRange.prefix(RESERVED_LABELS))
+    }
+    async for row in read_all(store, TOKENS.scope()):
+        with suppress(msgspec.DecodeError, UnicodeDecodeError):  # such a row identifies nobody
+            token = msgspec.json.decode(row.value, type=Token)
+            for key, value in token.spec.executor_labels.items():
+                reserved.get(f"{key}={value}", []).append(token)
+    return reserved
+
+
+async def release_label(store: Store, key: str, value: str) -> bool:
+    """Let all executors claim a label again, and return whether it was reserved.
+
+    Raises `Invalid`, and `Conflict` while a token grants it.
+    """
+    validate_labels({key: value}, "label")
+    if tokens := (await read_reserved_labels(store)).get(f"{key}={value}"):
+        ids = " ".join(token.metadata.name for token in tokens)
+        raise Conflict(
+            f"tokens still grant the label {key}={value}",
+            hint=f"`decube access tokens revoke {ids}` revokes them",
+        )
+    deletion = Delete(KeyRange(reservation_key(key, value)))
+    (result,) = (await store.txn(Txn(success=(deletion,)))).results
+    return isinstance(result, DeleteResult) and result.deleted > 0

@@ -1,0 +1,49 @@
+"""Decides which labels an executor has: those of its token, and those that it may claim."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from decube.access.executor_labels import RESERVED_LABELS, reservation_key
+from decube.kit.errors import Denied
+from decube.objects.cache import Cache
+from decube.store.types import KeyRange
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping
+
+    from decube.access.users import ExecutorLabels
+    from decube.store.protocol import Store
+
+
+class LabelPolicy:
+    """Watches the reserved labels. `is_enforced` is false while no token identifies an executor."""
+
+    def __init__(self, store: Store) -> None:
+        self.cache: Cache[None] = Cache(
+            store, KeyRange.prefix(RESERVED_LABELS), view=lambda _: None
+        )
+        self.is_enforced: Callable[[], bool] = lambda: True
+
+    def admitted(self, claimed: Mapping[str, str], granted: ExecutorLabels) -> dict[str, str]:
+        """Return the granted labels, and the claimed ones that are not reserved."""
+        if not (len(self.cache) and self.is_enforced()):
+            return {**claimed, **dict(granted)}
+        free = (label for label in claimed.items() if not self.cache.get(reservation_key(*label)))
+        return dict((*free, *granted))
+
+    def authorize(self, name: str, claimed: Mapping[str, str], granted: ExecutorLabels) -> None:
+        """Raise `Denied` unless an executor gets all labels that it claims."""
+        admitted = self.admitted(claimed, granted)
+        for key, value in claimed.items():
+            if key not in admitted:
+                raise Denied(
+                    f"executor {name} may not claim the label {key}={value}, which only a token "
+                    "can grant: start it without, or with the token of `decube access tokens "
+                    f"create --executor {name} --label {key}={value}`"
+                )
+            if admitted[key] != value:
+                raise Denied(
+                    f"executor {name} may not claim the label {key}={value}, because its token "
+                    f"grants {key}={admitted[key]}: start it without"
+                )
