@@ -195,3 +195,19 @@ def test_a_workflow_that_is_deleted_with_its_job_is_not_named(decube: Cli, comma
     decube("apply", "-f", "-", typed=files)
     done = decube(*command.split(), typed=files)
     assert (done.returncode, done.stderr) == (0, "")
+
+
+def test_an_approval_that_guards_nothing_is_a_warning(decube: Cli) -> None:
+    tidy = json.dumps(next(job for job in JOBS if job["name"] == "tidy"))
+    for done in (decube("apply", "-f", "-", typed=tidy), decube("jobs", "describe", "tidy")):
+        assert done.returncode == 0
+        assert "warning: approval ask guards nothing" in done.stderr
+
+
+def test_a_retry_with_a_parameter_starts_nothing(decube: Cli) -> None:
+    """It ran the old value with its approval, and then rejected the word."""
+    run_id = decube("jobs", "run", "plain").stdout.strip()
+    decube("jobs", "cancel", run_id)
+    done = decube("jobs", "retry", run_id, "version=2")
+    assert (done.returncode, done.stdout) == (2, "")
+    assert "keeps the parameters" in done.stderr

@@ -138,6 +138,8 @@ async def test_the_log_of_a_run_that_ended_in_the_queue_is_not_waited_for(
 
 
 async def test_an_executor_appends_to_many_logs_at_once(api: Api) -> None:
+    for run in (RUN, RUN + 1):
+        api.runs[str(run)] = RunState(1, is_over=False, executors={1: "a"})
     appends = [
         {"run": str(RUN), "attempt": 1, "offset": 0, "content": "b25lCg==", "end": True},
         {"run": str(RUN + 1), "attempt": 1, "offset": 5, "content": "b25lCg=="},
@@ -145,6 +147,8 @@ async def test_an_executor_appends_to_many_logs_at_once(api: Api) -> None:
     ]
     response = await api.client.post("/api/v1/executors/a/logs", json={"appends": appends})
     first, second, third = response.json()["outcomes"]
+    foreign = await api.client.post("/api/v1/executors/b/logs", json={"appends": appends[1:2]})
+    assert foreign.json()["outcomes"][0]["code"] == "denied"
     assert first == {"offset": 4}
     assert (second["offset"], second["code"]) == (0, "conflict")
     assert (third["offset"], third["code"]) == (0, "invalid")

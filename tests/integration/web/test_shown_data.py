@@ -71,6 +71,13 @@ def test_runs_before_the_newest_thousand_are_accounted_for(page: Page) -> None:
     expect(page.get_by_role("row", name="old")).to_contain_text("not among the latest")
 
 
+def test_a_job_shows_the_warnings_of_its_publication(page: Page) -> None:
+    steps = [{"name": "ask", "approval": {"groups": ["ops"]}}, {"name": "a", "command": ["true"]}]
+    post(page, "api/v1/jobs", name="unguarded", steps=steps)
+    go(page, "jobs/unguarded")
+    expect(page.get_by_text("approval ask guards nothing")).to_be_visible()
+
+
 def test_the_page_of_an_object_watches_only_its_pods(server: Orchestrator, page: Page) -> None:
     """It downloaded all pods of the namespace, and for a node those of the cluster."""
     post(page, "kubernetes/api/v1/nodes", metadata={"name": "small"})

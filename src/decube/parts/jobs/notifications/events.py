@@ -16,6 +16,7 @@ class AwaitedApproval(NamedTuple):
     step: str
     approval: Approval
     started_at: str
+    renewals: int = 0
 
 
 def awaited_approval(run: Run, name: str) -> AwaitedApproval | None:
@@ -24,7 +25,7 @@ def awaited_approval(run: Run, name: str) -> AwaitedApproval | None:
         return None
     for step, status in zip(run.spec.steps, run.status.steps, strict=False):
         if (status.name, status.state) == (name, "AWAITING_APPROVAL") and step.approval is not None:
-            return AwaitedApproval(name, step.approval, status.started_at)
+            return AwaitedApproval(name, step.approval, status.started_at, status.renewals)
     return None
 
 

@@ -207,7 +207,9 @@ class NotificationSender:
         """Try to deliver a notification, and delete it unless it is to be retried."""
         key = failure_key(run.spec.job, entry.view.receiver)
         destination = _destination_of(run, receiver)
-        send = partial(self._delivery.send, run, receiver, entry.view.id, awaited=awaited)
+        # Receivers drop a message whose id they know.
+        renewal = f".{awaited.renewals}" if awaited and awaited.renewals else ""
+        send = partial(self._delivery.send, run, receiver, entry.view.id + renewal, awaited=awaited)
         error, wait_s = await self._deliver_with_backoff(destination, send)
         if error is None:
             self._logged.pop(destination, None)

@@ -91,7 +91,8 @@ class StepStatus(msgspec.Struct, frozen=True, omit_defaults=True):
     `is_bypassed`: its conditions skipped it, which does not hold up later steps. `is_clean_up`: it
     started after the workflow was cancelled. `reused_from` is the earlier run of the workflow that
     executed it. `decided_by` and `comment` record the decision on an approval, which expires at
-    `valid_until`. `waiting_since` is when a fan-out first found too few machines.
+    `valid_until`; `renewals` counts how often it has. `waiting_since` is when a fan-out first found
+    too few machines.
     """
 
     name: str
@@ -107,6 +108,7 @@ class StepStatus(msgspec.Struct, frozen=True, omit_defaults=True):
     comment: str = ""
     waiting_since: str = ""
     valid_until: str = ""
+    renewals: int = 0
 
 
 class RunSpec(msgspec.Struct, frozen=True, omit_defaults=True):

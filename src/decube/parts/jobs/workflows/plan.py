@@ -225,7 +225,7 @@ class _Planner:
         """Request an approval again. A nested workflow has ended, so only a retry can do that."""
         step, status = self._steps[gate], self._statuses[gate]
         if step.approval is not None:
-            status = self._start(step, StepStatus(gate))
+            status = self._start(step, StepStatus(gate, renewals=status.renewals + 1))
             return replace(status, reason=_shortened(f"{status.reason}, because it has expired"))
         entry = replace(status.runs[0], approvals=NestedApprovals(is_rejected=True, is_final=True))
         reason = "its approval has expired: retry from the failed step"

@@ -216,6 +216,7 @@ def test_an_approval_that_no_step_has_used_in_time_is_requested_again() -> None:
     flow.end("slow")
     assert (flow.active, flow.states["approve"]) == ([], "AWAITING_APPROVAL")
     assert flow.run.status.reason.endswith("because it has expired")
+    assert flow.status("approve").renewals == 1, "its notification gets another id"
     flow.decide()
     assert finish(flow) == ["slow", "deploy"]
 
