@@ -13,10 +13,10 @@ from typing_extensions import override
 
 from decube.parts.orchestrator.controllers.garbage_collector.dependents import (
     deletion_poll_interval_s,
-    plan_delete_as_part_of_cascade,
 )
 from decube.parts.orchestrator.controllers.runtime.controller import Controller
 from decube.parts.orchestrator.controllers.runtime.plan import (
+    DeleteStep,
     ReconcilePlan,
     Step,
     plan_status_update,
@@ -36,7 +36,8 @@ from decube.parts.orchestrator.model.conditions import (
     is_condition_true,
     with_condition,
 )
-from decube.parts.orchestrator.model.kinds import CUSTOM_RESOURCE_DEFINITIONS
+from decube.parts.orchestrator.model.custom_types import CustomResourceVersion
+from decube.parts.orchestrator.model.kinds import CUSTOM_RESOURCE_DEFINITIONS, ResourceKind
 from decube.parts.orchestrator.model.metadata import (
     ObjectKey,
     has_finalizer,
@@ -154,12 +155,35 @@ class CustomResourceDefinitionController(Controller[CustomResourceDefinition]):
             status, ("Terminating", "True"), "InstanceDeletionInProgress", message, snapshot
         )
         live = (entry for entry in instances if not entry.view.is_terminating)
+        # As in Kubernetes, webhooks have admitted the deletion of the CRD, and are not asked again.
+        kind = self._kind_of_instances(definition, instances[0].row.key)
         deletions = [
-            plan_delete_as_part_of_cascade(entry, self._graph)
+            DeleteStep(
+                kind,
+                *kind.parse_key(entry.row.key),
+                entry.view.uid,
+                is_cleanup=True,
+                is_admitted=True,
+            )
             for entry in islice(live, _DELETIONS_PER_PLAN_MAX)
         ]
         poll_s = _DELETION_POLL_S if deletions else deletion_poll_interval_s(len(instances))
         return ReconcilePlan([*_plan_crd_status_update(definition, status), *deletions], poll_s)
+
+    def _kind_of_instances(self, definition: CustomResourceDefinition, key: bytes) -> ResourceKind:
+        """Return the kind of a CRD's custom resources, even if it serves none of its versions."""
+        if self._graph.is_key_of_served_kind(key):
+            return self._graph.kind_of_storage_key(key)
+        spec = definition["spec"]
+        return ResourceKind(
+            group=spec["group"],
+            version=spec["versions"][0]["name"],
+            resource=spec["names"]["plural"],
+            kind=spec["names"]["kind"],
+            is_namespaced=spec["scope"] == "Namespaced",
+            verbs=(),
+            custom=CustomResourceVersion(name_of(definition)),
+        )
 
 
 def _plan_crd_status_update(

@@ -59,6 +59,9 @@ from decube.parts.orchestrator.controllers.service_account import (
 )
 from decube.parts.orchestrator.controllers.service_cidr import ServiceCIDRController
 from decube.parts.orchestrator.controllers.stateful_set.controller import StatefulSetController
+from decube.parts.orchestrator.controllers.storage_version_migration import (
+    StorageVersionMigrationController,
+)
 from decube.parts.orchestrator.controllers.volumes.attach_detach import AttachDetachController
 from decube.parts.orchestrator.controllers.volumes.binding import (
     ClaimBindingController,
@@ -124,6 +127,7 @@ def new_controllers(caches: WatchCacheManager, config: ControllerConfig) -> list
         ServiceCIDRController(),
         StalePodDisruptionController(),
         StatefulSetController(),
+        StorageVersionMigrationController(),
         VolumeProtectionController(),
         VolumeStatusController(),
     ]

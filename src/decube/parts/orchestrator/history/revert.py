@@ -16,13 +16,17 @@ from decube.parts.orchestrator.history.changes import (
 )
 from decube.parts.orchestrator.history.replay import oldest_readable_revision
 from decube.parts.orchestrator.history.types import RevertResult
-from decube.parts.orchestrator.model.errors import StatusError, conflict
+from decube.parts.orchestrator.model.errors import StatusError, bad_request, conflict
 from decube.parts.orchestrator.model.kinds import JOBS
 from decube.parts.orchestrator.model.metadata import annotations_of, labels_of
 from decube.parts.orchestrator.model.schema.json_values import deep_copy
 from decube.parts.orchestrator.model.volumes import BIND_COMPLETED, BOUND_BY_CONTROLLER
 from decube.parts.orchestrator.model.workloads import JOB_UID_LABELS
 from decube.parts.orchestrator.registry.storage.rows import decode_stored_object
+from decube.parts.orchestrator.registry.storage.stored_versions import (
+    is_in_dropped_version,
+    stored_api_version,
+)
 from decube.parts.orchestrator.registry.storage.unreadable import require_readable_object
 from decube.store.types import RangeRequest, Revision
 
@@ -144,6 +148,11 @@ class ObjectReverter:
         if not rows or rows[0].mod_revision != revision:
             return None
         value = require_readable_object(self._kind, rows[0]).value
+        if is_in_dropped_version(self._kind, rows[0]):
+            raise bad_request(
+                f"revision {revision} is stored in {stored_api_version(rows[0])}, which the "
+                "CustomResourceDefinition no longer has: put it back, or choose a later revision"
+            )
         obj: Object = decode_stored_object(self._kind, value, revision)
         return obj
 

@@ -259,6 +259,9 @@ STATEFUL_SETS: Final[ResourceKind[api.StatefulSet]] = built_in_kind("apps/v1", "
 STORAGE_CLASSES: Final[ResourceKind[api.StorageClass]] = built_in_kind(
     "storage.k8s.io/v1", "StorageClass"
 )
+STORAGE_VERSION_MIGRATIONS: Final[ResourceKind[api.StorageVersionMigration]] = built_in_kind(
+    "storagemigration.k8s.io/v1", "StorageVersionMigration"
+)
 VALIDATING_ADMISSION_POLICIES: Final[ResourceKind[api.ValidatingAdmissionPolicy]] = built_in_kind(
     "admissionregistration.k8s.io/v1", "ValidatingAdmissionPolicy"
 )

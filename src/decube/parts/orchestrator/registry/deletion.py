@@ -33,6 +33,7 @@ from decube.parts.orchestrator.registry.storage.rows import (
     encode_update_for_storage,
     read_possibly_unreadable_object,
 )
+from decube.parts.orchestrator.registry.storage.stored_versions import require_defined_version
 from decube.parts.orchestrator.registry.storage.transactions import (
     compare_and_swap,
 )
@@ -139,6 +140,7 @@ class ObjectDeleter:
         After a conflict, returns the object's current key-value pair, or None if it is gone.
         """
         kind, options = request.kind, request.options
+        require_defined_version(kind, row)
         item = decode_stored_object(kind, row.value, row.mod_revision)
         check_preconditions(kind, item, options)
         await request.admit(item)

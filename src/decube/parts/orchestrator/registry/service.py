@@ -50,8 +50,10 @@ from decube.parts.orchestrator.registry.quotas.enforcer import QuotaEnforcer
 from decube.parts.orchestrator.registry.storage.conflicts import ConflictRetrier
 from decube.parts.orchestrator.registry.storage.rows import (
     decode_stored_object,
+    read_possibly_unreadable_object,
     read_stored_object,
 )
+from decube.parts.orchestrator.registry.storage.stored_versions import kind_as_stored
 from decube.parts.orchestrator.registry.storage.transactions import (
     EventTtlLeaseManager,
 )
@@ -170,6 +172,15 @@ class Registry:
         )
         return decode_stored_object(kind, row.value, row.mod_revision)
 
+    async def kind_for_cleanup(self, kind: ResourceKind, key: ObjectKey) -> ResourceKind:
+        """Return the kind that deletes or releases an object without converting it.
+
+        Raises `StatusError` if a custom resource is missing.
+        """
+        if kind.custom is None:
+            return kind
+        return kind_as_stored(kind, await read_possibly_unreadable_object(self._store, kind, *key))
+
     def create(
         self, kind: ResourceKind[ObjectT], item: ObjectT | Object, options: WriteOptions
     ) -> Pending[ObjectT]:
@@ -227,6 +238,8 @@ class Registry:
         Raises `StatusError`.
         """
         client = client or WriteOptions()
+        if client.is_cleanup:
+            kind = await self.kind_for_cleanup(kind, (namespace, name))
 
         async def admit(item: Object, *, is_readable: bool = True) -> None:
             reason = _UNDELETABLE.get((kind, name))

@@ -53,6 +53,7 @@ from decube.parts.orchestrator.registry.storage.rows import (
     with_defaults_of_reads,
     without_dropped_fields,
 )
+from decube.parts.orchestrator.registry.storage.stored_versions import require_defined_version
 from decube.parts.orchestrator.registry.storage.transactions import (
     NO_EXTRA_OPERATIONS,
     EventTtlLeaseManager,
@@ -323,6 +324,7 @@ async def _compute_updated_object(
     Returns the object as reads show it, the same pruned by its current schema, the new object, and
     the estimated CPU cost of validating it.
     """
+    require_defined_version(kind, row)
     weight = await estimate_validation_cpu_cost(kind, row.value)
     old = stored = await offload(weight, decode_stored_object, kind, row.value, row.mod_revision)
     if kind.custom is not None:

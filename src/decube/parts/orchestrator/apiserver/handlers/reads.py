@@ -44,6 +44,7 @@ from decube.parts.orchestrator.registry.storage.selection import (
     decode_indexed_fields,
     parse_selection_predicate,
 )
+from decube.parts.orchestrator.registry.storage.stored_versions import is_in_dropped_version
 from decube.parts.orchestrator.registry.storage.versioned_store import convert_to_request_version
 from decube.store.revisions import read_current_revision
 from decube.store.types import LATEST, KeyValue, Revision
@@ -148,6 +149,7 @@ class ReadHandler:
             await self._reject_too_large_resource_version(watch_cache, revision)
         revision_min = _parse_min_resource_version(request.query)
         query = parse_list_query(target, request.query, self._clock)
+        await self._delegator.require_defined_versions(watch_cache, query)
         listing = self._delegator.new_list_iterator(watch_cache, query, revision_min)
         return await list_response(target.kind, listing, request, self._clock.now())
 
@@ -185,6 +187,8 @@ class ReadHandler:
             self._watch_caches.for_kind(target.kind),
             _WatchEncoder(self, target, request),
         )
+        scope = ListParameters(namespace=target.namespace, selection=encoder.selection)
+        await self._delegator.require_defined_versions(watch_cache, scope)
         revision, initial = await self._start_revision_and_initial_events(target, query, encoder)
         try:
             await self._reject_watch_before_min_resource_version(watch_cache, query, revision)
@@ -314,6 +318,10 @@ class _WatchEncoder:
 
     async def pop_and_encode_pending_events(self, pending: list[WatchEvent]) -> bytes:
         """Remove up to one response chunk of watch events from `pending`, and encode them."""
+        if self._is_event_in_dropped_version(pending[0]):
+            self.has_failed = True
+            reason = "a change is of a version that its CustomResourceDefinition lacks: list again"
+            return self.encode_error(StatusError("Expired", reason))
         if self._is_converted:
             try:
                 return await self._encode_event_in_requested_version(pending.pop(0))
@@ -323,11 +331,17 @@ class _WatchEncoder:
         lines: list[bytes] = []
         count = size = 0
         while count < len(pending) and size < _CHUNK_BYTES:
+            if count and self._is_event_in_dropped_version(pending[count]):
+                break
             lines.append(self._encode_watch_event(pending[count]))
             size += len(lines[-1])
             count += 1
         del pending[:count]
         return b"".join(lines)
+
+    def _is_event_in_dropped_version(self, event: WatchEvent) -> bool:
+        kind, entry = self._target.kind, event.after or event.before
+        return bool(kind.custom and entry and is_in_dropped_version(kind, entry.row))
 
     def _encode_watch_event(self, event: WatchEvent) -> bytes:
         event_type = event.event_type_for_selectors(self.selection)

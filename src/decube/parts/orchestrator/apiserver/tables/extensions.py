@@ -15,7 +15,7 @@ from decube.parts.orchestrator.apiserver.tables.columns import (
     item_count_cell_renderer,
     selector_column,
 )
-from decube.parts.orchestrator.model.conditions import find_condition
+from decube.parts.orchestrator.model.conditions import find_condition, is_condition_true
 from decube.parts.orchestrator.model.metadata import Object, is_terminating
 
 if TYPE_CHECKING:
@@ -94,6 +94,17 @@ def _format_ip_address_parent_ref(address: Object, _: datetime) -> str:
     return "/".join(part for part in parts if part) or NONE
 
 
+def _format_migrated_resource(migration: Object, _: datetime) -> str:
+    target = migration["spec"]["resource"]
+    return ".".join(filter(None, (target.get("resource"), target.get("group"))))
+
+
+def _format_migration_status(migration: Object, _: datetime) -> str:
+    conditions = migration.get("status", {}).get("conditions")
+    states = ("Succeeded", "Failed", "Running")
+    return next((state for state in states if is_condition_true(conditions, state)), "Unknown")
+
+
 def _format_resource_claim_state(claim: ResourceV1ResourceClaim, _: datetime) -> str:
     status, is_deleted = claim.get("status", {}), is_terminating(claim)
     if not status.get("allocation"):
@@ -158,6 +169,11 @@ EXTENSION_COLUMNS: Final = {
         NAME,
         Column("DriverName", field_cell_renderer("driverName")),
         AGE,
+    ),
+    "storageversionmigrations.storagemigration.k8s.io": (
+        NAME,
+        Column("Resource", _format_migrated_resource),
+        Column("Status", _format_migration_status),
     ),
     "podtemplates": (
         NAME,

@@ -190,7 +190,7 @@ def _plan_update_if_same_uid(
     def mutate_if_same_uid(current: Object) -> Object:
         return mutate(current) if uid_of(current) == uid else current
 
-    return UpdateStep(kind, *kind.parse_key(entry.row.key), mutate_if_same_uid)
+    return UpdateStep(kind, *kind.parse_key(entry.row.key), mutate_if_same_uid, is_cleanup=True)
 
 
 def _without_block_owner_deletion(obj: Object) -> Object:

@@ -89,7 +89,8 @@ class UpdateStep(msgspec.Struct, Generic[AnyObjectT], frozen=True):
 
     `mutate` gets the stored object and returns the updated object. The stored object can be newer
     than the controller's cached copy, so `mutate` must recheck its preconditions. An update that
-    `reports_other_writes` is sent last, and only if none of the plan's other writes failed.
+    `reports_other_writes` is sent last, and only if none of the plan's other writes failed. One
+    that `is_cleanup` changes only owners or finalizers, and converts no custom resource.
     """
 
     kind: ResourceKind[AnyObjectT]
@@ -99,6 +100,7 @@ class UpdateStep(msgspec.Struct, Generic[AnyObjectT], frozen=True):
     subresource: str = ""
     precondition: Precondition | None = None
     reports_other_writes: bool = False
+    is_cleanup: bool = False
     on_success: EventToRecord | None = None
     on_failure: EventToRecord = warning_event(
         "FailedUpdate", "Error updating {kind} {name}: {error}"
@@ -110,7 +112,8 @@ class DeleteStep(msgspec.Struct, frozen=True):
 
     A `revision` of 0 is not checked. `uid` is empty when the object to delete is corrupt. The
     updates in `after` are sent first, and the delete fails with them. `is_cleanup` means that the
-    object is deleted because its owner, namespace or CRD was.
+    object is deleted because its owner, namespace or CRD was. With `is_admitted`, webhooks and
+    policies do not see the delete.
     """
 
     kind: ResourceKind
@@ -122,6 +125,7 @@ class DeleteStep(msgspec.Struct, frozen=True):
     after: Sequence[UpdateStep[Any]] = ()
     grace_period_s: int | None = None
     is_cleanup: bool = False
+    is_admitted: bool = False
     on_success: EventToRecord | None = None
     on_failure: EventToRecord = warning_event("FailedDelete", "Error deleting: {error}")
 
@@ -406,7 +410,8 @@ async def _send_api_write(
             return 0, [step.name]
         options = WriteOptions(manager=field_manager, subresource=step.subresource)
         key = (step.namespace, step.name)
-        written = await registry.update(step.kind, key, step.mutate, options)
+        kind = await registry.kind_for_cleanup(step.kind, key) if step.is_cleanup else step.kind
+        written = await registry.update(kind, key, step.mutate, options)
     else:
         written = await _send_delete(registry, step, field_manager)
     return int(metadata_of(written)["resourceVersion"]), [name_of(written)]
@@ -424,9 +429,8 @@ async def _send_delete(registry: Registry, step: DeleteStep, field_manager: str)
         propagation_policy=step.propagation_policy,
     )
     deleted: Object
-    deleted, _ = await registry.delete(
-        step.kind, step.namespace, step.name, options, WriteOptions(is_cleanup=step.is_cleanup)
-    )
+    client = WriteOptions(is_cleanup=step.is_cleanup, is_admitted=step.is_admitted)
+    deleted, _ = await registry.delete(step.kind, step.namespace, step.name, options, client)
     return deleted
 
 

@@ -23,6 +23,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from decube.kit.tasks import cooperative_batches
 from decube.parts.orchestrator.model.kinds import SECRETS
 from decube.parts.orchestrator.registry.cache.freshness import CacheFreshnessChecker
 from decube.parts.orchestrator.registry.cache.indexed_listing import (
@@ -34,6 +35,10 @@ from decube.parts.orchestrator.registry.cache.snapshot import WatchCacheSnapshot
 from decube.parts.orchestrator.registry.storage.current_revision import CurrentRevisionReader
 from decube.parts.orchestrator.registry.storage.listing import ListIterator
 from decube.parts.orchestrator.registry.storage.rows import read_stored_object
+from decube.parts.orchestrator.registry.storage.stored_versions import (
+    is_in_dropped_version,
+    require_defined_version,
+)
 from decube.parts.orchestrator.registry.storage.versioned_store import store_with_version_conversion
 from decube.store.revisions import EMPTY_READ
 from decube.store.types import LATEST
@@ -42,6 +47,7 @@ from decube.store.wrappers import DelegatingStore
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
+    from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.registry.cache.watch_cache import WatchCache
     from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
     from decube.parts.orchestrator.registry.storage.listing import ListParameters
@@ -52,6 +58,7 @@ if TYPE_CHECKING:
 
 _DIRECT_GETS_MAX: Final = 1
 """The revision and the progress take two round trips, the object one. So only a batch gains."""
+_SCAN_BATCH_SIZE: Final = 256
 
 
 class CacheDelegator:
@@ -75,11 +82,15 @@ class CacheDelegator:
         self._freshness: dict[WatchCache, CacheFreshnessChecker] = {}
         self._gets_in_flight: Counter[WatchCache] = Counter()
         self._reports_progress: bool | None = None
+        self._dropped: dict[WatchCache, tuple[ResourceKind, list[bytes]]] = {}
+        """The keys of the objects in a dropped version, found once for each change of a CRD."""
         watch_caches.on_sweep.append(self._forget_stopped_caches)
 
     def _forget_stopped_caches(self) -> None:
         for stopped in self._freshness.keys() - self._watch_caches.started_caches():
             del self._freshness[stopped]
+        for stopped in self._dropped.keys() - self._watch_caches.started_caches():
+            del self._dropped[stopped]
         self._gets_in_flight = +self._gets_in_flight  # without zero counts
 
     def can_serve_without_store_read(
@@ -109,6 +120,27 @@ class CacheDelegator:
             return await read_stored_object(store, kind, namespace, name)
         finally:
             self._gets_in_flight[watch_cache] -= 1
+
+    async def require_defined_versions(
+        self, watch_cache: WatchCache, query: ListParameters
+    ) -> None:
+        """Raise `StatusError` if a list or watch covers an object whose version its CRD dropped.
+
+        A long response could no longer report this when it comes to the object.
+        """
+        kind, cache = query.selection.kind, watch_cache.cache
+        if kind.custom is None or not watch_cache.has_synced:
+            return
+        scanned_kind, keys = self._dropped.get(watch_cache, (None, []))
+        if scanned_kind is not kind:
+            keys = []
+            async for batch in cooperative_batches(cache.entries(), _SCAN_BATCH_SIZE):
+                keys += (entry.row.key for entry in batch if is_in_dropped_version(kind, entry.row))
+            self._dropped[watch_cache] = kind, keys
+        prefix, single_key = query.key_prefix.encode(), query.single_object_key
+        for key in keys:
+            if key.startswith(prefix) and single_key in (b"", key) and (entry := cache.get(key)):
+                require_defined_version(kind, entry.row)
 
     def new_list_iterator(
         self, watch_cache: WatchCache, query: ListParameters, revision_min: int | None

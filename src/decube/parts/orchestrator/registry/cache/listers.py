@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from decube.kit.tasks import cooperative_batches
 from decube.parts.orchestrator.model.kinds import LEASES
 from decube.parts.orchestrator.registry.storage.rows import decode_stored_object
+from decube.parts.orchestrator.registry.storage.stored_versions import require_defined_version
 from decube.parts.orchestrator.registry.storage.unreadable import require_readable_object
 from decube.parts.orchestrator.registry.storage.versioned_store import convert_to_request_version
 from decube.parts.orchestrator.registry.webhooks.connection_pool import WebhookConnectionPool
@@ -173,7 +174,9 @@ class ObjectLister:
             row = await self.get_raw_from_cache_or_store(kind, namespace, name)
         if row is None:
             return None
-        (row,) = await convert_to_request_version(kind, [row], self.converter)
+        (row,) = await convert_to_request_version(
+            kind, [require_defined_version(kind, row)], self.converter
+        )
         return decode_stored_object(kind, row.value, row.mod_revision)
 
     async def has_objects_of_any_kind(self, kinds: tuple[ResourceKind, ...]) -> bool:
@@ -264,7 +267,8 @@ class ObjectLister:
         """Return the object of each entry, sorted by key. Decodes those that are not `known`."""
         by_entry = {entry: known.get(entry) for entry in sorted(entries, key=_ENTRY_KEY)}
         new = [entry for entry, item in by_entry.items() if item is None]
-        rows = await convert_to_request_version(kind, [entry.row for entry in new], self.converter)
+        stored = [require_defined_version(kind, entry.row) for entry in new]
+        rows = await convert_to_request_version(kind, stored, self.converter)
         for entry, row in zip(new, rows, strict=True):
             by_entry[entry] = decode_stored_object(kind, row.value, row.mod_revision)
         return by_entry

@@ -14,6 +14,7 @@ from decube.parts.orchestrator.registry.storage.selection import (
     SelectionPredicate,
     decode_indexed_fields,
 )
+from decube.parts.orchestrator.registry.storage.stored_versions import require_defined_version
 from decube.parts.orchestrator.registry.storage.unreadable import unreadable_reason
 from decube.store.pages import PAGE_KEYS_MAX, next_page_key_limit
 from decube.store.types import LATEST, KeyRange, KeyValue, RangeRequest, RangeResult, Revision
@@ -50,6 +51,12 @@ class ListParameters(msgspec.Struct, frozen=True, kw_only=True):
     revision: int = LATEST
     received_unix_s: int = 0
     """When the request arrived. It decides if `token` has expired, and dates the next one."""
+
+    @property
+    def key_prefix(self) -> str:
+        """The common prefix of the storage keys in the LIST's namespace."""
+        prefix = self.selection.kind.key_prefix
+        return f"{prefix}{self.namespace}/" if self.namespace else prefix
 
     @property
     def single_object_key(self) -> bytes:
@@ -94,8 +101,7 @@ class ListIterator:
         """
         self._cache = cache
         self.unreadable: dict[bytes, str] = {}
-        key_prefix = f"{kind.key_prefix}{query.namespace}/" if query.namespace else kind.key_prefix
-        selection = query.selection
+        key_prefix, selection = query.key_prefix, query.selection
         self._digest = listing_digest(key_prefix, str(selection.labels), repr(selection.fields))
         self._store = store
         self._kind = kind
@@ -127,6 +133,8 @@ class ListIterator:
         size = 0
         while size < CHUNK_BYTES and not self.is_complete:
             page = await self._read_unfiltered_chunk()
+            for row in () if self._kind.custom is None else page.kvs:
+                require_defined_version(self._kind, row)
             if isinstance(page, WatchCacheListPage) and self._query.selection.matches_everything:
                 selected, scanned = list(page.kvs), len(page.kvs)
                 size += page.size_bytes

@@ -23,6 +23,7 @@ from decube.parts.orchestrator.registry.custom.schema.structural import (
     prune_and_default_stored_object,
 )
 from decube.parts.orchestrator.registry.storage import containerless_pods, versions
+from decube.parts.orchestrator.registry.storage.stored_versions import require_defined_version
 from decube.parts.orchestrator.registry.storage.unreadable import require_readable_object
 from decube.store.types import KeyRange, KeyValue, RangeRequest
 
@@ -223,9 +224,8 @@ async def read_stored_object(
     store: Store, kind: ResourceKind, namespace: str, name: str
 ) -> KeyValue:
     """Read an object's key-value pair. Raises `StatusError` if it is missing or undecodable."""
-    return require_readable_object(
-        kind, await read_possibly_unreadable_object(store, kind, namespace, name)
-    )
+    row = await read_possibly_unreadable_object(store, kind, namespace, name)
+    return require_defined_version(kind, require_readable_object(kind, row))
 
 
 async def read_possibly_unreadable_object(

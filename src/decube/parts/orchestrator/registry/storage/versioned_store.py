@@ -20,6 +20,7 @@ from decube.parts.orchestrator.registry.storage.rows import (
     is_encoded_in_api_version,
     kind_in_storage_version,
 )
+from decube.parts.orchestrator.registry.storage.stored_versions import is_in_dropped_version
 from decube.parts.orchestrator.registry.storage.unreadable import unreadable_reason
 from decube.store.types import Put, RangeResult, Txn, TxnResult
 from decube.store.wrappers import DelegatingStore
@@ -70,13 +71,17 @@ async def convert_dry_run_object_for_response(store: Store, item: Object) -> Obj
 async def convert_to_request_version(
     kind: ResourceKind, rows: Sequence[KeyValue], converter: CustomResourceConverter
 ) -> Sequence[KeyValue]:
-    """Convert stored custom resources to the API version of `kind`. Raises `StatusError`."""
+    """Convert stored custom resources to the API version of `kind`. Raises `StatusError`.
+
+    Unreadable objects and those of a dropped version stay as they are, for the caller to reject.
+    """
     if kind.custom is None or kind.custom.conversion is None:
         return rows
     unconverted = [
         row
         for row in rows
         if not (is_encoded_in_api_version(kind, row.value) or unreadable_reason(row))
+        and not is_in_dropped_version(kind, row)
     ]
     if not unconverted:
         return rows

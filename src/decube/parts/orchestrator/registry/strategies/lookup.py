@@ -94,6 +94,9 @@ from decube.parts.orchestrator.registry.strategies.storage import (
     VolumeAttachmentStrategy,
     VolumeAttributesClassStrategy,
 )
+from decube.parts.orchestrator.registry.strategies.storage_migration import (
+    StorageVersionMigrationStrategy,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -180,6 +183,7 @@ _BY_GROUP: Final[Mapping[str, Mapping[str, Strategy]]] = {
         "volumeattachments": VolumeAttachmentStrategy(),
         "volumeattributesclasses": VolumeAttributesClassStrategy(),
     },
+    "storagemigration.k8s.io": {"storageversionmigrations": StorageVersionMigrationStrategy()},
 }
 
 
