@@ -95,6 +95,20 @@ def test_only_a_resize_policy_restarts_a_container(cluster: Cluster) -> None:
     cluster.wait_for_event("web", "ResizeCompleted")
 
 
+def test_another_notation_is_no_resize(cluster: Cluster) -> None:
+    cluster.run_pod("notation", containers=[container(limits("300m", "32Mi"))])
+    wait_for_conditions(cluster, "notation")
+    resources = limits("300m", "33554432")
+    resize(cluster, "notation", containers=[container(resources)])
+    status = cluster.wait_for_status(
+        "notation", lambda status: status["containerStatuses"][0]["resources"] == resources, "seen"
+    )
+    assert (status["observedGeneration"], restart_counts(status)) == (1, [0])
+    assert "Resize" not in cluster.kubectl(
+        "get", "events", "--field-selector=involvedObject.name=notation"
+    )
+
+
 def test_a_memory_limit_below_the_usage_waits_across_a_restart(cluster: Cluster) -> None:
     cluster.run_pod("web", containers=[container({})], resources=limits("300m", "32Mi"))
     wait_for_conditions(cluster, "web")

@@ -12,6 +12,7 @@ from decube.parts.orchestrator.model.field_errors import FieldError, FieldErrorL
 from decube.parts.orchestrator.model.metadata import name_of
 from decube.parts.orchestrator.model.node_users import node_name_of_user
 from decube.parts.orchestrator.model.schema.json_values import deep_copy, json_equal
+from decube.parts.orchestrator.model.schema.semantic import object_in_notation_of
 from decube.parts.orchestrator.registry.field_manager import (
     record_managed_fields_of_update,
 )
@@ -75,12 +76,15 @@ def prepare_and_validate_update(
             strategy.prepare_for_update(new, old)
         if errors := strategy.init_ip_families(new, old, networks):
             raise invalid(attributes.kind, name_of(old), errors)
+        if attributes.kind.custom is None:
+            # From here on, `==` is Kubernetes' semantic equality, also in all strategies.
+            old = object_in_notation_of(old, new)
         if _should_increment_generation(attributes.kind, new, old):
             new["metadata"]["generation"] = old["metadata"].get("generation", 0) + 1
     elif is_mutated:
         strategy.prepare_for_status_update(new, old)
     if errors := _validate_update(attributes, new, old):
-        errors = _drop_preexisting_errors(attributes, errors)
+        errors = _drop_preexisting_errors(attributes, old, errors)
     if not errors and not subresource:
         attributes.options.add_warnings(strategy.warnings_on_update(new, old))
     return errors
@@ -102,7 +106,7 @@ def _validate_update(attributes: AdmissionAttributes, new: Object, old: Object) 
 
 
 def _drop_preexisting_errors(
-    attributes: AdmissionAttributes, errors: FieldErrorList
+    attributes: AdmissionAttributes, old: Object, errors: FieldErrorList
 ) -> FieldErrorList:
     """Drop the validation errors that the stored object already had (validation ratcheting).
 
@@ -112,11 +116,11 @@ def _drop_preexisting_errors(
     kind = attributes.kind
     if kind.custom is not None or errors.is_truncated:
         return errors
-    stored = deep_copy(attributes.old or {})
+    stored = deep_copy(old)
     strategy_for_kind(kind).set_defaults(stored)
     # Both are compared with the defaulted object. Otherwise a default that it lacks would look
     # like a change of an immutable field, and the same error would hide a real change.
-    lacked_defaults = stored != attributes.old
+    lacked_defaults = stored != old
     of_update = (
         _validate_update(attributes, attributes.new or {}, stored) if lacked_defaults else errors
     )

@@ -236,3 +236,21 @@ def test_a_rejected_replica_set_is_no_revision_and_has_no_pods() -> None:
     after = update.mutate(item)
     assert after["metadata"]["annotations"] == {REVISION_ANNOTATION: "1"}
     assert "unavailableReplicas" not in after["status"]
+
+
+def deployment_with_memory(memory: str) -> Json:
+    item = deployment()
+    item["spec"]["template"]["spec"]["containers"][0]["resources"] = {"limits": {"memory": memory}}
+    return item
+
+
+@pytest.mark.parametrize(("memory", "rolls"), [("1Gi", False), ("1073741824", False), ("1G", True)])
+@pytest.mark.parametrize("has_duplicate", [False, True])
+def test_only_another_value_of_a_quantity_starts_a_rollout(
+    memory: str, *, rolls: bool, has_duplicate: bool
+) -> None:
+    """Another notation did too, so earlier releases have left equal ReplicaSets."""
+    sets = [replica_set(deployment_with_memory("1073741824"), 10, 10, 2)]
+    sets += [replica_set(deployment_with_memory("1Gi"), 0, 0, 1)] * has_duplicate
+    found = plan(deployment_with_memory(memory), *sets)
+    assert any(step.kind.kind == "ReplicaSet" for step in found.steps) == rolls

@@ -428,3 +428,24 @@ def test_a_daemon_of_a_duplicate_revision_is_up_to_date() -> None:
     daemon = pod("a", owner=item, mark=own["metadata"]["labels"][REVISION_HASH_LABEL])
     snapshot = snapshot_of(NOW, item, own, restored, node("a"), daemon)
     assert PODS not in [step.kind for step in DaemonSetController().plan(item, snapshot).steps]
+
+
+@pytest.mark.parametrize("kind", ["DaemonSet", "StatefulSet"])
+@pytest.mark.parametrize(
+    ("memory", "variable", "is_same"),
+    [("1073741824", "1Gi", True), ("1G", "1Gi", False), ("1Gi", "1073741824", False)],
+)
+def test_a_revision_stays_with_another_notation_of_a_quantity(
+    kind: str, memory: str, variable: str, *, is_same: bool
+) -> None:
+    def workload(memory: str, variable: str) -> Json:
+        container = {"resources": {"limits": {"memory": memory}}, "env": [{"value": variable}]}
+        template = {"metadata": {"labels": {"app": "db"}}, "spec": {"containers": [container]}}
+        return {**stateful_set(template=template), "kind": kind}
+
+    old, new = workload("1Gi", "1Gi"), workload(memory, variable)
+    revision: Json = ControllerRevisionHistory(old, snapshot_of(NOW, old)).latest
+    revision |= {"apiVersion": "apps/v1", "kind": "ControllerRevision"}
+    history = ControllerRevisionHistory(new, snapshot_of(NOW, new, revision))
+    assert (history.latest["metadata"]["name"] == revision["metadata"]["name"]) == is_same
+    assert bool(history.steps) != is_same

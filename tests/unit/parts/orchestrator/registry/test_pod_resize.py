@@ -137,3 +137,19 @@ async def test_pod_level_limits_default_to_those_of_the_containers() -> None:
         pod = await create_pod(registry, resources={"requests": {"memory": "1Mi"}})
         expected = {"requests": {"cpu": "100m", "memory": "1Mi"}, "limits": {"cpu": "1"}}
         assert pod["spec"]["resources"] == expected
+
+
+async def test_another_notation_is_no_resize() -> None:
+    """It raised the generation, and quotas and limit ranges could reject it."""
+    async with registry_with_admission() as registry:
+        await create_pod(registry, containers=[container({"requests": {"memory": "1Gi"}})])
+        await create(
+            registry, LIMIT_RANGES, spec={"limits": [{"type": "Pod", "max": {"memory": "1Mi"}}]}
+        )
+        hard = {"limits.cpu": "1"}
+        await create(registry, RESOURCE_QUOTAS, spec={"hard": hard})
+        await write(registry, RESOURCE_QUOTAS, "status", "status", hard=hard, used=hard)
+        containers = [container({"requests": {"memory": "1073741824"}})]
+        pod = await write(registry, PODS, "resize", "spec", containers=containers)
+    assert pod["metadata"]["generation"] == 1
+    assert pod["spec"]["containers"][0]["resources"] == containers[0]["resources"]

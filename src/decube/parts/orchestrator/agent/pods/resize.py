@@ -28,6 +28,7 @@ from decube.parts.orchestrator.agent.runtime.resources import (
 from decube.parts.orchestrator.model.metadata import uid_of
 from decube.parts.orchestrator.model.pods import init_and_regular_containers
 from decube.parts.orchestrator.model.resize import pod_with_resources, resources_by_container
+from decube.parts.orchestrator.model.schema.semantic import RESOURCE_REQUIREMENTS, semantic_equal
 from decube.parts.orchestrator.node_state.resize import PodResizeState, pod_status_with_resize_state
 
 if TYPE_CHECKING:
@@ -120,8 +121,9 @@ class PodResizer:
         """Allocate the desired resources if they fit, like `handlePodResourcesResize`."""
         generation = pod["metadata"].get("generation", 0)
         is_new, self._observed_generation = generation != self._observed_generation, generation
-        if resources_by_container(pod) == self._allocation.resources:
-            self.deferral = ""
+        desired = resources_by_container(pod)
+        if semantic_equal(desired, self._allocation.resources, f"map {RESOURCE_REQUIREMENTS}"):
+            self._allocation.resources, self.deferral = desired, ""  # in the spec's notation
             return
         self.deferral = self._find_deferral()
         if not self.deferral:

@@ -20,6 +20,7 @@ from decube.parts.orchestrator.model.metadata import (
     namespace_of,
     new_controller_reference,
 )
+from decube.parts.orchestrator.model.schema.semantic import POD_TEMPLATE, semantic_equal
 from decube.parts.orchestrator.model.workloads import (
     DESIRED_REPLICAS_ANNOTATION,
     MAX_REPLICAS_ANNOTATION,
@@ -96,10 +97,16 @@ def max_unavailable(deployment: Deployment) -> int:
 def find_new_replica_set(
     deployment: Deployment, replica_sets: Iterable[PlannedReplicaSet]
 ) -> PlannedReplicaSet | None:
-    """Return the oldest ReplicaSet with the Deployment's template, like `FindNewReplicaSet`."""
+    """Return the ReplicaSet with the Deployment's template, like `FindNewReplicaSet`.
+
+    Of several, it is the one with the highest revision, and then the oldest. Earlier releases made
+    one for each notation of a quantity, and going back to the oldest would replace all pods.
+    """
     template = _without_pod_template_hash_label(deployment["spec"]["template"])
-    for replica_set in sorted(replica_sets, key=creation_time_sort_key):
-        if _without_pod_template_hash_label(replica_set.obj["spec"]["template"]) == template:
+    oldest_first = sorted(replica_sets, key=creation_time_sort_key)
+    for replica_set in sorted(oldest_first, key=_replica_set_revision, reverse=True):
+        candidate = _without_pod_template_hash_label(replica_set.obj["spec"]["template"])
+        if semantic_equal(candidate, template, POD_TEMPLATE):
             return replica_set
     return None
 

@@ -38,6 +38,7 @@ from decube.parts.orchestrator.model.metadata import (
     namespace_of,
     new_controller_reference,
 )
+from decube.parts.orchestrator.model.schema.semantic import semantic_equal
 from decube.parts.orchestrator.model.workloads import REVISION_HASH_LABEL
 from decube.parts.orchestrator.validation.metadata import SUFFIX_LETTERS
 
@@ -68,7 +69,12 @@ class ControllerRevisionHistory:
         owned, self.steps = plan_adoption_and_release(owner, CONTROLLER_REVISIONS, snapshot)
         revisions = sorted(map(snapshot.decode_full_object, owned), key=_revision_number)
         patch = {"spec": {"template": {**owner["spec"]["template"], "$patch": "replace"}}}
-        matching = [revision for revision in revisions if revision.get("data") == patch]
+        patch_type = f"apps/v1.{owner['kind']}"
+        matching = [
+            revision
+            for revision in revisions
+            if semantic_equal(revision.get("data"), patch, patch_type)
+        ]
         highest = max(map(_revision_number, revisions), default=0)
         self.collision_count = owner.get("status", {}).get("collisionCount", 0)
         self.has_new_collision = False

@@ -28,6 +28,7 @@ from decube.parts.orchestrator.model.kinds import (
     VALIDATING_WEBHOOK_CONFIGURATIONS,
 )
 from decube.parts.orchestrator.model.resize import RESIZE_SUBRESOURCE
+from decube.parts.orchestrator.model.schema.semantic import POD_SPEC, semantic_equal
 from decube.parts.orchestrator.registry.admission.plugins.default_classes import (
     set_default_ingress_class,
     set_default_storage_class,
@@ -325,7 +326,7 @@ class AdmissionChain:
 
 def _new_pod_if_spec_changed(attributes: AdmissionAttributes) -> Pod | None:
     new, old = attributes.new, attributes.old
-    if new is None or old is None or new["spec"] == old["spec"]:
+    if new is None or old is None or semantic_equal(new["spec"], old["spec"], POD_SPEC):
         return None
     return cast("Pod", new)
 

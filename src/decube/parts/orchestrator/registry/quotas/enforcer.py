@@ -29,6 +29,7 @@ from decube.parts.orchestrator.model.resource_lists import (
     pod_requests,
     positive_resource_difference,
 )
+from decube.parts.orchestrator.model.schema.semantic import object_in_notation_of
 from decube.parts.orchestrator.registry.cpu_cost import estimate_validation_cpu_cost
 from decube.parts.orchestrator.registry.quotas.evaluator import (
     EVALUATED_KINDS,
@@ -197,7 +198,10 @@ def _can_increase_usage(kind: ResourceKind, item: Object, old: Object | None) ->
     """Return whether a create or an update can increase the usage of a quota."""
     if old is None:
         return kind.is_namespaced
-    if kind not in (PERSISTENT_VOLUME_CLAIMS, PODS, SERVICES) or item["spec"] == old["spec"]:
+    if kind not in (PERSISTENT_VOLUME_CLAIMS, PODS, SERVICES):
+        return False
+    old = object_in_notation_of(old, item)
+    if item["spec"] == old["spec"]:
         return False
     if kind is PODS:
         return _pod_fields_affecting_quota(item["spec"]) != _pod_fields_affecting_quota(old["spec"])

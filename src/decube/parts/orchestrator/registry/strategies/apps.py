@@ -13,6 +13,7 @@ from decube.parts.orchestrator.model.api import (
 )
 from decube.parts.orchestrator.model.field_errors import IMMUTABLE, NOT_NEGATIVE, FieldErrorList
 from decube.parts.orchestrator.model.metadata import annotations_of
+from decube.parts.orchestrator.model.schema.semantic import POD_TEMPLATE, semantic_equal
 from decube.parts.orchestrator.model.workloads import DAEMON_SET_GENERATION
 from decube.parts.orchestrator.registry.strategies.base import (
     StatuslessStrategy,
@@ -164,7 +165,9 @@ class DaemonSetStrategy(WorkloadStrategy[DaemonSet]):
         """Keep a DaemonSet's status, and increment its template generation on a template change."""
         super().prepare_for_update(daemon_set, old)
         generation = int(annotations_of(old).get(DAEMON_SET_GENERATION, "1"))
-        is_new = daemon_set["spec"]["template"] != old["spec"]["template"]
+        is_new = not semantic_equal(
+            daemon_set["spec"]["template"], old["spec"]["template"], POD_TEMPLATE
+        )
         _set_daemon_set_template_generation(daemon_set, generation + is_new)
 
     def validate(self, daemon_set: DaemonSet, errors: FieldErrorList) -> None:

@@ -38,6 +38,9 @@ class Strategy(Generic[ObjectT]):
     The registry calls `set_defaults` and one `prepare_for_*` method, which modify the new object in
     place, and then the matching `validate_*` method. This base class suits a kind with a spec, a
     status subresource and no validation.
+
+    For validation, a quantity of `old` that is equal to the new one has the same text. The
+    `prepare_for_*` methods get the stored text, and compare with `semantic_equal`.
     """
 
     has_generation = True

@@ -15,6 +15,7 @@ from decube.parts.orchestrator.model.resource_lists import (
     pod_limits,
     pod_requests,
 )
+from decube.parts.orchestrator.model.schema.semantic import semantic_equal
 from decube.parts.orchestrator.registry.cpu_cost import estimate_validation_cpu_cost
 
 if TYPE_CHECKING:
@@ -57,7 +58,12 @@ async def enforce_limit_ranges(
     if attributes.kind is PODS and old is None:
         await enforce_limit_ranges_on_pod(cast("Pod", new), listers)
     elif attributes.kind is PERSISTENT_VOLUME_CLAIMS and (
-        old is None or new["spec"].get("resources") != old["spec"].get("resources")
+        old is None
+        or not semantic_equal(
+            new["spec"].get("resources"),
+            old["spec"].get("resources"),
+            "core/v1.VolumeResourceRequirements",
+        )
     ):
         await _enforce_limit_ranges_on_pvc(cast("PersistentVolumeClaim", new), listers)
 

@@ -9,6 +9,11 @@ from decube.parts.orchestrator.model.field_errors import IMMUTABLE, FieldErrorLi
 from decube.parts.orchestrator.model.pods import has_no_containers, is_terminal
 from decube.parts.orchestrator.model.resize import RESIZE_SUBRESOURCE
 from decube.parts.orchestrator.model.schema.json_values import deep_copy
+from decube.parts.orchestrator.model.schema.semantic import (
+    POD_SPEC,
+    RESOURCE_REQUIREMENTS,
+    semantic_equal,
+)
 from decube.parts.orchestrator.registry.strategies.base import (
     CoreV1BaseStrategy,
     copy_missing_fields,
@@ -74,7 +79,8 @@ class PodStrategy(CoreV1BaseStrategy[Pod]):
             return
         add_default_tolerations(pod["spec"])
         # Pods stored by earlier releases lack the default, and their spec is immutable.
-        if pod["spec"].get("resources") != old["spec"].get("resources"):
+        resources, old_resources = pod["spec"].get("resources"), old["spec"].get("resources")
+        if not semantic_equal(resources, old_resources, RESOURCE_REQUIREMENTS):
             set_default_pod_level_resources(pod["spec"])
         copy_missing_fields(pod["spec"], old["spec"], "priority", "preemptionPolicy", "resources")
 
@@ -207,7 +213,7 @@ def _drop_non_resize_updates(pod: Pod, old: Pod) -> None:
             copy_or_remove_field(target, source, "resizePolicy")
     if "resources" in sent:
         spec["resources"] = sent["resources"]
-    if spec != old["spec"]:
+    if not semantic_equal(spec, old["spec"], POD_SPEC):
         set_default_pod_level_resources(spec)
     _drop_non_spec_updates(pod, old, spec)
 
