@@ -25,12 +25,11 @@ REQUESTS = (
     Request("POST", DATABASES, database("new", "v2")),
     Request("POST", DATABASES, database("old", "v2")),
     Request("GET", f"{DATABASES}/new"),
-    Request("GET", f"{DATABASES}?limit=5&fieldSelector=metadata.name%3Dnew"),
     Request("GET", OLD),
     Request("GET", f"{OLD}/status"),
     Request("GET", OLD, accept="application/json;as=PartialObjectMetadata;v=v1;g=meta.k8s.io"),
-    Request("GET", DATABASES),
-    Request("GET", f"{DATABASES}?limit=5&labelSelector=a%3Db"),
+    # Other lists get 500 or 429 there, depending on the state of its watch cache.
+    Request("GET", f"{DATABASES}?limit=5"),
     Request("PATCH", OLD, {"spec": {"replicas": 2}}, MERGE),
     Request("PATCH", f"{OLD}/status", {"status": {"phase": "Ready"}}, MERGE),
     Request(

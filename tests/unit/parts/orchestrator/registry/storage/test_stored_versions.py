@@ -69,9 +69,11 @@ async def test_long_lists_and_watches_are_rejected_before_they_start(api: Databa
     for number in range(12):
         large = database(f"a{number}", "v2", annotations={"a": "a" * 100_000})
         await api.write(Request("POST", DATABASES, large))
-    for query in ("", "?watch=1", f"?watch=1&resourceVersion={revision}"):
+    for query in ("", "?labelSelector=a%3Db", "?watch=1", f"?watch=1&resourceVersion={revision}"):
         response = await api.send(Request("GET", DATABASES + query))
         assert "default/z is stored in v1" in response.item["message"]
+    named = await api.send(Request("GET", f"{DATABASES}?fieldSelector=metadata.name%3Da0"))
+    assert len(named.item["items"]) == 1
     elsewhere = await api.send(Request("GET", DATABASES.replace("default", "other")))
     assert elsewhere.item["items"] == []
 
