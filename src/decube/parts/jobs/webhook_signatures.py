@@ -4,21 +4,24 @@
 |---|---|---|
 | standard | `webhook-id`, `webhook-timestamp` and the body | `webhook-id`, which retries keep |
 | github | only the body | the body, because anybody could change `X-GitHub-Delivery` |
+
+A Standard Webhooks secret can stand for two keys: libraries decode it from base64, with or without
+its prefix and padding, and openssl takes its text. Webhooks are signed and verified with both.
 """
 
 from __future__ import annotations
 
 import base64
-import binascii
 import hashlib
 import hmac
 import re
+from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 from decube.kit.errors import Unauthenticated
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping, Sequence
+    from collections.abc import Iterable, Iterator, Mapping, Sequence
     from datetime import datetime
 
 SECRET_PREFIX: Final = "whsec_"  # noqa: S105 - only the form
@@ -37,19 +40,26 @@ def signature_headers(
     timestamp = str(int(now.timestamp()))
     headers = {"webhook-id": message_id, "webhook-timestamp": timestamp}
     if secret:
-        signature = _standard_signature(secret, message_id.encode(), timestamp.encode(), body)
-        headers["webhook-signature"] = signature.decode()
+        signatures = _standard_signatures([secret], message_id.encode(), timestamp.encode(), body)
+        headers["webhook-signature"] = b" ".join(signatures).decode()
     return headers
 
 
-def signing_key(secret: str) -> bytes:
-    """Return the HMAC key of a Standard Webhooks secret: decoded if it is `whsec_` plus base64."""
-    if secret.startswith(SECRET_PREFIX) and secret.isascii():
-        try:
-            return base64.b64decode(secret.removeprefix(SECRET_PREFIX), validate=True)
-        except binascii.Error:
-            pass
-    return secret.encode()
+def decode_secret(secret: str) -> bytes:
+    """Return the key that libraries of Standard Webhooks read in a secret; none if not base64."""
+    encoded = secret.removeprefix(SECRET_PREFIX).rstrip("=")
+    try:
+        return base64.b64decode(encoded + "=" * (-len(encoded) % 4), validate=True)
+    except ValueError:
+        return b""
+
+
+def signing_keys(secret: str) -> list[bytes]:
+    """Return the HMAC keys of a Standard Webhooks secret. The standard's own form has only one."""
+    if secret.startswith(SECRET_PREFIX):
+        with suppress(ValueError):
+            return [base64.b64decode(secret.removeprefix(SECRET_PREFIX), validate=True)]
+    return [key for key in (secret.encode(), decode_secret(secret)) if key]
 
 
 def verify_standard(
@@ -66,9 +76,7 @@ def verify_standard(
         raise Unauthenticated("header webhook-timestamp is not a number of seconds since 1970")
     # A sender that replaces its secret signs with both.
     given = _required_header(headers, "webhook-signature").split()
-    _require_match(
-        given, (_standard_signature(secret, message_id, timestamp, body) for secret in secrets)
-    )
+    _require_match(given, _standard_signatures(secrets, message_id, timestamp, body))
     age_s = int(now.timestamp()) - int(timestamp)
     if abs(age_s) > TOLERANCE_S:
         raise Unauthenticated(
@@ -91,9 +99,13 @@ def verify_github(secrets: Sequence[str], headers: Mapping[bytes, bytes], body: 
     return hashlib.sha256(body).hexdigest()
 
 
-def _standard_signature(secret: str, message_id: bytes, timestamp: bytes, body: bytes) -> bytes:
+def _standard_signatures(
+    secrets: Sequence[str], message_id: bytes, timestamp: bytes, body: bytes
+) -> Iterator[bytes]:
     signed = b".".join((message_id, timestamp, body))
-    return b"v1," + base64.b64encode(hmac.digest(signing_key(secret), signed, "sha256"))
+    for secret in secrets:
+        for key in signing_keys(secret):
+            yield b"v1," + base64.b64encode(hmac.digest(key, signed, "sha256"))
 
 
 def _required_header(headers: Mapping[bytes, bytes], name: str) -> bytes:

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import hmac
+from base64 import b64encode
 from datetime import UTC, datetime, timedelta
 
 import pytest
 
 from decube.kit.errors import Unauthenticated
-from decube.parts.jobs.webhook_signatures import verify_github, verify_standard
+from decube.parts.jobs.webhook_signatures import signature_headers, verify_github, verify_standard
 
 SECRET = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw"  # noqa: S105 - the example
 BODY = b'{"test": 2432232314}'
@@ -55,3 +57,27 @@ def test_github_signs_the_body() -> None:
         verify_github(secrets, headers, b"Hello, World!\n")
     with pytest.raises(Unauthenticated, match="does not match"):
         verify_github([], headers, b"Hello, World!")
+
+
+KEY = bytes(range(100, 132))
+ENCODED = b64encode(KEY).decode()
+
+
+@pytest.mark.parametrize(
+    ("secret", "keys"),
+    [
+        (f"whsec_{ENCODED}", [KEY]),
+        (f"whsec_{ENCODED[:-1]}", [f"whsec_{ENCODED[:-1]}".encode(), KEY]),
+        (ENCODED, [ENCODED.encode(), KEY]),
+        ("correct horse, bättery", ["correct horse, bättery".encode()]),
+        ("====", [b"===="]),
+    ],
+)
+def test_a_secret_works_as_libraries_decode_it_and_as_text(secret: str, keys: list[bytes]) -> None:
+    """Only `whsec_` with padding was decoded. The text, which receivers rely on, comes first."""
+    signed = b"%s.1614265330.%s" % (HEADERS[b"webhook-id"], BODY)
+    signatures = [b"v1," + b64encode(hmac.digest(key, signed, "sha256")) for key in keys]
+    sent = signature_headers(secret, HEADERS[b"webhook-id"].decode(), SENT, BODY)
+    assert sent["webhook-signature"].encode().split() == signatures
+    for signature in signatures:
+        assert verify_standard([secret], HEADERS | {b"webhook-signature": signature}, BODY, SENT)

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import base64
+import hashlib
 from datetime import timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple
@@ -30,7 +31,7 @@ from decube.parts.jobs.triggers.types import (
     TriggerSpec,
     revocation_key,
 )
-from decube.parts.jobs.webhook_signatures import SECRET_PREFIX, signing_key
+from decube.parts.jobs.webhook_signatures import SECRET_PREFIX, decode_secret
 from decube.store.types import Put, Txn
 
 if TYPE_CHECKING:
@@ -48,7 +49,6 @@ if TYPE_CHECKING:
 SECRET_BYTES_MIN: Final = 16
 SECRET_LENGTH_MAX: Final = 1024
 KEEP_PREVIOUS_S_MAX: Final = 7 * 24 * 3600
-_GENERATED_ENTROPY_BYTES: Final = 36
 _WARNINGS_MAX: Final = 20
 # No parameter can have these names, so the encrypted arguments of a run are no trigger's secret.
 _CURRENT, _PREVIOUS = "current secret", "previous secret"
@@ -276,7 +276,8 @@ class TriggerService:
         return ""
 
     def _generate_secret(self) -> str:
-        key = self._ids.token(_GENERATED_ENTROPY_BYTES).encode()
+        # GitLab accepts only a key of 32 bytes, the size of this digest.
+        key = hashlib.sha256(self._ids.token().encode()).digest()
         return SECRET_PREFIX + base64.b64encode(key).decode()
 
     async def _with_secrets(
@@ -322,8 +323,9 @@ def _validate_secret(secret: str, scheme: Scheme) -> None:
             "spaces at its ends",
             field="secret",
         )
-    key = signing_key(secret) if scheme == "standard" else secret.encode()
-    if scheme == "standard" and key.startswith(SECRET_PREFIX.encode()):
+    is_encoded = scheme == "standard" and secret.startswith(SECRET_PREFIX)
+    key = decode_secret(secret) if is_encoded else secret.encode()
+    if is_encoded and not key:
         raise Invalid(f"the secret is not base64 after {SECRET_PREFIX}", field="secret")
     if len(key) < SECRET_BYTES_MIN:
         raise Invalid(f"the secret has fewer than {SECRET_BYTES_MIN} bytes", field="secret")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import base64
 import hmac
 import json
 from datetime import UTC, datetime, timedelta
@@ -334,3 +335,15 @@ async def test_the_counts_of_a_deleted_trigger_are_dropped(server: Server) -> No
     await server.triggers.delete("ci")
     await server.receiver.forget_deleted_triggers()
     assert not server.receiver.counts
+
+
+async def test_a_generated_secret_has_the_32_bytes_that_gitlab_requires(server: Server) -> None:
+    creation = TriggerCreation(name="ci", job="deploy", from_payload={"version": "tag"})
+    secret = (await server.triggers.create(creation, ADA)).secret
+    assert len(base64.b64decode(secret.removeprefix("whsec_"), validate=True)) == 32
+
+
+async def test_a_secret_needs_no_padding(server: Server) -> None:
+    padded = f"whsec_{base64.b64encode(bytes(32)).decode()}"
+    await server.create(secret=padded.rstrip("="))
+    assert (await server.send(secret=padded)).result == "started"
