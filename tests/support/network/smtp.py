@@ -8,14 +8,23 @@ from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
+    import ssl
     from collections.abc import AsyncIterator
 
 
 @asynccontextmanager
 async def mail_server(
-    rejected: str = "", rejection: str = "", data_reply: str = "250 accepted"
+    rejected: str = "",
+    rejection: str = "",
+    data_reply: str = "250 accepted",
+    *,
+    mechanism: str = "PLAIN",
+    tls: ssl.SSLContext | None = None,
 ) -> AsyncIterator[tuple[str, list[bytes]]]:
-    """Serve SMTP without TLS; yield the URL, and the logins and mails. It can reject a receiver."""
+    """Serve SMTP; yield the URL, and the logins and mails. It can reject a receiver.
+
+    With `tls`, it offers a login only after STARTTLS.
+    """
     mails: list[bytes] = []
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -27,9 +36,14 @@ async def mail_server(
                 mails.append(await reader.readuntil(b"\r\n.\r\n"))
                 writer.write(f"{data_reply}\r\n".encode())
             elif command == b"EHLO":
-                writer.write(b"250-test\r\n250 AUTH PLAIN\r\n")
+                needs_tls = tls and not writer.get_extra_info("ssl_object")
+                offer = "STARTTLS" if needs_tls else f"AUTH {mechanism}"
+                writer.write(f"250-test\r\n250 {offer}\r\n".encode())
+            elif command == b"STAR" and tls:
+                writer.write(b"220 ready\r\n")
+                await writer.start_tls(tls)
             elif command == b"AUTH":
-                mails.append(b64decode(line.split()[-1]))
+                mails.append(await _read_login(line, reader, writer))
                 writer.write(b"235 welcome\r\n")
             elif command == b"RCPT" and rejected and rejected.encode() in line:
                 writer.write(f"{rejection}\r\n".encode())
@@ -40,3 +54,16 @@ async def mail_server(
     async with await asyncio.start_server(serve, "127.0.0.1", 0) as server:
         port = server.sockets[0].getsockname()[1]
         yield f"smtp://127.0.0.1:{port}", mails
+
+
+async def _read_login(
+    command: bytes, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+) -> bytes:
+    """Return the user and password of AUTH PLAIN or LOGIN, in the form of the former."""
+    _, mechanism, *responses = command.split()
+    if mechanism == b"PLAIN":
+        return b64decode(responses[0])
+    for prompt in (b"VXNlcm5hbWU6", b"UGFzc3dvcmQ6")[len(responses) :]:
+        writer.write(b"334 %s\r\n" % prompt)
+        responses.append(await reader.readline())
+    return b"".join(b"\0" + b64decode(response) for response in responses)

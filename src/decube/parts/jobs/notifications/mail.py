@@ -7,7 +7,10 @@ unless the host is loopback.
 from __future__ import annotations
 
 import asyncio
+import base64
 import smtplib
+import ssl
+from contextlib import closing, suppress
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 from urllib.parse import urlsplit
@@ -23,6 +26,9 @@ if TYPE_CHECKING:
 _TIMEOUT_S: Final = 15.0
 _PERMANENT: Final = 500
 """SMTP reply codes from here on are permanent failures; lower ones are temporary."""
+_AUTHENTICATED: Final = 235
+_CONTINUE: Final = 334
+_NUL: Final = "\0"
 _PORTS: Final = {"smtps": 465, "smtp": 587}
 
 
@@ -67,9 +73,45 @@ class MailServer:
             client: smtplib.SMTP = smtplib.SMTP_SSL(host, port, timeout=_TIMEOUT_S, context=tls)
         else:
             client = smtplib.SMTP(host, port, timeout=_TIMEOUT_S)
-        with client:
-            if parts.scheme == "smtp" and not Address(host, port).is_loopback:
-                client.starttls(context=tls)
+        with closing(client):
+            if parts.scheme == "smtp":
+                self._start_tls(client, Address(host, port), tls)
             if self.username:
-                client.login(self.username, self.password)
+                _log_in(client, self.username, self.password)
             client.send_message(mail)
+            with suppress(OSError):  # The mail was accepted, and must not be sent again.
+                client.quit()
+
+    def _start_tls(self, client: smtplib.SMTP, server: Address, tls: ssl.SSLContext) -> None:
+        if server.is_loopback:
+            client.ehlo_or_helo_if_needed()
+            if not self.username or client.has_extn("auth") or not client.has_extn("starttls"):
+                return
+            # It offers a login only after STARTTLS, with a certificate for another name.
+            tls.check_hostname, tls.verify_mode = False, ssl.CERT_NONE
+        client.starttls(context=tls)
+
+
+def _log_in(client: smtplib.SMTP, username: str, password: str) -> None:
+    """Log in, also with the UTF-8 that RFC 4616 allows and `smtplib` cannot send."""
+    if (username + password).isascii():
+        client.login(username, password)
+        return
+    client.ehlo_or_helo_if_needed()
+    mechanisms = client.esmtp_features.get("auth", "").upper().split()
+    if "PLAIN" in mechanisms:
+        lines = [f"AUTH PLAIN {_to_base64(_NUL + username + _NUL + password)}"]
+    elif "LOGIN" in mechanisms:
+        lines = ["AUTH LOGIN", _to_base64(username), _to_base64(password)]
+    else:
+        raise smtplib.SMTPNotSupportedError("it offers neither AUTH PLAIN nor AUTH LOGIN")
+    for line in lines:
+        code, reply = client.docmd(line)
+        if code != _CONTINUE:
+            break
+    if code != _AUTHENTICATED:
+        raise smtplib.SMTPAuthenticationError(code, reply)
+
+
+def _to_base64(text: str) -> str:
+    return base64.b64encode(text.encode(errors="surrogateescape")).decode()

@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
+import ssl
+from typing import TYPE_CHECKING
+
 import pytest
+from tests.support.access.certificates import TestCa
 from tests.support.network.smtp import mail_server
 from tests.unit.parts.jobs.notifications.runs import ended_run
 
@@ -10,6 +14,9 @@ from decube.kit.errors import Invalid, Unavailable
 from decube.parts.jobs.notifications.errors import ReceiverUnavailable
 from decube.parts.jobs.notifications.mail import MailServer
 from decube.parts.jobs.notifications.messages import mail_message
+
+if TYPE_CHECKING:
+    from pathlib import Path
 
 
 async def test_a_mail_is_sent_and_a_rejected_receiver_is_final() -> None:
@@ -40,3 +47,21 @@ async def test_a_rejected_message_is_no_outage_of_the_server() -> None:
     async with mail_server(data_reply="554 not verified") as (url, _):
         with pytest.raises(ReceiverUnavailable, match="not verified"):
             await MailServer(url=url).send(mail)
+
+
+@pytest.mark.parametrize("mechanism", ["PLAIN", "LOGIN"])
+async def test_a_password_need_not_be_ascii(mechanism: str) -> None:
+    """No mail was sent, and the log had a traceback."""
+    mail, password = mail_message(ended_run(), "a@example.com", "b@example.com", "1.0"), "pä€"
+    async with mail_server(mechanism=mechanism) as (url, mails):
+        await MailServer(url=url, username="jürgen", password=password).send(mail)
+    assert (mails[0].decode(), len(mails)) == (f"\0jürgen\0{password}", 2)
+
+
+async def test_a_local_server_may_require_tls_for_the_login(tmp_path: Path) -> None:
+    mail = mail_message(ended_run(), "a@example.com", "b@example.com", "1.0")
+    pair, tls = TestCa(tmp_path).issue("mail"), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    tls.load_cert_chain(pair.cert_file, pair.key_file)
+    async with mail_server(tls=tls) as (url, mails):
+        await MailServer(url=url, username="ann").send(mail)
+    assert (mails[0], len(mails)) == (b"\0ann\0", 2)
