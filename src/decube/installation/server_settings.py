@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import shlex
 from typing import TYPE_CHECKING
 
 from decube.config.load import load
+from decube.installation.environment_file import parse_environment_file
 from decube.installation.units import server_identity
 from decube.kit.errors import Invalid, system_reason
 from decube.kit.text import read_text
@@ -24,23 +24,9 @@ def load_server_settings(layout: Layout, installation: Installation) -> LoadedSe
 def read_service_environment(layout: Layout) -> dict[str, str]:
     """Return the variables that systemd gives to all services. Raises `Invalid`."""
     try:
-        lines = read_text(layout.environment).splitlines()
+        return parse_environment_file(read_text(layout.environment))
     except FileNotFoundError:
         return {}
     except (OSError, ValueError) as error:
         reason = system_reason(error) if isinstance(error, OSError) else "it is not text"
         raise Invalid(f"cannot read {layout.environment}: {reason}") from error
-    assignments = (line.strip().partition("=") for line in lines)
-    return {
-        name.strip(): _unquote(value.strip())
-        for name, equals, value in assignments
-        if equals and not name.startswith(("#", ";"))
-    }
-
-
-def _unquote(value: str) -> str:
-    """Remove the quotes around a value. systemd keeps those that begin inside it."""
-    try:
-        return "".join(shlex.split(value)) if value.startswith(("'", '"')) else value
-    except ValueError:
-        return value

@@ -121,3 +121,15 @@ def test_keys_come_from_the_selected_profile(tmp_path: Path) -> None:
     assert read(**keys) == ("F", "G", "")
     assert read(**role) is None
     assert aws_keys_loader({"HOME": str(tmp_path)}) is None
+
+
+def test_keys_may_be_in_the_configuration_of_aws(tmp_path: Path) -> None:
+    """As for the AWS CLI. The keys of a profile with a role only serve to assume it."""
+    keys = "aws_access_key_id = A\naws_secret_access_key = B\naws_security_token = C\n"
+    text = f"[profile work]\n{keys}[default]\nrole_arn = r\n{keys}"
+    (tmp_path / "aws").write_text(text, "utf-8-sig")
+    environment = {"HOME": str(tmp_path), "AWS_CONFIG_FILE": "~/aws"}
+    read = aws_keys_loader(environment | {"AWS_DEFAULT_PROFILE": "work"})
+    assert read is not None
+    assert read() == ("A", "B", "C")
+    assert aws_keys_loader(environment) is None

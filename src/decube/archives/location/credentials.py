@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.kit.errors import Invalid, Unauthenticated
+from decube.kit.text import read_text
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
@@ -177,25 +178,48 @@ def _has_credentials_file(scheme: str, environment: Mapping[str, str]) -> bool:
 
 
 def _aws_credentials_file_path(environment: Mapping[str, str]) -> Path:
-    named = environment.get("AWS_SHARED_CREDENTIALS_FILE")
-    return Path(named or Path(environment.get("HOME", "")) / ".aws" / "credentials")
+    return _aws_file(environment, "AWS_SHARED_CREDENTIALS_FILE", "credentials")
+
+
+def _aws_file(environment: Mapping[str, str], variable: str, name: str) -> Path:
+    path = Path(environment.get(variable) or f"~/.aws/{name}")
+    return Path(environment.get("HOME", ""), *path.parts[1:]) if path.parts[:1] == ("~",) else path
 
 
 def _read_aws_profile_keys(environment: Mapping[str, str]) -> AwsKeys | None:
-    """Read the keys of the profile in AWS' shared credentials file. Raises `Invalid`."""
-    path = _aws_credentials_file_path(environment)
+    """Read the profile's keys in AWS' credentials file, or else in its configuration, as botocore.
+
+    Raises `Invalid`.
+    """
+    profile = environment.get("AWS_PROFILE") or environment.get("AWS_DEFAULT_PROFILE") or "default"
+    if keys := _aws_keys_of(_read_ini(_aws_credentials_file_path(environment)).get(profile, {})):
+        return keys
+    try:
+        sections = _read_ini(_aws_file(environment, "AWS_CONFIG_FILE", "config"))
+    except Invalid:
+        return None  # It rarely has keys, and must not keep a role from being used.
+    for title, section in sections.items():
+        kind, _, name = title.partition(" ")
+        is_named = kind == "profile" and name.strip().strip("\"'") == profile
+        if (is_named or title == profile == "default") and "role_arn" not in section:
+            return _aws_keys_of(section)
+    return None
+
+
+def _read_ini(path: Path) -> Mapping[str, Mapping[str, str]]:
+    """Return the sections of a file; none if it cannot be opened. Raises `Invalid`."""
     parser = configparser.RawConfigParser()
     try:
-        parser.read(path, encoding="utf-8")
-    except (configparser.Error, OSError, UnicodeDecodeError) as error:
+        parser.read_string(read_text(path))
+    except OSError:
+        return {}
+    except (configparser.Error, ValueError) as error:
         # Without the cause, whose text can contain a key.
         raise Invalid(f"cannot read the credentials file {path}: {type(error).__name__}") from error
-    profile = environment.get("AWS_PROFILE") or "default"
-    if not parser.has_section(profile):
-        return None
-    section = parser[profile]
-    access_key, secret_key, token = (
-        section.get(f"aws_{name}", "")
-        for name in ("access_key_id", "secret_access_key", "session_token")
-    )
+    return {title: parser[title] for title in parser.sections()}
+
+
+def _aws_keys_of(section: Mapping[str, str]) -> AwsKeys | None:
+    access_key, secret_key = section.get("aws_access_key_id"), section.get("aws_secret_access_key")
+    token = section.get("aws_session_token") or section.get("aws_security_token", "")
     return AwsKeys(access_key, secret_key, token) if access_key and secret_key else None

@@ -18,6 +18,7 @@ import re
 import ssl
 from typing import TYPE_CHECKING, Final
 
+from decube.containers.registries.docker_config import decode_auth
 from decube.containers.registries.settings import (
     ANY_REGISTRY,
     Endpoint,
@@ -26,15 +27,14 @@ from decube.containers.registries.settings import (
     canonical_host,
 )
 from decube.containers.types import RegistryAuth
-from decube.kit.documents.go_base64 import decode_base64
 from decube.kit.documents.yaml_reader import SCALARS, Scalar, YamlError, parse_document
 from decube.kit.errors import Invalid, system_reason
-from decube.kit.text import read_text
+from decube.kit.text import FALSE_SPELLINGS, TRUE_SPELLINGS, read_text
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-_HOST: Final = r"(?:[a-z0-9](?:[a-z0-9.-]*[a-z0-9])?|\[[0-9a-f:]+\])(?::\d{1,5})?"
+_HOST: Final = r"(?:[a-z0-9](?:[a-z0-9._-]*[a-z0-9])?|\[[0-9a-f:]+\])(?::\d{1,5})?"
 _URL: Final = re.compile(rf"(?:(https?)://)?({_HOST})((?:/[\w.~-]+)*)/?", re.IGNORECASE | re.ASCII)
 _LOOPBACK: Final = re.compile(r"(localhost|127[\d.]+|\[::1\])(:(?!443$)\d+)?")
 _AUTH_FIELDS: Final = ("username", "password", "auth", "identity_token", "identitytoken", "token")
@@ -100,7 +100,7 @@ def _parse_auth(value: object, path: str) -> RegistryAuth:
     identity_token = texts.get("identity_token") or texts.get("identitytoken") or texts.get("token")
     if "auth" in texts and not username:
         try:
-            username, password = decode_base64(texts["auth"]).decode().split(":", 1)
+            username, password = decode_auth(texts["auth"])
         except ValueError:
             raise ValueError(f"{path}.auth is not USER:PASSWORD in base64") from None
     if bool(username) != bool(password) or not (username or identity_token):
@@ -111,7 +111,7 @@ def _parse_auth(value: object, path: str) -> RegistryAuth:
 def _parse_tls(value: object, path: str, directory: Path) -> TlsSettings:
     texts = _read_texts(value, path, (*_TLS_FILES, "insecure_skip_verify"))
     is_insecure = texts.get("insecure_skip_verify", "false").lower()
-    if is_insecure not in ("true", "yes", "false", "no"):
+    if is_insecure not in (*TRUE_SPELLINGS, *FALSE_SPELLINGS):
         raise ValueError(f"{path}.insecure_skip_verify must be true or false")
     ca, cert, key = (str(directory / texts[name]) if name in texts else "" for name in _TLS_FILES)
     if bool(cert) != bool(key):
@@ -127,7 +127,7 @@ def _parse_tls(value: object, path: str, directory: Path) -> TlsSettings:
         raise ValueError(f"{path}.{subject} is not a usable certificate in PEM") from None
     except OSError as error:
         raise ValueError(f"cannot read {path}.{subject}: {system_reason(error)}") from None
-    return TlsSettings(ca, cert, key, is_insecure in ("true", "yes"))
+    return TlsSettings(ca, cert, key, is_insecure in TRUE_SPELLINGS)
 
 
 def _read_hosts(value: object, path: str) -> dict[str, object]:

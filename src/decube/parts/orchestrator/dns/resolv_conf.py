@@ -1,16 +1,22 @@
-"""Reads the host's upstream name servers from `/etc/resolv.conf`."""
+"""Reads `/etc/resolv.conf`: for pods like the kubelet, and its name servers like glibc."""
 
 from __future__ import annotations
 
+import re
+import socket
 from contextlib import suppress
 from ipaddress import ip_address
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from decube.containers.types import DnsConfig
+from decube.kit.text import decode
+
 if TYPE_CHECKING:
     from decube.kit.clock import Clock
 
 HOST_RESOLV_CONF: Final = Path("/etc/resolv.conf")
+_COMMENT: Final = re.compile(r"[#;].*")
 _PORT: Final = 53
 _SERVERS_MAX: Final = 8
 _RELOAD_PERIOD_S: Final = 2.0
@@ -40,17 +46,41 @@ class ResolvConfReloader:
         if now_s >= self._next_reload_s:
             self._next_reload_s = now_s + _RELOAD_PERIOD_S
             with suppress(OSError):
-                self._servers = parse_name_servers(self._path.read_text("utf-8", "replace"))
+                self._servers = name_servers_of(read_resolv_conf(self._path))
         return self._servers
 
 
-def parse_name_servers(content: str) -> tuple[NameServer, ...]:
-    """Parse the `nameserver` lines of a resolv.conf. Like glibc, ignore invalid addresses."""
-    servers = []
-    for line in content.splitlines():
-        match line.split():
-            case ["nameserver", host, *_]:
-                with suppress(ValueError):
-                    ip = str(ip_address(host))
-                    servers.append(NameServer(_LOOPBACK_BY_UNSPECIFIED_IP.get(ip, ip)))
+def read_resolv_conf(file: Path) -> DnsConfig:
+    """Read a file like the kubelet's `parseResolvConf`, but drop all comments. Raises `OSError`."""
+    content = file.read_bytes()
+    try:
+        text = decode(content)
+    except ValueError:  # a comment in another encoding
+        text = content.decode(errors="replace")
+    servers: list[str] = []
+    searches: list[str] = []
+    options: list[str] = []
+    for line in text.splitlines():
+        match _COMMENT.sub("", line).split():
+            case ["nameserver", server, *_]:
+                servers.append(server)
+            case ["search", *names]:
+                searches = [name.removesuffix(".") for name in names if name != "."]
+            case ["options", *values]:
+                options += values
+    return DnsConfig(servers=tuple(servers), searches=tuple(searches), options=tuple(options))
+
+
+def name_servers_of(config: DnsConfig) -> tuple[NameServer, ...]:
+    """Return the servers to which queries are forwarded. Like glibc, ignore invalid addresses."""
+    addresses = filter(None, map(_normalize_address, config.servers))
+    servers = (NameServer(_LOOPBACK_BY_UNSPECIFIED_IP.get(ip, ip)) for ip in addresses)
     return tuple(dict.fromkeys(servers))[:_SERVERS_MAX]
+
+
+def _normalize_address(host: str) -> str:
+    """Return an address in its usual spelling, or "". glibc also reads ones like `127.1`."""
+    try:
+        return str(ip_address(host if ":" in host else socket.inet_aton(host)))
+    except (OSError, ValueError):
+        return ""

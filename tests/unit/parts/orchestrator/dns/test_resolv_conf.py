@@ -4,28 +4,38 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+import pytest
+
+from decube.containers.types import DnsConfig
 from decube.kit.clock import ManualClock
 from decube.parts.orchestrator.dns.resolv_conf import (
     NameServer,
     ResolvConfReloader,
-    parse_name_servers,
+    name_servers_of,
+    read_resolv_conf,
 )
 
 if TYPE_CHECKING:
     from pathlib import Path
 
 
-def test_lines_without_an_address_are_ignored() -> None:
-    text = """
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "latin-1"])
+def test_comments_and_lines_without_an_address_are_ignored(tmp_path: Path, encoding: str) -> None:
+    text = """nameserver 192.0.2.1# im Büro
     # nameserver 192.0.2.9
-    search example.com
-    nameserver 192.0.2.1  # the first
+    search old.example
+    search example.com. ; the office
     nameserver
-    nameserver 192.0.2
+    nameserver 192.0.2.256
     nameserver fe80::1%eth0
     nameserver 192.0.2.1
+    nameserver 127.1
     """
-    assert parse_name_servers(text) == (NameServer("192.0.2.1"), NameServer("fe80::1%eth0"))
+    (tmp_path / "resolv.conf").write_text(text, encoding)
+    config = read_resolv_conf(tmp_path / "resolv.conf")
+    assert config.searches == ("example.com",)
+    hosts = [server.host for server in name_servers_of(config)]
+    assert hosts == ["192.0.2.1", "fe80::1%eth0", "127.0.0.1"]
 
 
 async def test_a_changed_file_is_reloaded(tmp_path: Path) -> None:
@@ -43,5 +53,5 @@ async def test_a_changed_file_is_reloaded(tmp_path: Path) -> None:
 
 def test_an_unspecified_address_means_this_host() -> None:
     """Glibc accepts it, but the forwarder ignored the responses, which come from loopback."""
-    servers = parse_name_servers("nameserver 0.0.0.0\nnameserver ::\n")
+    servers = name_servers_of(DnsConfig(servers=("0.0.0.0", "::")))  # noqa: S104 - no bind
     assert [server.host for server in servers] == ["127.0.0.1", "::1"]

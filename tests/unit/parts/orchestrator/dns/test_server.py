@@ -5,8 +5,9 @@ from __future__ import annotations
 from decube.client.destination import Destination
 from decube.client.kubernetes.client import KubernetesClient
 from decube.client.kubernetes.kubeconfig import ClientConfig
+from decube.containers.types import DnsConfig
 from decube.kit.clock import ManualClock
-from decube.parts.orchestrator.dns.resolv_conf import NameServer, parse_name_servers
+from decube.parts.orchestrator.dns.resolv_conf import NameServer, name_servers_of
 from decube.parts.orchestrator.dns.server import ClusterDnsServer
 from decube.parts.orchestrator.node_state.problems import NodeProblemTracker
 from decube.parts.orchestrator.node_state.services import ServiceAndEndpointInformers
@@ -17,7 +18,7 @@ async def test_it_never_asks_itself() -> None:
     api = KubernetesClient(ClientConfig(Destination("", "127.0.0.1", 1, "", None, None), "", ""))
     objects = ServiceAndEndpointInformers(api)
     for own, text in (("10.96.0.10", "10.96.0.10"), ("fd00::a", "FD00:0::A")):
-        upstreams = parse_name_servers(f"nameserver {text}\nnameserver 192.0.2.1")
+        upstreams = name_servers_of(DnsConfig(servers=(text, "192.0.2.1")))
         server = ClusterDnsServer(
             objects,
             own,

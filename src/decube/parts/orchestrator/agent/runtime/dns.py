@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from decube.containers.types import DnsConfig
 from decube.parts.orchestrator.agent.references import PodConfigError
+from decube.parts.orchestrator.dns.resolv_conf import HOST_RESOLV_CONF, read_resolv_conf
 from decube.parts.orchestrator.model.metadata import namespace_of
 
 if TYPE_CHECKING:
@@ -18,8 +18,7 @@ if TYPE_CHECKING:
 
 _HOSTNAME_LENGTH_MAX: Final = 63
 _KERNEL_HOSTNAME_LENGTH_MAX: Final = 64
-_RESOLV_CONF: Final = Path("/etc/resolv.conf")
-_SYSTEMD_STUB: Final = "127.0.0.53"
+_SYSTEMD_STUBS: Final = frozenset({"127.0.0.53", "127.0.0.54"})
 _SYSTEMD_RESOLV_CONF: Final = Path("/run/systemd/resolve/resolv.conf")
 """The upstream servers of systemd-resolved, whose loopback stub pods cannot reach."""
 _HOSTS_FILE: Final = Path("/etc/hosts")
@@ -130,31 +129,20 @@ def _truncate_dns_config_to_limits(config: DnsConfig) -> DnsConfig:
 
 
 def host_dns_config(
-    file: Path = _RESOLV_CONF, systemd_file: Path = _SYSTEMD_RESOLV_CONF
+    file: Path = HOST_RESOLV_CONF, systemd_file: Path = _SYSTEMD_RESOLV_CONF
 ) -> DnsConfig:
     """Return the host's resolver configuration, bypassing the stub of systemd-resolved."""
-    config = _parse_resolv_conf(file)
-    if config.servers == (_SYSTEMD_STUB,) and systemd_file.exists():
-        return _parse_resolv_conf(systemd_file)
+    config = _read_or_empty(file)
+    if config.servers and _SYSTEMD_STUBS.issuperset(config.servers) and systemd_file.exists():
+        return _read_or_empty(systemd_file)
     return config
 
 
-def _parse_resolv_conf(file: Path) -> DnsConfig:
-    entries: dict[str, list[str]] = {"nameserver": [], "search": [], "options": []}
-    with suppress(OSError):
-        for line in file.read_text("utf-8", "replace").splitlines():
-            match line.partition("#")[0].split():
-                case ["search", *values]:
-                    entries["search"] = [name.removesuffix(".") for name in values if name != "."]
-                case ["nameserver", server, *_]:
-                    entries["nameserver"].append(server)
-                case ["options", *values]:
-                    entries["options"] += values
-    return DnsConfig(
-        servers=tuple(entries["nameserver"]),
-        searches=tuple(entries["search"]),
-        options=tuple(entries["options"]),
-    )
+def _read_or_empty(file: Path) -> DnsConfig:
+    try:
+        return read_resolv_conf(file)
+    except OSError:
+        return DnsConfig()
 
 
 def _format_resolver_option(option: PodDNSConfigOption) -> str:

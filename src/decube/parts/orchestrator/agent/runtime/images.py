@@ -3,16 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-import base64
-import binascii
-import re
-from fnmatch import fnmatchcase
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-import msgspec
-
-from decube.containers.image_names import DOCKER_HUB, REFERENCE, pull_failure_reason, repository_of
-from decube.containers.types import RegistryAuth
+from decube.containers.image_names import REFERENCE, pull_failure_reason
+from decube.containers.registries.docker_config import find_credentials
 from decube.kit.errors import DecubeError, Unavailable
 from decube.parts.orchestrator.agent.references import CACHE_REFRESH_S_MAX
 from decube.parts.orchestrator.agent.runtime.state import ContainerStartError
@@ -30,24 +24,6 @@ if TYPE_CHECKING:
 
 _BACKOFF_INITIAL_S, _BACKOFF_MAX_S = 10.0, 300.0
 _DOUBLINGS_MAX: Final = 5
-
-
-class _ImageRepository(NamedTuple):
-    """An image repository, or a pull Secret's pattern for one: a host glob and a path prefix."""
-
-    host: str
-    port: str
-    path: str
-
-    def matches(self, other: _ImageRepository) -> bool:
-        """Return whether this pattern matches a repository, like `URLsMatch`."""
-        patterns, labels = self.host.split("."), other.host.split(".")
-        return (
-            self.port == other.port
-            and other.path.startswith(self.path)
-            and len(patterns) == len(labels)
-            and all(map(fnmatchcase, labels, patterns))
-        )
 
 
 class _PullBackoff(NamedTuple):
@@ -136,7 +112,8 @@ class ImageManager:
             raise ContainerStartError(name, "ImagePullBackOff", message, remaining_s)
         self._events.record_pod_event(pod, "Pulling", f'Pulling image "{image}"', container=name)
         try:
-            await self._sources.puller.pull(image, await self._read_pull_credentials(pod, image))
+            credentials = find_credentials(await self.get_pull_secrets(pod), image)
+            await self._sources.puller.pull(image, credentials)
         except DecubeError as error:
             backoff_s = min(_BACKOFF_INITIAL_S * 2 ** min(failures, _DOUBLINGS_MAX), _BACKOFF_MAX_S)
             reason = pull_failure_reason(error.message)
@@ -149,14 +126,6 @@ class ImageManager:
         by_image.pop(image, None)
         message = f'Successfully pulled image "{image}"'
         self._events.record_pod_event(pod, "Pulled", message, container=name)
-
-    async def _read_pull_credentials(self, pod: Pod, image: str) -> list[RegistryAuth]:
-        """Return an image's credentials, the most specific first, like `BasicDockerKeyring`."""
-        secrets = await self.get_pull_secrets(pod)
-        keyring = [entry for data in secrets for entry in _parse_pull_secret(data)]
-        keyring.sort(key=lambda entry: entry[0], reverse=True)  # `*` sorts before any name.
-        repository = _parse_repository(repository_of(image))
-        return [auth for pattern, auth in keyring if pattern.matches(repository)]
 
     async def get_pull_secrets(self, pod: Pod) -> list[Mapping[str, str]]:
         """Return the pull Secrets' data, like `getPullSecretsForPod`. Raises `DecubeError`."""
@@ -182,44 +151,3 @@ class ImageManager:
                 if name not in cached:
                     raise
         return list(cached.values())
-
-
-def _parse_pull_secret(data: Mapping[str, str]) -> list[tuple[_ImageRepository, RegistryAuth]]:
-    """Return the credentials in the Docker configuration of a pull Secret, with their patterns."""
-    try:
-        if encoded := data.get(".dockerconfigjson"):
-            servers = msgspec.json.decode(base64.b64decode(encoded)).get("auths", {})
-        elif encoded := data.get(".dockercfg"):
-            servers = msgspec.json.decode(base64.b64decode(encoded))
-        else:
-            return []
-        entries = servers.items()
-    except (msgspec.DecodeError, binascii.Error, AttributeError):
-        return []
-    return [
-        (
-            _parse_docker_config_key(key),
-            RegistryAuth(
-                **{name: str(entry.get(name) or "") for name in ("username", "password", "auth")},
-                identity_token=str(entry.get("identitytoken") or ""),
-            ),
-        )
-        for key, entry in entries
-        if isinstance(entry, dict)
-    ]
-
-
-def _parse_docker_config_key(key: str) -> _ImageRepository:
-    """Parse an `auths` key such as `https://index.docker.io/v1/`, ignoring its API version."""
-    pattern = _parse_repository(re.sub(r"^https?://", "", key))
-    return pattern._replace(path=re.sub(r"^v[12](?:/|$)", "", pattern.path))
-
-
-def _parse_repository(name: str) -> _ImageRepository:
-    address, _, path = name.partition("/")
-    host, colon, port = address.rpartition(":")
-    if not colon or address.endswith("]"):
-        host, port = address, ""
-    if host.endswith(f".{DOCKER_HUB}"):
-        host = DOCKER_HUB
-    return _ImageRepository(host.strip("[]"), port, path)
