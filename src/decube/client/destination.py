@@ -10,6 +10,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
     from pathlib import Path
 
+    from decube.kit.net.proxies import Proxy
+
 
 class Destination(NamedTuple):
     """The connection settings of an HTTP client."""
@@ -28,8 +30,7 @@ class Destination(NamedTuple):
     """The TLS server name, if it differs from `host`."""
     failover: FailoverList | None = None
     """Equivalent servers that replace `host` and `port`, each certified for its own address."""
-    proxy: str = ""
-    """The URL of an HTTP proxy."""
+    proxy: Proxy | None = None
     connect_timeout_s: float = 10.0
 
 

@@ -12,10 +12,11 @@ from contextlib import ExitStack, asynccontextmanager, contextmanager, suppress
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from decube.client.http_connection import ConnectionPool, connect, proxy_headers
+from decube.client.http_connection import ConnectionPool, connect
 from decube.client.responses import decompress_body, failure_reason, unexpected_response
 from decube.client.tls import handshake_error
 from decube.kit.errors import Unavailable
+from decube.kit.http.async_connections import route_request
 from decube.kit.http.messages import MalformedMessage, encode_request_head, is_success
 from decube.kit.net.addresses import Address
 
@@ -24,7 +25,7 @@ if TYPE_CHECKING:
     from contextlib import AbstractContextManager
 
     from decube.client.destination import Destination, ServerAddress
-    from decube.client.http_connection import Connection, Streams
+    from decube.kit.http.async_connections import Connection, Streams
 
 _IDLE_CONNECTIONS_MAX: Final = 256
 _STREAM_OPEN_TIMEOUT_S: Final = 60.0
@@ -258,9 +259,8 @@ def encode_request(destination: Destination, request: Request, token: str = "") 
     target = destination.base + request.path
     headers = [("host", authority), ("user-agent", "decube")]
     if destination.proxy and destination.context is None:
-        # Plain HTTP needs no tunnel: the proxy forwards requests that have an absolute URL.
-        target = f"http://{authority}{target}"
-        headers += proxy_headers(destination.proxy)
+        target, for_proxy = route_request(authority, target, destination.proxy)
+        headers += for_proxy
     headers += [
         *request.headers,
         ("accept", request.accept),

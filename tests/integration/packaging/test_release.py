@@ -132,7 +132,7 @@ def test_the_server_runs_in_the_hardened_unit(machine: Machine, backend: str) ->
 def test_python_has_all_modules_time_zones_and_certificate_authorities(machine: Machine) -> None:
     script = """
 import importlib, pkgutil, ssl, zoneinfo
-import botocore.session, decube, lightkube, obstore
+import botocore.session, decube, obstore
 for module in pkgutil.walk_packages(decube.__path__, "decube."):
     if not module.name.endswith(("__main__", "pytest_plugin")):
         importlib.import_module(module.name)

@@ -50,7 +50,7 @@ NOT_RUN: Final[dict[str, dict[str, str]]] = {
     },
     "executors.md": {
         "apt-get install": "it installs packages",
-        "pip install": "it installs a package, and needs the reader's Kubernetes cluster",
+        "decube executor start --runtime kubernetes": "it needs the reader's Kubernetes cluster",
     },
     "jobs.md": {"decube jobs runs --state in_doubt": "its commands are alternatives for one run"},
     "nodes.md": {

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import os
 import socket
-import threading
 from typing import TYPE_CHECKING
 
 import pytest
@@ -15,7 +14,7 @@ from tests.support.store.snapshots import stream
 from decube.archives.location import s3
 from decube.archives.location.factory import open_location
 from decube.archives.location.protocol import IN_ARCHIVE_TIER
-from decube.kit.errors import Invalid, Unavailable
+from decube.kit.errors import Invalid, NotFound, Unavailable
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -85,7 +84,7 @@ def test_the_exit_does_not_wait_for_a_server_that_does_not_respond(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """A server stopped half a minute late, and the service manager killed it before."""
-    monkeypatch.setattr(s3, "IDLE_S_MAX", 5.0)
+    monkeypatch.setattr(s3, "IDLE_S_MAX", 3600.0)
     silent = socket.create_server(("127.0.0.1", 0))
     environment = {
         "AWS_ACCESS_KEY_ID": "a",
@@ -100,8 +99,10 @@ def test_the_exit_does_not_wait_for_a_server_that_does_not_respond(
         return connection
 
     # The runner waits for the threads of its loop.
-    with silent, asyncio.run(stop_during_a_request()):
-        assert "decube-network" in {thread.name for thread in threading.enumerate()}
+    with silent, asyncio.run(stop_during_a_request()) as connection:
+        connection.settimeout(30)
+        while connection.recv(4096):  # until the client has closed it
+            pass
 
 
 @pytest.mark.parametrize("page", ["<html><p>Welcome</p></html>", "<ListAllMyBucketsResult/>"])
@@ -179,3 +180,17 @@ async def test_only_the_last_part_of_a_key_marks_an_upload(
     abort, delete = server.requests
     assert abort.target == f"/backups/{key}?uploadId=x%2Fy"
     assert key in delete.target + delete.body.decode()
+
+
+@pytest.mark.parametrize("variables", [("HTTP_PROXY",), ("HTTP_PROXY", "HTTPS_PROXY")])
+async def test_obstore_reaches_loopback_without_the_proxy(
+    server: S3Faults, monkeypatch: pytest.MonkeyPatch, variables: tuple[str, ...]
+) -> None:
+    """Lists went to the server, and all other requests to the proxy."""
+    server.rule = lambda _: error("404 Not Found", "NoSuchKey")
+    for name in variables:
+        monkeypatch.setenv(name, server.url)
+    monkeypatch.setenv("NO_PROXY", "none.test")
+    with pytest.raises(NotFound):
+        await open_location("s3://backups", os.environ).read("a", 0, 1)
+    assert server.requests[0].target == "/backups/a", "a proxy would get the whole URL"

@@ -10,12 +10,14 @@ from typing import TYPE_CHECKING
 import pytest
 
 from decube.client.destination import Destination
-from decube.client.http_connection import Connection, ConnectionPool, connect
+from decube.client.http_connection import ConnectionPool, connect
 from decube.kit.clock import ManualClock
 from decube.kit.http.messages import MalformedMessage
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
+
+    from decube.kit.http.async_connections import Connection
 
 OK = b"HTTP/1.1 200 OK\r\n"
 SIZED = b"content-length: 3\r\n\r\nabc"

@@ -183,6 +183,8 @@ KEY_TESTS = {
     "test_a_cluster_is_shown_once_with_its_members_also_after_a_failure",
     "api.rest.max_body_bytes": LIMITS_OF_REST,
     "api.rest.max_connections": LIMITS_OF_REST,
+    "jobs.notifications.use_proxy": "unit/parts/jobs/notifications/test_settings.py::"
+    "test_webhooks_use_the_proxy_only_on_request",
     "api.rest.idle_timeout": f"{SETTINGS}::test_an_idle_connection_to_rest_is_closed",
     "api.rest.timeout": LIMITS_OF_REST,
     "api.grpc.enabled": f"{SETTINGS}::test_a_disabled_api_is_not_served",

@@ -36,7 +36,7 @@ from decube.kit.errors import (
 from decube.kit.tasks import cancel_and_wait
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+    from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
     from typing import Self
 
     from obstore import Bytes
@@ -79,16 +79,15 @@ class RequestLimits(NamedTuple):
     idle_s_max: float | None = None
     retries_max: int = RETRIES_MAX
 
-    def options(self, *, plain_text: bool) -> dict[str, Any]:
+    def options(self, client_options: Mapping[str, object]) -> dict[str, Any]:
         """Return the limits as keyword arguments of an obstore bucket."""
         client: dict[str, Any] = {
+            **client_options,
             "connect_timeout": timedelta(seconds=CONNECT_S_MAX),
             "timeout": timedelta(seconds=self.request_s_max),
         }
         if self.idle_s_max is not None:
             client["read_timeout"] = timedelta(seconds=self.idle_s_max)
-        if plain_text:
-            client["allow_http"] = True
         retries = {
             "max_retries": self.retries_max,
             "retry_timeout": timedelta(seconds=self.retry_s_max),

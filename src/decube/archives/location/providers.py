@@ -7,9 +7,11 @@ credentials file, and the rule for the cloud's metadata service.
 
 from __future__ import annotations
 
+from contextlib import suppress
 from datetime import timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
+from urllib.parse import urlsplit
 
 from decube.archives.location import bucket as limits
 from decube.archives.location.bucket import BucketLocation, BucketOpeners
@@ -18,6 +20,7 @@ from decube.archives.location.s3 import S3Location, S3Requests
 from decube.archives.location.s3_endpoint import ENDPOINT_VARIABLES, s3_endpoint
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Invalid
+from decube.kit.net.proxies import is_exempt, proxy_variable
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -27,12 +30,17 @@ if TYPE_CHECKING:
     from decube.archives.location.bucket import Bucket, RequestLimits
     from decube.archives.location.credentials import AwsKeys
 
-_ENDPOINTS: Final = (
-    *ENDPOINT_VARIABLES,
-    "GOOGLE_BASE_URL",
-    "AZURE_STORAGE_ENDPOINT",
-    "AZURE_ENDPOINT",
-)
+_OTHER_ENDPOINTS: Final = {
+    "gs": ("GOOGLE_BASE_URL",),
+    "az": ("AZURE_STORAGE_ENDPOINT", "AZURE_ENDPOINT"),
+}
+_ENDPOINTS: Final = (*ENDPOINT_VARIABLES, *_OTHER_ENDPOINTS["gs"], *_OTHER_ENDPOINTS["az"])
+_OWN_PROXY_VARIABLES: Final = {
+    "s3": "AWS_PROXY_URL",
+    "gs": "GOOGLE_PROXY_URL",
+    "az": "AZURE_PROXY_URL",
+}
+_METADATA_SERVICES: Final = "169.254.0.0/16,fd00:ec2::/32,metadata.google.internal,127.0.0.0/8"
 # Where S3's own requests would be wrong: other endpoints, other headers.
 _ONLY_OBSTORE: Final = ("AWS_S3_EXPRESS", "AWS_REQUEST_PAYER", "AWS_SKIP_SIGNATURE")
 # obstore asks again five minutes before the end.
@@ -69,13 +77,11 @@ def open_bucket(
     keys = aws_keys_loader(environment) if scheme == "s3" else None
     if scheme == "s3":
         options |= _s3_options(bucket, environment, keys)
-    plain_text = any(environment.get(name, "").startswith("http://") for name in _ENDPOINTS)
+    client_options = _client_options(scheme, bucket, environment)
 
     def open_with(request_limits: RequestLimits) -> Bucket:
         try:
-            opened: Bucket = kind(
-                bucket, **options, **request_limits.options(plain_text=plain_text)
-            )
+            opened: Bucket = kind(bucket, **options, **request_limits.options(client_options))
         except (BaseError, ValueError) as error:
             reason = str(error).partition("\n")[0]
             raise Invalid(f"cannot use the location {url}: {reason}", field="location") from error
@@ -89,6 +95,33 @@ def open_bucket(
         return BucketLocation(url, buckets, auth_error)
     requests = S3Requests(endpoint.bucket_url(bucket), endpoint.region, keys)
     return S3Location(url, buckets, requests, prefix)
+
+
+def _client_options(scheme: str, bucket: str, environment: Mapping[str, str]) -> dict[str, object]:
+    """Return the options of obstore's HTTP client that depend on the endpoint."""
+    options: dict[str, object] = {}
+    if any(environment.get(name, "").startswith("http://") for name in _ENDPOINTS):
+        options["allow_http"] = True
+    if scheme == "s3":
+        url = s3_endpoint(bucket, environment).url
+    else:
+        url = next(filter(None, map(environment.get, _OTHER_ENDPOINTS[scheme])), "")
+    with suppress(ValueError):  # obstore reports an invalid endpoint
+        if is_exempt(url, environment) and not environment.get(_OWN_PROXY_VARIABLES[scheme]):
+            options |= _bypass_options(urlsplit(url).hostname or "", environment)
+    return options
+
+
+def _bypass_options(host: str, environment: Mapping[str, str]) -> dict[str, str]:
+    """Make obstore reach a host directly: it would proxy loopback, and reads `NO_PROXY` otherwise.
+
+    It takes exceptions only with one proxy for all requests, also those for credentials.
+    """
+    if proxy := proxy_variable(environment, "https_proxy"):
+        exceptions = f"{host},{_METADATA_SERVICES},{proxy_variable(environment, 'no_proxy')}"
+        return {"proxy_url": proxy, "proxy_excludes": exceptions}
+    proxy = proxy_variable(environment, "http_proxy")
+    return {"proxy_url": proxy, "proxy_excludes": "*,0.0.0.0/0,::/0"}
 
 
 def _s3_options(

@@ -24,16 +24,15 @@ from decube.kit.backoff import Backoff
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Unavailable
 from decube.kit.http.messages import is_success
-from decube.kit.tasks import run_in_network_thread
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Mapping, Sequence
-    from http.client import HTTPResponse
+    from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
     from typing import TypeVar
     from xml.etree import ElementTree as ET
 
     from decube.archives.location.bucket import BucketOpeners
     from decube.archives.location.credentials import AwsKeys
+    from decube.kit.http.outgoing import OutgoingResponse
 
     Result = TypeVar("Result")
 
@@ -93,29 +92,29 @@ class S3Location(BucketLocation):
     async def _list_incomplete_uploads(self, prefix: str) -> Sequence[ListedObject]:
         full_prefix = f"{self._prefix}{prefix}/"
         try:
-            return await self._send_in_thread(partial(self._requests.uploads, full_prefix))
+            return await self._send_in_slot(partial(self._requests.uploads, full_prefix))
         except (S3ResponseError, OSError):
             return []  # not every server has this request, and not all keys may use it
 
     async def _abort_upload(self, key: str, upload_id: str) -> None:
         try:
-            await self._send_in_thread(
+            await self._send_in_slot(
                 partial(self._requests.abort, f"{self._prefix}{key}", upload_id)
             )
         except (S3ResponseError, OSError) as error:
             _log.info("parts of an upload stay", location=self.url, key=key, error=str(error))
 
     async def _send_with_retries(
-        self, verb: str, prefix: str, call: Callable[[str], Result]
+        self, verb: str, prefix: str, call: Callable[[str], Awaitable[Result]]
     ) -> Result:
-        """Send a request in a thread, and retry it after a 5xx or 429 response."""
+        """Send a request, and retry it after a 5xx or 429 response."""
         backoff = Backoff()
         full_prefix = f"{self._prefix}{prefix}/"
         try:
             async with asyncio.timeout(CALL_S_MAX):
                 while True:
                     try:
-                        return await self._send_in_thread(partial(call, full_prefix))
+                        return await self._send_in_slot(partial(call, full_prefix))
                     except S3ResponseError as error:
                         is_temporary = error.status >= _SERVER_ERROR
                         if not (is_temporary or error.status == _TOO_MANY_REQUESTS) or (
@@ -129,10 +128,10 @@ class S3Location(BucketLocation):
         except TimeoutError as error:
             raise Unavailable(f"cannot {verb} {self.url}/{prefix}: it does not end") from error
 
-    async def _send_in_thread(self, request: Callable[[], Result]) -> Result:
+    async def _send_in_slot(self, request: Callable[[], Awaitable[Result]]) -> Result:
         async with self._slots:
             try:
-                return await run_in_network_thread(request)
+                return await request()
             except ValueError:
                 # Without the cause, whose text can contain a token.
                 raise OSError("the URL or a header of the request is malformed") from None
@@ -164,47 +163,46 @@ class ListedObject(NamedTuple):
 
 
 class S3Requests:
-    """Blocking, signed requests to one bucket. They raise `S3ResponseError` and `OSError`."""
+    """Signed requests to one bucket. They raise `S3ResponseError` and `OSError`."""
 
     def __init__(self, bucket_url: str, region: str, keys: Callable[[], AwsKeys]) -> None:
         self._bucket_url = bucket_url
         self._region = region
         self._keys = keys
 
-    def objects(self, prefix: str) -> list[ListedObject]:
+    async def objects(self, prefix: str) -> list[ListedObject]:
         """List all objects below a prefix."""
         return [
-            _parse_listed_object(entry, "LastModified")
-            for page in self._iter_list_pages({"prefix": prefix})
-            for entry in page.iterfind("{*}Contents")
+            listed
+            async for page in self._iter_list_pages({"prefix": prefix})
+            for listed in await asyncio.to_thread(_parse_entries, page, "Contents", "LastModified")
         ]
 
-    def folders(self, prefix: str) -> list[str]:
+    async def folders(self, prefix: str) -> list[str]:
         """List the common prefixes directly below a prefix."""
         return [
             _xml_child_text(entry, "Prefix")
-            for page in self._iter_list_pages({"prefix": prefix, "delimiter": "/"})
+            async for page in self._iter_list_pages({"prefix": prefix, "delimiter": "/"})
             for entry in page.iterfind("{*}CommonPrefixes")
         ]
 
-    def uploads(self, prefix: str) -> list[ListedObject]:
+    async def uploads(self, prefix: str) -> list[ListedObject]:
         """List the first thousand uploads below a prefix that are not completed."""
-        body = self._send_request("GET", "", {"uploads": "", "prefix": prefix})
-        return [
-            _parse_listed_object(entry, "Initiated")
-            for entry in _parse_xml_response(body).iterfind("{*}Upload")
-        ]
+        page = await self._get_document({"uploads": "", "prefix": prefix})
+        return await asyncio.to_thread(_parse_entries, page, "Upload", "Initiated")
 
-    def abort(self, key: str, upload_id: str) -> None:
+    async def abort(self, key: str, upload_id: str) -> None:
         """Abort a multipart upload, which deletes its parts."""
-        self._send_request("DELETE", key, {"uploadId": upload_id})
+        await self._send_request("DELETE", key, {"uploadId": upload_id})
 
-    def _iter_list_pages(self, query: Mapping[str, str]) -> Iterator[ET.Element]:
+    async def _get_document(self, query: Mapping[str, str]) -> ET.Element:
+        content = await self._send_request("GET", "", query)
+        return await asyncio.to_thread(_parse_xml_response, content)
+
+    async def _iter_list_pages(self, query: Mapping[str, str]) -> AsyncIterator[ET.Element]:
         cursor: dict[str, str] = {}
         while True:
-            page = _parse_xml_response(
-                self._send_request("GET", "", {"list-type": "2", **query, **cursor})
-            )
+            page = await self._get_document({"list-type": "2", **query, **cursor})
             is_truncated = _xml_child_text(page, "IsTruncated")
             # Servers name the root differently. Another document must not pass for an empty list.
             if not is_truncated and "ListBucket" not in page.tag:
@@ -224,25 +222,25 @@ class S3Requests:
             if cursor == previous:
                 raise S3ResponseError(200, "EndlessList")
 
-    def _send_request(self, method: str, key: str, query: Mapping[str, str]) -> bytes:
+    async def _send_request(self, method: str, key: str, query: Mapping[str, str]) -> bytes:
         """Send a request. Redirects lead to another region, for which the signature is wrong."""
-        from decube.kit.http.urls import open_url  # noqa: PLC0415 - see above
+        from decube.kit.http.outgoing import send_request  # noqa: PLC0415 - see above
 
         url = f"{self._bucket_url}/{quote(key, safe='/~')}"
         parameters = "&".join(
             f"{quote(name, safe='~')}={quote(value, safe='~')}"
             for name, value in sorted(query.items())
         )
-        headers = self._signed_headers(method, url, parameters)
-        with open_url(
-            f"{url}?{parameters}", method=method, headers=headers, timeout_s=IDLE_S_MAX
-        ) as response:
-            if not is_success(response.status):
-                raise _parse_error_response(response)
-            content = response.read(RESPONSE_BYTES_MAX)
-            if response.length:
-                raise ConnectionError("the response of the server is not complete")
-            return content
+        response = await send_request(
+            method,
+            f"{url}?{parameters}",
+            headers=await asyncio.to_thread(self._signed_headers, method, url, parameters),
+            timeout_s=IDLE_S_MAX,
+            bytes_max=RESPONSE_BYTES_MAX,
+        )
+        if not is_success(response.status):
+            raise _parse_error_response(response)
+        return response.body
 
     def _signed_headers(self, method: str, url: str, parameters: str) -> dict[str, str]:
         """Return the headers of a request without a body, signed with AWS Signature Version 4."""
@@ -284,15 +282,18 @@ def _parse_xml_response(content: bytes) -> ET.Element:
     return root
 
 
-def _parse_listed_object(element: ET.Element, time_name: str) -> ListedObject:
-    """Parse one entry of an S3 listing; `time_name` is the XML element with its timestamp."""
+def _parse_entries(page: ET.Element, name: str, time_name: str) -> list[ListedObject]:
+    """Parse the entries of an S3 listing; `time_name` is the XML element with their timestamp."""
     try:
-        return ListedObject(
-            _xml_child_text(element, "Key"),
-            int(_xml_child_text(element, "Size") or 0),
-            datetime.fromisoformat(_xml_child_text(element, time_name)),
-            _xml_child_text(element, "UploadId"),
-        )
+        return [
+            ListedObject(
+                _xml_child_text(entry, "Key"),
+                int(_xml_child_text(entry, "Size") or 0),
+                datetime.fromisoformat(_xml_child_text(entry, time_name)),
+                _xml_child_text(entry, "UploadId"),
+            )
+            for entry in page.iterfind(f"{{*}}{name}")
+        ]
     except ValueError as error:
         raise S3ResponseError(200, "NotXml") from error
 
@@ -301,12 +302,12 @@ def _xml_child_text(element: ET.Element, name: str) -> str:
     return element.findtext(f"{{*}}{name}") or ""
 
 
-def _parse_error_response(response: HTTPResponse) -> S3ResponseError:
+def _parse_error_response(response: OutgoingResponse) -> S3ResponseError:
     from xml.etree import ElementTree as ET  # noqa: PLC0415 - see above
 
     region = response.headers.get("x-amz-bucket-region", "")
     try:
-        root = ET.fromstring(response.read(RESPONSE_BYTES_MAX))  # noqa: S314 - as above
+        root = ET.fromstring(response.body)  # noqa: S314 - as above
     except ET.ParseError:
         return S3ResponseError(response.status, "", region)
     return S3ResponseError(

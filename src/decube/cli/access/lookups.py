@@ -52,13 +52,16 @@ def warn_about_kubeconfig(server: Server) -> None:
 
     if not (paths := kubeconfigs_from_environment(server)):
         return
-    from decube.client.kubernetes.kubeconfig import load_merged_client_config
+    from decube.client.kubernetes.kubeconfig import load_client_config
 
     try:
-        config = load_merged_client_config(paths)
+        config = load_client_config(paths, purpose="command")
         if config.token and config.token == server.client().token:
             return
-        user = _run(config, _read_user_name, _REVIEW_TIMEOUT_S)
+        if config.credentials and config.credentials.runs_program:  # which could open a browser
+            user = "the user of a credential plugin"
+        else:
+            user = _run(config, _read_user_name, _REVIEW_TIMEOUT_S)
         if user == ADMINISTRATOR and _is_owner_of_cluster(server, paths):
             return
         effect = f"there you are {escape_controls(user)} at {config.destination.address}"

@@ -69,15 +69,10 @@ class Connection(NamedTuple):
 
 def find_client_config(server: ServerSelector, kubeconfig: Path | None = None) -> "ClientConfig":
     """Return the address of the Kubernetes API, and the credentials. Raises `DecubeError`."""
-    from decube.client.kubernetes.kubeconfig import (
-        load_client_config,
-        load_merged_client_config,
-    )
+    from decube.client.kubernetes.kubeconfig import load_client_config
 
-    if kubeconfig is not None:
-        return load_client_config(kubeconfig)
-    if paths := kubeconfigs_from_environment(server):
-        return load_merged_client_config(paths)
+    if files := kubeconfig or kubeconfigs_from_environment(server):
+        return load_client_config(files, purpose="command")
     connection = connect(server)
     if connection.owner_file is not None:
         return load_client_config(connection.owner_file)

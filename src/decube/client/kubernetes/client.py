@@ -21,9 +21,9 @@ if TYPE_CHECKING:
     import builtins
     from collections.abc import AsyncGenerator, AsyncIterator, Mapping
 
-    from decube.client.http_connection import Streams
     from decube.client.kubernetes.kubeconfig import ClientConfig
     from decube.client.kubernetes.resource import TypedResource
+    from decube.kit.http.async_connections import Streams
 
 ObjectT = TypeVar("ObjectT")
 WatchEvents = list[tuple[str, ObjectT]]
@@ -43,9 +43,9 @@ class KubernetesClient:
         self, config: ClientConfig, *, timeout_s: float = 30.0, repeats_writes: bool = True
     ) -> None:
         self._http = HttpClient(config.destination, repeats_writes=repeats_writes)
-        self._token = config.token
-        self._fetch_authorization = config.authorization
-        self._authorization: str | None = None
+        self._credentials = config.credentials
+        self._token = "" if config.credentials else config.token
+        self._headers = config.headers
         self._timeout_s = timeout_s
 
     def with_timeout(self, timeout_s: float) -> KubernetesClient:
@@ -185,9 +185,10 @@ class KubernetesClient:
     async def send(self, request: Request) -> Response:
         """Send a request with the client's credentials, and return the raw response."""
         send = partial(self._http.send, token=self._token, timeout_s=self._timeout_s)
-        response = await send(await self._add_auth_header(request))
-        if self._drop_rejected_credentials(response):
-            response = await send(await self._add_auth_header(request))
+        sent = await self._add_credentials(request)
+        response = await send(sent)
+        if self._drop_rejected_credentials(sent, response):
+            response = await send(await self._add_credentials(request))
         return response
 
     @asynccontextmanager
@@ -196,11 +197,12 @@ class KubernetesClient:
     ) -> AsyncGenerator[tuple[Response, AsyncIterator[bytes]]]:
         """Open a streaming response with the client's credentials, such as a watch or a log."""
         stream = partial(self._http.stream_bytes, token=self._token, idle_timeout_s=idle_timeout_s)
-        async with stream(await self._add_auth_header(request)) as (response, chunks):
-            if not self._drop_rejected_credentials(response):
+        sent = await self._add_credentials(request)
+        async with stream(sent) as (response, chunks):
+            if not self._drop_rejected_credentials(sent, response):
                 yield response, chunks
                 return
-        async with stream(await self._add_auth_header(request)) as retried:
+        async with stream(await self._add_credentials(request)) as retried:
             yield retried
 
     @asynccontextmanager
@@ -208,11 +210,12 @@ class KubernetesClient:
         """Switch a new connection to another protocol, as `exec` and port forwarding do."""
         upgrade = partial(self._http.upgrade, token=self._token, timeout_s=self._timeout_s)
         for _ in range(2):
-            async with upgrade(await self._add_auth_header(request)) as (response, streams):
+            sent = await self._add_credentials(request)
+            async with upgrade(sent) as (response, streams):
                 if streams is not None:
                     yield streams
                     return
-            if not self._drop_rejected_credentials(response):
+            if not self._drop_rejected_credentials(sent, response):
                 break
         raise error_from_response(response.status, response.body)
 
@@ -220,19 +223,19 @@ class KubernetesClient:
         """Close the idle connections."""
         self._http.close()
 
-    async def _add_auth_header(self, request: Request) -> Request:
-        """Add the `Authorization` header of the credential provider, if there is one."""
-        if self._fetch_authorization is None:
+    async def _add_credentials(self, request: Request) -> Request:
+        """Add the headers of impersonation, and the `Authorization` of the credential source."""
+        if self._headers:
+            request = request._replace(headers=(*request.headers, *self._headers))
+        if self._credentials is None:
             return request
-        if self._authorization is None:
-            self._authorization = await self._fetch_authorization()
-        return request._replace(authorization=self._authorization)
+        return request._replace(authorization=await self._credentials.authorization())
 
-    def _drop_rejected_credentials(self, response: Response) -> bool:
-        """Forget the provider's credentials after a 401, and return whether to retry."""
-        if self._fetch_authorization is None or response.status != HTTPStatus.UNAUTHORIZED:
+    def _drop_rejected_credentials(self, sent: Request, response: Response) -> bool:
+        """Forget the source's credentials after a 401, and return whether to retry."""
+        if self._credentials is None or response.status != HTTPStatus.UNAUTHORIZED:
             return False
-        self._authorization = None
+        self._credentials.invalidate(sent.authorization)
         return True
 
 

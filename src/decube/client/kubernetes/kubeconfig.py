@@ -1,34 +1,40 @@
-"""Loads a kubeconfig: the server, its CA, and the user's credentials.
+"""Loads a kubeconfig like client-go's `clientcmd`: the server, its CA, and the user's credentials.
 
-`exec` and `auth-provider` credential plugins are not supported, apart from DeCube's own for
-failover, whose servers and credentials are used directly. Nor are impersonation and `proxy-url`.
+What applies depends on the purpose:
+
+| purpose | proxy | credential plugins and impersonation |
+|---|---|---|
+| `component`, such as an agent | none: its variables are for registries | rejected |
+| `command` | as in kubectl, but DeCube's own clusters ignore the variables | as in kubectl |
+| `executor` | as in kubectl, and `ALL_PROXY` | as in kubectl, without a terminal |
+
+DeCube's own plugin for failover is never run: its servers and credentials are used directly.
 """
 
 from __future__ import annotations
 
 import os
 import ssl
-from contextlib import contextmanager
-from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
-from urllib.parse import urlsplit
+from typing import TYPE_CHECKING, Literal, NamedTuple
+from urllib.parse import quote, urlsplit
 
 import msgspec
 
 from decube.client.destination import Destination, FailoverList, ServerAddress
+from decube.client.kubernetes.credentials import BasicCredentials, TokenFile, validate_token
+from decube.client.kubernetes.kubeconfig_entries import Context, Entry, open_context
 from decube.kit.crypto.pem import load_pem_pair
 from decube.kit.crypto.trust import client_context
-from decube.kit.documents.go_base64 import decode_base64
-from decube.kit.errors import Invalid, system_reason
+from decube.kit.errors import Invalid
 from decube.kit.net.addresses import Address, parse_address
-from decube.kit.text import expand_home, read_text
+from decube.kit.net.proxies import Proxy, parse_proxy, proxy_url_for, proxy_variable
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+    from pathlib import Path
 
-    from decube.client.kubernetes.failover import RelayConfig
+    from decube.client.kubernetes.credentials import CredentialSource
 
-_CREDENTIAL_PLUGINS: Final = ("exec", "auth-provider")
+Purpose = Literal["component", "command", "executor"]
 
 
 class ClientConfig(NamedTuple):
@@ -37,48 +43,42 @@ class ClientConfig(NamedTuple):
     destination: Destination
     token: str
     namespace: str
-    authorization: Callable[[], Awaitable[str]] | None = None
-    """Fetches an `Authorization` header instead of `token`: at first, and after each 401."""
+    credentials: CredentialSource | None = None
+    """Replaces `token`, which then is at most the one of the start."""
+    headers: tuple[tuple[str, str], ...] = ()
+    """For impersonation."""
 
 
-def load_client_config(file: Path, context: str = "") -> ClientConfig:
-    """Load a context of a kubeconfig, by default the current one. Raises `Invalid`."""
-    return _MergedKubeconfig(str(file), [(file, _read_kubeconfig(file))]).client_config(context)
+def load_client_config(
+    files: Path | str, context: str = "", *, purpose: Purpose = "component"
+) -> ClientConfig:
+    """Load a context of a kubeconfig, by default the current one. Raises `Invalid`.
+
+    A string lists files like `KUBECONFIG`, and the empty one means the pod's service account.
+    """
+    with open_context(files, context) as written:
+        found, failover = _without_relay(written)
+        if purpose == "executor":
+            found = found._replace(user=found.user._replace(tries_working_directory=True))
+        if purpose == "component":
+            _reject_plugins_and_impersonation(found.user)
+        destination = _destination(found, purpose)._replace(failover=failover)
+        token, source = "", None
+        if _may_send_credentials(destination):
+            token, source = _credentials(found, destination.context, purpose)
+        return ClientConfig(destination, token, found.namespace, source, _impersonation(found.user))
 
 
 def read_client_certificate(file: Path) -> tuple[bytes, bytes]:
     """Return the current user's certificate and key, empty if there are none. Raises `Invalid`."""
-    return _MergedKubeconfig(str(file), [(file, _read_kubeconfig(file))]).client_certificate()
+    with open_context(file) as found:
+        return _client_certificate(found.user)
 
 
 def read_cluster(file: Path) -> tuple[str, bytes]:
     """Return the URL of the current cluster, and its CA in PEM. Raises `Invalid`."""
-    return _MergedKubeconfig(str(file), [(file, _read_kubeconfig(file))]).cluster()
-
-
-def load_merged_client_config(paths: str) -> ClientConfig:
-    """Load the current context from the files listed in `KUBECONFIG`. Raises `Invalid`.
-
-    As in kubectl, missing files are skipped, and the first file to define a name wins.
-    """
-    files = [expand_home(Path(name)) for name in paths.split(os.pathsep) if name]
-    contents = [(file, _read_kubeconfig(file)) for file in files if os.access(file, os.F_OK)]
-    if not contents:
-        raise Invalid(
-            f"KUBECONFIG names no file that this user can read: {paths}",
-            field="kubeconfig",
-            hint="unset it to use the DeCube server, or run `decube kubeconfig`",
-        )
-    return _MergedKubeconfig(f"KUBECONFIG={paths}", contents).client_config("")
-
-
-def may_send_credentials(destination: Destination) -> bool:
-    """Return whether a kubeconfig's token would be encrypted, or stay on this machine.
-
-    Otherwise it is omitted, as by kubectl: `kubectl proxy` needs none.
-    """
-    is_local = Address(destination.host, 0).is_loopback and not destination.proxy
-    return destination.context is not None or is_local
+    with open_context(file) as found:
+        return found.cluster.text("server"), found.cluster.pem("certificate-authority")
 
 
 def has_ca(file: Path, ca: str) -> bool:
@@ -89,146 +89,132 @@ def has_ca(file: Path, ca: str) -> bool:
         return False
 
 
-def _read_kubeconfig(file: Path) -> Mapping[str, Any]:
-    try:
-        document = _parse_json_or_yaml(read_text(file))
-    except OSError as error:
-        raise Invalid(f"cannot read {file}: {system_reason(error)}", field="kubeconfig") from error
-    except ValueError as error:
-        raise Invalid(f"{file} is not YAML: {error}", field="kubeconfig") from error
-    if document is not None and not isinstance(document, dict):
-        raise Invalid(f"{file} is not a kubeconfig", field="kubeconfig")
-    return document or {}
-
-
-def _parse_json_or_yaml(text: str) -> object:
-    """DeCube's own files are JSON, which saves a command the import of the YAML parser."""
-    try:
-        return msgspec.json.decode(text)
-    except (msgspec.DecodeError, RecursionError):
-        from decube.kit.documents.yaml_reader import parse_document  # noqa: PLC0415
-
-        return parse_document(text, repeated=[])
-
-
-class _Entry(NamedTuple):
-    """A cluster, user or context, and the directory to which its file names are relative."""
-
-    fields: Mapping[str, Any]
-    directory: Path
-
-    def file(self, field: str) -> Path:
-        return self.directory / expand_home(Path(self.fields[field]))
-
-
-class _MergedKubeconfig:
-    """One or more merged kubeconfig files. `title` names them in errors."""
-
-    def __init__(self, title: str, contents: Sequence[tuple[Path, Mapping[str, Any]]]) -> None:
-        self._title = title
-        self._contents = contents
-
-    def client_config(self, context: str) -> ClientConfig:
-        with self._translate_errors():
-            return self._build_client_config(self._find_context(context).fields)
-
-    def client_certificate(self) -> tuple[bytes, bytes]:
-        with self._translate_errors():
-            return _client_certificate(self._current_user(self._find_context("").fields))
-
-    @contextmanager
-    def _translate_errors(self) -> Iterator[None]:
-        try:
-            yield
-        except ssl.SSLError as error:
-            raise self._invalid(f"a certificate or key is not valid: {error}") from error
-        except OSError as error:
-            raise self._invalid(f"cannot read {error.filename}: {system_reason(error)}") from error
-        except (ValueError, TypeError, AttributeError) as error:
-            raise self._invalid(str(error)) from error
-
-    def cluster(self) -> tuple[str, bytes]:
-        with self._translate_errors():
-            cluster = self._entry("cluster", self._find_context("").fields.get("cluster", ""))
-            return str(cluster.fields.get("server", "")), _pem(cluster, "certificate-authority")
-
-    def _build_client_config(self, context: Mapping[str, Any]) -> ClientConfig:
-        cluster = self._entry("cluster", context.get("cluster", ""))
-        user = self._current_user(context)
-        if user.fields.get("as"):  # Ignoring it would act with more permissions than intended.
-            raise self._invalid("its user impersonates another one with `as`: use kubectl")
-        failover = None
-        if relay := _relay_of(user):
-            servers = map(parse_address, relay.servers)
-            failover = FailoverList(ServerAddress(server.host, server.port) for server in servers)
-            cluster = cluster._replace(
-                fields={**cluster.fields, "server": f"https://{relay.servers[0]}"}
-            )
-            user = user._replace(fields=relay.user_fields)
-        for plugin in _CREDENTIAL_PLUGINS:
-            if user.fields.get(plugin):
-                raise self._invalid(f"its user needs the program of `{plugin}`: use kubectl")
-        address = str(cluster.fields.get("server", ""))
-        url = urlsplit(address)
-        if url.scheme not in ("http", "https") or not url.hostname:
-            raise self._invalid(f'its server "{address}" is not a URL')
-        tls = _create_tls_context(cluster, user) if url.scheme == "https" else None
-        name = cluster.fields.get("tls-server-name") if tls else None
-        base = url.path.rstrip("/")
-        destination = Destination(
-            address, url.hostname, url.port, base, tls, None, name or None, failover
-        )
-        token = str(user.fields.get("token") or "")
-        if not token and user.fields.get("tokenFile"):
-            token = read_text(user.file("tokenFile")).strip()
-        token = token if may_send_credentials(destination) else ""
-        return ClientConfig(destination, token, str(context.get("namespace") or "default"))
-
-    def _current_user(self, context: Mapping[str, Any]) -> _Entry:
-        return self._entry("user", context["user"]) if context.get("user") else _Entry({}, Path())
-
-    def _find_context(self, name: str) -> _Entry:
-        current = (content.get("current-context") for _, content in self._contents)
-        name = name or str(next(filter(None, current), ""))
-        if not name:
-            raise self._invalid("it has no current context: choose one")
-        return self._entry("context", name)
-
-    def _entry(self, kind: str, name: str) -> _Entry:
-        for file, content in self._contents:
-            for entry in content.get(f"{kind}s") or ():
-                if entry.get("name") == name:
-                    return _Entry(entry.get(kind) or {}, file.parent)
-        raise self._invalid(f'it has no {kind} "{name}"')
-
-    def _invalid(self, reason: str) -> Invalid:
-        return Invalid(f"{self._title} cannot be used: {reason}", field="kubeconfig")
-
-
-def _relay_of(user: _Entry) -> RelayConfig | None:
-    if not user.fields.get("exec"):
-        return None
+def _without_relay(found: Context) -> tuple[Context, FailoverList | None]:
+    """Replace DeCube's own plugin with its servers and credentials."""
+    if not found.user.fields.get("exec"):
+        return found, None
     from decube.client.kubernetes.failover import find_relay_config  # noqa: PLC0415 - slow
 
-    return find_relay_config(user.fields)
+    if (relay := find_relay_config(found.user.fields)) is None:
+        return found, None
+    servers = [
+        ServerAddress(server.host, server.port) for server in map(parse_address, relay.servers)
+    ]
+    cluster = {**found.cluster.fields, "server": f"https://{relay.servers[0]}"}
+    user = {**found.user.fields, "exec": None, **relay.user_fields}
+    direct = found._replace(
+        cluster=found.cluster._replace(fields=cluster), user=found.user._replace(fields=user)
+    )
+    return direct, FailoverList(servers)
 
 
-def _create_tls_context(cluster: _Entry, user: _Entry) -> ssl.SSLContext:
-    ca = _pem(cluster, "certificate-authority")
+def _reject_plugins_and_impersonation(user: Entry) -> None:
+    for field in ("exec", "auth-provider", "as"):
+        if user.fields.get(field):
+            raise ValueError(f"its user has `{field}`, but needs a certificate or a token here")
+
+
+def _destination(found: Context, purpose: Purpose) -> Destination:
+    server = found.cluster.text("server").strip()
+    address = server if "://" in server else f"http://{server}"  # as in kubectl
+    url = urlsplit(address)
+    if url.scheme not in ("http", "https") or not url.hostname or not server.isprintable():
+        raise ValueError(f'its server "{server}" is not a URL')
+    tls = _create_tls_context(found, purpose) if url.scheme == "https" else None
+    name = found.cluster.text("tls-server-name") if tls else ""
+    base, proxy = url.path.rstrip("/"), _proxy(found, address, purpose)
+    return Destination(address, url.hostname, url.port, base, tls, None, name or None, proxy=proxy)
+
+
+def _proxy(found: Context, address: str, purpose: Purpose) -> Proxy | None:
+    if purpose == "component":
+        return None
+    if own := found.cluster.text("proxy-url"):
+        try:
+            return parse_proxy(own)
+        except ValueError as error:
+            raise ValueError(f"`proxy-url`: {error}") from error
+    if purpose == "command" and found.cluster_name.partition("-")[0] == "decube":
+        return None  # as all other commands reach DeCube
+    fallback = proxy_variable(os.environ, "all_proxy") if purpose == "executor" else ""
+    environment = {"https_proxy": fallback, "http_proxy": fallback, **os.environ}
+    return parse_proxy(proxy_url_for(address, environment))
+
+
+def _create_tls_context(found: Context, purpose: Purpose) -> ssl.SSLContext:
+    ca = found.cluster.pem("certificate-authority")
     context = client_context(ca.decode() if ca else None)
-    if cluster.fields.get("insecure-skip-tls-verify"):
+    # kubectl rejects both together. An executor sends secrets, so it takes the safe one.
+    if found.cluster.flag("insecure-skip-tls-verify") and not (ca and purpose == "executor"):
         context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
-    certificate, key = _client_certificate(user)
+    certificate, key = _client_certificate(found.user)
     if certificate and key:
         load_pem_pair(context, certificate, key)
     return context
 
 
-def _client_certificate(user: _Entry) -> tuple[bytes, bytes]:
-    return _pem(user, "client-certificate"), _pem(user, "client-key")
+def _client_certificate(user: Entry) -> tuple[bytes, bytes]:
+    return user.pem("client-certificate"), user.pem("client-key")
 
 
-def _pem(entry: _Entry, field: str) -> bytes:
-    if data := entry.fields.get(f"{field}-data"):
-        return decode_base64(data)
-    return read_text(entry.file(field)).encode() if entry.fields.get(field) else b""
+def _may_send_credentials(destination: Destination) -> bool:
+    """Return whether a token would be encrypted, or stay on this machine.
+
+    Otherwise it is omitted, as by kubectl: `kubectl proxy` needs none.
+    """
+    is_local = Address(destination.host, 0).is_loopback and not destination.proxy
+    return destination.context is not None or is_local
+
+
+def _credentials(
+    found: Context, tls: ssl.SSLContext | None, purpose: Purpose
+) -> tuple[str, CredentialSource | None]:
+    """Return the token and its source. As in client-go, a plugin runs only without other ones."""
+    user = found.user
+    token = validate_token(user.text("token"))
+    if user.text("tokenFile"):
+        file = TokenFile(user.file("tokenFile"), token)
+        return file.token, file
+    if token:
+        return token, None
+    if user.text("username"):
+        return "", BasicCredentials(user.text("username"), user.text("password"))
+    if user.fields.get("exec") and not (tls and all(_client_certificate(user))):
+        from decube.client.kubernetes.exec_plugin import ExecPlugin  # noqa: PLC0415 - rare
+
+        return "", ExecPlugin(user, found.cluster, tls, is_attended=purpose == "command")
+    if provider := user.fields.get("auth-provider"):
+        return _oidc_token(Entry(provider)), None
+    return "", None
+
+
+def _oidc_token(provider: Entry) -> str:
+    """Return the token of the only `auth-provider` that kubectl still has. Only it renews that."""
+    if (name := provider.text("name")) != "oidc":
+        raise ValueError(f'kubectl has dropped its auth-provider "{name}": use a plugin of `exec`')
+    if not (token := Entry(provider.fields.get("config") or {}).text("id-token")):
+        raise ValueError("its auth-provider has no id-token yet: run kubectl once")
+    return validate_token(token)
+
+
+def _impersonation(user: Entry) -> tuple[tuple[str, str], ...]:
+    """Return the headers of `as` and its companions, like `impersonatingRoundTripper`."""
+    groups = msgspec.convert(user.fields.get("as-groups") or [], list[str])
+    extra = msgspec.convert(user.fields.get("as-user-extra") or {}, dict[str, list[str]])
+    headers = [
+        *([("impersonate-uid", user.text("as-uid"))] if user.text("as-uid") else []),
+        *(("impersonate-group", group) for group in groups),
+        *(
+            (f"impersonate-extra-{quote(key, safe='')}", value)
+            for key, values in extra.items()
+            for value in values
+        ),
+    ]
+    if user.text("as"):
+        headers.insert(0, ("impersonate-user", user.text("as")))
+    elif headers:
+        raise ValueError("its user has `as-uid`, `as-groups` or `as-user-extra` without `as`")
+    if not all(value.isprintable() for _, value in headers):
+        raise ValueError("its user impersonates a name with a control character")
+    # Heads are encoded as Latin-1, and the server reads UTF-8.
+    return tuple((name, value.encode().decode("latin-1")) for name, value in headers)

@@ -19,6 +19,7 @@ from decube.kit.clock import SystemClock
 from decube.kit.crypto.trust import client_context
 from decube.kit.errors import Unavailable
 from decube.kit.net.addresses import parse_address
+from decube.kit.net.keepalive import enable_keepalive
 from decube.kit.tasks import wait_for_any
 
 if TYPE_CHECKING:
@@ -73,6 +74,7 @@ class Relay:
                 connecting = asyncio.open_connection(*server)
                 responses, requests = await asyncio.wait_for(connecting, _PROBE_S_MAX)
                 with closing(requests):
+                    enable_keepalive(requests.get_extra_info("socket"))
                     requests.write(first)
                     failing = (self._wait_for_failure(server),) if is_ready else ()
                     await wait_for_any(_copy(reader, requests), _copy(responses, writer), *failing)

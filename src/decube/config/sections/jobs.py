@@ -28,6 +28,13 @@ class NotificationSettings(Section, frozen=True, kw_only=True):
             parsers.read_network,
         ),
     ] = ()
+    use_proxy: Annotated[
+        bool,
+        Meta(
+            description="Whether webhooks follow `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY`. The "
+            "proxy resolves their names, so it has to deny special addresses itself."
+        ),
+    ] = False
     signing_secret: Annotated[
         str,
         secret_setting(

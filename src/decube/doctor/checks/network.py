@@ -7,7 +7,6 @@ import os
 import socket
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
-from ipaddress import ip_address, ip_network
 from typing import TYPE_CHECKING, Final
 from urllib.parse import urlsplit
 
@@ -21,6 +20,7 @@ from decube.kit.errors import DecubeError
 from decube.kit.net.addresses import Address, parse_address
 from decube.kit.net.ip_families import ip_family_of
 from decube.kit.net.local_addresses import default_route_host
+from decube.kit.net.proxies import proxy_url_for
 from decube.kit.text import count_of
 from decube.model.free_networks import choose_free_networks
 from decube.parts.orchestrator.agent.cluster_networks import read_saved_network_config
@@ -246,20 +246,8 @@ def check_proxy(target: Target) -> Iterator[Result]:
 
 def is_proxied(host: str, environment: Mapping[str, str]) -> bool:
     """Return whether a Go program would reach a host through a proxy."""
-
-    def value(name: str) -> str:
-        return environment.get(name.upper()) or environment.get(name, "")
-
-    if not (value("https_proxy") or value("http_proxy")) or Address(host, 0).is_loopback:
-        return False
-    exceptions = (entry.strip().lower() for entry in value("no_proxy").split(","))
-    return not any(_matches_exception(host.lower(), entry) for entry in exceptions if entry)
-
-
-def _matches_exception(host: str, entry: str) -> bool:
-    with suppress(ValueError):
-        return ip_address(host) in ip_network(entry, strict=False)
-    return entry in ("*", host) or host.endswith("." + entry.lstrip("*."))
+    urls = (f"{scheme}://{Address(host, port)}" for scheme, port in (("http", 80), ("https", 443)))
+    return any(proxy_url_for(url, environment) for url in urls)
 
 
 CHECKS: Final = (

@@ -32,7 +32,9 @@ def client_context(ca_pem: str | None = None, *, ca_file: Path | None = None) ->
             with suppress(OSError):
                 context.load_verify_locations(bundle)
                 break
-    return verifying_like_go(context)
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
+    return context
 
 
 def system_ca_file() -> str | None:
@@ -40,13 +42,6 @@ def system_ca_file() -> str | None:
     default = ssl.get_default_verify_paths().cafile
     candidates = (os.environ.get("SSL_CERT_FILE"), *_SYSTEM_BUNDLES, default)
     return next((path for path in candidates if path and Path(path).is_file()), None)
-
-
-def verifying_like_go(context: ssl.SSLContext) -> ssl.SSLContext:
-    """Make a context accept what Go accepts, and return it."""
-    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
-    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
-    return context
 
 
 def _has_bundle_of_its_own() -> bool:

@@ -25,6 +25,7 @@ from decube.kit.http.messages import (
     read_final_response_head,
     read_response_body,
 )
+from decube.kit.net.keepalive import enable_keepalive
 from decube.kit.net.unix_sockets import short_socket_path
 
 if TYPE_CHECKING:
@@ -70,6 +71,7 @@ class BlockingConnection:
             return self._socket
         self._socket = socket.create_connection((self.host, self.port), self._timeout_s)
         self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        enable_keepalive(self._socket)
         self.peer = self._socket.getpeername()[:2]
         if self._tls is not None:
             self._socket = self._tls.wrap_socket(self._socket, server_hostname=self.host)

@@ -13,8 +13,7 @@ import msgspec
 
 from decube.kit.errors import DecubeError, Unavailable, system_reason
 from decube.kit.http.messages import is_success
-from decube.kit.http.urls import open_url
-from decube.kit.tasks import run_in_network_thread
+from decube.kit.http.outgoing import send_request
 from decube.parts.etcd_clusters.types import ClusterStatus, KnownCluster
 
 if TYPE_CHECKING:
@@ -96,7 +95,7 @@ class ClusterStatusCache:
     async def _fetch_remote(self, address: str) -> KnownCluster:
         try:
             async with asyncio.timeout(2 * _TIMEOUT_S):
-                status = await run_in_network_thread(lambda: _request_cluster_status(address))
+                status = await _request_cluster_status(address)
         except TimeoutError:
             return KnownCluster(manager=address, problem="its manager responds too slowly")
         except DecubeError as error:
@@ -104,13 +103,14 @@ class ClusterStatusCache:
         return KnownCluster(manager=address, status=status)
 
 
-def _request_cluster_status(address: str) -> ClusterStatus:
+async def _request_cluster_status(address: str) -> ClusterStatus:
     """Fetch the cluster status from a manager's `apiAddr`, without TLS. Raises `Unavailable`."""
+    url = f"http://{address}/cluster"
     try:
-        with open_url(f"http://{address}/cluster", timeout_s=_TIMEOUT_S) as response:
-            if not is_success(response.status):
-                raise Unavailable(f"its manager does not respond: {response.reason}")
-            return msgspec.json.decode(response.read(_BYTES_MAX), type=ClusterStatus)
+        response = await send_request("GET", url, timeout_s=_TIMEOUT_S, bytes_max=_BYTES_MAX)
+        if not is_success(response.status):
+            raise Unavailable(f"its manager responds with status {response.status}")
+        return msgspec.json.decode(response.body, type=ClusterStatus)
     except (OSError, ValueError) as error:
         reason = system_reason(error) if isinstance(error, OSError) else str(error)
         raise Unavailable(f"its manager does not respond: {reason}") from error

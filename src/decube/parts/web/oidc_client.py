@@ -23,8 +23,7 @@ from decube.access.authentication.issuers.source import (
 )
 from decube.kit.errors import Unauthenticated, Unavailable, system_reason
 from decube.kit.http.messages import is_success
-from decube.kit.http.urls import open_url
-from decube.kit.tasks import run_in_network_thread
+from decube.kit.http.outgoing import send_request
 from decube.kit.text import read_text
 
 if TYPE_CHECKING:
@@ -39,6 +38,7 @@ REQUESTS_MAX: Final = 16
 _BYTES_MAX: Final = 1 << 20
 _OAUTH_ERROR_STATUSES: Final = (400, 401, 403)
 _TEXT_LENGTH_MAX: Final = 300
+_FORM: Final = "application/x-www-form-urlencoded"
 _BASIC, _POST = "client_secret_basic", "client_secret_post"
 
 
@@ -48,7 +48,7 @@ class Endpoints(msgspec.Struct, frozen=True):
     issuer: str
     authorization_endpoint: str
     token_endpoint: str
-    token_endpoint_auth_methods_supported: tuple[str, ...] = (_BASIC,)
+    token_endpoint_auth_methods_supported: tuple[str, ...] | None = None
 
 
 class Tokens(msgspec.Struct, frozen=True):
@@ -91,10 +91,10 @@ class OidcClient:
     async def tokens(self, **fields: str) -> Tokens:
         """Request tokens. Raises `Unauthenticated` with the provider's reason, or `Unavailable`."""
         endpoints = await self.endpoints()
-        headers = {"Accept": "application/json"}
+        headers = {"Accept": "application/json", "Content-Type": _FORM}
         fields["client_id"] = self.client.client_id
         if secret := await asyncio.to_thread(self._secret):
-            methods = endpoints.token_endpoint_auth_methods_supported
+            methods = endpoints.token_endpoint_auth_methods_supported or ()
             if _BASIC in methods or _POST not in methods:
                 pair = f"{quote_plus(self.client.client_id)}:{quote_plus(secret)}"
                 headers["Authorization"] = f"Basic {base64.b64encode(pair.encode()).decode()}"
@@ -145,28 +145,29 @@ class OidcClient:
     async def _fetch(
         self, url: str, headers: Mapping[str, str], form: bytes | None = None
     ) -> bytes:
-        """Send a request from a worker thread. The timeout includes the wait for a slot."""
+        """Send a request. The timeout includes the wait for a slot."""
         try:
             async with asyncio.timeout(2 * REQUEST_S_MAX), self._request_slots:
-                return await run_in_network_thread(lambda: self._request(url, headers, form))
+                response = await send_request(
+                    "GET" if form is None else "POST",
+                    url,
+                    headers=headers,
+                    body=form,
+                    tls=await tls_context_for(self.issuer),
+                    timeout_s=REQUEST_S_MAX,
+                    bytes_max=_BYTES_MAX,
+                )
         except TimeoutError as error:
             raise self._unreachable("it takes too long") from error
-
-    def _request(self, url: str, headers: Mapping[str, str], form: bytes | None) -> bytes:
-        tls = tls_context_for(self.issuer)
-        try:
-            with open_url(
-                url, headers=headers, body=form, tls=tls, timeout_s=REQUEST_S_MAX
-            ) as response:
-                if is_success(response.status):
-                    return response.read(_BYTES_MAX)
-                if form is not None and response.status in _OAUTH_ERROR_STATUSES:
-                    raise self._rejected(response.read(_BYTES_MAX))
-                raise self._unreachable(f"it responds with {response.status}")
         except (ssl.SSLError, ValueError) as error:
             raise self._unreachable(str(error)) from error
         except OSError as error:
             raise self._unreachable(system_reason(error)) from error
+        if is_success(response.status):
+            return response.body
+        if form is not None and response.status in _OAUTH_ERROR_STATUSES:
+            raise self._rejected(response.body)
+        raise self._unreachable(f"it responds with {response.status}")
 
     def _unreachable(self, reason: str) -> Unavailable:
         return Unavailable(

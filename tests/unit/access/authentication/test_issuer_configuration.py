@@ -84,6 +84,7 @@ def test_the_ca_of_an_issuer_is_pem(tmp_path: Path) -> None:
         ("kind: Auth", "kind: Other", "kind"),
         ("https://example.com", "http://example.com", r"issuer.url has to begin with https://"),
         ("https://example.com", "https://u:p@example.com", "issuer.url cannot have a user"),
+        ("https://example.com", "https://example.com?p=a", "issuer.url cannot have a query"),
         ("https://example.com", "https://example.com:x", "issuer.url is not a URL"),
         ("[my-app, my-other-app]", "[]", "issuer.audiences needs"),
         ("    audienceMatchPolicy: MatchAny\n", "", "audienceMatchPolicy has to be MatchAny"),

@@ -398,6 +398,19 @@ async def assert_unavailable(issuer: OidcIssuer) -> None:
             await server.pass_time_for(server.user(issuer.token(server.clock.now(), tenant="one")))
 
 
+@pytest.mark.parametrize("is_discovered", [True, False])
+async def test_the_address_of_keys_may_have_a_query(
+    issuer: OidcIssuer, *, is_discovered: bool
+) -> None:
+    """Azure AD B2C names its policy there. It was rejected, like a query in the issuer's URL."""
+    url = f"{issuer.url}{KEYS}?p=sign_in"
+    issuer.pages[f"{KEYS}?p=sign_in"] = issuer.pages.pop(KEYS)
+    issuer.pages[DISCOVERY] = {"issuer": issuer.url, "jwks_uri": url}
+    async with serving(trusting(issuer, keys_url="" if is_discovered else url)) as server:
+        token = issuer.token(server.clock.now(), tenant="one")
+        assert (await server.user(token)).name == "sso:ada"
+
+
 async def test_keys_on_another_host_can_be_configured(tmp_path: Path, issuer: OidcIssuer) -> None:
     with oidc_issuer(tmp_path, "other") as other:
         other.pages[KEYS] = issuer.pages[KEYS]

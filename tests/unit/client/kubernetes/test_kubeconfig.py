@@ -2,17 +2,24 @@
 
 from __future__ import annotations
 
+import os
+import ssl
 from typing import TYPE_CHECKING
 
 import pytest
 import yaml
+from tests.support.access.certificates import TestCa
 
-from decube.client.kubernetes.kubeconfig import load_client_config, load_merged_client_config
+from decube.client.kubernetes import kubeconfig_entries
+from decube.client.kubernetes.kubeconfig import load_client_config
 from decube.kit.errors import Invalid
 
 if TYPE_CHECKING:
     from pathlib import Path
     from typing import Any
+
+    from decube.client.destination import Destination
+    from decube.client.kubernetes.kubeconfig import Purpose
 
 
 def config(**user: Any) -> dict[str, Any]:  # noqa: ANN401 - what YAML holds
@@ -52,8 +59,11 @@ def test_a_token_file_is_relative_to_the_kubeconfig(tmp_path: Path) -> None:
         ("contexts: []", "", "no current context"),
         (yaml.safe_dump(config()), "z", 'no context "z"'),
         (yaml.safe_dump(config()), "b", 'no cluster "missing"'),
-        (yaml.safe_dump(config(exec={"command": "aws"})), "", "use kubectl"),
-        (yaml.safe_dump(config(**{"as": "viewer"})), "", "impersonates another one"),
+        (yaml.safe_dump(config(exec={"command": "aws"})), "", "has `exec`, but needs"),
+        (yaml.safe_dump(config(**{"as": "viewer"})), "", "has `as`, but needs"),
+        (yaml.safe_dump(config(token="a\nb")), "", "token has a line break"),  # noqa: S106
+        (yaml.safe_dump(config(tokenFile=["a"])), "", "`tokenFile` has to be a string"),
+        (yaml.safe_dump(config() | {"users": {"u": {}}}), "", "`users` has to be a list"),
         (yaml.safe_dump(config()).replace("http:", "ftp:"), "", "is not a URL"),
     ],
 )
@@ -83,10 +93,10 @@ def test_listed_files_are_merged_as_by_kubectl(tmp_path: Path) -> None:
     first.with_name("token").write_text("first\r\n")
     empty.touch()
     last.write_text(yaml.safe_dump(config(tokenFile="absent")))
-    found = load_merged_client_config(f"{tmp_path}/missing:{first}::{empty}:{last}")
+    found = load_client_config(f"{tmp_path}/missing:{first}::{empty}:{last}")
     assert found.token == "first"  # noqa: S105 - no secret
     with pytest.raises(Invalid, match="KUBECONFIG names no file"):
-        load_merged_client_config(f"{tmp_path}/missing")
+        load_client_config(f"{tmp_path}/missing")
 
 
 def test_a_token_does_not_leave_the_machine_without_tls(tmp_path: Path) -> None:
@@ -99,3 +109,61 @@ def test_a_token_does_not_leave_the_machine_without_tls(tmp_path: Path) -> None:
 
     (tmp_path / "token").write_text("t")
     assert (load("https", tokenFile="token"), load("http", tokenFile="token")) == ("t", "")
+
+
+def destination(
+    directory: Path, fields: dict[str, object], purpose: Purpose = "command", name: str = "c"
+) -> Destination:
+    """Load a kubeconfig with this cluster, and a user that it does not define."""
+    content = {
+        "contexts": [{"name": "a", "context": {"cluster": name, "user": "undefined"}}],
+        "clusters": [{"name": name, "cluster": {"server": "https://a.test", **fields}}],
+    }
+    (directory / "config").write_text(yaml.safe_dump(content))
+    return load_client_config(directory / "config", "a", purpose=purpose).destination
+
+
+def test_a_server_without_a_scheme_is_plain_http(tmp_path: Path) -> None:
+    to = destination(tmp_path, {"server": "localhost:8001"})
+    assert (to.host, to.port, to.context) == ("localhost", 8001, None)
+
+
+def test_a_quoted_false_does_not_turn_off_verification(tmp_path: Path) -> None:
+    tls = destination(tmp_path, {"insecure-skip-tls-verify": "false"}).context
+    assert tls is not None
+    assert tls.verify_mode == ssl.CERT_REQUIRED
+
+
+@pytest.mark.parametrize(
+    ("purpose", "name", "fields", "proxy"),
+    [
+        ("command", "c", {}, "variable"),
+        ("command", "decube", {}, None),
+        ("command", "decube", {"proxy-url": "socks5://own"}, "own"),
+        ("executor", "decube", {}, "variable"),
+        ("component", "c", {}, None),
+    ],
+)
+def test_the_purpose_decides_about_the_proxy(  # noqa: PLR0913, PLR0917 - a table
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    purpose: Purpose,
+    name: str,
+    fields: dict[str, object],
+    proxy: str | None,
+) -> None:
+    monkeypatch.setattr(os, "environ", {"HTTPS_PROXY": "variable:3128"})
+    found = destination(tmp_path, fields, purpose, name).proxy
+    assert (found.host if found else None) == proxy
+
+
+def test_a_pod_uses_its_service_account(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    TestCa(tmp_path).ca_file.rename(tmp_path / "ca.crt")
+    (tmp_path / "token").write_text("t")
+    (tmp_path / "namespace").write_text("jobs")
+    monkeypatch.setattr(kubeconfig_entries, "SERVICE_ACCOUNT_DIRECTORY", tmp_path)
+    monkeypatch.setenv("KUBERNETES_SERVICE_HOST", "fd00::1")
+    monkeypatch.setenv("KUBERNETES_SERVICE_PORT", "443")
+    found = load_client_config("", purpose="executor")
+    assert found.destination.address == "https://[fd00::1]:443"
+    assert (found.token, found.namespace) == ("t", "jobs")

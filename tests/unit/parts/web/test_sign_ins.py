@@ -12,7 +12,7 @@ from urllib.parse import parse_qs, urlsplit
 import httpx
 import pytest
 from tests.support.access.authentication import authenticating
-from tests.support.access.oidc_issuer import OidcIssuer
+from tests.support.access.oidc_issuer import DISCOVERY, OidcIssuer
 from tests.support.access.oidc_provider import CLIENT, SECRET, OidcProvider, oidc_provider
 from tests.support.api import rest_server
 from tests.support.store.backends import embedded
@@ -118,6 +118,15 @@ async def serving(provider: OidcProvider, directory: Path) -> AsyncIterator[Page
 async def test_a_session_stands_for_the_token_of_the_provider(page: Page) -> None:
     claims = parse_jwt(await page.token(await page.sign_in())).claims
     assert (claims["iss"], claims["sub"]) == (page.provider.url, "ada")
+
+
+async def test_the_endpoint_for_tokens_may_have_a_query(page: Page) -> None:
+    """Azure AD B2C names its policy there."""
+    discovery = page.provider.pages[DISCOVERY]
+    assert isinstance(discovery, dict)
+    discovery["token_endpoint"] += "?p=sign_in"
+    discovery["token_endpoint_auth_methods_supported"] = None
+    assert await page.token(await page.sign_in())
 
 
 @pytest.mark.parametrize(

@@ -214,12 +214,12 @@ def _find_config_errors(config: AuthenticationConfiguration) -> Iterator[tuple[s
 def _validate_issuer(issuer: Issuer) -> Iterator[tuple[str, str]]:
     if issuer.egress_selector_type:
         yield ".egressSelectorType", _UNSUPPORTED
-    for name, url in (
-        ("url", issuer.url),
-        ("discoveryURL", issuer.discovery_url),
-        ("keysURL", issuer.keys_url),
+    for name, problem in (
+        ("url", issuer_url_error(issuer.url)),
+        ("discoveryURL", issuer.discovery_url and endpoint_url_error(issuer.discovery_url)),
+        ("keysURL", issuer.keys_url and endpoint_url_error(issuer.keys_url)),
     ):
-        if (url or name == "url") and (problem := issuer_url_error(url)):
+        if problem:
             yield f".{name}", problem
     if not issuer.audiences or "" in issuer.audiences:
         yield ".audiences", "needs the names for which tokens are accepted"
@@ -264,6 +264,11 @@ def _validate_rules(entry: JwtAuthenticator) -> Iterator[tuple[str, str]]:
 
 def issuer_url_error(url: str) -> str:
     """Return why a URL is not valid for an issuer, as in Kubernetes; "" if it is valid."""
+    return endpoint_url_error(url) or ("cannot have a query" if "?" in url else "")
+
+
+def endpoint_url_error(url: str) -> str:
+    """Return why a URL is not valid for keys or tokens, which may have a query; "" if it is."""
     try:
         parts = urlsplit(url)
         _ = parts.port
@@ -271,8 +276,8 @@ def issuer_url_error(url: str) -> str:
         return "is not a URL"
     if parts.scheme != "https" or not parts.hostname:
         return "has to begin with https://"
-    if "@" in parts.netloc or "?" in url or "#" in url:
-        return "cannot have a user, a query or a fragment"
+    if "@" in parts.netloc or "#" in url:
+        return "cannot have a user or a fragment"
     if not url.isascii() or not url.isprintable() or " " in url:
         return "has characters that a URL cannot have"
     return ""

@@ -1,31 +1,29 @@
 """Reads the key set of an issuer: from a file, from a URL, or by OpenID Connect discovery.
 
 Requests go only to the hosts that the configuration names. Redirects are not followed, and a
-discovery document that names another host is rejected. `HTTPS_PROXY` is respected.
+discovery document that names another host is rejected.
 """
 
 from __future__ import annotations
 
 import asyncio
 import re
-import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 from urllib.parse import urlsplit
 
 import msgspec
 
-from decube.access.authentication.issuers.configuration import issuer_url_error
+from decube.access.authentication.issuers.configuration import endpoint_url_error
 from decube.kit.crypto.trust import client_context
 from decube.kit.errors import Unavailable, system_reason
 from decube.kit.http.messages import is_success
-from decube.kit.http.urls import open_url
+from decube.kit.http.outgoing import send_request
 from decube.kit.tasks import run_in_network_thread
 from decube.kit.text import decode
 
 if TYPE_CHECKING:
     import ssl
-    from http.client import HTTPResponse
 
     from decube.access.authentication.issuers.configuration import Issuer
 
@@ -39,7 +37,6 @@ FRESH_S_MIN: Final = 60.0
 """Also for `no-cache`, which Keycloak sends. A token with a new key does not wait for this."""
 FRESH_S_MAX: Final = 300.0
 _MAX_AGE: Final = re.compile(r"\bmax-age=(\d{1,9})")
-_CHUNK_BYTES: Final = 64 * 1024
 
 
 class _DiscoveryDocument(msgspec.Struct):
@@ -63,7 +60,7 @@ async def read_key_document(issuer: Issuer) -> KeyDocument:
                     await asyncio.to_thread(_read_key_set_file, Path(issuer.keys_file)),
                     FILE_FRESH_S,
                 )
-            return await run_in_network_thread(lambda: _download_key_set(issuer))
+            return await _download_key_set(issuer)
     except TimeoutError as error:
         raise Unavailable(f"it takes more than {READ_S_MAX:.0f} s") from error
 
@@ -77,9 +74,9 @@ def _read_key_set_file(path: Path) -> bytes:
         raise Unavailable(f"cannot read {path}: {reason}") from error
 
 
-def tls_context_for(issuer: Issuer) -> ssl.SSLContext:
+async def tls_context_for(issuer: Issuer) -> ssl.SSLContext:
     """Return the TLS context for an issuer, which can have its own CA."""
-    return client_context(issuer.certificate_authority)
+    return await run_in_network_thread(lambda: client_context(issuer.certificate_authority))
 
 
 def discovery_address(issuer: Issuer) -> str:
@@ -90,16 +87,17 @@ def discovery_address(issuer: Issuer) -> str:
 def is_on_own_host(issuer: Issuer, url: str) -> bool:
     """Return whether a discovered URL is on one of the issuer's configured hosts."""
     hosts = (_host_of_url(discovery_address(issuer)), _host_of_url(issuer.url))
-    return not issuer_url_error(url) and _host_of_url(url) in hosts
+    return not endpoint_url_error(url) and _host_of_url(url) in hosts
 
 
-def _download_key_set(issuer: Issuer) -> KeyDocument:
-    tls = tls_context_for(issuer)
+async def _download_key_set(issuer: Issuer) -> KeyDocument:
+    tls = await tls_context_for(issuer)
     if issuer.keys_url:
-        return _http_get(tls, issuer.keys_url)
+        return await _http_get(tls, issuer.keys_url)
     url = discovery_address(issuer)
+    document = await _http_get(tls, url)
     try:
-        discovery = msgspec.json.decode(_http_get(tls, url).content, type=_DiscoveryDocument)
+        discovery = msgspec.json.decode(document.content, type=_DiscoveryDocument)
     except msgspec.DecodeError as error:
         raise Unavailable(f"{url} is not a discovery document: {error}") from error
     if discovery.issuer != issuer.url:
@@ -109,37 +107,30 @@ def _download_key_set(issuer: Issuer) -> KeyDocument:
             f"{url} names keys on another host: if {discovery.jwks_uri!a} is right, set it as"
             " keysURL of the issuer"
         )
-    return _http_get(tls, discovery.jwks_uri)
+    return await _http_get(tls, discovery.jwks_uri)
 
 
-def _http_get(tls: ssl.SSLContext, url: str) -> KeyDocument:
-    """Read a URL, with limits for the time and the size."""
-    deadline_s = time.monotonic() + REQUEST_S_MAX
-    headers = {"Accept": "application/json"}
+async def _http_get(tls: ssl.SSLContext, url: str) -> KeyDocument:
     try:
-        with open_url(url, headers=headers, tls=tls, timeout_s=REQUEST_S_MAX) as response:
-            if not is_success(response.status):
-                raise Unavailable(f"{url} responds with {response.status}")
-            return KeyDocument(_read_http_body(response, deadline_s), _cache_lifetime_s(response))
+        response = await send_request(
+            "GET",
+            url,
+            headers={"Accept": "application/json"},
+            tls=tls,
+            timeout_s=REQUEST_S_MAX,
+            bytes_max=DOCUMENT_BYTES_MAX,
+        )
     except (OSError, ValueError) as error:
         raise Unavailable(f"cannot read {url}: {error}") from error
+    if not is_success(response.status):
+        raise Unavailable(f"{url} responds with {response.status}")
+    return KeyDocument(response.body, _cache_lifetime_s(response.headers.get("cache-control", "")))
 
 
-def _cache_lifetime_s(response: HTTPResponse) -> float:
+def _cache_lifetime_s(cache_control: str) -> float:
     """Return how long to cache a response: its `max-age` within limits, else the minimum."""
-    max_age = _MAX_AGE.search(response.headers.get("Cache-Control", ""))
+    max_age = _MAX_AGE.search(cache_control)
     return min(max(float(max_age[1]), FRESH_S_MIN), FRESH_S_MAX) if max_age else FRESH_S_MIN
-
-
-def _read_http_body(response: HTTPResponse, deadline_s: float) -> bytes:
-    body = b""
-    while chunk := response.read1(_CHUNK_BYTES):
-        body += chunk
-        if len(body) > DOCUMENT_BYTES_MAX:
-            raise ValueError(f"it has more than {DOCUMENT_BYTES_MAX} bytes")
-        if time.monotonic() > deadline_s:
-            raise ValueError(f"it takes more than {REQUEST_S_MAX:.0f} s")
-    return body
 
 
 def _host_of_url(url: str) -> tuple[str | None, int | None]:

@@ -10,6 +10,7 @@ import gc
 import os
 import re
 import sys
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
@@ -19,6 +20,7 @@ from botocore.session import Session
 from botocore.utils import IMDSFetcher, resolve_imds_endpoint_mode
 
 from decube.kit.errors import DecubeError, Invalid, Unavailable
+from decube.kit.net.proxies import is_exempt
 from decube.parts.etcd_clusters.discovery.aws import LookupRequest, LookupResponse
 
 if TYPE_CHECKING:
@@ -130,12 +132,17 @@ class InstanceLookup:
         )
 
     def _client(self, service: str) -> Any:  # noqa: ANN401 - botocore has no types
-        return self._session.create_client(
+        create = partial(
+            self._session.create_client,
             service,
             region_name=self._region,
             endpoint_url=self._request.endpoint or None,
-            config=_TIMEOUTS,
         )
+        client = create(config=_TIMEOUTS)
+        # botocore would proxy loopback, and knows no networks in `NO_PROXY`.
+        if is_exempt(client.meta.endpoint_url, os.environ):
+            return create(config=_TIMEOUTS.merge(Config(proxies={})))
+        return client
 
     def _read_instance_metadata(self, path: str, setting: str) -> str:
         """Read a value from EC2 instance metadata. Errors name the setting to use instead."""

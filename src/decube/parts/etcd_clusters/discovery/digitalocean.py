@@ -14,14 +14,12 @@ import structlog
 from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import Invalid, Unavailable
 from decube.kit.http.messages import is_success
-from decube.kit.http.urls import open_url
+from decube.kit.http.outgoing import OutgoingResponse, send_request
 from decube.kit.net.addresses import Address
-from decube.kit.tasks import run_in_network_thread
 from decube.parts.etcd_clusters.discovery.settings import DiscoverySettings, validate_url
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
-    from http.client import HTTPResponse
+    from collections.abc import Mapping
 
 
 API: Final = "https://api.digitalocean.com"
@@ -116,42 +114,43 @@ class TaggedDroplets:
             raise _rate_limit_error(pause_s)
         return tuple(
             str(Address(droplet.host, self._port))
-            for droplet in await run_in_network_thread(self._list_tagged_droplets)
+            for droplet in await self._list_tagged_droplets()
             if droplet.host and droplet.status in ("new", "active")
         )
 
-    def _list_tagged_droplets(self) -> list[_Droplet]:
+    async def _list_tagged_droplets(self) -> list[_Droplet]:
         """Return the droplets that have all tags. The API filters by only one tag at a time."""
-        first, *others = (
-            {droplet.id: droplet for droplet in self._droplets_with_tag(tag)} for tag in self._tags
-        )
+        first, *others = [await self._droplets_with_tag(tag) for tag in self._tags]
         return [
             droplet for droplet in first.values() if all(droplet.id in tagged for tagged in others)
         ]
 
-    def _droplets_with_tag(self, tag: str) -> Iterator[_Droplet]:
+    async def _droplets_with_tag(self, tag: str) -> dict[int, _Droplet]:
+        droplets: dict[int, _Droplet] = {}
         for page_number in range(1, _PAGES_MAX + 1):
-            page = self._fetch_droplet_page(tag, page_number)
-            yield from page.droplets
+            page = await self._fetch_droplet_page(tag, page_number)
+            droplets |= {droplet.id: droplet for droplet in page.droplets}
             if not page.links.pages.next:
-                return
+                return droplets
         raise Unavailable(f"DigitalOcean lists more than {_PAGES_MAX * _PAGE_SIZE} droplets")
 
-    def _fetch_droplet_page(self, tag: str, page_number: int) -> _DropletPage:
+    async def _fetch_droplet_page(self, tag: str, page_number: int) -> _DropletPage:
         query = urlencode({"tag_name": tag, "page": page_number, "per_page": _PAGE_SIZE})
-        url, headers = (
-            f"{self._url}/v2/droplets?{query}",
-            {"Authorization": f"Bearer {self._token}"},
-        )
         try:
-            with open_url(url, headers=headers, timeout_s=_IDLE_S_MAX) as response:
-                if not is_success(response.status):
-                    raise self._error_from_response(response)
-                return msgspec.json.decode(response.read(_RESPONSE_BYTES_MAX), type=_DropletPage)
-        except (OSError, msgspec.DecodeError) as error:
+            response = await send_request(
+                "GET",
+                f"{self._url}/v2/droplets?{query}",
+                headers={"Authorization": f"Bearer {self._token}"},
+                timeout_s=_IDLE_S_MAX,
+                bytes_max=_RESPONSE_BYTES_MAX,
+            )
+            if not is_success(response.status):
+                raise self._error_from_response(response)
+            return msgspec.json.decode(response.body, type=_DropletPage)
+        except (OSError, ValueError) as error:
             raise Unavailable(f"cannot list droplets at {self._url}: {error}") from error
 
-    def _error_from_response(self, response: HTTPResponse) -> Invalid | Unavailable:
+    def _error_from_response(self, response: OutgoingResponse) -> Invalid | Unavailable:
         if response.status == _UNAUTHORIZED:
             return Invalid("DigitalOcean rejects the access token", field="discovery.token")
         if response.status == _TOO_MANY_REQUESTS:
@@ -159,7 +158,7 @@ class TaggedDroplets:
             pause_s = float(seconds) if seconds.isdecimal() else _PAUSE_S
             self._limited_until_s = self._clock.monotonic_s() + pause_s
             return _rate_limit_error(pause_s)
-        return Unavailable(f"DigitalOcean responds with {response.status} {response.reason}")
+        return Unavailable(f"DigitalOcean responds with {response.status}")
 
 
 def _rate_limit_error(pause_s: float) -> Unavailable:

@@ -20,6 +20,11 @@ class WebhookUrl(NamedTuple):
     authority: str
     path: str
 
+    @property
+    def origin(self) -> str:
+        """The URL without its path, which can be a secret."""
+        return f"{'https' if self.is_secure else 'http'}://{self.authority}"
+
 
 def parse_webhook_url(url: str, field: str) -> WebhookUrl:
     """Parse an HTTP(S) URL. Raises `Invalid` for `field`, without the possibly secret URL."""

@@ -14,7 +14,7 @@ from decube.parts.jobs.notifications.messages import (
     slack_body,
     webhook_body,
 )
-from decube.parts.jobs.notifications.webhooks import WebhookClient
+from decube.parts.jobs.notifications.webhooks import DIRECT, THROUGH_PROXY, WebhookClient
 from decube.parts.jobs.webhook_signatures import signature_headers
 
 if TYPE_CHECKING:
@@ -87,8 +87,9 @@ def delivery_of(settings: NotificationSettings, secret_of: SecretOf) -> Notifica
             username=settings.mail_username,
             password=settings.mail_password,
         )
+    allowed = [ip_network(network) for network in settings.allowed_networks]
     return NotificationDelivery(
-        poster=WebhookClient([ip_network(network) for network in settings.allowed_networks]),
+        poster=WebhookClient(allowed, THROUGH_PROXY if settings.use_proxy else DIRECT),
         secret_of=secret_of,
         signing_secret=settings.signing_secret,
         mail_server=mail_server,

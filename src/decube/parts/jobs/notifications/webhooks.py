@@ -4,14 +4,19 @@ The host is resolved once, and the connection goes to the address that passed th
 `Host` header still use the name. Redirects are not followed: they would need the same check, and
 would send the content to a server that the user did not name. One timeout covers the whole request,
 so a slow receiver cannot hold a worker for long.
+
+A proxy resolves the name again, and may get another address. So it is used only on request.
 """
 
 from __future__ import annotations
 
 import asyncio
+import os
+import socket
 import ssl
-from functools import cache
-from typing import TYPE_CHECKING, Any, Final
+from contextlib import suppress
+from functools import cache, partial
+from typing import TYPE_CHECKING, Final
 from urllib.parse import urlsplit
 
 from aiodns import DNSResolver
@@ -19,29 +24,20 @@ from aiodns.error import DNSError
 
 from decube.kit.crypto.trust import client_context
 from decube.kit.errors import Denied, Unavailable, system_reason
-from decube.kit.http.messages import (
-    MalformedMessage,
-    encode_request_head,
-    is_success,
-    read_response_head,
-)
+from decube.kit.http.messages import is_success
+from decube.kit.http.outgoing import Dialer, OutgoingResponse, send_request
 from decube.kit.net.denied_addresses import denial_reason, read_address
-from decube.kit.version import product_version
+from decube.kit.net.proxies import proxy_url_for
 from decube.model.names import quoted
 from decube.parts.jobs.notifications.errors import ReceiverUnavailable
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Mapping, Sequence
+    from collections.abc import Mapping, Sequence
 
     from decube.kit.net.denied_addresses import AnyNetwork
     from decube.parts.jobs.definitions.webhook_urls import WebhookUrl
 
-    Resolve = Callable[[str, int], Awaitable[Sequence[str]]]
-    Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
-    Connect = Callable[..., Awaitable[Streams]]
-
 TIMEOUT_S: Final = 15.0
-_INTERIM: Final = (100, 102, 103)
 _REDIRECTS: Final = range(300, 400)
 _CLIENT_ERRORS: Final = range(400, 500)
 _TRANSIENT_CLIENT_ERRORS: Final = frozenset({408, 429})
@@ -63,19 +59,21 @@ async def resolve(host: str, port: int) -> Sequence[str]:
     return [address.decode() if isinstance(address, bytes) else address for address in addresses]
 
 
+DIRECT: Final = Dialer({}, resolve)
+THROUGH_PROXY: Final = Dialer(os.environ, resolve)
+
+
 class WebhookClient:
     """Posts JSON to webhooks. Internal addresses are blocked, except in the `allowed` networks."""
 
     def __init__(
         self,
         allowed: Sequence[AnyNetwork] = (),
-        resolve: Resolve = resolve,
-        connect: Connect = asyncio.open_connection,
+        dialer: Dialer = DIRECT,
         timeout_s: float = TIMEOUT_S,
     ) -> None:
         self._allowed = allowed
-        self._resolve = resolve
-        self._connect = connect
+        self._dialer = dialer
         self._timeout_s = timeout_s
 
     async def post(self, url: WebhookUrl, headers: Mapping[str, str], body: bytes) -> None:
@@ -84,73 +82,79 @@ class WebhookClient:
         Raises `Denied` for a blocked address, `ReceiverUnavailable` if the host works but rejects
         this URL, and `Unavailable` for all other failures.
         """
+        blocked: list[str] = []
         try:
             async with asyncio.timeout(self._timeout_s):
-                reader, writer = await self._open_connection(url)
-                try:
-                    writer.write(_encode_request(url, headers, body))
-                    response = await _read_response(reader)
-                except BaseException:
-                    writer.transport.abort()  # closing would wait for the receiver
-                    raise
-                writer.close()
-            _raise_for_status(url, response)
+                response = await self._send(url, headers, body, blocked)
         except TimeoutError as error:
-            raise Unavailable(f"{url.host} did not respond in time") from error
+            raise Unavailable(f"{url.host} did not respond in time{self._hint(url)}") from error
         except ssl.SSLError as error:
             raise Unavailable(f"{url.host} has no valid TLS: {error.reason or error}") from error
+        except ValueError as error:
+            raise Unavailable(f"cannot reach {url.host}: {error}") from error
         except OSError as error:
-            raise Unavailable(f"cannot reach {url.host}: {system_reason(error)}") from error
+            if blocked:
+                raise _denied_error(url, blocked) from error
+            reason = system_reason(error) if error.strerror else str(error)
+            raise Unavailable(f"cannot reach {url.host}: {reason}{self._hint(url)}") from error
+        _raise_for_status(url, response)
 
-    async def _open_connection(self, url: WebhookUrl) -> Streams:
-        """Connect to the host's first address that is allowed and reachable."""
-        blocked, failure = [], OSError("it has no address")
-        for address in await self._resolve(url.host, url.port):
+    async def _send(
+        self, url: WebhookUrl, headers: Mapping[str, str], body: bytes, blocked: list[str]
+    ) -> OutgoingResponse:
+        """Send the request, and add to `blocked` why addresses of its host were left out."""
+        resolve_allowed = partial(self._resolve_allowed, blocked)
+        if proxy_url_for(url.origin, self._dialer.environment):
+            # The proxy picks the address, so all must pass. Often only it can resolve the name.
+            with suppress(OSError):
+                async with asyncio.timeout(self._timeout_s / 3):
+                    await resolve_allowed(url.host, url.port)
+            if blocked:
+                raise _denied_error(url, blocked)
+        return await send_request(
+            "POST",
+            url.origin + url.path,
+            headers={"Content-Type": "application/json", **headers},
+            body=body,
+            tls=_tls_context() if url.is_secure else None,
+            dialer=self._dialer._replace(resolve=resolve_allowed),
+            timeout_s=self._timeout_s,
+            bytes_max=0,
+        )
+
+    async def _resolve_allowed(self, blocked: list[str], host: str, port: int) -> Sequence[str]:
+        addresses = []
+        for address in _numeric_addresses(host) or await self._dialer.resolve(host, port):
             if reason := denial_reason(read_address(address), self._allowed):
                 blocked.append(f"{address} is {reason}")
-                continue
-            tls_options: dict[str, Any] = {}
-            if url.is_secure:
-                tls_options = {"ssl": _tls_context(), "server_hostname": url.host}
-            try:
-                return await self._connect(address, url.port, **tls_options)
-            except OSError as error:
-                failure = error
-        if blocked:
-            raise Denied(
-                f"nothing is sent to {url.host}: {', '.join(blocked)}; "
-                "jobs.notifications.allowed_networks permits it"
-            )
-        raise failure
+            else:
+                addresses.append(address)
+        return addresses
+
+    def _hint(self, url: WebhookUrl) -> str:
+        if self._dialer.environment or not proxy_url_for(url.origin, os.environ):
+            return ""
+        return "; jobs.notifications.use_proxy sends it through this machine's proxy"
 
 
-def _encode_request(url: WebhookUrl, headers: Mapping[str, str], body: bytes) -> bytes:
-    fields = {
-        "Host": url.authority,
-        "User-Agent": f"decube/{product_version()}",
-        "Content-Type": "application/json",
-        "Content-Length": str(len(body)),
-        "Connection": "close",
-        **headers,
-    }
-    return encode_request_head("POST", url.path, fields.items()) + body
-
-
-async def _read_response(reader: asyncio.StreamReader) -> tuple[int, str]:
-    """Return the status code and `Location`. The body of the response is ignored."""
+def _numeric_addresses(host: str) -> list[str]:
+    """Return the address if the host is one, also in a spelling like `0x7f.1` that proxies read."""
     try:
-        status, headers = await read_response_head(reader)
-        while status in _INTERIM:
-            status, headers = await read_response_head(reader)
-    except EOFError as error:
-        raise Unavailable("the response ended early") from error
-    except MalformedMessage as error:
-        raise Unavailable(str(error)) from error
-    return status, {name.lower(): value for name, value in headers}.get("location", "")
+        found = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM, flags=socket.AI_NUMERICHOST)
+    except OSError:
+        return []
+    return [str(address[0]) for *_, address in found]
 
 
-def _raise_for_status(url: WebhookUrl, response: tuple[int, str]) -> None:
-    status, location = response
+def _denied_error(url: WebhookUrl, blocked: Sequence[str]) -> Denied:
+    return Denied(
+        f"nothing is sent to {url.host}: {', '.join(blocked)}; "
+        "jobs.notifications.allowed_networks permits it"
+    )
+
+
+def _raise_for_status(url: WebhookUrl, response: OutgoingResponse) -> None:
+    status, location = response.status, response.headers.get("location", "")
     if status in _REDIRECTS:
         message = f"{url.host} redirects to {_redirect_origin(location)}: use the URL there"
         raise ReceiverUnavailable(message, status=status)

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, Self
 from urllib.parse import quote
 
 from decube.client.destination import Destination
-from decube.client.http_connection import Connection, ConnectionPool
+from decube.client.http_connection import ConnectionPool
 from decube.client.responses import failure_reason
 from decube.client.tls import insecure_tls_context
 from decube.kit.crypto.pem import load_pem_pair
@@ -42,6 +42,7 @@ if TYPE_CHECKING:
 
     from decube.access.users import User
     from decube.kit.clock import Clock
+    from decube.kit.http.async_connections import Connection
     from decube.parts.orchestrator.model.api import APIService
 
 _IDLE_CONNECTIONS_MAX: Final = 16

@@ -34,8 +34,8 @@ from decube.parts.orchestrator.registry.strategies.apiregistration import ApiPri
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Mapping
 
-    from decube.client.http_connection import Connection
     from decube.kit.clock import Clock
+    from decube.kit.http.async_connections import Connection
     from decube.parts.orchestrator.model.api import APIService
 
 T = TypeVar("T")

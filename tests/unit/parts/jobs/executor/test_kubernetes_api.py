@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 import pytest
 from tests.support.access.certificates import TestCa
 from tests.support.network.http_server import responding, send
+from tests.support.network.proxies import tunnel_proxy
 
 from decube.kit.errors import Denied, Unavailable
 from decube.kit.http.messages import encode_response_head, read_request_head
@@ -26,12 +27,12 @@ if TYPE_CHECKING:
 
 
 class Network:
-    """An API server with TLS that accepts one token, and a proxy that leads only to it."""
+    """An API server with TLS that accepts one token."""
 
     def __init__(self, directory: Path) -> None:
         self.token = "first"
-        self.proxied: list[tuple[str, str]] = []
-        self.port = self.proxy_port = 0
+        self.port = 0
+        self.cluster_fields: dict[str, str] = {}
         self.directory = directory
         self.ca = TestCa(directory)
 
@@ -40,7 +41,7 @@ class Network:
         server = server or f"https://127.0.0.1:{self.port}"
         cluster = {"server": server, "certificate-authority": str(self.ca.ca_file)}
         config = {
-            "clusters": [{"name": "test", "cluster": cluster}],
+            "clusters": [{"name": "test", "cluster": cluster | self.cluster_fields}],
             "users": [{"name": "test", "user": user}],
             "contexts": [{"name": "test", "context": {"cluster": "test", "user": "test"}}],
             "current-context": "test",
@@ -58,42 +59,17 @@ class Network:
             writer.write(encode_response_head(status, framing) + body)
         writer.close()
 
-    async def serve_proxy(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        """Open a tunnel for a client with credentials."""
-        target, headers = await read_request_head(reader)
-        credentials = dict(headers).get("proxy-authorization", "")
-        self.proxied.append((target, credentials))
-        if not credentials:
-            writer.write(encode_response_head(407, [("content-length", "0")]))
-            writer.close()
-            return
-        from_api, to_api = await asyncio.open_connection("127.0.0.1", self.port)
-        writer.write(encode_response_head(200, []))
-        await asyncio.gather(copy(reader, to_api), copy(from_api, writer))
-
-
-async def copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    try:
-        with suppress(OSError):
-            while chunk := await reader.read(4096):
-                writer.write(chunk)
-    finally:
-        writer.close()
-
 
 @pytest.fixture
 async def network(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Network]:
     for name in [name for name in os.environ if name.lower().endswith("_proxy")]:
         monkeypatch.delenv(name)
     network = Network(tmp_path)
-    pair, tls = network.ca.issue("server"), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    pair = network.ca.issue("server", "127.0.0.1", "cluster.test")
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     tls.load_cert_chain(pair.cert_file, pair.key_file)
-    async with (
-        await asyncio.start_server(network.serve_api, "127.0.0.1", 0, ssl=tls) as api,
-        await asyncio.start_server(network.serve_proxy, "127.0.0.1", 0) as proxy,
-    ):
+    async with await asyncio.start_server(network.serve_api, "127.0.0.1", 0, ssl=tls) as api:
         network.port = api.sockets[0].getsockname()[1]
-        network.proxy_port = proxy.sockets[0].getsockname()[1]
         yield network
     if handlers := {task for task in asyncio.all_tasks() if "serve_" in repr(task.get_coro())}:
         await asyncio.wait(handlers, timeout=30)
@@ -120,32 +96,36 @@ async def test_an_exec_plugin_supplies_the_token(network: Network) -> None:
     assert await network.cluster(exec=plugin).request("GET", "/a") == {"message": "/a"}
 
 
-async def test_the_proxy_variables_apply(network: Network, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("HTTPS_PROXY", f"http://ada:pass@127.0.0.1:{network.proxy_port}")
-    assert await network.cluster(token="first").request("GET", "/a") == {"message": "/a"}
-    assert network.proxied == [(f"127.0.0.1:{network.port}", "Basic YWRhOnBhc3M=")]
-    monkeypatch.setenv("HTTPS_PROXY", f"127.0.0.1:{network.proxy_port}")
-    with pytest.raises(Unavailable, match="the proxy responded with status 407"):
-        await network.cluster(token="first").request("GET", "/a")
-    monkeypatch.setenv("NO_PROXY", "127.0.0.1")
-    assert await network.cluster(token="first").request("GET", "/a") == {"message": "/a"}
-    assert len(network.proxied) == 2
-
-
-async def test_a_socks_proxy_is_rejected(network: Network, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("HTTPS_PROXY", f"socks5://ada:pass@127.0.0.1:{network.proxy_port}")
-    with pytest.raises(Unavailable, match="socks5 proxies are not supported"):
-        network.cluster(token="first")
-
-
-async def test_a_token_does_not_leave_the_machine_without_tls(
-    network: Network, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize("variable", ["HTTPS_PROXY", "all_proxy"])
+async def test_the_proxy_variables_apply_except_to_loopback(
+    network: Network, monkeypatch: pytest.MonkeyPatch, variable: str
 ) -> None:
+    async with tunnel_proxy("http", f"127.0.0.1:{network.port}") as (proxy, asked):
+        monkeypatch.setenv(variable, f"ada:pass@{proxy}")
+        for server in ("https://cluster.test", ""):
+            assert await network.cluster(server, token="first").request("GET", "/a")
+        assert asked == [("cluster.test:443", "Basic YWRhOnBhc3M=")]
+        monkeypatch.setenv(variable, proxy)
+        with pytest.raises(Unavailable, match="the proxy responded with status 407"):
+            await network.cluster("https://cluster.test", token="first").request("GET", "/a")
+
+
+@pytest.mark.parametrize("scheme", ["http", "socks5"])
+async def test_the_proxy_and_server_name_of_a_cluster_apply(network: Network, scheme: str) -> None:
+    """Both were ignored."""
+    async with tunnel_proxy(scheme, f"127.0.0.1:{network.port}") as (proxy, asked):
+        network.cluster_fields["proxy-url"] = f"{scheme}://ada:pass@{proxy}"
+        network.cluster_fields["tls-server-name"] = "cluster.test"
+        assert await network.cluster("https://other.test", token="first").request("GET", "/a")
+    assert [target for target, _ in asked] == ["other.test:443"]
+
+
+async def test_a_token_does_not_leave_the_machine_without_tls(network: Network) -> None:
     """It was sent in clear text, also to a proxy."""
     async with await asyncio.start_server(network.serve_api, "127.0.0.1", 0) as plain:
         local = f"http://127.0.0.1:{plain.sockets[0].getsockname()[1]}"
         assert await network.cluster(local, token="first").request("GET", "/a")
-        monkeypatch.setenv("HTTP_PROXY", local)
+        network.cluster_fields["proxy-url"] = local
         for server in ("http://cluster.example", local):
             with pytest.raises(Denied):
                 await network.cluster(server, token="first").request("GET", "/a")

@@ -41,6 +41,22 @@ async def test_notifications_follow_the_settings() -> None:
     assert b"From: decube@example.com\r\n" in mails[1]
 
 
+@pytest.mark.parametrize("use_proxy", ["true", "false"])
+async def test_webhooks_use_the_proxy_only_on_request(
+    monkeypatch: pytest.MonkeyPatch, use_proxy: str
+) -> None:
+    """`0.0.0.0` leads to this machine, but unlike loopback it does not bypass a proxy."""
+    flags = {"allowed_networks": "0.0.0.0/32", "use_proxy": use_proxy}
+    given = [(f"jobs.notifications.{name}", text, "--set") for name, text in flags.items()]
+    delivery = delivery_of(load(flags=given).settings.jobs.notifications, secret_of)
+    async with receiver(ACCEPTED) as (url, requests):
+        monkeypatch.setenv("HTTP_PROXY", url)
+        monkeypatch.setenv("NO_PROXY", "none.test")
+        hook = Notification("webhook", to=url.replace("127.0.0.1", "0.0.0.0"))  # noqa: S104
+        await delivery.send(ended_run(), hook, "1.0", NOW)
+    assert requests[0].startswith(b"POST http://") == (use_proxy == "true")
+
+
 async def test_without_a_mail_server_a_mail_is_rejected_with_the_name_of_the_setting() -> None:
     delivery = delivery_of(load().settings.jobs.notifications, secret_of)
     with pytest.raises(Invalid, match=r"set jobs.notifications.mail_server"):

@@ -9,6 +9,7 @@ import pytest
 from tests.unit.parts.jobs.notifications.receiver import ACCEPTED, receiver
 
 from decube.kit.errors import Denied, Invalid, Unavailable
+from decube.kit.http.outgoing import Dialer
 from decube.parts.jobs.definitions.webhook_urls import parse_webhook_url
 from decube.parts.jobs.notifications.errors import ReceiverUnavailable
 from decube.parts.jobs.notifications.webhooks import WebhookClient, resolve
@@ -36,7 +37,7 @@ class Network:
         raise ConnectionRefusedError(111, "Connection refused")
 
     def poster(self) -> WebhookClient:
-        return WebhookClient(resolve=self.resolve, connect=self.connect)
+        return WebhookClient(dialer=Dialer({}, self.resolve, self.connect))
 
 
 async def test_the_connection_goes_to_the_checked_address_and_tls_uses_the_name() -> None:
@@ -58,6 +59,20 @@ async def test_a_name_with_a_rejected_address_is_not_connected_to() -> None:
     with pytest.raises(Denied):
         await mixed.poster().post(parse_webhook_url("http://mixed.test:8080", "to"), {}, b"")
     assert mixed.connections == [("10.0.0.5", 8080, None)]
+
+
+async def test_a_proxy_is_asked_only_for_hosts_that_pass_the_check() -> None:
+    async with receiver(ACCEPTED) as (url, received):
+
+        async def post(host: str, *addresses: str) -> None:
+            dialer = Dialer({"HTTP_PROXY": url}, Network(*addresses).resolve)
+            await WebhookClient(dialer=dialer).post(parse_webhook_url(host, "to"), {}, b"")
+
+        await post("http://hooks.test/x", "10.0.0.5")
+        for host, *addresses in (("http://mixed.test", "10.0.0.5", "::1"), ("http://0x7f.1",)):
+            with pytest.raises(Denied):
+                await post(host, *addresses)
+    assert [request.split()[1] for request in received] == [b"http://hooks.test/x"]
 
 
 async def test_loopback_needs_the_setting() -> None:

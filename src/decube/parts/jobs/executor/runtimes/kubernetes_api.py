@@ -1,38 +1,21 @@
-"""The Kubernetes runtime's client: requests within one namespace, and following pod logs.
-
-lightkube only supplies the credentials, because it supports exec plugins and rotated tokens.
-"""
+"""The Kubernetes runtime's client: requests within one namespace, and following pod logs."""
 
 from __future__ import annotations
 
 import json
-from contextlib import aclosing, asynccontextmanager
-from functools import partial
+from contextlib import asynccontextmanager
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Any, Final
-from urllib.parse import urlencode, urlsplit
-from urllib.request import getproxies, proxy_bypass
+from urllib.parse import urlencode
 
-import httpx2
-from lightkube import KubeConfig
-from lightkube.config.client_adapter import user_auth, verify_cluster
-from lightkube.core.exceptions import ConfigError, LoadResourceError
-
-from decube.client.destination import Destination
 from decube.client.http_client import Request, Response
 from decube.client.kubernetes.client import KubernetesClient
-from decube.client.kubernetes.kubeconfig import ClientConfig, may_send_credentials
+from decube.client.kubernetes.kubeconfig import load_client_config
 from decube.client.kubernetes.pod_streams import LogCursor
-from decube.kit.crypto.trust import verifying_like_go
 from decube.kit.errors import Conflict, DecubeError, Denied, Invalid, NotFound, Unavailable
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Mapping
-    from urllib.parse import SplitResult
-
-    from lightkube.config.kubeconfig import SingleConfig
-    from lightkube.config.models import User
-
 
 CONNECT_S_MAX: Final = 30.0
 CALL_S_MAX: Final = 60.0
@@ -55,19 +38,15 @@ class NamespaceClient:
     def __init__(self, kubeconfig: str, context: str, namespace: str) -> None:
         """Load the credentials. An empty `kubeconfig` means the pod's service account."""
         try:
-            config = (
-                KubeConfig.from_file(kubeconfig)
-                if kubeconfig
-                else KubeConfig.from_service_account()
-            ).get(context or None)
-            if config is None:
-                raise Unavailable(f"{kubeconfig} has no current context", hint="choose a --context")
-            self._client = KubernetesClient(_client_config(config), timeout_s=CALL_S_MAX)
-        except (ConfigError, LoadResourceError, OSError, KeyError, ValueError) as error:
+            config = load_client_config(kubeconfig, context, purpose="executor")
+        except Invalid as error:
             raise Unavailable(
-                f"cannot use the credentials for Kubernetes: {error}",
+                f"cannot use the credentials for Kubernetes: {error.message}",
                 hint="give a file with --kubeconfig, and one of its contexts with --context",
             ) from error
+        destination = config.destination._replace(connect_timeout_s=CONNECT_S_MAX)
+        config = config._replace(destination=destination)
+        self._client = KubernetesClient(config, timeout_s=CALL_S_MAX)
         self.namespace = namespace or config.namespace
 
     async def close(self) -> None:
@@ -88,7 +67,7 @@ class NamespaceClient:
         request = Request(method, _append_query_string(path, query), content, media_type)
         try:
             response = await self._client.send(request)
-        except (Unavailable, ConfigError, OSError) as error:
+        except (Unavailable, OSError) as error:
             raise Unavailable(f"the cluster does not respond: {error}") from error
         _raise_for_status(response)
         decoded: dict[str, Any] = json.loads(response.body)
@@ -102,55 +81,9 @@ class NamespaceClient:
             async with self._client.stream(request, STREAM_S_MAX) as (response, chunks):
                 if response.status < HTTPStatus.BAD_REQUEST:
                     yield chunks
-        except (Unavailable, ConfigError, OSError) as error:
+        except (Unavailable, OSError) as error:
             raise Unavailable(f"a stream of the cluster has ended: {error}") from error
         _raise_for_status(response)
-
-
-def _client_config(context: SingleConfig) -> ClientConfig:
-    """Build the HTTP client's configuration from a kubeconfig context and proxy variables."""
-    url, user = urlsplit(context.cluster.server), context.user
-    if user is None or url.hostname is None:
-        raise ValueError("its context needs a user and the URL of a server")
-    is_secure = url.scheme == "https"
-    destination = Destination(
-        address=context.cluster.server,
-        host=url.hostname,
-        port=url.port,
-        base=url.path.rstrip("/"),
-        context=verifying_like_go(verify_cluster(context.cluster, user, context.abs_file))
-        if is_secure
-        else None,
-        socket=None,
-        proxy=_proxy_url_for(url),
-        connect_timeout_s=CONNECT_S_MAX,
-    )
-    authenticates = user_auth(user) and may_send_credentials(destination)
-    authorization = partial(_fetch_authorization, user) if authenticates else None
-    return ClientConfig(destination, "", context.namespace, authorization)
-
-
-def _proxy_url_for(server: SplitResult) -> str:
-    """Return the URL of the proxy that the environment sets for a server, or "" for none."""
-    if proxy_bypass(server.netloc) or proxy_bypass(server.hostname or ""):
-        return ""
-    proxies = getproxies()
-    proxy = proxies.get(server.scheme) or proxies.get("all", "")
-    if "://" not in proxy:
-        return proxy and f"http://{proxy}"
-    if (scheme := urlsplit(proxy).scheme) not in ("http", "https"):
-        raise Unavailable(
-            f"cannot reach the cluster: {scheme} proxies are not supported",
-            hint=f"set HTTPS_PROXY to an HTTP proxy, or add {server.hostname} to NO_PROXY",
-        )
-    return proxy
-
-
-async def _fetch_authorization(user: User) -> str:
-    """Return a fresh `Authorization` header: read the token file, or run the exec plugin."""
-    auth = user_auth(user) or httpx2.Auth()
-    async with aclosing(auth.async_auth_flow(httpx2.Request("GET", "/"))) as flow:
-        return (await anext(flow)).headers.get("Authorization", "")
 
 
 def _append_query_string(path: str, query: Mapping[str, str]) -> str:

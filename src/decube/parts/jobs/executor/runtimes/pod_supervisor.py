@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Any, Final, Protocol
 from decube.containers.types import REGISTRIES_FILE
 from decube.kit.backoff import Backoff
 from decube.kit.boot_clock import seconds_since_boot, timestamp
-from decube.kit.errors import DecubeError, Unavailable, system_reason
+from decube.kit.errors import DecubeError, system_reason
 from decube.parts.jobs.executor.supervisor.attempts import AttemptTable
 from decube.parts.jobs.executor.supervisor.job import JobFiles, LeaseDeadlines, SupervisedJob
 from decube.parts.jobs.executor.supervisor.protocol import ExecutorConnection
@@ -64,13 +64,8 @@ async def _run(
 def _create_backend(name: str, instance: str, settings: dict[str, Any]) -> PodBackend:
     """Import and create the named pod backend. Raises `DecubeError`."""
     if name == "kubernetes":
-        try:
-            from decube.parts.jobs.executor.runtimes import kubernetes  # noqa: PLC0415
-        except ImportError as error:
-            raise Unavailable(
-                f"jobs on Kubernetes need more packages: {error}",
-                hint="install it next to DeCube: pip install lightkube",
-            ) from error
+        from decube.parts.jobs.executor.runtimes import kubernetes  # noqa: PLC0415
+
         return kubernetes.KubernetesBackend(kubernetes.KubernetesSettings(**settings), instance)
     from decube.parts.jobs.executor.runtimes.containerd import ContainerdBackend  # noqa: PLC0415
 

@@ -9,6 +9,7 @@ import asyncio
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
+from decube.kit.net.keepalive import enable_keepalive
 from decube.parts.orchestrator.service_proxy.relays import TcpRelay
 
 if TYPE_CHECKING:
@@ -50,6 +51,7 @@ async def _connect_to_any_api_server(servers: FailoverList) -> Streams:
                 streams = await asyncio.open_connection(*server)
         except OSError:  # also a timeout
             continue
+        enable_keepalive(streams[1].get_extra_info("socket"))
         servers.prefer(server)
         return streams
     raise ConnectionRefusedError("no API server accepts a connection")

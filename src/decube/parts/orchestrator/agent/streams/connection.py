@@ -18,6 +18,7 @@ from decube.client.join import KUBERNETES_PORT
 from decube.kit.errors import DecubeError, NotFound, Unavailable, status_codes_for_error
 from decube.kit.http.messages import encode_request_head, read_response_head
 from decube.kit.net.addresses import Address
+from decube.kit.net.keepalive import enable_keepalive
 from decube.kit.tasks import wait_at_most
 
 if TYPE_CHECKING:
@@ -80,6 +81,7 @@ class ApiServerStreamConnection:
                 ssl_shutdown_timeout=_SLOW_READER_S_MAX if destination.context else None,
             )
         try:
+            enable_keepalive(writer.get_extra_info("socket"))
             authority = Address(destination.host, destination.port or KUBERNETES_PORT)
             headers = [("host", str(authority)), ("content-length", "0")]
             if config.token:

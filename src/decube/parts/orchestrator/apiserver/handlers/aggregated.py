@@ -40,7 +40,7 @@ from decube.serving.rest.transport.connection import (
 
 if TYPE_CHECKING:
     from decube.access.users import User
-    from decube.client.http_connection import Connection
+    from decube.kit.http.async_connections import Connection
     from decube.parts.orchestrator.aggregation.extension_server import ExtensionServer
     from decube.parts.orchestrator.apiserver.auth.access_control import ApiServerAccessControl
     from decube.parts.orchestrator.apiserver.http.request import ApiRequest

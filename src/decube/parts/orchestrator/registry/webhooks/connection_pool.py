@@ -12,7 +12,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Final, NoReturn
 
 from decube.client.http_client import Response, encode_request, translate_errors
-from decube.client.http_connection import Connection, ConnectionPool
+from decube.client.http_connection import ConnectionPool
 from decube.kit.http.messages import CONNECTION_ERRORS
 from decube.parts.orchestrator.model.metadata import uid_of
 from decube.parts.orchestrator.registry.webhooks.service_resolver import EndpointDialer
@@ -20,6 +20,7 @@ from decube.parts.orchestrator.registry.webhooks.service_resolver import Endpoin
 if TYPE_CHECKING:
     from decube.client.destination import Destination
     from decube.client.http_client import Request
+    from decube.kit.http.async_connections import Connection
     from decube.parts.orchestrator.registry.webhooks.service_resolver import (
         ResolvedEndpoint,
         ServiceListerAndPodDialer,

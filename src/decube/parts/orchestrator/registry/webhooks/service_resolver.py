@@ -18,7 +18,7 @@ from contextlib import AbstractAsyncContextManager, AsyncExitStack
 from ipaddress import ip_network
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
-from decube.client.http_connection import Connection, connect
+from decube.client.http_connection import connect
 from decube.kit.errors import Unavailable, system_reason
 from decube.kit.net.denied_addresses import denial_reason, read_address
 from decube.parts.orchestrator.model.kinds import (
@@ -37,6 +37,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
     from decube.client.destination import Destination
+    from decube.kit.http.async_connections import Connection
     from decube.parts.orchestrator.model.api import Endpoint, EndpointSlice, Pod, Service
 
 _LOOPBACK: Final = (ip_network("127.0.0.0/8"), ip_network("::1/128"))
