@@ -23,7 +23,7 @@ def parse_environment_file(text: str) -> dict[str, str]:
     """Return the variables. Lines without `=` are ignored, and the last assignment counts."""
     return {
         line["name"].strip(): _unquote(line["quoted"]) + _unescape(line["bare"])
-        for line in _LINE.finditer(text.replace("\r\n", "\n"))
+        for line in _LINE.finditer(re.sub(r"\r\n?", "\n", text))
         if line["name"]
     }
 

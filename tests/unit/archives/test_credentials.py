@@ -127,7 +127,7 @@ def test_keys_may_be_in_the_configuration_of_aws(tmp_path: Path) -> None:
     """As for the AWS CLI. The keys of a profile with a role only serve to assume it."""
     keys = "aws_access_key_id = A\naws_secret_access_key = B\naws_security_token = C\n"
     text = f"[profile work]\n{keys}[default]\nrole_arn = r\n{keys}"
-    (tmp_path / "aws").write_text(text, "utf-8-sig")
+    (tmp_path / "aws").write_text(text, "utf-8-sig", newline="\r")
     environment = {"HOME": str(tmp_path), "AWS_CONFIG_FILE": "~/aws"}
     read = aws_keys_loader(environment | {"AWS_DEFAULT_PROFILE": "work"})
     assert read is not None

@@ -9,7 +9,7 @@ from decube.installation.environment_file import parse_environment_file
     ("text", "value"),
     [
         ("# A=no\n; A=no\nno assignment\n  A = one two \t\r\nB=2", "one two"),
-        ("A=1\nA=", ""),
+        ("A=1\rA=", ""),
         ("A=it's #1", "it's #1"),
         ("A=one,\\\ntwo", "one,two"),
         (r"A=a\ b\\c\ ", "a b\\c "),

@@ -210,7 +210,7 @@ def _read_ini(path: Path) -> Mapping[str, Mapping[str, str]]:
     """Return the sections of a file; none if it cannot be opened. Raises `Invalid`."""
     parser = configparser.RawConfigParser()
     try:
-        parser.read_string(read_text(path))
+        parser.read_file(read_text(path).splitlines())
     except OSError:
         return {}
     except (configparser.Error, ValueError) as error:

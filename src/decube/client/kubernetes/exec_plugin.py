@@ -34,6 +34,7 @@ OUTPUT_BYTES_MAX: Final = 1 << 20
 _REASON_LENGTH_MAX: Final = 500
 _GROUP: Final = "client.authentication.k8s.io"
 _VERSIONS: Final = (f"{_GROUP}/v1", f"{_GROUP}/v1beta1", f"{_GROUP}/v1alpha1")
+_HINT: Final = "run it by hand, with the `args` and `env` of `exec` in the kubeconfig"
 _CLOCK: Final = SystemClock()
 
 
@@ -178,7 +179,7 @@ class ExecPlugin:
 
     def _error(self, reason: str, hint: str | None = None) -> Unavailable:
         message = f"the credential plugin {self._config.command} {reason}"
-        return Unavailable(message, hint=" ".join(hint.split())) if hint else Unavailable(message)
+        return Unavailable(message, hint=" ".join((hint or _HINT).split()))
 
 
 async def _read(pipe: asyncio.StreamReader | None) -> bytes:

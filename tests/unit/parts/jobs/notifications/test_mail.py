@@ -65,3 +65,11 @@ async def test_a_local_server_may_require_tls_for_the_login(tmp_path: Path) -> N
     async with mail_server(tls=tls) as (url, mails):
         await MailServer(url=url, username="ann").send(mail)
     assert (mails[0], len(mails)) == (b"\0ann\0", 2)
+
+
+async def test_an_accepted_mail_is_sent_even_if_quit_fails() -> None:
+    """It counted as failed, and was sent again."""
+    mail = mail_message(ended_run(), "a@example.com", "b@example.com", "1.0")
+    async with mail_server(data_reply="250 accepted\r\n421 closing") as (url, mails):
+        await MailServer(url=url).send(mail)
+    assert len(mails) == 1
