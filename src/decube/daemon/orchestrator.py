@@ -15,6 +15,7 @@ import structlog
 
 from decube.access.control import AlwaysOnGuard
 from decube.client.destination import ServerAddress
+from decube.config.reserved_addresses import reserved_addresses_of_server
 from decube.daemon.cluster_networks import confirm_networks
 from decube.daemon.joining import MachineRegistrar
 from decube.daemon.node_state import with_scheme
@@ -80,9 +81,7 @@ class Orchestrator:
     ) -> None:
         """Read or create the identity of the server. Raises `StartFailure` and `Invalid`."""
         settings = node.settings.orchestrator
-        self._node = node
-        self._networks = networks
-        self._directory = data_directory
+        self._node, self._networks, self._directory = node, networks, data_directory
         self._agent: asyncio.Task[None] | None = None
         node_heartbeat_config = read_node_heartbeat_config(os.environ)
         self._address = settings.address
@@ -113,7 +112,7 @@ class Orchestrator:
                 node_grace_s=settings.node_timeout.seconds,
                 pod_tunnel=settings.pod_tunnel,
                 networks=networks,
-                options=ControlPlaneOptions(terminal_pods_max=settings.terminal_pods_max),
+                options=_control_plane_options(node.settings),
                 is_store_remote=lambda: not is_embedded or access.is_standby(),
             )
         except Invalid as error:
@@ -245,6 +244,13 @@ class Orchestrator:
         self._drain.begin()
         await self._listener.stop(timeout_s)
         self._peer_files.close()
+
+
+def _control_plane_options(settings: Settings) -> ControlPlaneOptions:
+    return ControlPlaneOptions(
+        terminal_pods_max=settings.orchestrator.terminal_pods_max,
+        reserved=reserved_addresses_of_server(settings).fields,
+    )
 
 
 def _listen_address(configured: Address, advertised_host: str) -> Address:

@@ -19,10 +19,11 @@ from decube.client.kubernetes.informer import Informer, SharedInformer
 from decube.client.kubernetes.kubeconfig import load_client_config
 from decube.kit.clock import SystemClock
 from decube.parts.orchestrator.model.kinds import ENDPOINT_SLICES, NODES, SERVICES
+from decube.parts.orchestrator.model.nodes import PROXY_HEALTH_PORT
 from decube.parts.orchestrator.node_state.problems import NodeProblemTracker
 from decube.parts.orchestrator.node_state.services import ServiceAndEndpointInformers
 from decube.parts.orchestrator.service_proxy.proxy import ServiceProxy
-from decube.parts.orchestrator.service_proxy.proxy_health import HEALTH_PORT, STATUS_PORT
+from decube.parts.orchestrator.service_proxy.proxy_health import STATUS_PORT
 
 CLOSE_WAIT_TIMEOUT = Path("/proc/sys/net/netfilter/nf_conntrack_tcp_timeout_close_wait")
 
@@ -37,7 +38,7 @@ async def response_at(port: int) -> tuple[int, int] | None:
         finally:
             writer.close()
         if head:
-            field = "nodeEligible" if port == HEALTH_PORT else "localEndpoints"
+            field = "nodeEligible" if port == PROXY_HEALTH_PORT else "localEndpoints"
             return int(head.split()[1]), json.loads(body)[field]
     return None
 
@@ -68,11 +69,11 @@ async def check(api: KubernetesClient, data: Path) -> None:
         await wait_for(port, (200, 1))
         await api.call("DELETE", SERVICES.path("default", "web"))
         await wait_for(port, None)
-        await wait_for(HEALTH_PORT, (200, True))
+        await wait_for(PROXY_HEALTH_PORT, (200, True))
         assert CLOSE_WAIT_TIMEOUT.read_text() == "3600\n"  # noqa: ASYNC240
         taint = {"key": "ToBeDeletedByClusterAutoscaler", "effect": "NoSchedule"}
         await api.patch(NODES, "", "one", {"spec": {"taints": [taint]}})
-        await wait_for(HEALTH_PORT, (503, False))
+        await wait_for(PROXY_HEALTH_PORT, (503, False))
     finally:
         other_program.close()
         proxy.cancel()

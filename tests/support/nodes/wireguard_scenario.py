@@ -17,7 +17,8 @@ from tests.support.waiting import wait_until
 
 from decube.client.kubernetes.client import KubernetesClient
 from decube.client.kubernetes.kubeconfig import load_client_config
-from decube.parts.orchestrator.agent.network.paths.plan import WIREGUARD_LINK, WIREGUARD_PORT
+from decube.parts.orchestrator.agent.network.paths.plan import WIREGUARD_LINK
+from decube.parts.orchestrator.model.pod_tunnel import WIREGUARD_PORT
 
 NODE_NETWORK: Final = "172.30.0.0/24"
 _ONLY_WIREGUARD: Final = f"""nft 'table bridge untrusted {{ chain check {{

@@ -87,6 +87,10 @@ KEY_TESTS = {
     },
     "orchestrator.pod_tunnel": "integration/containers/test_node_network.py::"
     "test_the_setting_selects_the_tunnel",
+    "orchestrator.reserved_addresses": "integration/orchestrator/test_service_addresses.py::"
+    "test_nobody_gets_a_reserved_address",
+    "orchestrator.ssh_ports": "integration/orchestrator/test_service_addresses.py::"
+    "test_a_stored_service_stays_writable_and_says_why_it_is_pending",
     "orchestrator.manifests_dir": "integration/orchestrator/test_manifest_directory.py::"
     "test_a_change_is_applied_and_a_removal_deletes_nothing",
     "orchestrator.secret_key_file": "integration/orchestrator/test_identity.py::"

@@ -66,6 +66,8 @@ CHOSEN = {
 }
 # Lists with rules for their items.
 CHOSEN_LISTS = {
+    "orchestrator.reserved_addresses": ("5432, 10.0.0.0/24", ("5432", "10.0.0.0/24")),
+    "orchestrator.ssh_ports": ("22,2222", ("22", "2222")),
     "orchestrator.certificate_names": ("A.example,*.b", ("a.example", "*.b")),
     "cluster.lost_secret": ("5f0c1d2e,keyring", ("5f0c1d2e", "keyring")),
     "node.peer_addresses": ("a:1, b:2", (Address("a", 1), Address("b", 2))),

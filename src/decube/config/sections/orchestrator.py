@@ -11,6 +11,7 @@ from decube.config.sections.base import Section, integer_setting, path_setting, 
 from decube.kit.durations import Duration, parse_duration
 from decube.kit.net.addresses import Address
 from decube.model import cluster_networks
+from decube.model.reserved_addresses import SSH_PORT, read_reserved_address, read_reserved_port
 
 
 class OrchestratorSettings(Section, frozen=True, kw_only=True):
@@ -86,6 +87,23 @@ class OrchestratorSettings(Section, frozen=True, kw_only=True):
             "encrypted. Empty: as the cluster has it, `auto` for a new one."
         ),
     ] = ""
+    reserved_addresses: Annotated[
+        tuple[str, ...],
+        string_setting(
+            "What no Service may take, besides SSH and DeCube's own listeners: ports of all "
+            "machines (`5432`, `8000-8100/udp`), a port of one IP (`10.0.0.5:443`), or IPs and "
+            "networks outside of the cluster (`10.0.0.0/24`).",
+            read_reserved_address,
+        ),
+    ] = ()
+    ssh_ports: Annotated[
+        tuple[str, ...],
+        string_setting(
+            "TCP ports that are reserved for SSH on all machines. Empty: only those at which the "
+            "agents find an SSH server.",
+            read_reserved_port,
+        ),
+    ] = (str(SSH_PORT),)
     manifests_dir: Annotated[
         str,
         path_setting(

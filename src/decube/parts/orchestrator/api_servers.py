@@ -23,6 +23,7 @@ import structlog
 from decube.client.destination import ServerAddress
 from decube.kit.errors import DecubeError, NotFound
 from decube.kit.net.addresses import Address
+from decube.model.reserved_addresses import ReservedAddressFields
 from decube.model.reserved_keys import API_SERVERS_PREFIX
 from decube.model.servers import ServerInfo
 from decube.store.types import NO_LEASE, KeyRange, Put, RangeRequest, RangeResult, Txn
@@ -51,12 +52,20 @@ class _ApiServerInfoAndLeaderStatus(msgspec.Struct, frozen=True):
 
     info: ServerInfo
     is_leader: bool
+    reserved: ReservedAddressFields = ReservedAddressFields()
+    """What Services must leave to this server. Older releases publish none."""
 
 
 class PeerApiServerTracker:
     """Publishes this server's address, and lists the addresses of all API servers."""
 
-    def __init__(self, store: Store, clock: Clock, is_leader: Callable[[], bool]) -> None:
+    def __init__(
+        self,
+        store: Store,
+        clock: Clock,
+        is_leader: Callable[[], bool],
+        reserved: ReservedAddressFields = ReservedAddressFields(),  # noqa: B008 - immutable
+    ) -> None:
         self.own: ServerAddress | None = None
         """Where pods reach this server, once it listens."""
         self.lease = NO_LEASE
@@ -69,6 +78,8 @@ class PeerApiServerTracker:
         self._addresses: tuple[ServerAddress, ...] = ()
         self._own_info: ServerInfo | None = None
         self._servers: tuple[ServerInfo, ...] = ()
+        self._own_reserved = reserved
+        self._reserved_by_server: dict[str, ReservedAddressFields] = {}
 
     def set_own_addresses(self, own: ServerAddress, name: str, rest_url: str) -> None:
         """Set this server's name and addresses, for `run` to publish in the store."""
@@ -88,6 +99,16 @@ class PeerApiServerTracker:
         )
         return own, *others
 
+    def reserved_addresses(self) -> list[ReservedAddressFields]:
+        """Return what each running server reserves, in the same order on all of them."""
+        own = self._own_info.kubernetes_address if self._own_info else ""
+        by_server = self._reserved_by_server | {own: self._own_reserved}
+        hosts = {host for host, _ in self.all_addresses() if not Address(host, 0).is_loopback}
+        return [
+            *(by_server[address] for address in sorted(by_server)),
+            ReservedAddressFields(machines=tuple(sorted(hosts))),
+        ]
+
     def all_addresses(self) -> tuple[ServerAddress, ...]:
         """Return the addresses of all API servers."""
         if self.own is None or self.own in self._addresses:
@@ -106,9 +127,10 @@ class PeerApiServerTracker:
         while True:
             if self.own is not None and self._own_info is not None:
                 try:
-                    await self._publish_own_address(
-                        self.own, _ApiServerInfoAndLeaderStatus(self._own_info, self._is_leader())
+                    record = _ApiServerInfoAndLeaderStatus(
+                        self._own_info, self._is_leader(), self._own_reserved
                     )
+                    await self._publish_own_address(self.own, record)
                     await self._refresh_cached_server_list()
                 except DecubeError as error:
                     _log.debug("other servers cannot be found now", error=error.message)
@@ -155,6 +177,9 @@ class PeerApiServerTracker:
                     addresses.append(ServerAddress(host, int(port)))
         self._addresses = tuple(addresses)
         self._servers = tuple(record.info for record in records.values())
+        self._reserved_by_server = {
+            record.info.kubernetes_address: record.reserved for record in records.values()
+        }
         can_forward = (
             any(lease != self.lease for lease in records)
             and all(row.lease in records for row in rows)

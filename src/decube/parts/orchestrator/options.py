@@ -10,6 +10,7 @@ from decube.kit.errors import Invalid
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+    from decube.model.reserved_addresses import ReservedAddressFields
     from decube.parts.orchestrator.identity.token_key import TokenSigningKey
     from decube.parts.orchestrator.registry.admission.plugin_names import DisabledPlugins
 
@@ -32,6 +33,8 @@ class ControlPlaneOptions:
     """The CA of client certificates, for extension servers, if it is not the cluster's CA."""
     has_dns: bool = True
     """Whether there is the Service `kube-dns`, which agents serve."""
+    reserved: ReservedAddressFields | None = None
+    """What this server reserves. None lets Services have any address, as in Kubernetes."""
 
     def is_controller_enabled(self, name: str) -> bool:
         """Return whether `--controllers` enables the named controller, or the scheduler."""

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, cast
 from decube.kit.clock import SystemClock
 from decube.kit.ids import RandomIds
 from decube.model.cluster_networks import DEFAULT_NETWORKS, ClusterNetworks
+from decube.model.reserved_addresses import ReservedAddressFields, ReservedAddressSet
 from decube.parts.orchestrator.aggregation.aggregator import Aggregator
 from decube.parts.orchestrator.api_servers import PeerApiServerTracker
 from decube.parts.orchestrator.apiserver.app import KubernetesApi
@@ -34,6 +35,7 @@ from decube.parts.orchestrator.identity.token_key import derive_token_signing_ke
 from decube.parts.orchestrator.options import DEFAULT_OPTIONS, SCHEDULER, ControlPlaneOptions
 from decube.parts.orchestrator.registry.cache.listers import ObjectLister
 from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
+from decube.parts.orchestrator.registry.reserved_addresses import ReservedAddressLister
 from decube.parts.orchestrator.registry.service import Registry
 from decube.parts.orchestrator.registry.storage.encryption import EncryptingStore
 from decube.parts.orchestrator.registry.storage.node_leases import NodeLeaseStore
@@ -111,6 +113,7 @@ class KubernetesControlPlanePart(Part):
         self._listers = ObjectLister(
             self._leases, self._watch_caches, self._clock, AgentTunnelDialer(links)
         )
+        self._create_server_and_address_trackers(store)
         registry = self._registry = self._new_registry(self._leases)
         self._token_key = options.token_key or derive_token_signing_key(identity.secret)
         self._usage = ResourceUsageCache(self._clock)
@@ -131,9 +134,18 @@ class KubernetesControlPlanePart(Part):
         self._diagnosis = router.diagnosis
         self.api = KubernetesApi(router, Auditor(guard), drain)
         self.flat_pods = RestApiPodWriter(router.access, registry, self._watch_caches)
-        self.servers = PeerApiServerTracker(store, self._clock, lambda: self._is_leading)
         self._renewals = LeaseRenewalForwarder(store, self._leases, self.servers, self._clock)
         self._manifest_tasks: tuple[Task, ...] = ()
+
+    def _create_server_and_address_trackers(self, store: Store) -> None:
+        own = self._options.reserved
+        self.servers = PeerApiServerTracker(
+            store, self._clock, lambda: self._is_leading, own or ReservedAddressFields()
+        )
+        self._reserved: ReservedAddressLister | None = None
+        if own is not None:
+            of_servers = self.servers.reserved_addresses
+            self._reserved = ReservedAddressLister(self._watch_caches, self._networks, of_servers)
 
     def _new_api_router(
         self, guard: AlwaysOnGuard, links: AgentConnectionBroker, registrar: MachineRegistrar | None
@@ -287,6 +299,7 @@ class KubernetesControlPlanePart(Part):
             terminal_pods_max=self._options.terminal_pods_max,
             node_grace_s=self._node_grace_s,
             networks=self._networks,
+            reserved=self._reserved.current if self._reserved else ReservedAddressSet,
         )
         controllers = new_api_server_controllers(self._watch_caches, config)
         if self._options.controllers:
@@ -316,6 +329,7 @@ class KubernetesControlPlanePart(Part):
             guard=self._guard,
             is_store_remote=self._is_store_remote,
             quotas=quotas,
+            reserved=self._reserved,
         )
 
     async def _bootstrap_and_run_controllers(self, registry: Registry, store: Store) -> None:

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
     from decube.client.kubernetes.client import KubernetesClient
     from decube.kit.clock import Clock
-    from decube.parts.orchestrator.model.api import Event, Pod
+    from decube.parts.orchestrator.model.api import Event, Pod, Service
 
 _WARNING_REASONS: Final = ("Failed", "BackOff")
 _SIMILAR_MAX: Final = 9
@@ -132,6 +132,13 @@ class NodeEventRecorder:
         field_path = _container_field_path(pod, container) if container else ""
         involved = InvolvedObject("v1", "Pod", *key_of(pod), uid_of(pod), field_path)
         self._record_event(involved, reason, message, is_warning=is_warning)
+
+    def record_service_warning(self, service: Service, reason: str, message: str) -> None:
+        """Record a warning about a Service, which also concerns this node."""
+        involved = InvolvedObject("v1", "Service", *key_of(service), uid_of(service))
+        self._record_event(involved, reason, message, is_warning=True)
+        if reason == "PortTaken":  # The others are conditions of the node, which have events.
+            self.record_node_event(reason, message, is_warning=True)
 
     def record_node_event(self, reason: str, message: str, *, is_warning: bool = False) -> None:
         """Record an event about the node."""

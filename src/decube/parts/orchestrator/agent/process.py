@@ -51,6 +51,7 @@ from decube.parts.orchestrator.agent.network.cni_config import (
 from decube.parts.orchestrator.agent.network.manager import NetworkManager
 from decube.parts.orchestrator.agent.network.pod_cidrs import PodCidrTracker
 from decube.parts.orchestrator.agent.network.policy_controller import NetworkPolicyController
+from decube.parts.orchestrator.agent.network.reserved_addresses import ReservedAddressTracker
 from decube.parts.orchestrator.agent.node_addresses import NodeAddressConfig, NodeAddressTracker
 from decube.parts.orchestrator.agent.node_name import save_node_name
 from decube.parts.orchestrator.agent.node_services.handover import (
@@ -116,9 +117,11 @@ async def _run_agent_components(
     client_config, containerd = servers.client_config, ManagedContainerd(options.containerd)
     await containerd.ensure()
     api, runtime = KubernetesClient(client_config), ContainerRuntime(options.containerd)
+    cluster = ClusterNetworkConfigLoader(api, options.data)
+    reserved = ReservedAddressTracker(options, servers, clock)
+    await reserved.clear_way_to_servers(cluster.networks)
     await api.select_ready_server()
     version = await _read_runtime_version(runtime, options)
-    cluster = ClusterNetworkConfigLoader(api, options.data)
     identity = options.name if options.has_joined else ""
     certificates = ClientCertificateManager(client_config, options.kubeconfig, clock, node=identity)
     certificates.fall_back_to_previous_certificate()
@@ -135,7 +138,7 @@ async def _run_agent_components(
     await components.addresses.resolve_api_server_hostnames()
     await _try_initial_node_registration(components.node_status, components.manifests, certificates)
     health_status = _build_legacy_status_endpoint_body(options, version, client_config)
-    loops = components.background_tasks(ready, handover)
+    loops = components.background_tasks(ready, handover, reserved)
     loops["certificate"] = partial(certificates.run, components.problems)
     health = partial(respond_to_health_request, health_status, certificates.format_expiry_metric)
     listener = KubeletPortListener(components.kubelet_api, health, api, components.node)
@@ -265,19 +268,14 @@ class _NodeAgent:
         }
 
     def background_tasks(
-        self, ready: Callable[[str], None], handover: InheritedListeningSockets | None
+        self,
+        ready: Callable[[str], None],
+        handover: InheritedListeningSockets | None,
+        reserved: ReservedAddressTracker,
     ) -> dict[str, Loop]:
         """Return the tasks that every agent runs, by name."""
         options, servers, services = self._options, self._servers, self._services
         node, images = self.node, self._image_sources
-        node_services = DnsAndApiProxyManager(
-            node.config.networks,
-            servers,
-            options.data,
-            self.problems,
-            self._clock,
-            handover=handover,
-        )
         return {
             "node-status": partial(self.node_status.run, lambda: ready(self.addresses.primary_ip)),
             "addresses": self.addresses.run,
@@ -312,9 +310,27 @@ class _NodeAgent:
             "memory": partial(_malloc_trim_periodically, self._clock),
             "garbage-collection": self._collector.run,
             "streams": PodStreamingServer(servers, node, self.kubelet_api).run,
+            **self._network_tasks(handover, reserved),
+        }
+
+    def _network_tasks(
+        self, handover: InheritedListeningSockets | None, reserved: ReservedAddressTracker
+    ) -> dict[str, Loop]:
+        networks, data = self.node.config.networks, self._options.data
+        node_services = DnsAndApiProxyManager(
+            networks, self._servers, data, self.problems, self._clock, handover=handover
+        )
+        return {
             "pod-cidrs": partial(self._pod_cidrs.run, self._nodes),
+            "reserved-addresses": partial(reserved.run, self._api, self._nodes, networks),
             "network": partial(
-                self._network.run, node_services, self._nodes, services, self._policies
+                self._network.run,
+                node_services,
+                self._nodes,
+                self._services,
+                self._policies,
+                machine=reserved.machine,
+                record_service_warning=self.node.events.record_service_warning,
             ),
         }
 

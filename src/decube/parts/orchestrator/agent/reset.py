@@ -22,6 +22,7 @@ from decube.parts.orchestrator.agent.cluster_networks import (
 )
 from decube.parts.orchestrator.agent.network.cleanup import remove_pod_network_from_host
 from decube.parts.orchestrator.agent.network.cni_config import IPAM_DIRECTORY
+from decube.parts.orchestrator.agent.network.reserved_addresses import RESERVED_ADDRESSES_FILE
 from decube.parts.orchestrator.agent.node_addresses import INTERFACES_FILE
 from decube.parts.orchestrator.agent.node_name import NODE_NAME_FILE
 from decube.parts.orchestrator.agent.node_services.handover import stop_standby_dns_and_api_proxy
@@ -93,7 +94,14 @@ async def reset_node(paths: NodeResetPaths) -> None:
     for name in (IPAM_DIRECTORY, RULES_DIRECTORY):
         shutil.rmtree(paths.data / name, ignore_errors=True)
     previous_kubeconfig_path(paths.data / "kubeconfig").unlink(missing_ok=True)
-    for name in ("kubeconfig", "servers", NODE_NAME_FILE, INTERFACES_FILE, ZONE_FILE):
+    for name in (
+        "kubeconfig",
+        "servers",
+        NODE_NAME_FILE,
+        INTERFACES_FILE,
+        ZONE_FILE,
+        RESERVED_ADDRESSES_FILE,
+    ):
         (paths.data / name).unlink(missing_ok=True)
     if errors:
         raise Unavailable(

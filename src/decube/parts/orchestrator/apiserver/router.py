@@ -37,6 +37,7 @@ from decube.parts.orchestrator.apiserver.handlers.probes import (
     health_endpoint_response,
 )
 from decube.parts.orchestrator.apiserver.handlers.reads import ReadHandler
+from decube.parts.orchestrator.apiserver.handlers.reserved_addresses import ReservedAddressHandler
 from decube.parts.orchestrator.apiserver.handlers.resource_metrics import ResourceMetricsHandler
 from decube.parts.orchestrator.apiserver.handlers.reviews import AuthReviewHandler
 from decube.parts.orchestrator.apiserver.handlers.scale import ScaleHandler
@@ -75,7 +76,7 @@ from decube.parts.orchestrator.identity.revocations import TokenRevocationCache
 from decube.parts.orchestrator.identity.token_key import KEYS_PATH, TokenSigningKey
 from decube.parts.orchestrator.model.errors import StatusError, bad_request
 from decube.parts.orchestrator.model.kinds import API_SERVICES, REVIEW_GROUPS
-from decube.parts.orchestrator.model.networks import NETWORKS_PATH
+from decube.parts.orchestrator.model.networks import NETWORKS_PATH, RESERVED_ADDRESSES_PATH
 from decube.parts.orchestrator.model.version import GIT_VERSION
 from decube.parts.orchestrator.registry.storage.node_leases import (
     LeaseRenewalFastPath,
@@ -275,6 +276,10 @@ class Router:
         )
 
     @cached_property
+    def _reserved_addresses(self) -> ReservedAddressHandler:
+        return ReservedAddressHandler(self._registry.reserved, self.access)
+
+    @cached_property
     def _aggregated_api_handler(self) -> AggregatedApiHandler:
         from decube.parts.orchestrator.apiserver.handlers import (  # noqa: PLC0415 - rarely needed
             aggregated,
@@ -282,7 +287,7 @@ class Router:
 
         return aggregated.AggregatedApiHandler(self.access)
 
-    async def _route_health_version_or_decube_path(
+    async def _route_health_version_or_decube_path(  # noqa: PLR0911 - one for each path
         self, request: ApiRequest
     ) -> Response | ChunkedResponse | HijackedResponse:
         """Route a health check, `/version`, or a DeCube-specific endpoint."""
@@ -304,6 +309,8 @@ class Router:
         if (request.method, request.path) == ("GET", NETWORKS_PATH):
             await self.access.authenticate_request(request)
             return json_response(self._registry.networks.to_fields())
+        if (request.method, request.path) == ("GET", RESERVED_ADDRESSES_PATH):
+            return await self._reserved_addresses.handle(request)
         return await self._node_join.handle(request)
 
     def _build_write_options(

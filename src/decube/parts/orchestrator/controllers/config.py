@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from decube.model.cluster_networks import DEFAULT_NETWORKS, ClusterNetworks
+from decube.model.reserved_addresses import ReservedAddressSet
 from decube.parts.orchestrator.controllers.node_lifecycle.health import NODE_MONITOR_GRACE_S
 
 if TYPE_CHECKING:
@@ -36,6 +37,7 @@ class ControllerConfig:
     terminal_pods_max: int = 0
     node_grace_s: float = NODE_MONITOR_GRACE_S
     networks: ClusterNetworks = DEFAULT_NETWORKS
+    reserved: Callable[[], ReservedAddressSet] = ReservedAddressSet
 
     @property
     def service_account_ca_bundle(self) -> str:

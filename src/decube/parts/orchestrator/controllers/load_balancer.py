@@ -1,8 +1,8 @@
 """Publishes node addresses as the ingress IPs of LoadBalancer Services, like k3s' ServiceLB.
 
 A Service is left alone if it has a `loadBalancerClass`, or if another field manager has written its
-`status.loadBalancer`. The nodes give each port to the oldest Service that has it. The others get a
-warning, and no addresses if they are left without any port.
+`status.loadBalancer`. The nodes give each port to the oldest Service that has it, unless it is
+reserved. The others get a warning, and no addresses if they are left without any port.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ import msgspec
 from typing_extensions import override
 
 from decube.kit.net.ip_families import IPV4, IPV6, first_of_family
+from decube.model.reserved_addresses import ReservedAddressSet
 from decube.model.selector import Selector
 from decube.parts.orchestrator.controllers.runtime.controller import Controller
 from decube.parts.orchestrator.controllers.runtime.indexes import ObjectIndex
@@ -44,11 +45,15 @@ from decube.parts.orchestrator.model.networks import SERVICE_NAME
 from decube.parts.orchestrator.model.taints import TAINT_NOT_READY, TAINT_UNREACHABLE, taints_of
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, CacheSnapshot
 
 _EXCLUDE_NODE_LABEL: Final = "node.kubernetes.io/exclude-from-external-load-balancers"
 _PORT_CONFLICT_POLL_S: Final = 10.0
 """A Service that changes its port or type does not wake those that wait for its old port."""
+_RESERVED_POLL_S: Final = 60.0
+"""Another server can reserve a port without a watch event."""
 
 
 class _PartialServiceSpec(msgspec.Struct):
@@ -91,19 +96,28 @@ def _map_to_load_balancer_services(
     return _SERVICES_BY_TYPE.find_keys(snapshot, "LoadBalancer")
 
 
-def _load_balancer_ports_of_service(service: Service) -> list[str]:
-    """Return the ports that a LoadBalancer Service takes on all nodes, such as `80/TCP (IPv4)`."""
+class _LoadBalancerPort(NamedTuple):
+    number: int
+    protocol: str
+    family: str
+
+    def __str__(self) -> str:
+        return f"{self.number}/{self.protocol} ({self.family})"
+
+
+def _load_balancer_ports_of_service(service: Service) -> list[_LoadBalancerPort]:
+    """Return the ports that a LoadBalancer Service takes on all nodes."""
     spec = service["spec"]
     if spec.get("loadBalancerClass"):
         return []
     return [
-        f"{port['port']}/{port.get('protocol', 'TCP')} ({family})"
+        _LoadBalancerPort(port["port"], port.get("protocol", "TCP"), family)
         for port in spec.get("ports") or ()
         for family in spec.get("ipFamilies") or [IPV4]
     ]
 
 
-def _index_by_load_balancer_port(cached: CachedObject[Service]) -> list[str]:
+def _index_by_load_balancer_port(cached: CachedObject[Service]) -> list[_LoadBalancerPort]:
     is_load_balancer = cached.decode_selected_fields(_SERVICE_TYPE).spec.type == "LoadBalancer"
     return _load_balancer_ports_of_service(cached.decode()) if is_load_balancer else []
 
@@ -131,13 +145,16 @@ class NodeIpLoadBalancerController(Controller[Service]):
         Watch(ENDPOINT_SLICES, map_endpoint_slice_to_service),
     )
 
+    def __init__(self, reserved: Callable[[], ReservedAddressSet] = ReservedAddressSet) -> None:
+        self._reserved = reserved
+
     @override
     def plan(self, service: Service, snapshot: CacheSnapshot) -> ReconcilePlan:
         if not _may_write_load_balancer_status(service) or service["spec"].get("loadBalancerClass"):
             return ReconcilePlan()
         addresses = _load_balancer_ingress_ips(service, snapshot)
-        plan = ReconcilePlan()
-        if conflicts := _port_conflicts(service, snapshot):
+        plan = ReconcilePlan(requeue_after_s=_RESERVED_POLL_S)
+        if conflicts := _port_conflicts(service, snapshot, self._reserved()):
             message = f"{'; '.join(conflicts)}: use another port, or an Ingress"
             plan.events.append(warning_event("SyncLoadBalancerFailed", message))
             plan.requeue_after_s = _PORT_CONFLICT_POLL_S
@@ -161,14 +178,19 @@ class NodeIpLoadBalancerController(Controller[Service]):
         return plan
 
 
-def _port_conflicts(service: Service, snapshot: CacheSnapshot) -> list[str]:
-    """Return a message for each port of a Service that an older LoadBalancer Service uses."""
+def _port_conflicts(
+    service: Service, snapshot: CacheSnapshot, reserved: ReservedAddressSet
+) -> list[str]:
+    """Return a message for each port of a Service that is reserved, or that an older one uses."""
 
     def creation_order(item: Service) -> tuple[str, ObjectKey]:
         return item["metadata"].get("creationTimestamp") or "", key_of(item)
 
     conflicts = []
     for port in _load_balancer_ports_of_service(service):
+        if purpose := reserved.find_on_all_machines(port.protocol, port.number):
+            conflicts.append(f"port {port} is reserved for {purpose}")
+            continue
         for other in _SERVICES_BY_PORT.find(snapshot, port):
             if creation_order(other.decode()) < creation_order(service):
                 conflicts.append(f"the older Service {'/'.join(other.key)} has port {port}")

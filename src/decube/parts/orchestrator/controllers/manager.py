@@ -107,7 +107,7 @@ def new_controllers(caches: WatchCacheManager, config: ControllerConfig) -> list
         ),
         JobController(),
         JobPodFinalizerController(),
-        NodeIpLoadBalancerController(),
+        NodeIpLoadBalancerController(config.reserved),
         LocalProvisionerController(),
         LocalStorageClassBootstrapController(),
         LocalVolumeCleanupController(),

@@ -12,11 +12,15 @@ from itertools import chain
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.kit.net.ip_families import IPV4, ip_family_of
+from decube.model.reserved_addresses import ReservedAddress, ReservedAddressSet, reserve_port
+from decube.parts.orchestrator.model.nodes import KUBELET_PORT, PROXY_HEALTH_PORT
+from decube.parts.orchestrator.model.pod_tunnel import VXLAN_PORT, WIREGUARD_PORT
 
 if TYPE_CHECKING:
     from collections.abc import Container, Iterable
 
-    from decube.parts.orchestrator.model.api import ServiceSpec
+    from decube.model.cluster_networks import ClusterNetworks
+    from decube.parts.orchestrator.model.api import Service, ServiceSpec
 
 _WILDCARD_HOST_IPS: Final = ("", "0.0.0.0")  # noqa: S104 - compared, not listened on
 
@@ -85,6 +89,10 @@ NODE_PORTS: Final = ClusterIpOrNodePortRange(
 )
 NETWORKS_PATH: Final = "/decube/v1/networks"
 """Where the API server tells agents the cluster's networks and domain."""
+RESERVED_ADDRESSES_PATH: Final = "/decube/v1/reserved-addresses"
+"""Where it tells them the addresses and ports that no Service may take."""
+NODE_LOCAL_SERVICES: Final = frozenset({("default", "kubernetes"), ("kube-system", "kube-dns")})
+"""The agent listens on their cluster IPs on every node."""
 HEADLESS_LABEL: Final = "service.kubernetes.io/headless"
 """Marks the Endpoints and EndpointSlices that proxies ignore."""
 SOURCE_RANGES_ANNOTATION: Final = "service.beta.kubernetes.io/load-balancer-source-ranges"
@@ -128,3 +136,37 @@ def allocates_node_ports(spec: ServiceSpec) -> bool:
 def needs_health_check_node_port(spec: ServiceSpec) -> bool:
     """Return whether a Service has a `healthCheckNodePort`, like `NeedsHealthCheck`."""
     return spec["type"] == "LoadBalancer" and spec.get("externalTrafficPolicy") == "Local"
+
+
+def is_exposed_service(spec: ServiceSpec) -> bool:
+    """Return whether a Service can have other addresses than its cluster IPs."""
+    return spec.get("type", "ClusterIP") != "ClusterIP" or "externalIPs" in spec
+
+
+def is_served_by_nodes(spec: ServiceSpec) -> bool:
+    """Return whether a Service is a load balancer that has its ports at the nodes' addresses."""
+    return spec.get("type") == "LoadBalancer" and not spec.get("loadBalancerClass")
+
+
+def load_balancer_vips_of(service: Service) -> list[str]:
+    """Return the IPs in `status.loadBalancer.ingress` whose traffic the nodes intercept."""
+    ingresses = service.get("status", {}).get("loadBalancer", {}).get("ingress") or ()
+    return [
+        ingress["ip"]
+        for ingress in ingresses
+        if ingress.get("ip") and ingress.get("ipMode", "VIP") == "VIP"
+    ]
+
+
+def reserved_addresses_of_agents(networks: ClusterNetworks) -> ReservedAddressSet:
+    """Return the addresses and ports at which all agents listen."""
+    return ReservedAddressSet(
+        (
+            ReservedAddress(address=networks.api_address, purpose="the Kubernetes API"),
+            ReservedAddress(address=networks.dns_address, purpose="the cluster's DNS"),
+            reserve_port(KUBELET_PORT, "TCP", "the agents"),
+            reserve_port(PROXY_HEALTH_PORT, "TCP", "the health checks of the Service proxy"),
+            reserve_port(VXLAN_PORT, "UDP", "the pod network's VXLAN"),
+            reserve_port(WIREGUARD_PORT, "UDP", "the pod network's WireGuard"),
+        )
+    )

@@ -14,6 +14,10 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import Node, NodeCondition, OwnerReference
 
 KUBELET_PORT: Final = 10250
+PROXY_HEALTH_PORT: Final = 10256
+RESERVED_PORTS_ANNOTATION: Final = "decube.io/reserved-ports"
+"""The ports of a Node's SSH server, etcd and DeCube, such as `2222/TCP,7980`."""
+RESERVED_PORTS_MAX: Final = 32
 LABEL_ARCH: Final = "kubernetes.io/arch"
 LABEL_HOSTNAME: Final = "kubernetes.io/hostname"
 LABEL_OS: Final = "kubernetes.io/os"
@@ -30,6 +34,7 @@ BETA_NODE_LABELS: Final = {
 SIMULATED_PROVIDER: Final = "simulated://"
 """The prefix of `spec.providerID` on simulated nodes."""
 MEMORY_PRESSURE, DISK_PRESSURE, PID_PRESSURE = "MemoryPressure", "DiskPressure", "PIDPressure"
+_IP_ADDRESS_TYPES: Final = ("InternalIP", "ExternalIP")
 _PRESSURE_REASONS: Final = {
     MEMORY_PRESSURE: ("memory", "KubeletHasSufficientMemory", "KubeletHasInsufficientMemory"),
     DISK_PRESSURE: ("disk space", "KubeletHasNoDiskPressure", "KubeletHasDiskPressure"),
@@ -59,6 +64,12 @@ def pressure_conditions(pressures: Container[str] = ()) -> Iterator[NodeConditio
 def ready_condition_status(node: Node) -> str:
     """Return a node's `Ready` status: "True", "False", "Unknown", or "" without the condition."""
     return find_condition(node.get("status", {}).get("conditions"), "Ready").get("status", "")
+
+
+def node_ips_of(node: Node) -> list[str]:
+    """Return a node's `InternalIP` and `ExternalIP` addresses, which may be any text."""
+    addresses = node.get("status", {}).get("addresses") or ()
+    return [entry["address"] for entry in addresses if entry["type"] in _IP_ADDRESS_TYPES]
 
 
 def pod_cidrs_of(node: Node) -> tuple[str, ...]:

@@ -7,6 +7,9 @@ from typing import Final, Literal
 TunnelMode = Literal["auto", "vxlan", "wireguard"]
 """The values of the setting `orchestrator.pod_tunnel`."""
 TUNNEL_MODES: Final[tuple[TunnelMode, ...]] = ("auto", "vxlan", "wireguard")
+VXLAN_PORT: Final = 4789
+WIREGUARD_PORT: Final = 51877
+"""Not WireGuard's usual 51820, which a VPN on the same host is likely to have."""
 
 TUNNEL_CONFIG_MAP: Final = ("kube-system", "decube-pod-network")
 """The namespace and name of the ConfigMap in which the leader publishes the setting."""

@@ -128,7 +128,13 @@ class ObjectCreator:
             key = kind.key(metadata.get("namespace", ""), metadata["name"])
             read_taken = is_retry or options.is_dry_run
             allocated, extra = await plan_ip_and_port_reservations(
-                self._store, kind, item, None, networks=self._networks, read_taken=read_taken
+                self._store,
+                kind,
+                item,
+                None,
+                networks=self._networks,
+                reserved=self._admission.reserved,
+                read_taken=read_taken,
             )
             if allocated != admitted:
                 attributes.new = admitted = allocated

@@ -12,7 +12,7 @@ and in a dry run, each chosen value is looked up until all are free. Only if a r
 all reservations read.
 
 Each cluster IP also gets an IPAddress object. An address for which a client has created an
-IPAddress is not allocated.
+IPAddress is not allocated, nor is an address or port of `reserved_addresses.py`.
 
 Cluster IPs come from the cluster's own Service network. ServiceCIDRs are read only if that is full,
 or if a Service asks for an address outside of it.
@@ -22,6 +22,7 @@ from __future__ import annotations
 
 import uuid
 from contextlib import suppress
+from functools import partial
 from ipaddress import ip_address
 from typing import TYPE_CHECKING, Final, cast
 
@@ -34,6 +35,7 @@ from decube.parts.orchestrator.model.kinds import IP_ADDRESSES, NODES, SERVICES,
 from decube.parts.orchestrator.model.metadata import Object, ObjectKey, key_of, name_of, uid_of
 from decube.parts.orchestrator.model.networks import (
     CLUSTER_IPS,
+    NODE_LOCAL_SERVICES,
     NODE_PORTS,
     ClusterIpOrNodePortRange,
     allocates_node_ports,
@@ -49,10 +51,11 @@ from decube.store import pages
 from decube.store.types import Delete, KeyRange, KeyValue, Operation, Put, RangeRequest, is_absent
 
 if TYPE_CHECKING:
-    from collections.abc import Container
+    from collections.abc import Callable, Container
 
     from decube.model.cluster_networks import ClusterNetworks
     from decube.parts.orchestrator.model.api import Node, Service, ServiceSpec
+    from decube.parts.orchestrator.registry.reserved_addresses import ReservedAddressLister
     from decube.store.protocol import Store
 
 _KEY_PREFIX: Final = "/decube/kubernetes/reserved/"
@@ -68,6 +71,7 @@ async def plan_ip_and_port_reservations(  # noqa: PLR0913 - a write, and where i
     old_item: Object | None,
     *,
     networks: ClusterNetworks,
+    reserved: ReservedAddressLister | None,
     read_taken: bool,
 ) -> tuple[Object, ExtraTxnOperations]:
     """Reserve a Service's cluster IPs and node ports, or a Node's pod CIDRs. Raises `StatusError`.
@@ -90,12 +94,15 @@ async def plan_ip_and_port_reservations(  # noqa: PLR0913 - a write, and where i
     ranges, requested = ClusterIpRanges(networks), _newly_requested_cluster_ips(service, held)
     if read_taken or not ranges.contains_all_addresses(requested):
         await ranges.load_service_cidrs(store)
+    new_allocator = partial(
+        _ServiceIpAndPortAllocator, service, ranges, held, _excluded_values(service, reserved)
+    )
     taken = (
-        await _find_collisions(store, service, ranges, held, is_new=old_item is None)
+        await _find_collisions(store, new_allocator, is_new=old_item is None)
         if read_taken
         else set()
     )
-    allocator = _ServiceIpAndPortAllocator(service, ranges, held, taken)
+    allocator = new_allocator(taken)
     allocator.allocate(is_new=old_item is None)
     added, removed = (
         sorted(allocator.reserved),
@@ -115,13 +122,24 @@ async def plan_ip_and_port_reservations(  # noqa: PLR0913 - a write, and where i
     return cast("Object", allocator.service), ExtraTxnOperations(compares, writes)
 
 
+def _excluded_values(service: Service, reserved: ReservedAddressLister | None) -> set[str]:
+    """Return the cluster IPs and node ports that belong to the cluster or to its machines."""
+    if reserved is None or key_of(service) in NODE_LOCAL_SERVICES:
+        return set()
+    names = {f"{CLUSTER_IPS}/{ip}" for ip in reserved.without_nodes().whole_ips}
+    if service["spec"]["type"] in ("NodePort", "LoadBalancer"):
+        ports = range(NODE_PORTS.first, NODE_PORTS.first + NODE_PORTS.size)
+        names.update(map(NODE_PORTS.allocation_key, reserved.current().ports_of_machines_in(ports)))
+    return names
+
+
 async def _find_collisions(
-    store: Store, service: Service, ranges: ClusterIpRanges, held: set[str], *, is_new: bool
+    store: Store, new_allocator: Callable[[set[str]], _ServiceIpAndPortAllocator], *, is_new: bool
 ) -> set[str]:
     """Return at least those taken IPs and ports that the allocation for a Service would choose."""
     taken: set[str] = set()
     for _ in range(_LOOKUP_ROUNDS_MAX):
-        allocator = _ServiceIpAndPortAllocator(service, ranges, held, taken)
+        allocator = new_allocator(taken)
         with suppress(StatusError):  # An earlier value may be taken, whose error comes first.
             allocator.allocate(is_new=is_new)
         if len(names := list(allocator.reserved)) > _RESERVATIONS_MAX:
@@ -323,10 +341,16 @@ class _ServiceIpAndPortAllocator:
     """Reserves the IPs and ports that a Service specifies, and picks the missing ones.
 
     `held` are the Service's existing reservations, and `taken` the known ones of all Services.
+    `excluded` values are never picked.
     """
 
     def __init__(
-        self, service: Service, ranges: ClusterIpRanges, held: set[str], taken: set[str]
+        self,
+        service: Service,
+        ranges: ClusterIpRanges,
+        held: set[str],
+        excluded: set[str],
+        taken: set[str],
     ) -> None:
         spec = service["spec"].copy()
         if "ports" in spec:
@@ -335,6 +359,7 @@ class _ServiceIpAndPortAllocator:
         self.reserved: set[str] = set()
         self._ranges = ranges
         self._held = held
+        self._excluded = excluded
         self._taken = taken
         self._start_offset = uuid.UUID(uid_of(service)).int
 
@@ -420,7 +445,8 @@ class _ServiceIpAndPortAllocator:
             return ""
         if not pool.contains(value):
             return pool.out_of_range_message
-        if name in self._taken:
+        # Admission rejects an excluded port, and says what it is for.
+        if name in self._taken or (name in self._excluded and pool is not NODE_PORTS):
             return _already_allocated_message(pool)
         self.reserved.add(name)
         return ""
@@ -429,7 +455,7 @@ class _ServiceIpAndPortAllocator:
         self, pools: list[ClusterIpOrNodePortRange], full_message: str
     ) -> str:
         """Reserve and return a free IP or port. Raises `StatusError` if all ranges are full."""
-        unavailable = self._taken | self._held | self.reserved
+        unavailable = self._taken | self._excluded | self._held | self.reserved
         for pool in pools:
             if (value := pool.next_free_ip_or_port(self._start_offset, unavailable)) is not None:
                 self.reserved.add(pool.allocation_key(value))

@@ -78,6 +78,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.metadata import Object, ObjectKey
     from decube.parts.orchestrator.registry.admission.plugin_names import DisabledPlugins
     from decube.parts.orchestrator.registry.cache.listers import ObjectLister
+    from decube.parts.orchestrator.registry.reserved_addresses import ReservedAddressLister
     from decube.parts.orchestrator.registry.storage.node_leases import NodeLeaseStore
     from decube.store.protocol import Store
     from decube.store.types import Revision
@@ -115,8 +116,10 @@ class Registry:
         guard: Guard | None = None,
         is_store_remote: Callable[[], bool] = lambda: False,
         quotas: QuotaEnforcer | None = None,
+        reserved: ReservedAddressLister | None = None,
     ) -> None:
         self.networks = networks
+        self.reserved = reserved
         self.disabled_plugins = disabled_plugins
         self._store = store
         self._leases = leases
@@ -124,7 +127,7 @@ class Registry:
         self.converter = None if listers is None else listers.converter
         self._clock = clock
         event_leases = EventTtlLeaseManager(store, clock)
-        self._admission = AdmissionChain(listers, guard or OpenGuard(), disabled_plugins)
+        self._admission = AdmissionChain(listers, guard or OpenGuard(), disabled_plugins, reserved)
         quota_listers = None if "ResourceQuota" in disabled_plugins else listers
         self.quotas = quotas = quotas or QuotaEnforcer(quota_listers, clock, is_store_remote)
         retrier = ConflictRetrier(clock)

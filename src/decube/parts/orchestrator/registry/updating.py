@@ -115,6 +115,9 @@ class ObjectUpdater:
         self._event_leases = event_leases
         self._node_leases = node_leases
         self._networks = networks
+        self._plan_reservations = partial(
+            plan_ip_and_port_reservations, store, networks=networks, reserved=admission.reserved
+        )
         self._is_store_remote = is_store_remote
 
     async def update(
@@ -229,9 +232,7 @@ class ObjectUpdater:
             new, extra = (
                 (new, NO_EXTRA_OPERATIONS)
                 if is_noop
-                else await plan_ip_and_port_reservations(
-                    self._store, kind, new, old, networks=self._networks, read_taken=read_taken
-                )
+                else await self._plan_reservations(kind, new, old, read_taken=read_taken)
             )
             attributes.new = new
             await self._admission.validate(attributes)

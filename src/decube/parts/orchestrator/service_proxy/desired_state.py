@@ -6,11 +6,15 @@ from collections import Counter, defaultdict
 from itertools import islice
 from typing import TYPE_CHECKING, Final
 
-from decube.kit.net.addresses import Address
 from decube.kit.net.ip_families import IPV4, ip_family_of
+from decube.model.reserved_addresses import ReservedAddressSet, canonical_ip_or_empty
 from decube.parts.orchestrator.model.metadata import labels_of
-from decube.parts.orchestrator.model.networks import HEADLESS_LABEL
-from decube.parts.orchestrator.model.nodes import LABEL_ZONE, pod_cidrs_of
+from decube.parts.orchestrator.model.networks import (
+    HEADLESS_LABEL,
+    NODE_LOCAL_SERVICES,
+    is_exposed_service,
+)
+from decube.parts.orchestrator.model.nodes import LABEL_ZONE, node_ips_of, pod_cidrs_of
 from decube.parts.orchestrator.node_state.services import EndpointSliceIndex
 from decube.parts.orchestrator.service_proxy.frontends import (
     ProxyNodeConfig,
@@ -19,6 +23,10 @@ from decube.parts.orchestrator.service_proxy.frontends import (
     load_balancer_source_ranges_error,
     proxied_cluster_ip,
     validate_frontend_ips_and_ports,
+)
+from decube.parts.orchestrator.service_proxy.reserved_rules import (
+    find_reserved_frontends,
+    format_frontend_address,
 )
 
 if TYPE_CHECKING:
@@ -31,8 +39,6 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.metadata import ObjectKey
     from decube.parts.orchestrator.service_proxy.frontends import ServiceFrontend
 
-_NODE_LOCAL_SERVICES: Final = frozenset({("default", "kubernetes"), ("kube-system", "kube-dns")})
-"""These need no rules: the agent listens on their cluster IPs on every node."""
 _BATCH_SIZE: Final = 500
 
 
@@ -40,6 +46,7 @@ class DesiredProxyState:
     """The Service addresses and their endpoints that this node must proxy, for one IP family.
 
     Only changed Services are recomputed. If two Services claim one address, the older one wins.
+    Reserved addresses go to none.
     """
 
     def __init__(self, node: str, family: IpFamily = IPV4) -> None:
@@ -52,6 +59,9 @@ class DesiredProxyState:
         """The `healthCheckNodePort` of each Service that has one."""
         self.invalid: dict[ObjectKey, str] = {}
         """The Services that are invalid, and so skipped in whole or in part, with the errors."""
+        self.reserved_errors: dict[ObjectKey, str] = {}
+        """The Services that claim a reserved address, with a message about the first one."""
+        self._reserved = ReservedAddressSet()
         self._services: dict[ObjectKey, Service] = {}
         self._slices = EndpointSliceIndex()
         self._local_ips_by_service: dict[ObjectKey, set[str]] = {}
@@ -71,7 +81,7 @@ class DesiredProxyState:
     def update_services(self, changes: Iterable[Change[Service]]) -> None:
         """Record added, updated and deleted Services."""
         for key, service in changes:
-            if key in _NODE_LOCAL_SERVICES:
+            if key in NODE_LOCAL_SERVICES:
                 continue
             self._dirty[key] = None
             self.health_ports.pop(key, None)
@@ -79,11 +89,31 @@ class DesiredProxyState:
                 self._services.pop(key, None)
                 continue
             self._services[key] = service
-            if port := service.get("spec", {}).get("healthCheckNodePort"):
-                self.health_ports[key] = port
+            self._set_health_port(key, service)
             # If it was recreated, it may no longer be the oldest Service with these addresses.
             for address in self._claimed_addresses.get(key, ()):
                 self._dirty.update(dict.fromkeys(self._contenders.get(address, ())))
+
+    def update_reserved_addresses(self, reserved: ReservedAddressSet) -> bool:
+        """Record the addresses that no Service gets. Return whether they have changed."""
+        if reserved is self._reserved:
+            return False
+        has_same_ips = reserved.whole_ips == self._reserved.whole_ips
+        self._reserved = reserved
+        for key, service in self._services.items():
+            if not has_same_ips or is_exposed_service(service.get("spec", {})):
+                self._dirty[key] = None
+                self.health_ports.pop(key, None)
+                self._set_health_port(key, service)
+        return True
+
+    def _set_health_port(self, key: ObjectKey, service: Service) -> None:
+        port = service.get("spec", {}).get("healthCheckNodePort")
+        if port and not self._find_reserved_health_port(port):
+            self.health_ports[key] = port
+
+    def _find_reserved_health_port(self, port: int) -> str:
+        return self._reserved.find_on_all_machines("TCP", port)
 
     def update_endpoint_slices(self, changes: Iterable[Change[EndpointSlice]]) -> None:
         """Record added, updated and deleted EndpointSlices, except those labelled as headless."""
@@ -103,13 +133,7 @@ class DesiredProxyState:
         for (_, name), node in changes:
             if node is None or name != self.node.name:
                 continue
-            ips = (
-                address["address"]
-                for address in node.get("status", {}).get("addresses") or ()
-                if address["type"] in ("InternalIP", "ExternalIP")
-                and Address(address["address"], 0).is_ip
-                and "%" not in address["address"]  # an IPv6 zone
-            )
+            ips = filter(canonical_ip_or_empty, node_ips_of(node))
             cidrs = pod_cidrs_of(node)
             local_node = self.node._replace(
                 addresses=canonical_ips_of_family(ips, self.family),
@@ -131,6 +155,10 @@ class DesiredProxyState:
                 and (endpoint.get("conditions") or {}).get("ready") is not False
             }
         )
+
+    def service(self, key: ObjectKey) -> Service | None:
+        """Return a Service, or None if it is gone."""
+        return self._services.get(key)
 
     def service_owning_address(self, address: str) -> ObjectKey:
         """Return the Service that owns an address (IP, protocol and port)."""
@@ -157,6 +185,7 @@ class DesiredProxyState:
 
     def _recompute_service_frontends(self, key: ObjectKey, changed: dict[str, None]) -> None:
         frontends, local_ips = self._build_frontends_or_mark_invalid(key)
+        self._skip_reserved_addresses(key, frontends, changed)
         if local_ips or key in self._local_ips_by_service:
             self._set_local_endpoint_ips(key, local_ips)
         for address in self._claimed_addresses.pop(key, ()):
@@ -183,6 +212,29 @@ class DesiredProxyState:
             if self.frontends.get(address) != frontend:
                 self.frontends[address] = frontend
                 changed[address] = None
+
+    def _skip_reserved_addresses(
+        self, key: ObjectKey, frontends: dict[str, ServiceFrontend], changed: dict[str, None]
+    ) -> None:
+        """Remove the reserved addresses from a Service's frontends, and record the error."""
+        was_skipped = self.reserved_errors.pop(key, None)
+        if not frontends:
+            return
+        service = self._services[key]
+        purposes = find_reserved_frontends(service, frontends, self.node, self._reserved)
+        for address in purposes:
+            del frontends[address]
+        port = service["spec"].get("healthCheckNodePort")
+        if purposes:
+            if not was_skipped:  # Their UDP flows may be left from the rules of an earlier agent.
+                changed.update(dict.fromkeys(purposes))
+            address, purpose = next(iter(purposes.items()))
+            subject = format_frontend_address(address)
+        elif port and (purpose := self._find_reserved_health_port(port)):
+            subject = f"its healthCheckNodePort {port}"
+        else:
+            return
+        self.reserved_errors[key] = f"{subject} is reserved for {purpose}"
 
     def _build_frontends_or_mark_invalid(
         self, key: ObjectKey

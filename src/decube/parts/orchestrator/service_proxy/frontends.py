@@ -14,7 +14,12 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.kit.net.ip_families import IPV4, IPV6, first_of_family, ip_family_of
 from decube.parts.orchestrator.model.metadata import annotations_of
-from decube.parts.orchestrator.model.networks import SOURCE_RANGES_ANNOTATION
+from decube.parts.orchestrator.model.networks import (
+    SOURCE_RANGES_ANNOTATION,
+    is_exposed_service,
+    is_served_by_nodes,
+    load_balancer_vips_of,
+)
 from decube.parts.orchestrator.model.protocols import PROTOCOLS
 from decube.parts.orchestrator.service_proxy.endpoint_selection import (
     canonical_ip,
@@ -91,7 +96,7 @@ def build_service_frontends(
         _session_affinity_timeout_s(spec) if spec.get("sessionAffinity") == "ClientIP" else 0
     )
     is_internal_local = spec.get("internalTrafficPolicy") == "Local"
-    is_exposed = spec.get("type", "ClusterIP") != "ClusterIP" or "externalIPs" in spec
+    is_exposed = is_exposed_service(spec)
     for port in spec.get("ports") or ():
         cluster, local, serving = select_endpoints(port, slices, node.name, node.zone)
         if local:
@@ -208,12 +213,7 @@ def _load_balancer_frontend_ips(service: Service, node: ProxyNodeConfig) -> tupl
     These are the VIPs in `status.loadBalancer.ingress`, plus the node's own IPs if the Service has
     no `loadBalancerClass`.
     """
-    ingresses = service.get("status", {}).get("loadBalancer", {}).get("ingress") or ()
-    ips = [
-        ingress["ip"]
-        for ingress in ingresses
-        if ingress.get("ip") and ingress.get("ipMode", "VIP") == "VIP"
-    ]
-    if not service["spec"].get("loadBalancerClass"):
+    ips = load_balancer_vips_of(service)
+    if is_served_by_nodes(service["spec"]):
         ips += node.addresses
     return canonical_ips_of_family(ips, node.family)

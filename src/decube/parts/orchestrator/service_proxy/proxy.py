@@ -1,13 +1,14 @@
 """The sync loop of the Service proxy: from informers to a proxier, with retries and resyncs.
 
 When another program changes the nftables table, a full sync replaces it. Until the informers have
-synced, it is instead restored from the file that the previous agent process saved.
+synced, it is instead restored from the file that the previous agent process saved. Reserved
+addresses are exempt from all these rules.
 """
 
 from __future__ import annotations
 
 import asyncio
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from itertools import chain
 from typing import TYPE_CHECKING, Final, TypeVar
 
@@ -25,11 +26,17 @@ from decube.parts.orchestrator.node_state.problems import (
 )
 from decube.parts.orchestrator.service_proxy.desired_state import DesiredProxyState
 from decube.parts.orchestrator.service_proxy.health_checks import HealthCheckNodePortServer
+from decube.parts.orchestrator.service_proxy.machine import MachineAddresses
 from decube.parts.orchestrator.service_proxy.nft import is_nft_installed
 from decube.parts.orchestrator.service_proxy.nftables import NftablesProxier
 from decube.parts.orchestrator.service_proxy.nftables_monitor import watch_nftables_tables
 from decube.parts.orchestrator.service_proxy.proxy_health import ProxyHealthServer
+from decube.parts.orchestrator.service_proxy.reserved_rules import (
+    exempt_from_loaded_rules,
+    exempt_from_saved_rules,
+)
 from decube.parts.orchestrator.service_proxy.saved_rules import NftablesRulesFile
+from decube.parts.orchestrator.service_proxy.service_events import ServiceEventReporter
 from decube.parts.orchestrator.service_proxy.table import TABLE_NAME
 from decube.parts.orchestrator.service_proxy.userspace import UserspaceProxier
 
@@ -41,6 +48,7 @@ if TYPE_CHECKING:
     from decube.kit.net.ip_families import IpFamily
     from decube.parts.orchestrator.model.api import Node
     from decube.parts.orchestrator.node_state.services import ServiceAndEndpointInformers
+    from decube.parts.orchestrator.service_proxy.service_events import RecordWarning
 
 ObjectT = TypeVar("ObjectT", bound=KubernetesObject)
 _SERVICE_PROXY_NAME: Final = "service.kubernetes.io/service-proxy-name"
@@ -50,6 +58,7 @@ _FULL_SYNC_PERIOD_S: Final = 1800.0
 _BACKOFF: Final = BackoffPolicy(initial_s=0.5, max_s=10.0)
 _RULES_FAILED: Final = NodeProblemType(PROXY_DEGRADED, "ServiceRulesFailed")
 _NOT_SERVED: Final = NodeProblemType(PROXY_DEGRADED, "ServiceNotServed")
+_RESERVED: Final = NodeProblemType(PROXY_DEGRADED, "ReservedAddress")
 _HEALTH_PORT_BUSY: Final = NodeProblemType(PROXY_DEGRADED, "HealthPortUnavailable")
 _log = structlog.get_logger("decube.service_proxy")
 
@@ -67,6 +76,8 @@ class ServiceProxy:
         *,
         data_directory: Path,
         networks: ClusterNetworks = ClusterNetworks(),  # noqa: B008 - immutable
+        machine: MachineAddresses | None = None,
+        record_warning: RecordWarning = lambda *_: None,
     ) -> None:
         """`nodes` must include the Node named `node`."""
         self._nodes = nodes
@@ -80,8 +91,16 @@ class ServiceProxy:
         if not problems.owns_network:
             for proxy in self._proxies:
                 proxy.desired.detect_local_traffic_by_cluster_cidr(networks)
-        self._unsynced: set[object] = {nodes, informers.services, informers.slices}
+        self._families = families
+        self._machine = machine = machine or MachineAddresses()
+        self._events = {
+            proxy: ServiceEventReporter(proxy.desired, machine, record_warning)
+            for proxy in self._proxies
+        }
+        self._unsynced: set[object] = {nodes, informers.services, informers.slices, machine}
         self._has_synced = asyncio.Event()
+        self._table_lock = asyncio.Lock()
+        """Held while the table of an earlier agent is amended, which the first sync replaces."""
         self._saved = NftablesRulesFile(data_directory, TABLE_NAME, problems, clock)
 
     async def run(self) -> None:
@@ -102,6 +121,7 @@ class ServiceProxy:
             async with asyncio.TaskGroup() as tasks:
                 tasks.create_task(self._watch_node_for_healthz(), name="proxy-watch")
                 for watch in (
+                    self._follow_machine(),
                     self._apply_informer_changes(self._nodes, DesiredProxyState.update_node),
                     self._apply_informer_changes(
                         informers.services, DesiredProxyState.update_services
@@ -113,9 +133,15 @@ class ServiceProxy:
                     tasks.create_task(watch, name="proxy-watch")
                 tasks.create_task(self._retry_and_resync_loop(), name="proxy-resync")
                 tasks.create_task(self._saved.run_save_loop(), name="proxy-save")
-                await self._saved.enforce_saved_rules_during_startup(self._has_synced.wait())
-                for proxy in self._proxies:
-                    tasks.create_task(self._sync_loop(proxy), name="proxy-sync")
+                await self._saved.enforce_saved_rules_during_startup(
+                    self._has_synced.wait(),
+                    lambda script: exempt_from_saved_rules(
+                        script, self._machine.reserved, self._families
+                    ),
+                )
+                async with self._table_lock:
+                    for proxy in self._proxies:
+                        tasks.create_task(self._sync_loop(proxy), name="proxy-sync")
 
     async def _apply_informer_changes(
         self,
@@ -127,6 +153,31 @@ class ServiceProxy:
                 update(proxy.desired, map(_filter_by_service_proxy_name, changes))
             self._unsynced.discard(informer)
             self._request_sync()
+
+    async def _follow_machine(self) -> None:
+        machine, exempted = self._machine, self._machine.reserved
+        async for _ in machine.changes():
+            changes = [
+                proxy.desired.update_reserved_addresses(machine.reserved) for proxy in self._proxies
+            ]
+            if self._unsynced and exempted is not machine.reserved:
+                with suppress(Unavailable):  # It is tried again with the next change.
+                    async with self._table_lock:
+                        reserved = machine.reserved
+                        await exempt_from_loaded_rules(reserved, self._families)
+                        exempted = reserved
+            if machine.has_synced and machine in self._unsynced:
+                self._unsynced.discard(machine)
+                self._request_sync()
+            elif any(changes):
+                self._request_sync()
+            elif not self._unsynced:
+                for proxy in self._proxies:
+                    if not proxy.desired.is_dirty:
+                        self._record_events(proxy)
+
+    def _record_events(self, proxy: _SingleStackProxy) -> None:
+        self._events[proxy].record_new_events(takes_ports=proxy.uses_nftables)
 
     async def _listen_on_proxy_health_ports(self) -> None:
         await self._health.listen()
@@ -168,6 +219,7 @@ class ServiceProxy:
                 await backoff.pause()
             else:
                 backoff.reset()
+                self._record_events(proxy)
                 self._saved.schedule_save(self._render_nft_restore_script)
 
     def _render_nft_restore_script(self) -> Iterable[str]:
@@ -201,6 +253,13 @@ class ServiceProxy:
             for (namespace, name), message in proxy.errors_by_service.items()
         }
         self._problems.report_or_clear_problem_with_details(_NOT_SERVED, errors)
+        skipped = {
+            f"Service {namespace}/{name}": message
+            for proxy in self._proxies
+            for (namespace, name), message in proxy.desired.reserved_errors.items()
+        }
+        remedy = "such addresses are not served: change or delete the Service"
+        self._problems.report_or_clear_problem_with_details(_RESERVED, skipped, remedy)
 
 
 class _SingleStackProxy:
@@ -216,6 +275,11 @@ class _SingleStackProxy:
         """An error message for each Service that is not fully proxied."""
         self._proxier = NftablesProxier() if is_nft_installed() else UserspaceProxier()
         self._health_checks = HealthCheckNodePortServer(self.desired, health.is_healthy)
+
+    @property
+    def uses_nftables(self) -> bool:
+        """Whether the kernel translates addresses, and not this process."""
+        return isinstance(self._proxier, NftablesProxier)
 
     async def sync(self) -> None:
         """Sync the proxy rules and health check ports with the Services, and record errors."""

@@ -21,6 +21,7 @@ from decube.kit.net.addresses import ALL_INTERFACES
 from decube.kit.net.ip_families import IPV6
 from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.model.metadata import is_terminating
+from decube.parts.orchestrator.model.nodes import PROXY_HEALTH_PORT
 from decube.parts.orchestrator.model.taints import taints_of
 
 if TYPE_CHECKING:
@@ -31,7 +32,6 @@ if TYPE_CHECKING:
     from decube.kit.net.ip_families import IpFamily
     from decube.parts.orchestrator.model.api import Node
 
-HEALTH_PORT: Final = 10256
 STATUS_PORT: Final = 10249
 _TO_BE_DELETED_TAINT: Final = "ToBeDeletedByClusterAutoscaler"
 _NEVER: Final = "0001-01-01T00:00:00Z"
@@ -61,7 +61,7 @@ class ProxyHealthServer:
         """Listen on the health ports that are not open yet, and record port conflicts."""
         hosts = ["::" if family == IPV6 else ALL_INTERFACES for family in self._is_synced_by_family]
         errors = {}
-        for address in (*((host, HEALTH_PORT) for host in hosts), ("127.0.0.1", STATUS_PORT)):
+        for address in (*((host, PROXY_HEALTH_PORT) for host in hosts), ("127.0.0.1", STATUS_PORT)):
             if address not in self._open_addresses:
                 try:
                     await self._http.listen(*address)

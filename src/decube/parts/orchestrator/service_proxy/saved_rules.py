@@ -65,11 +65,14 @@ class NftablesRulesFile:
         self._writer = ThreadPoolExecutor(1, thread_name_prefix="decube-rules")
 
     async def enforce_saved_rules_during_startup(
-        self, has_desired_state: Awaitable[object]
+        self, has_desired_state: Awaitable[object], amend: Callable[[str], str] = str
     ) -> None:
-        """At startup, restore missing or changed rules from the file, until `has_desired_state`."""
+        """At startup, restore missing or changed rules from the file, until `has_desired_state`.
+
+        `amend` gets the saved script each time, and returns the one to load.
+        """
         restoring = asyncio.create_task(
-            self._restore_saved_rules_on_table_change(), name="restore-rules"
+            self._restore_saved_rules_on_table_change(amend), name="restore-rules"
         )
         try:
             await has_desired_state
@@ -130,7 +133,7 @@ class NftablesRulesFile:
                 return file.read()
         return ""
 
-    async def _restore_saved_rules_on_table_change(self) -> None:
+    async def _restore_saved_rules_on_table_change(self, amend: Callable[[str], str]) -> None:
         await self._clock.sleep(_PAUSE_S)
         if not (script := await asyncio.to_thread(self._read_rules_file)):
             return
@@ -143,7 +146,7 @@ class NftablesRulesFile:
                     while True:
                         await is_modified.wait()
                         is_modified.clear()
-                        await commit_transaction([script])
+                        await commit_transaction([amend(script)])
                         await self._clock.sleep(_PAUSE_S)
             except Unavailable as error:
                 _log.warning("cannot restore rules", file=str(self._file), error=error.message)

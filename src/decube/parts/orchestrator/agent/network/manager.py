@@ -49,6 +49,8 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import Node
     from decube.parts.orchestrator.node_state.problems import NodeProblemTracker
     from decube.parts.orchestrator.node_state.services import ServiceAndEndpointInformers
+    from decube.parts.orchestrator.service_proxy.machine import MachineAddresses
+    from decube.parts.orchestrator.service_proxy.service_events import RecordWarning
 
     Runnable = Callable[[], Awaitable[None]]
 
@@ -102,12 +104,15 @@ class NetworkManager:
             pod_cidrs=pod_cidrs,
         )
 
-    async def run(
+    async def run(  # noqa: PLR0913 - what its components need
         self,
         services: DnsAndApiProxyManager,
         nodes: SharedInformer[Node],
         informers: ServiceAndEndpointInformers,
         policies: NetworkPolicyController | None,
+        *,
+        machine: MachineAddresses,
+        record_service_warning: RecordWarning,
     ) -> None:
         """Set up the network, and run its components until cancelled.
 
@@ -132,6 +137,8 @@ class NetworkManager:
                     clock,
                     data_directory=self._options.data,
                     networks=self._networks,
+                    machine=machine,
+                    record_warning=record_service_warning,
                 ).run()
             ),
         }

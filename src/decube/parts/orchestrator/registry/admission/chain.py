@@ -24,6 +24,7 @@ from decube.parts.orchestrator.model.kinds import (
     POD_CERTIFICATE_REQUESTS,
     PODS,
     PRIORITY_CLASSES,
+    SERVICES,
     VALIDATING_ADMISSION_POLICY_BINDINGS,
     VALIDATING_WEBHOOK_CONFIGURATIONS,
 )
@@ -64,6 +65,9 @@ from decube.parts.orchestrator.registry.admission.plugins.service_account import
     admit_service_account,
     validate_ephemeral_container_secrets,
 )
+from decube.parts.orchestrator.registry.admission.plugins.service_addresses import (
+    validate_service_addresses,
+)
 from decube.parts.orchestrator.registry.admission.plugins.storage import (
     add_pv_protection_finalizer,
     add_pvc_protection_finalizer,
@@ -98,6 +102,7 @@ if TYPE_CHECKING:
         DisabledPlugins,
     )
     from decube.parts.orchestrator.registry.cache.listers import ObjectLister
+    from decube.parts.orchestrator.registry.reserved_addresses import ReservedAddressLister
 
     Plugin = Callable[[Any, ObjectLister | None], Awaitable[None]]
 
@@ -245,8 +250,15 @@ class AdmissionChain:
     """Runs all admission plugins in kube-apiserver's order, except the `disabled` ones."""
 
     def __init__(
-        self, listers: ObjectLister | None, guard: Guard, disabled: DisabledPlugins
+        self,
+        listers: ObjectLister | None,
+        guard: Guard,
+        disabled: DisabledPlugins,
+        reserved: ReservedAddressLister | None = None,
     ) -> None:
+        """Without `reserved`, Services may have any address, as in Kubernetes."""
+        self.reserved = reserved
+        self._guard = guard
         self._listers = listers
         self._disabled = disabled
         self._dynamic = (
@@ -296,6 +308,8 @@ class AdmissionChain:
             await enforce_limit_ranges(attributes, self._listers)
         if options.subresource in _POD_SPEC_SUBRESOURCES:
             await self._validate_pod_spec_subresource(attributes)
+        if kind is SERVICES and self.reserved is not None:
+            await validate_service_addresses(attributes, self.reserved, self._guard)
         if kind is PRIORITY_CLASSES and "Priority" not in self._disabled:
             await validate_single_global_default(attributes, self._listers)
         if kind is PERSISTENT_VOLUME_CLAIMS and "PersistentVolumeClaimResize" not in self._disabled:

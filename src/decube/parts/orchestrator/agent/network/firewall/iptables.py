@@ -15,8 +15,8 @@ from decube.kit.net.ip_families import IP_FAMILIES, IPV4, first_of_family, ip_fa
 from decube.kit.process.subprocesses import run_program
 from decube.parts.orchestrator.agent.network.cni_config import BRIDGE
 from decube.parts.orchestrator.agent.network.firewall.traffic import DefaultDropChain
-from decube.parts.orchestrator.agent.network.paths.plan import VXLAN_PORT
 from decube.parts.orchestrator.model.nftables_syntax import NFTABLES_SYNTAX
+from decube.parts.orchestrator.model.pod_tunnel import VXLAN_PORT
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Literal, NamedTuple
 
-from decube.parts.orchestrator.agent.network.paths.plan import VXLAN_PORT
+from decube.parts.orchestrator.model.pod_tunnel import VXLAN_PORT
 
 Hook = Literal["input", "forward", "output"]
 

@@ -29,6 +29,7 @@ from decube.parts.orchestrator.agent.network.desired import (
 from decube.parts.orchestrator.agent.network.paths.claims import PeerNodeConflictChecker
 from decube.parts.orchestrator.agent.network.uplink import HostIpConflictChecker
 from decube.parts.orchestrator.agent.node_addresses import OWN_INTERFACE_PREFIX
+from decube.parts.orchestrator.model.pod_tunnel import VXLAN_PORT, WIREGUARD_PORT
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
@@ -40,9 +41,6 @@ if TYPE_CHECKING:
 VXLAN_LINK: Final = "decube1"
 WIREGUARD_LINK: Final = "decube2"
 TUNNEL_LINKS: Final = frozenset({VXLAN_LINK, WIREGUARD_LINK})
-VXLAN_PORT: Final = 4789
-WIREGUARD_PORT: Final = 51877
-"""Not WireGuard's usual 51820, which a VPN on the same host is likely to have."""
 _VXLAN_ID: Final = 1
 _LINK_LOCAL_PREFIX: Final = 0xFE80 << 112
 

@@ -17,7 +17,7 @@ from ipaddress import ip_address
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.kit.net.ip_families import is_ipv6, socket_family_of
-from decube.parts.orchestrator.agent.network.paths.plan import VXLAN_PORT
+from decube.parts.orchestrator.model.pod_tunnel import VXLAN_PORT
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -24,11 +24,8 @@ from decube.kit.net.netlink import (
     encode_u32_attribute,
 )
 from decube.parts.orchestrator.agent.network.paths.peers import WIREGUARD_KEY_BYTES
-from decube.parts.orchestrator.agent.network.paths.plan import (
-    WIREGUARD_LINK,
-    WIREGUARD_PORT,
-    WireGuardPeer,
-)
+from decube.parts.orchestrator.agent.network.paths.plan import WIREGUARD_LINK, WireGuardPeer
+from decube.parts.orchestrator.model.pod_tunnel import WIREGUARD_PORT
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
