@@ -11,6 +11,7 @@ from tests.compatibility.test_data import RELEASED, WRITTEN
 from tests.compatibility.write_data import decube
 from tests.support.cli import Cli
 from tests.support.orchestrator.server import Orchestrator
+from tests.support.waiting import wait_until
 from tools.servers import NodeProcess
 
 if TYPE_CHECKING:
@@ -155,3 +156,25 @@ def test_a_node_with_a_record_is_drained(server: Orchestrator) -> None:
     own = Cli({"DECUBE_ADDRESS": server.rest_address})("drain", "n1", "--timeout", "20s")
     assert own.returncode == 0, own.stderr
     assert shown(server, "kept")["spec"]["nodeName"] == "n1"
+
+
+def test_what_a_record_claims_decides_nothing(tmp_path: Path) -> None:
+    """The server silently skipped a pod of its manifests, and a restart created a namespace."""
+    forged = ("source=other:backup.yaml", "digest=0", "modified=2999-01-01T00:00:00.000000Z")
+    annotations = [f"--annotation=decube.io/manifest-{text}" for text in forged]
+    with NodeProcess(tmp_path) as before:
+        before.ensure_started()
+        decube(before, "pods", "create", "backup", "-n", "kube-system", *annotations)
+    manifests = tmp_path / "manifests"
+    manifests.mkdir()
+    (manifests / "backup.yaml").write_text(
+        "{apiVersion: v1, kind: Pod, metadata: {name: backup, namespace: kube-system},"
+        " spec: {containers: [{name: a, image: b}]}}"
+    )
+    with Orchestrator(tmp_path, DECUBE_ORCHESTRATOR_MANIFESTS_DIR=str(manifests)) as server:
+        server.ensure_started()
+        wait_until(lambda: "backup.yaml" in server.get_from_rest_port("/health").text, "a problem")
+        decube(server, "pods", "create", "planted", "-n", "unknown")
+    with Orchestrator(tmp_path) as server:
+        server.ensure_started()
+        assert "unknown" not in server.kubectl("get", "namespaces")

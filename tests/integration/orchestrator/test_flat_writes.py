@@ -182,3 +182,33 @@ def test_grpc_has_the_same_write_path(server: Server) -> None:
         with pytest.raises(grpc.RpcError, match="PERMISSION_DENIED"):
             calls.DeletePod(pb.DeletePodRequest(name="called"))
         assert calls.DeletePod(pb.DeletePodRequest(name="called"), metadata=as_editor).deleted
+
+
+def test_records_get_no_system_namespace_and_no_reserved_prefix(server: Server) -> None:
+    """An anonymous client gave a record in `kube-system` the annotations of a manifest."""
+    assert server.flat("POST", "", name="plain", labels={"app.kubernetes.io/name": "a"})[0] == 201
+    assert "for the system" in server.flat("POST", "", name="a", namespace="kube-system")[1]
+    for field in ("labels", "annotations"):
+        for key in ("decube.io/manifest-source", "kubernetes.io/config.mirror", "a.k8s.io/b"):
+            entries: dict[str, Any] = {field: {key: "a"}}
+            assert "is reserved" in server.flat("POST", "", name="a", **entries)[1]
+            assert "is reserved" in server.flat("PUT", "/plain", **entries)[1]
+    assert server.flat("PUT", "/plain", annotations={"notdecube.io/a": "b"})[0] == 200
+    with grpc.insecure_channel(server.grpc_address) as channel:
+        request = pb.CreatePodRequest(pod=pb.Pod(name="a", namespace="kube-public"))
+        assert "for the system" in DeCubeServiceStub(channel).CreatePod(request).error
+
+
+def test_a_record_keeps_a_reserved_key_that_it_has(server: Server) -> None:
+    server.flat("POST", "", name="annotated", labels={"a": "b"})
+    server.kubectl("annotate", "pod", "annotated", "kubernetes.io/description=mine")
+    read = json.loads(server.flat("GET", "/annotated")[1])["pod"]
+    assert server.flat("PUT", "/annotated", **{**read, "status": "done"})[0] == 200
+
+
+def test_records_cannot_keep_a_namespace_from_being_deleted(server: Server) -> None:
+    server.kubectl("create", "namespace", "leaving")
+    server.kubectl("patch", "namespace", "leaving", "-p", '{"metadata":{"finalizers":["a.b/c"]}}')
+    server.kubectl("delete", "namespace", "leaving", "--wait=false")
+    server.kubectl("wait", "namespace/leaving", "--for=condition=NamespaceContentRemaining=False")
+    assert "being deleted" in server.flat("POST", "", name="a", namespace="leaving")[1]

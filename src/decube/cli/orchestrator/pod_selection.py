@@ -58,11 +58,12 @@ async def select_pods(session: Session, reference: str) -> SelectedPods:
 
 
 async def list_pods(session: Session, selector: str) -> "list[Pod]":
-    """Return the pods of the namespace that match a label selector."""
+    """Return the pods of the namespace that match a label selector, without records."""
     from decube.parts.orchestrator.model.kinds import PODS
+    from decube.parts.orchestrator.model.pods import has_no_containers
 
     pods, _ = await session.api.list(PODS, {"labelSelector": selector}, session.namespace)
-    return pods
+    return [pod for pod in pods if not has_no_containers(pod)]
 
 
 def _pod_selector(obj: "Object", reference: str) -> str:

@@ -32,7 +32,8 @@ from decube.parts.orchestrator.registry.networks import (
 from decube.parts.orchestrator.registry.options import WriteOptions
 from decube.parts.orchestrator.registry.storage.containerless_pods import find_missing_namespaces
 from decube.parts.orchestrator.registry.strategies.apiregistration import build_built_in_api_service
-from decube.store.types import Put, Txn, is_absent
+from decube.store.pages import has_rows
+from decube.store.types import KeyRange, Put, Txn, is_absent
 
 if TYPE_CHECKING:
     from decube.kit.clock import Clock
@@ -60,7 +61,7 @@ async def create_system_objects(
     await store.txn(Txn(compares=(is_absent(secret.key),), success=(secret,)))
     for priority_class in SYSTEM_PRIORITY_CLASSES:
         await _create_object_if_missing(registry, PRIORITY_CLASSES, priority_class)
-    for name in dict.fromkeys((*SYSTEM_NAMESPACES, *await find_missing_namespaces(store))):
+    for name in (*await _namespaces_to_migrate(store), *SYSTEM_NAMESPACES):
         await _create_object_if_missing(registry, NAMESPACES, {"metadata": {"name": name}})
     await _ensure_default_service_cidr(registry)
     if has_dns:
@@ -94,6 +95,16 @@ async def bootstrap_cluster(
             if has_dns:
                 service = _new_kube_dns_service(registry.networks.dns_address)
                 await _create_object_if_missing(registry, SERVICES, service)
+
+
+async def _namespaces_to_migrate(store: Store) -> list[str]:
+    """At the first start, return the namespaces of the records that the store already has.
+
+    Later, any client of the open API could create a namespace in this way, or revive a deleted one.
+    """
+    if await has_rows(store, KeyRange(NAMESPACES.key("", "kube-system")), serializable=False):
+        return []
+    return [name for name in await find_missing_namespaces(store) if name not in SYSTEM_NAMESPACES]
 
 
 async def _create_built_in_api_services(registry: Registry) -> None:

@@ -2,7 +2,8 @@
 
 So writes pass the same authorization, admission and validation as with kubectl. Without access
 control any client can read pods here, so annotations that copy a manifest, including its
-environment variables, are hidden.
+environment variables, are hidden. Such clients also write records, which share their names with
+real pods, so they get no system namespace and no label or annotation with a reserved prefix.
 """
 
 from __future__ import annotations
@@ -12,14 +13,19 @@ from typing import TYPE_CHECKING, Final, Protocol
 import msgspec
 
 from decube.access.users import ANONYMOUS, User
-from decube.kit.errors import Denied
+from decube.kit.errors import Denied, Invalid
 from decube.model.pod_writes import PodPatch, PodReference
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
     from decube.access.guard import Guard
     from decube.parts.pods.types import Pod
 
 _LAST_APPLIED: Final = "kubectl.kubernetes.io/last-applied-configuration"
+_SYSTEM_NAMESPACE_PREFIX: Final = "kube-"
+_RESERVED_DOMAINS: Final = (".decube.io", ".k8s.io", ".kubernetes.io")
+_RECOMMENDED_LABELS: Final = "app.kubernetes.io"
 
 
 class PodWriter(Protocol):
@@ -33,8 +39,8 @@ class PodWriter(Protocol):
         """Delete a pod gracefully as this user. Return whether it existed."""
         ...
 
-    def reject_stateful_set_pod_name(self, namespace: str, name: str) -> None:
-        """Raise `Invalid` if a workload controller needs this pod name for one of its pods."""
+    def admit_record(self, namespace: str, name: str) -> None:
+        """Raise `Invalid` if a new record must not have this namespace and name."""
         ...
 
 
@@ -59,10 +65,23 @@ class RealPods:
         metadata = msgspec.structs.replace(pod.metadata, annotations=annotations)
         return msgspec.structs.replace(pod, metadata=metadata)
 
-    def reject_stateful_set_pod_name(self, namespace: str, name: str) -> None:
-        """Raise `Invalid` if a pod without containers would take a name that a workload needs."""
-        if self.writer is not None:
-            self.writer.reject_stateful_set_pod_name(namespace, name)
+    def admit_record(self, record: Pod, old: Pod | None = None) -> None:
+        """Raise `Invalid` if a record takes more of what the orchestrator reserves."""
+        if self.writer is None:
+            return
+        metadata = record.metadata
+        if not self._guard.is_on and not self._is_open:
+            if old is None and metadata.namespace.startswith(_SYSTEM_NAMESPACE_PREFIX):
+                raise Invalid(
+                    f"{metadata.namespace} is reserved for the system: choose another namespace",
+                    field="namespace",
+                )
+            _reject_reserved_keys("labels", metadata.labels, old.metadata.labels if old else {})
+            _reject_reserved_keys(
+                "annotations", metadata.annotations, old.metadata.annotations if old else {}
+            )
+        if old is None:
+            self.writer.admit_record(metadata.namespace, metadata.name)
 
     async def update(self, user: User, pod: Pod, patch: PodPatch, resource_version: str) -> None:
         """Patch a pod. Hidden annotations are preserved."""
@@ -99,6 +118,17 @@ class RealPods:
             for key, value in pod.metadata.annotations.items()
             if key == _LAST_APPLIED or '"containers"' in value or "containers:" in value
         }
+
+
+def _reject_reserved_keys(field: str, entries: Mapping[str, str], old: Mapping[str, str]) -> None:
+    for key, value in entries.items():
+        prefix, slash, _ = key.lower().partition("/")
+        is_reserved = f".{prefix}".endswith(_RESERVED_DOMAINS) and prefix != _RECOMMENDED_LABELS
+        if slash and is_reserved and old.get(key) != value:
+            raise Invalid(
+                f"{field}: the prefix {prefix}/ is reserved for the orchestrator: choose another",
+                field=field,
+            )
 
 
 def _reference(pod: Pod, resource_version: str) -> PodReference:

@@ -123,10 +123,9 @@ class Pods:
             labels=draft.labels,
             annotations=draft.annotations,
         )
-        self._real_pods.reject_stateful_set_pod_name(metadata.namespace, metadata.name)
-        return await self._objects.create(
-            Pod(metadata, PodSpec(draft.node_name), PodStatus(draft.status))
-        )
+        record = Pod(metadata, PodSpec(draft.node_name), PodStatus(draft.status))
+        self._real_pods.admit_record(record)
+        return await self._objects.create(record)
 
     async def get(self, namespace: str, name: str, *, local: bool = False) -> Pod:
         """Read a pod. `local` reads this server's own copy, which can be stale on a standby.
@@ -176,7 +175,9 @@ class Pods:
 
         def apply_change(pod: Pod) -> Pod:
             _reject_real_pod(pod)
-            return change.applied_to(pod)
+            changed = change.applied_to(pod)
+            self._real_pods.admit_record(changed, pod)
+            return changed
 
         try:
             return await self._objects.update(

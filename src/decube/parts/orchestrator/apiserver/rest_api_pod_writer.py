@@ -17,11 +17,12 @@ from decube.kit.errors import Conflict, DecubeError, Denied, Invalid, NotFound, 
 from decube.parts.orchestrator.apiserver.http.request_info import ResourceRequest
 from decube.parts.orchestrator.model.api import Binding
 from decube.parts.orchestrator.model.errors import Reason, StatusError
-from decube.parts.orchestrator.model.kinds import PODS, STATEFUL_SETS
-from decube.parts.orchestrator.model.metadata import Object
+from decube.parts.orchestrator.model.kinds import NAMESPACES, PODS, STATEFUL_SETS
+from decube.parts.orchestrator.model.metadata import Object, is_terminating
 from decube.parts.orchestrator.registry.deletion import check_preconditions
 from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
 from decube.parts.orchestrator.registry.storage.containerless_pods import PHASES
+from decube.parts.orchestrator.registry.storage.rows import decode_stored_object
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
@@ -54,12 +55,15 @@ class RestApiPodWriter:
         self._registry = registry
         self._watch_caches = watch_caches
 
-    def reject_stateful_set_pod_name(self, namespace: str, name: str) -> None:
-        """Raise `Invalid` if a pod name is reserved for a StatefulSet, like `web-0` for `web`."""
+    def admit_record(self, namespace: str, name: str) -> None:
+        """Raise `Invalid` for a terminating namespace, or a StatefulSet's pod name like `web-0`."""
+        if not (namespace.isascii() and name.isascii()):
+            return  # Validation rejects it.
+        entry = self._watch_caches.for_kind(NAMESPACES).cache.get(NAMESPACES.key("", namespace))
+        if entry and is_terminating(decode_stored_object(NAMESPACES, entry.row.value, 0)):
+            raise Invalid(f"the namespace {namespace} is being deleted", field="namespace")
         owner, _, ordinal = name.rpartition("-")
-        if not (ordinal.isdecimal() and owner.isascii() and namespace.isascii()):
-            return
-        if self._watch_caches.for_kind(STATEFUL_SETS).cache.get(
+        if ordinal.isdecimal() and self._watch_caches.for_kind(STATEFUL_SETS).cache.get(
             STATEFUL_SETS.key(namespace, owner)
         ):
             message = f"the name {name} is reserved for the StatefulSet {owner}: choose another"

@@ -20,7 +20,7 @@ from decube.parts.orchestrator.diagnosis.findings import (
 from decube.parts.orchestrator.diagnosis.indexes import DiagnosisIndexes
 from decube.parts.orchestrator.model.kinds import EVENTS, PODS
 from decube.parts.orchestrator.model.metadata import AnyObjectT, metadata_of, namespace_of, uid_of
-from decube.parts.orchestrator.model.pods import TERMINAL_PHASES, is_active
+from decube.parts.orchestrator.model.pods import TERMINAL_PHASES, has_no_containers, is_active
 from decube.parts.orchestrator.registry.storage.rows import decode_stored_object
 from decube.parts.orchestrator.registry.storage.unreadable import REMEDY
 
@@ -193,5 +193,5 @@ def _active_pods_with_readiness(
             _READY in (status.conditions or ())
         ):
             pod = decode_cache_entry(PODS, entry)
-            if is_active(pod):
+            if is_active(pod) and not has_no_containers(pod):
                 yield pod

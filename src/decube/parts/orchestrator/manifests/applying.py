@@ -13,6 +13,7 @@ import msgspec
 from decube.kit.offload import estimate_json_cost
 from decube.parts.orchestrator.manifests.files import Manifest, ManifestSourceFileInfo
 from decube.parts.orchestrator.model.errors import StatusError, bad_request, conflict, ignore_status
+from decube.parts.orchestrator.model.kinds import PODS
 from decube.parts.orchestrator.registry.apply import server_side_apply
 from decube.parts.orchestrator.registry.options import WriteOptions
 
@@ -60,7 +61,7 @@ async def apply_manifest_unless_outdated(
 
     def fail_if_applied_concurrently(live: Object) -> None:
         # If another server was faster, the next attempt compares again.
-        if ManifestSourceFileInfo.from_annotations(live) != stored:
+        if _applied_manifest_of(kind, live) != stored:
             raise conflict(kind, key[1])
 
     annotations = {**(annotations or {}), **origin.as_annotations()}
@@ -96,5 +97,11 @@ async def _read_applied_manifest_annotations(
     registry: Registry, kind: ResourceKind, key: ObjectKey
 ) -> ManifestSourceFileInfo:
     with ignore_status("NotFound"):
-        return ManifestSourceFileInfo.from_annotations(await registry.get(kind, *key))
+        return _applied_manifest_of(kind, await registry.get(kind, *key))
     return ManifestSourceFileInfo()
+
+
+def _applied_manifest_of(kind: ResourceKind, item: Object) -> ManifestSourceFileInfo:
+    """Return the file that an object comes from. A record has none, whatever it claims."""
+    is_record = kind is PODS and not item.get("spec", {}).get("containers")
+    return ManifestSourceFileInfo() if is_record else ManifestSourceFileInfo.from_annotations(item)

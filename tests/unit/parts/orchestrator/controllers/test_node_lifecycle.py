@@ -246,6 +246,12 @@ def test_pods_of_a_deleted_node_are_removed() -> None:
     assert lost.plan(snapshot_of(NOW, node(), pod("a")), ORPHAN_QUARANTINE_S) == {}
 
 
+def test_a_record_does_not_shorten_the_quarantine_of_a_missing_node() -> None:
+    lost, record = OrphanedPodCollector(), pod("record", containers=0)
+    assert lost.plan(snapshot_of(NOW, record), 0) == {}
+    assert lost.plan(snapshot_of(NOW, record, pod("a")), ORPHAN_QUARANTINE_S) == {}
+
+
 def test_pods_that_cannot_confirm_their_end_wait_for_an_administrator() -> None:
     """So a StatefulSet never has two pods of one name, one of them on a node without contact."""
     stuck = pod("a")

@@ -32,6 +32,7 @@ from decube.parts.orchestrator.model.metadata import (
 from decube.parts.orchestrator.model.nodes import node_owner_reference
 from decube.parts.orchestrator.model.pods import (
     MIRROR_ANNOTATION,
+    has_no_containers,
     is_terminal,
     objects_referenced_by_pod,
     projected_volume_sources,
@@ -136,7 +137,7 @@ class StaticPodManager:
 
 def static_pod_uid_of_mirror(pod: Pod) -> str | None:
     """Return the uid of a mirror pod's static pod, None if the pod is not a mirror pod."""
-    return annotations_of(pod).get(MIRROR_ANNOTATION)
+    return None if has_no_containers(pod) else annotations_of(pod).get(MIRROR_ANNOTATION)
 
 
 class _CachedStaticPodManifest(NamedTuple):

@@ -22,6 +22,7 @@ from decube.parts.orchestrator.apiserver.policy_addresses.groups import (
 from decube.parts.orchestrator.model.kinds import NAMESPACES, NETWORK_POLICIES, PODS, ResourceKind
 from decube.parts.orchestrator.model.pods import SIDECAR_RESTART_POLICY, TERMINAL_PHASES
 from decube.parts.orchestrator.policies.rules import peer_pod_selectors
+from decube.parts.orchestrator.registry.storage.containerless_pods import is_record
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Iterable
@@ -215,7 +216,7 @@ class NetworkPolicyPeerIpPublisher:
         for entry in self._caches.for_kind(PODS).cache.select("node", subscriber.node):
             namespace = entry.view.metadata.namespace
             for selector, groups in self._policies.get(namespace, {}).values():
-                if selector.matches(entry.view.labels):
+                if selector.matches(entry.view.labels) and not is_record(entry.row.value):
                     needed |= groups
         self._index.subscribe(subscriber, frozenset(needed))
 

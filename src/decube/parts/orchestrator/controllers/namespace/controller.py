@@ -76,7 +76,8 @@ class NamespaceController(ObjectController[Namespace]):
         pods, objects = graph.pods_in_namespace(name), graph.objects_in_namespace(name)
         # A Job can hold a pod's finalizer until it has a replacement, which admission rejects.
         jobs = (entry for entry in objects if entry.row.key.startswith(_JOB_KEY_PREFIX))
-        candidates = chain(pods, jobs) if pods else objects
+        has_real_pods = not all(pod.view.is_record for pod in pods)
+        candidates = chain(pods, jobs) if has_real_pods else objects
         live = (entry for entry in candidates if not entry.view.is_terminating)
         steps: list[Step] = [
             plan_delete_as_part_of_cascade(entry, graph)

@@ -27,7 +27,7 @@ from decube.parts.orchestrator.model.conditions import disruption_target_conditi
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import LEASES, NODES, PODS
 from decube.parts.orchestrator.model.metadata import name_of
-from decube.parts.orchestrator.model.pods import has_no_containers, is_terminal
+from decube.parts.orchestrator.model.pods import is_terminal
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.runtime.snapshot import CacheSnapshot
@@ -135,7 +135,8 @@ class OrphanedPodCollector:
         orphans = [
             pod
             for pod in snapshot.list_undecoded_objects(PODS)
-            if pod.node_name and pod.node_name not in existing
+            # A record must not start the quarantine of a node before its pods do.
+            if pod.node_name and pod.node_name not in existing and not pod.is_record
         ]
         self._missing_since_s = {
             pod.node_name: self._missing_since_s.get(pod.node_name, now_s) for pod in orphans
@@ -145,12 +146,11 @@ class OrphanedPodCollector:
             if now_s - self._missing_since_s[orphan.node_name] < ORPHAN_QUARANTINE_S:
                 continue
             pod = snapshot.decode_full_object(orphan)
-            if not has_no_containers(pod):
-                cleanup = cleanups.setdefault(orphan.node_name, OrphanedPodCleanupPlan([], []))
-                cleanup.deletions.append(plan_delete(pod, grace_period_s=0))
-                if not is_terminal(pod):
-                    disruption = _orphaned_pod_disruption_condition(snapshot.timestamp)
-                    cleanup.status_updates.append(plan_marking_pod_failed(pod, disruption))
+            cleanup = cleanups.setdefault(orphan.node_name, OrphanedPodCleanupPlan([], []))
+            cleanup.deletions.append(plan_delete(pod, grace_period_s=0))
+            if not is_terminal(pod):
+                disruption = _orphaned_pod_disruption_condition(snapshot.timestamp)
+                cleanup.status_updates.append(plan_marking_pod_failed(pod, disruption))
         return cleanups
 
 

@@ -25,6 +25,7 @@ from decube.parts.orchestrator.model.metadata import (
     key_of,
     uid_of,
 )
+from decube.parts.orchestrator.registry.storage.containerless_pods import is_record
 from decube.parts.orchestrator.registry.storage.rows import decode_stored_object
 from decube.parts.orchestrator.registry.storage.selection import IndexedObjectFields
 from decube.parts.orchestrator.registry.storage.unreadable import unreadable_object_message
@@ -112,6 +113,11 @@ class CachedObject(msgspec.Struct, Generic[_ObjectT_co], frozen=True, eq=False, 
     def node_name(self) -> str:
         """`spec.nodeName` of a pod, "" if it is not scheduled."""
         return self.entry.view.spec.node_name
+
+    @property
+    def is_record(self) -> bool:
+        """Whether this pod has no containers."""
+        return is_record(self.entry.row.value)
 
     def raw_json_contains(self, text: bytes) -> bool:
         """Return whether the undecoded JSON contains `text`: a cheap filter before decoding."""

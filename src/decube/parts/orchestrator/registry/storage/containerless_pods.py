@@ -30,6 +30,22 @@ PHASES: Final = ("Pending", "Running", "Succeeded", "Failed", "Unknown")
 _UPDATE_TIMESTAMP: Final = "updateTimestamp"
 
 
+class _PartialPodSpec(msgspec.Struct, frozen=True):
+    containers: tuple[msgspec.Raw, ...] | None = None
+
+
+class _PartialPod(msgspec.Struct):
+    spec: _PartialPodSpec = _PartialPodSpec()
+
+
+_DECODER: Final = msgspec.json.Decoder(_PartialPod)
+
+
+def is_record(stored_pod: bytes) -> bool:
+    """Return whether a stored pod has no containers. Any client may have chosen its fields."""
+    return not _DECODER.decode(stored_pod).spec.containers
+
+
 def fill_containerless_pod_defaults(pod: Object) -> None:
     """Add the required Pod fields to a containerless pod created by DeCube's non-Kubernetes API."""
     spec, metadata = pod.setdefault("spec", {}), pod["metadata"]

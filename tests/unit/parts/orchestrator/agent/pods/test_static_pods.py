@@ -8,7 +8,10 @@ from typing import TYPE_CHECKING
 import pytest
 
 from decube.kit.clock import ManualClock
-from decube.parts.orchestrator.agent.pods.static_pods import StaticPodManifestReader
+from decube.parts.orchestrator.agent.pods.static_pods import (
+    StaticPodManifestReader,
+    static_pod_uid_of_mirror,
+)
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -68,3 +71,9 @@ def test_a_static_pod_cannot_project_a_service_account_token(tmp_path: Path) -> 
     volumes = "  volumes: [{name: a, projected: {sources: [{serviceAccountToken: {path: a}}]}}]\n"
     (tmp_path / "pod.yaml").write_text(POD + volumes)
     assert StaticPodManifestReader(tmp_path, "node", ManualClock()).read() == {}
+
+
+def test_a_record_is_no_mirror_pod() -> None:
+    """The agent deleted a record that had the annotation."""
+    annotations = {"kubernetes.io/config.mirror": "1"}
+    assert not static_pod_uid_of_mirror({"metadata": {"annotations": annotations}, "spec": {}})
