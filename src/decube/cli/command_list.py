@@ -135,6 +135,10 @@ _COMMANDS: Final = {
             "Show your user name and groups, as the server sees them.",
         ),
         "access": ("access.commands", "Control who may do what on a server."),
+        "teams": (
+            "teams.commands",
+            "Give teams namespaces with limits of their own.",
+        ),
         "certs": ("server.certs", "Create and inspect certificates for TLS."),
         "cluster-secret": (
             "server.cluster_secret",

@@ -138,19 +138,19 @@ async def open_application(
         store, unreadable, data_directory, metrics, kept_access, access, keys.keyring, recovery
     )
     real_pods = RealPods(access, is_open=settings.access.insecure_open_routes)
+    access_part = AccessPart(
+        store, unreadable, access, settings.store.backend, backend.exposure, mode=mode
+    )
     parts: tuple[Part, ...] = (
         *_create_core_parts(node, backend, dependencies, real_pods),
-        AccessPart(store, unreadable, access, settings.store.backend, backend.exposure, mode=mode),
+        access_part,
         LocalAccessPart(access, mode.owner),
     )
     if settings.jobs.enabled:
         parts += await _create_jobs_parts(node, dependencies)
     orchestrator = None
     if settings.orchestrator.enabled:
-        orchestrator = await _create_orchestrator(node, dependencies)
-        orchestrator.part.api.register_and_serve_metrics(metrics)
-        metrics.register(orchestrator.part.health)
-        real_pods.writer = orchestrator.part.flat_pods
+        orchestrator = await _create_orchestrator(node, dependencies, real_pods, access_part)
         parts += (orchestrator.part, orchestrator.connection_details)
         if settings.security.issue_certificates:
             await listeners.use_issued_certificate(orchestrator)
@@ -356,7 +356,10 @@ async def _create_jobs_parts(node: NodeState, dependencies: _PartDependencies) -
     return jobs_parts(needs)
 
 
-async def _create_orchestrator(node: NodeState, dependencies: _PartDependencies) -> Orchestrator:
+async def _create_orchestrator(
+    node: NodeState, dependencies: _PartDependencies, real_pods: RealPods, access_part: AccessPart
+) -> Orchestrator:
+    """Create the orchestrator, and let it admit the pods and roles that other parts write."""
     keys = await asyncio.to_thread(
         importlib.import_module, "decube.parts.orchestrator.identity.key_derivation"
     )
@@ -374,7 +377,12 @@ async def _create_orchestrator(node: NodeState, dependencies: _PartDependencies)
         await remove_planted_grants(store)
     networks = await open_networks(node, store, is_standby=access.is_standby())
     directory, keyring = dependencies.data_directory, dependencies.keyring
-    return Orchestrator(node, store, access, directory, keyring, networks=networks)
+    orchestrator = Orchestrator(node, store, access, directory, keyring, networks=networks)
+    part = orchestrator.part
+    part.api.register_and_serve_metrics(dependencies.metrics)
+    dependencies.metrics.register(part.health)
+    real_pods.writer, access_part.role_store = part.flat_pods, part.role_store
+    return orchestrator
 
 
 def _open_audit_log(

@@ -41,7 +41,7 @@ def test_a_grant_or_revocation_in_the_wrong_namespace_warns(tmp_path: Path) -> N
         server.ensure_started()
         owner = InnerCli({"DECUBE_ADDRESS": server.rest_address, "XDG_CONFIG_HOME": str(tmp_path)})
         server.kubectl("create", "namespace", "web")
-        assert owner("access", "grant", "edit", "--user", "bob", "-n", "web").stderr == ""
+        assert owner("access", "grant", "view", "--user", "bob", "-n", "web").stderr == ""
         granted = owner("access", "grant", "edit", "--user", "bob", "-n", "wbe")
         assert granted.returncode == 0
         assert "namespace wbe does not exist" in granted.stderr

@@ -59,6 +59,7 @@ NOT_RUN: Final[dict[str, dict[str, str]]] = {
     "releases.md": {
         "python3 -m venv": "it needs a package index; tests/integration/packaging does the same",
     },
+    "teams.md": {"": "run by tests/integration/orchestrator/test_cli_teams.py"},
     "three-machines.md": {
         "sudo": _INSTALLED,
         "cd /var/lib/decube": "it is for three machines with TLS",

@@ -121,6 +121,11 @@ class Authorizer:
         self._freshness.check()
         return self._resolver.rules_of(user, namespace).rules
 
+    def rules_of_role(self, role: RoleRef, namespace: str) -> Sequence[Rule]:
+        """Return the rules of the role that a binding in a namespace refers to, if it exists."""
+        rules = self._resolver.rules_of_role(role, namespace)
+        return () if rules is None else rules.rules
+
     def who_can(self, action: Attributes) -> Sequence[Grant]:
         """Return all subjects that are allowed an action, each with its binding."""
         self._freshness.check()

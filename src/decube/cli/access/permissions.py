@@ -9,7 +9,7 @@ from decube.cli.options import Output, Server
 from decube.cli.parsing.declarations import Parameter
 from decube.cli.terminal.errors import exit_code_for_error, report
 from decube.cli.terminal.output import OutputFormat, print_line, print_list, print_object
-from decube.cli.terminal.table import print_table
+from decube.cli.terminal.table import escape_controls, print_table
 from decube.client.routes import ACCESS
 from decube.kit.errors import Denied, Invalid
 
@@ -133,7 +133,8 @@ def grant(
 ) -> None:
     """Grant a role to a user or a group: view, edit, admin, cluster-admin or your own.
 
-    You can only grant permissions that you have yourself.
+    You can only grant permissions that you have yourself. It warns if the role amounts
+    to root on the nodes, as edit does outside the namespaces of `decube teams`.
 
     For example:
 
@@ -141,8 +142,13 @@ def grant(
         decube access grant view --group developers -n web
     """
     client = server.client()
-    client.call("PUT", _grants_route(namespace), query=_grant_query(role, user, group))
+    response = client.call("PUT", _grants_route(namespace), query=_grant_query(role, user, group))
     _print_grant_change(role, user, group, namespace, "granted", output)
+    if way := response.get("root_on_nodes"):
+        report(
+            f"warning: this role amounts to root on the nodes: {escape_controls(way)}",
+            "`decube teams apply` makes a namespace in which edit and admin do not",
+        )
     if namespace and is_namespace_missing(server, namespace):
         report(
             f"warning: namespace {namespace} does not exist; the grant applies once it is created",

@@ -43,6 +43,8 @@ class AccessPart(Part):
     ) -> None:
         self._mode = mode
         self._store = store
+        self.role_store = store
+        """Where roles and bindings are written. The orchestrator's enforces quotas."""
         self._unreadable = unreadable
         self._control = control
         self._backend = backend
@@ -68,7 +70,7 @@ class AccessPart(Part):
         control = self._control
         tokens = Tokens(self._store, self._unreadable, control)
         switch = AccessSwitch(control, tokens, self._backend, self._exposure, self._mode)
-        policies = Policies(self._store, self._unreadable, control)
+        policies = Policies(self.role_store, self._unreadable, control)
         return RestRoutes(
             AccessRoutes(switch, tokens, SignedTokens(control), AccessReviews(control)),
             *policy_endpoints(policies, control),

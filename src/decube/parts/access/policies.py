@@ -14,7 +14,8 @@ from decube.access.authorization.kinds import (
     ROLES,
     with_default_api_groups,
 )
-from decube.access.authorization.types import ClusterRoleBinding, RoleBinding
+from decube.access.authorization.root_on_nodes import find_way_to_root
+from decube.access.authorization.types import ClusterRoleBinding, RoleBinding, RoleRef
 from decube.kit.clock import SystemClock
 from decube.kit.errors import AlreadyExists
 from decube.kit.ids import RandomIds
@@ -106,11 +107,14 @@ class Policies:
             await self._control.authorizer.policies.wait_until(kind.type, current.revision)
         return existed
 
-    async def grant(self, user: User, role: str, subject: Subject, namespace: str) -> None:
-        """Bind a subject to a ClusterRole; see `Grants.grant`."""
+    async def grant(self, user: User, role: str, subject: Subject, namespace: str) -> str:
+        """Bind a subject to a ClusterRole; return how that leads to root on the nodes, or ""."""
         authorizer = await self._control.authorization()
         grants = Grants(self._store, authorizer, self._unreadable)
         await grants.grant(user, role, subject, namespace)
+        return await find_way_to_root(
+            self._store, authorizer, RoleRef("ClusterRole", role), namespace
+        )
 
     async def revoke(self, role: str, subject: Subject, namespace: str) -> int:
         """Remove a subject from the bindings of a ClusterRole; return how many changed."""

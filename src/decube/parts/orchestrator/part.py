@@ -35,6 +35,7 @@ from decube.parts.orchestrator.identity.token_key import derive_token_signing_ke
 from decube.parts.orchestrator.options import DEFAULT_OPTIONS, SCHEDULER, ControlPlaneOptions
 from decube.parts.orchestrator.registry.cache.listers import ObjectLister
 from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
+from decube.parts.orchestrator.registry.quotas.role_store import QuotaEnforcingRoleStore
 from decube.parts.orchestrator.registry.reserved_addresses import ReservedAddressLister
 from decube.parts.orchestrator.registry.service import Registry
 from decube.parts.orchestrator.registry.storage.encryption import EncryptingStore
@@ -134,6 +135,7 @@ class KubernetesControlPlanePart(Part):
         self._diagnosis = router.diagnosis
         self.api = KubernetesApi(router, Auditor(guard), drain)
         self.flat_pods = RestApiPodWriter(router.access, registry, self._watch_caches)
+        self.role_store = QuotaEnforcingRoleStore(store, registry.quotas)
         self._renewals = LeaseRenewalForwarder(store, self._leases, self.servers, self._clock)
         self._manifest_tasks: tuple[Task, ...] = ()
 

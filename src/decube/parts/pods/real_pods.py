@@ -39,8 +39,8 @@ class PodWriter(Protocol):
         """Delete a pod gracefully as this user. Return whether it existed."""
         ...
 
-    def admit_record(self, namespace: str, name: str) -> None:
-        """Raise `Invalid` if a new record must not have this namespace and name."""
+    def admit_record(self, namespace: str, name: str, *, is_new: bool) -> None:
+        """Raise `Invalid` if a record with this namespace and name must not be written."""
         ...
 
 
@@ -80,8 +80,7 @@ class RealPods:
             _reject_reserved_keys(
                 "annotations", metadata.annotations, old.metadata.annotations if old else {}
             )
-        if old is None:
-            self.writer.admit_record(metadata.namespace, metadata.name)
+        self.writer.admit_record(metadata.namespace, metadata.name, is_new=old is None)
 
     async def update(self, user: User, pod: Pod, patch: PodPatch, resource_version: str) -> None:
         """Patch a pod. Hidden annotations are preserved."""

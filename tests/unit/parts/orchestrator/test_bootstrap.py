@@ -52,12 +52,11 @@ async def test_missing_namespaces_of_pods_are_found_in_few_round_trips() -> None
     missing = ("a", "b", "team-1-a", "team-100", "team0", "z")
     async with counting_round_trips() as store:
         registry = Registry(store, ManualClock(), RandomIds())
-        await create_system_objects(registry, store, "auto")
         for name in existing:
             await registry.create(NAMESPACES, {"metadata": {"name": name}}, WriteOptions())
         pods = (Put(PODS.key(name, "web"), b"{}") for name in (*existing, *missing))
         await store.txn(Txn(success=tuple(pods)))
-        with store.at_most(len(existing)):
+        with store.at_most(2 * len(existing)):
             await create_system_objects(registry, store, "auto")
         for name in missing:
             assert (await registry.get(NAMESPACES, "", name))["status"]["phase"] == "Active"

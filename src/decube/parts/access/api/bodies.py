@@ -106,9 +106,13 @@ class AllowedList(msgspec.Struct, frozen=True):
 
 
 class Granted(msgspec.Struct, frozen=True):
-    """The response to a grant: the subject has the role."""
+    """The response to a grant: the subject has the role.
+
+    `root_on_nodes` says how the role amounts to root on the nodes, if it does.
+    """
 
     granted: Literal[True] = True
+    root_on_nodes: str | msgspec.UnsetType = msgspec.UNSET
 
 
 class Revoked(msgspec.Struct, frozen=True):

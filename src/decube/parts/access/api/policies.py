@@ -10,6 +10,8 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Annotated, Any, Final
 
+from msgspec import UNSET
+
 from decube.access.authorization.types import GROUP, Subject
 from decube.kit.errors import Invalid
 from decube.model.names import ALL_NAMESPACES, NAMESPACE_DEFAULT, Namespace
@@ -172,10 +174,10 @@ class _GrantRoutes:
         subject = _validated_subject(scope, role, user, group)
         if subject.name.isspace():  # Not for `revoke`, as a binding can have such a name.
             raise Invalid("the name has only spaces", field="user" if user else "group")
-        await self._policies.grant(
+        way_to_root = await self._policies.grant(
             acting_user(self._control, user_of(scope)), role, subject, namespace
         )
-        return Granted()
+        return Granted(root_on_nodes=way_to_root or UNSET)
 
     async def revoke(
         self,

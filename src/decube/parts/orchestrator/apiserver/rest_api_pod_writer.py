@@ -23,6 +23,7 @@ from decube.parts.orchestrator.registry.deletion import check_preconditions
 from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
 from decube.parts.orchestrator.registry.storage.containerless_pods import PHASES
 from decube.parts.orchestrator.registry.storage.rows import decode_stored_object
+from decube.parts.orchestrator.teams.policy import TEAM_LABEL
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
@@ -55,11 +56,16 @@ class RestApiPodWriter:
         self._registry = registry
         self._watch_caches = watch_caches
 
-    def admit_record(self, namespace: str, name: str) -> None:
-        """Raise `Invalid` for a terminating namespace, or a StatefulSet's pod name like `web-0`."""
+    def admit_record(self, namespace: str, name: str, *, is_new: bool) -> None:
+        """Raise `Invalid` for a namespace or a pod name, like `web-0`, that others depend on."""
         if not (namespace.isascii() and name.isascii()):
             return  # Validation rejects it.
         entry = self._watch_caches.for_kind(NAMESPACES).cache.get(NAMESPACES.key("", namespace))
+        if entry and TEAM_LABEL in entry.view.labels:  # Records would bypass its quota.
+            message = f"the namespace {namespace} is a team's, which has only pods with containers"
+            raise Invalid(message, field="namespace")
+        if not is_new:
+            return
         if entry and is_terminating(decode_stored_object(NAMESPACES, entry.row.value, 0)):
             raise Invalid(f"the namespace {namespace} is being deleted", field="namespace")
         owner, _, ordinal = name.rpartition("-")

@@ -35,6 +35,8 @@ from decube.parts.orchestrator.model.kinds import (
 from decube.parts.orchestrator.model.metadata import AnyObject, key_of, namespace_of
 from decube.parts.orchestrator.model.quantities import Quantity
 from decube.parts.orchestrator.model.resource_lists import (
+    OBJECT_BYTES,
+    OBJECT_COUNT,
     ResourceList,
     add_resources,
     format_resources,
@@ -49,6 +51,7 @@ from decube.parts.orchestrator.registry.quotas.evaluator import (
     quota_scopes_of_object,
     quota_usage_of_object,
 )
+from decube.parts.orchestrator.registry.quotas.stored_objects import stored_object_usage
 from decube.store.types import Revision
 
 if TYPE_CHECKING:
@@ -200,6 +203,10 @@ class ResourceQuotaController(Controller[ResourceQuota]):
                 used = add_resources(used, total)
         if not spec.get("scopes") and not spec.get("scopeSelector"):
             used = add_resources(used, self._object_count_usage_in_namespace(namespace))
+            if OBJECT_BYTES in hard or OBJECT_COUNT in hard:
+                counts = self._caches.owner_graph.count_objects_by_size_kib(namespace)
+                size_kib = sum(size * count for size, count in counts.items())
+                used = add_resources(used, stored_object_usage(counts.total(), size_kib))
         status: ResourceQuotaStatus = {"hard": hard} if hard else {}
         if limited := {name: used[name] for name in filter(is_quota_resource_evaluated, hard)}:
             status["used"] = format_resources(limited)

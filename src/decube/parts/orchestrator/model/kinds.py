@@ -194,6 +194,7 @@ FLOW_SCHEMAS: Final[ResourceKind[api.FlowSchema]] = built_in_kind(
 HORIZONTAL_POD_AUTOSCALERS: Final[ResourceKind[api.HorizontalPodAutoscaler]] = built_in_kind(
     "autoscaling/v2", "HorizontalPodAutoscaler"
 )
+INGRESSES: Final[ResourceKind[api.Ingress]] = built_in_kind("networking.k8s.io/v1", "Ingress")
 INGRESS_CLASSES: Final[ResourceKind[api.IngressClass]] = built_in_kind(
     "networking.k8s.io/v1", "IngressClass"
 )

@@ -16,6 +16,7 @@ if TYPE_CHECKING:
         ContainerPort,
         EphemeralContainer,
         Pod,
+        PodAffinityTerm,
         PodCondition,
         PodSpec,
         Volume,
@@ -103,6 +104,15 @@ def all_containers(spec: PodSpec) -> list[Container | EphemeralContainer]:
         *(spec.get("containers") or ()),
         *spec.get("ephemeralContainers", ()),
     ]
+
+
+def pod_affinity_terms(spec: PodSpec) -> Iterator[PodAffinityTerm]:
+    """Yield the required and preferred terms of `podAffinity` and `podAntiAffinity`."""
+    affinity = spec.get("affinity", {})
+    for rules in (affinity.get("podAffinity", {}), affinity.get("podAntiAffinity", {})):
+        yield from rules.get("requiredDuringSchedulingIgnoredDuringExecution", ())
+        for term in rules.get("preferredDuringSchedulingIgnoredDuringExecution", ()):
+            yield term["podAffinityTerm"]
 
 
 def find_named_port(pod: Pod, name: str, protocol: str) -> int | None:

@@ -20,7 +20,15 @@ HUGE_PAGES_PREFIX: Final = "hugepages-"
 """The start of the name of a resource such as `hugepages-2Mi`."""
 POD_COUNT: Final = "pods"
 """The resource in `status.allocatable` of which every pod uses one."""
+OBJECT_COUNT: Final = "decube.io/objects"
+OBJECT_BYTES: Final = "decube.io/object-bytes"
+"""The resources of a quota for the stored objects of all kinds."""
 _ZERO: Final = Quantity(0)
+
+
+def size_in_kib(size_bytes: int) -> int:
+    """Return the size with which an object counts for `OBJECT_BYTES`: rounded up to KiB."""
+    return -(-size_bytes // 1024)
 
 
 def is_native_resource(name: str) -> bool:

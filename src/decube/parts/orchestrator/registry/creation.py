@@ -8,7 +8,7 @@ the object's name or allocations.
 
 from __future__ import annotations
 
-from functools import partial
+from functools import cache, partial
 from typing import TYPE_CHECKING, Final
 
 import msgspec
@@ -27,19 +27,21 @@ from decube.parts.orchestrator.model.errors import (
     generated_name_conflict_error,
 )
 from decube.parts.orchestrator.model.kinds import (
+    EVENTS,
     NAMESPACES,
     NODES,
     RESOURCE_QUOTAS,
     SERVICES,
     ResourceKind,
 )
-from decube.parts.orchestrator.model.metadata import Object, is_terminating, name_of
+from decube.parts.orchestrator.model.metadata import Object, is_terminating, name_of, namespace_of
 from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
 from decube.parts.orchestrator.registry.batches import BATCH_SIZE_MAX, create_many
 from decube.parts.orchestrator.registry.cel_validation import validate_cel_and_raise_errors
 from decube.parts.orchestrator.registry.cpu_cost import estimate_validation_cpu_cost
 from decube.parts.orchestrator.registry.decoding import decode_request_object
 from decube.parts.orchestrator.registry.field_manager import record_managed_fields_of_create
+from decube.parts.orchestrator.registry.quotas.enforcer import QuotaWrite
 from decube.parts.orchestrator.registry.reservations import plan_ip_and_port_reservations
 from decube.parts.orchestrator.registry.storage.conflicts import RETRY_S_MAX
 from decube.parts.orchestrator.registry.storage.rows import (
@@ -153,8 +155,9 @@ class ObjectCreator:
                 success=(put, *extra.writes),
                 failure=(RangeRequest(range=KeyRange(key)),),
             )
+            write = QuotaWrite(kind, allocated, None, len(value), user=options.user)
             await next_stage()
-            result = await self._quotas.commit_with_quota_usage(store, txn, kind, allocated)
+            result = await self._quotas.commit_with_quota_usage(store, txn, write)
             if self._listers is not None:
                 self._listers.record_write_revision(kind, result.revision)
             if result.succeeded:
@@ -181,7 +184,8 @@ class ObjectCreator:
         self, store: Store, kind: ResourceKind, key: bytes, item: Object
     ) -> Object:
         """Check a dry-run create's quota and name; return its response. Raises `StatusError`."""
-        await self._quotas.check_dry_run_against_quotas(kind, item)
+        size_bytes = len(encode_for_storage(kind, item))
+        await self._quotas.check_dry_run_against_quotas(QuotaWrite(kind, item, None, size_bytes))
         if rows := (await self._store.range(RangeRequest(range=KeyRange(key)))).kvs:
             raise _name_in_use_error(kind, rows[0])
         unwritten = await convert_dry_run_object_for_response(store, item)
@@ -262,6 +266,9 @@ class ObjectCreator:
 
     async def create_many(self, kind: ResourceKind, items: Sequence[Object]) -> int:
         """Create already defaulted objects in batches, without admission or validation."""
+        if kind is EVENTS:
+            allowance = cache(self._quotas.storage_allowance)
+            items = [item for item in items if allowance(namespace_of(item)).has_room_for_events]
         now = rfc3339(self._clock.now())
         for item in items:
             init_system_metadata(item["metadata"], self._ids.uid(), now)

@@ -79,6 +79,12 @@ class DeleteOptions(msgspec.Struct, kw_only=True):
     preconditions: dict[str, str] = msgspec.field(default_factory=dict)
     dry_run: list[str] = msgspec.field(default_factory=list, name="dryRun")
 
+    @property
+    def is_immediate(self) -> bool:
+        """Whether the deletion has no grace period, and adds no finalizer."""
+        adds_finalizer = self.orphan_dependents or self.propagation_policy not in ("", "Background")
+        return self.grace_period_seconds == 0 and not adds_finalizer
+
 
 def parse_delete_options(body: dict[str, Any]) -> DeleteOptions:
     """Parse the body of a DELETE request. Raises `JsonUnmarshalError`."""

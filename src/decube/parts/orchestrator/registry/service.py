@@ -267,6 +267,7 @@ class Registry:
                 attributes.delete_options["gracePeriodSeconds"] = grace_s
             await self._admission.mutate(attributes)
             await self._admission.validate(attributes)
+            self.quotas.limit_repeated_deletion(kind, item, options, client)
 
         async def prepare_removal(item: Object) -> None:
             require_only_skippable_finalizers(kind, item)

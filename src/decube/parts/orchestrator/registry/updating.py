@@ -40,6 +40,7 @@ from decube.parts.orchestrator.registry.field_manager import (
 from decube.parts.orchestrator.registry.full_store import (
     update_unblocks_deletion,
 )
+from decube.parts.orchestrator.registry.quotas.enforcer import QuotaWrite
 from decube.parts.orchestrator.registry.reservations import (
     plan_ip_and_port_release,
     plan_ip_and_port_reservations,
@@ -241,7 +242,7 @@ class ObjectUpdater:
             encode = partial(encode_update_for_storage, kind, row=row, now=now)
             value = encode_within_size_limit(encode, new, is_applied=options.is_applied)
             if options.is_dry_run:
-                await self._quotas.check_dry_run_against_quotas(kind, new, old)
+                await self._quotas.check_dry_run_against_quotas(_as_write(attributes, row, value))
                 return await convert_dry_run_object_for_response(store, new)
             lease = await self._event_leases.get_or_grant_etcd_lease_if_event(kind) or row.lease
             write: Operation = Put(row.key, value, lease)
@@ -276,9 +277,8 @@ class ObjectUpdater:
         )
         txn = compare_and_swap_txn(row, write, extra, frees_space=frees_space)
         await next_stage()
-        result = await self._quotas.commit_with_quota_usage(
-            store, txn, kind, attributes.new or {}, attributes.old
-        )
+        charged = _as_write(attributes, row, write.value if isinstance(write, Put) else b"")
+        result = await self._quotas.commit_with_quota_usage(store, txn, charged)
         if not result.succeeded:
             current = stored_object_after_conflict(result.results)
             is_conditional = attributes.options.replaced_version == str(row.mod_revision)
@@ -315,6 +315,11 @@ class ObjectUpdater:
         )
         await validate_cel_and_raise_errors(attributes, errors)
         return new
+
+
+def _as_write(attributes: AdmissionAttributes, row: KeyValue, value: bytes) -> QuotaWrite:
+    new, old, user = attributes.new or {}, attributes.old, attributes.options.user
+    return QuotaWrite(attributes.kind, new, old, len(value), row.value_size, user)
 
 
 async def _compute_updated_object(

@@ -73,6 +73,11 @@ from decube.parts.orchestrator.registry.admission.plugins.storage import (
     add_pvc_protection_finalizer,
     validate_claim_resize,
 )
+from decube.parts.orchestrator.registry.admission.plugins.teams import (
+    TEAM_KINDS,
+    set_team_pod_defaults,
+    validate_team_rules,
+)
 from decube.parts.orchestrator.registry.admission.policies.mutating import MutatingPolicyDispatcher
 from decube.parts.orchestrator.registry.admission.policies.validating import (
     ValidatingPolicyDispatcher,
@@ -314,16 +319,19 @@ class AdmissionChain:
             await validate_single_global_default(attributes, self._listers)
         if kind is PERSISTENT_VOLUME_CLAIMS and "PersistentVolumeClaimResize" not in self._disabled:
             await validate_claim_resize(attributes, self._listers)
-        if (
-            kind.group_resource in POD_SECURITY_KINDS
-            and options.subresource in POD_SECURITY_SUBRESOURCES
-            and attributes.new is not None
-            and self._listers is not None
-            and "PodSecurity" not in self._disabled
-        ):
-            await validate_pod_security(attributes, attributes.new, self._listers)
+        if kind.group_resource in TEAM_KINDS and options.subresource in POD_SECURITY_SUBRESOURCES:
+            await self._validate_rules_of_namespace(attributes)
         if self._dynamic is not None and self._dynamic.may_apply_to_write(kind, options.user):
             await self._dynamic.validate(attributes)
+
+    async def _validate_rules_of_namespace(self, attributes: AdmissionAttributes) -> None:
+        """Apply Pod Security and the rules for teams. Raises `StatusError`."""
+        if attributes.new is None or self._listers is None:
+            return
+        is_enabled = "PodSecurity" not in self._disabled
+        if is_enabled and attributes.kind.group_resource in POD_SECURITY_KINDS:
+            await validate_pod_security(attributes, attributes.new, self._listers)
+        await validate_team_rules(attributes, attributes.new, self._listers)
 
     async def _validate_pod_spec_subresource(self, attributes: AdmissionAttributes) -> None:
         """Validate a resize or new ephemeral containers. Raises `StatusError`."""
@@ -368,6 +376,8 @@ async def _run_reinvocable_built_in_plugins(
 
     As in upstream's `reinvoker`, they run once more if a policy or webhook has changed the object.
     """
+    if attributes.kind is PODS and listers is not None and not attributes.options.subresource:
+        await set_team_pod_defaults(attributes, listers)
     for name, plugin in _CREATE_PLUGINS.get(attributes.kind.group_resource, ()):
         if attributes.creates_object and name not in disabled:
             await plugin(attributes.new or {}, listers)

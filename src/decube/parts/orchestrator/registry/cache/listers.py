@@ -133,6 +133,11 @@ class ObjectLister:
         entry = watch_cache.cache.get(kind.key(*key))
         return None if entry is None else entry.row
 
+    def list_raw_from_cache(self, kind: ResourceKind, namespace: str) -> list[KeyValue]:
+        """Return the possibly stale key-value pairs of a namespace, without waiting."""
+        cache = self._watch_caches.for_kind(kind).cache
+        return [entry.row for entry in cache.select("namespace", namespace)]
+
     async def get_labels(self, kind: ResourceKind, namespace: str, name: str) -> dict[str, str]:
         """Return an object's cached, possibly stale labels; empty if the object does not exist."""
         cache, key = self._watch_caches.for_kind(kind).cache, kind.key(namespace, name)

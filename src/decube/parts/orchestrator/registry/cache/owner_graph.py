@@ -11,12 +11,13 @@ import sys
 from collections import Counter, OrderedDict
 from itertools import chain
 from operator import attrgetter
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, cast
 
 import msgspec
 
 from decube.objects.cache import Cache
-from decube.parts.orchestrator.model.kinds import PODS
+from decube.parts.orchestrator.model.kinds import PODS, RESOURCE_QUOTAS
+from decube.parts.orchestrator.model.resource_lists import size_in_kib
 from decube.parts.orchestrator.registry.cache.aggregated_objects import (
     AggregatedApiObjectCache,
     is_aggregated_api_object_key,
@@ -34,6 +35,7 @@ if TYPE_CHECKING:
     from decube.store.protocol import Store
 
 _KEY_PREFIX: Final = b"/decube/kubernetes/"
+_QUOTA_PREFIX: Final = RESOURCE_QUOTAS.key_prefix.encode()
 
 
 class OwnerEdge(msgspec.Struct, frozen=True, rename="camel"):
@@ -59,6 +61,8 @@ class GraphNode(msgspec.Struct, frozen=True, gc=False):
     is_terminating: bool = False
     is_record: bool = False
     is_unreadable: bool = False
+    size_kib: int = 0
+    """The size with which quotas count the object; 0 for records and quotas, which do not count."""
 
 
 class _PartialObjectMeta(msgspec.Struct, rename="camel"):
@@ -112,6 +116,9 @@ def decode_graph_node(row: KeyValue) -> GraphNode:
         metadata.finalizers,
         bool(metadata.deletion_timestamp),
         is_record,
+        size_kib=0
+        if is_record or row.key.startswith(_QUOTA_PREFIX)
+        else size_in_kib(row.value_size),
     )
 
 
@@ -252,6 +259,15 @@ class OwnerGraph:
                     counts[kind] += index.count(prefix)
         return counts
 
+    def count_objects_by_size_kib(self, namespace: str) -> Counter[int]:
+        """Count the stored objects in a namespace by their `size_kib`, unless that is 0."""
+        counts: Counter[int] = Counter()
+        for cache in self.caches:
+            index = cache.lazy_index(_index_by_size, ("namespace", namespace))
+            index.refresh()
+            counts.update({cast("int", size): index.count(size) for size in index.values()})
+        return counts
+
     def objects_of_resource(self, group: str, resource: str) -> Iterator[Entry[GraphNode]]:
         """Return all objects of a `GroupResource` other than pods. Do not await while iterating.
 
@@ -305,6 +321,10 @@ class OwnerGraph:
 
 def _index_by_resource_key_prefix(entry: Entry[GraphNode]) -> tuple[str]:
     return (sys.intern(_resource_prefix_of_storage_key(entry.row.key)),)
+
+
+def _index_by_size(entry: Entry[GraphNode]) -> tuple[int, ...]:
+    return (entry.view.size_kib,) if entry.view.size_kib else ()
 
 
 def _resource_prefix_of_storage_key(key: bytes) -> str:

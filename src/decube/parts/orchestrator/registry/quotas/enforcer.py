@@ -13,14 +13,24 @@ from weakref import WeakValueDictionary
 from decube.kit.offload import offload
 from decube.parts.orchestrator.model.errors import forbidden
 from decube.parts.orchestrator.model.kinds import (
+    LIMIT_RANGES,
     PERSISTENT_VOLUME_CLAIMS,
     PODS,
     RESOURCE_QUOTAS,
     SERVICES,
 )
-from decube.parts.orchestrator.model.metadata import Object, key_of, name_of, namespace_of
+from decube.parts.orchestrator.model.metadata import (
+    Object,
+    is_terminating,
+    key_of,
+    name_of,
+    namespace_of,
+)
+from decube.parts.orchestrator.model.node_users import node_name_of_user
 from decube.parts.orchestrator.model.pods import init_and_regular_containers
 from decube.parts.orchestrator.model.resource_lists import (
+    OBJECT_BYTES,
+    OBJECT_COUNT,
     ResourceList,
     add_resources,
     format_resources,
@@ -28,6 +38,7 @@ from decube.parts.orchestrator.model.resource_lists import (
     pod_limits,
     pod_requests,
     positive_resource_difference,
+    size_in_kib,
 )
 from decube.parts.orchestrator.model.schema.semantic import object_in_notation_of
 from decube.parts.orchestrator.registry.cpu_cost import estimate_validation_cpu_cost
@@ -40,22 +51,64 @@ from decube.parts.orchestrator.registry.quotas.evaluator import (
     quota_scopes_of_object,
     quota_usage_of_object,
 )
+from decube.parts.orchestrator.registry.quotas.stored_objects import (
+    StorageAllowance,
+    WriteRateLimiter,
+    read_storage_allowance,
+    stored_object_usage,
+)
 from decube.parts.orchestrator.registry.quotas.write_queue import QuotaUpdate, QuotaWriteQueue
+from decube.parts.orchestrator.registry.storage.rows import encode_for_storage
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
     from contextlib import AbstractAsyncContextManager
     from datetime import datetime
 
+    from decube.access.users import User
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.model.api import PodSpec, ResourceQuota, ResourceQuotaStatus
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.registry.cache.listers import ObjectLister
+    from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
     from decube.store.protocol import Store
     from decube.store.types import Txn, TxnResult
 
 
 _QUOTAS: Final = (RESOURCE_QUOTAS,)
+_LIMITING_KINDS: Final = (RESOURCE_QUOTAS, LIMIT_RANGES)
+"""Only administrators write them, and must be able to when a namespace is at its limits."""
+_UNLIMITED: Final = StorageAllowance()
+
+
+class QuotaWrite(NamedTuple):
+    """A create, or with `old` an update. The sizes are those of the stored JSON."""
+
+    kind: ResourceKind
+    item: Object
+    old: Object | None
+    size_bytes: int
+    old_size_bytes: int = 0
+    user: User | None = None
+    """None for the controllers of this server."""
+
+    @property
+    def is_by_node(self) -> bool:
+        """Whether an agent makes the write."""
+        return self.user is not None and bool(node_name_of_user(self.user))
+
+    @property
+    def is_always_stored(self) -> bool:
+        """Whether no limit on stored objects applies: a team must not stop status or evictions."""
+        is_system_update = self.old is not None and (self.user is None or self.is_by_node)
+        return is_system_update or not self.size_bytes or self.kind in _LIMITING_KINDS
+
+    @property
+    def growth_kib(self) -> int:
+        """The additional size that quotas are charged with."""
+        if self.is_always_stored:
+            return 0
+        return max(0, size_in_kib(self.size_bytes) - size_in_kib(self.old_size_bytes))
 
 
 class _RequestedQuotaUsage(NamedTuple):
@@ -77,34 +130,59 @@ class QuotaEnforcer:
         self._clock = clock
         self._is_store_remote = is_store_remote
         self._queues: WeakValueDictionary[str, QuotaWriteQueue] = WeakValueDictionary()
+        self._write_rates = WriteRateLimiter(clock)
 
-    async def check_dry_run_against_quotas(
-        self, kind: ResourceKind, item: Object, old: Object | None = None
-    ) -> None:
+    def storage_allowance(self, namespace: str) -> StorageAllowance:
+        """Return what the cached quotas of a namespace allow for its stored objects."""
+        listers = self._listers
+        rows = listers.list_raw_from_cache(RESOURCE_QUOTAS, namespace) if listers else ()
+        return read_storage_allowance(rows) if rows else _UNLIMITED
+
+    async def check_dry_run_against_quotas(self, write: QuotaWrite) -> None:
         """Raise a 403 `StatusError` if a write would exceed a quota. For dry runs."""
-        if self._listers is None or not _can_increase_usage(kind, item, old):
+        if self._listers is None or not (_can_increase_usage(write) or write.growth_kib):
             return
-        if quotas := await _list_quotas_limiting_kind(self._listers, kind, item):
-            weight = await _estimate_quota_evaluation_cpu_cost(kind, item)
-            usage = await offload(
-                weight, _requested_quota_usage, kind, item, old, self._clock.now()
-            )
-            await offload(weight, _compute_quota_updates, quotas, kind, item, usage)
+        if quotas := await _list_quotas_limiting_kind(self._listers, write.kind, write.item):
+            weight = await _estimate_quota_evaluation_cpu_cost(write.kind, write.item)
+            usage = await offload(weight, _requested_quota_usage, write, self._clock.now())
+            await offload(weight, _compute_quota_updates, quotas, write, usage)
 
     def commit_with_quota_usage(
-        self, store: Store, txn: Txn, kind: ResourceKind, item: Object, old: Object | None = None
+        self, store: Store, txn: Txn, write: QuotaWrite
     ) -> Awaitable[TxnResult]:
         """Write an object and update `status.used` of its ResourceQuotas in one transaction.
 
-        Fails if a quota changed concurrently. Raises a 403 `StatusError` if one would be exceeded.
+        Fails if a quota changed concurrently. Raises a 403 `StatusError` if one would be exceeded,
+        and a 429 if the namespace writes too much.
         """
+        listers = self._listers
         if (
-            self._listers is None
-            or self._listers.are_caches_synced_and_empty(_QUOTAS)
-            or not _can_increase_usage(kind, item, old)
+            listers is None
+            or listers.are_caches_synced_and_empty(_QUOTAS)
+            or not write.kind.is_namespaced
         ):
             return store.txn(txn)
-        return self._update_quota_usage_and_commit(self._listers, store, txn, kind, item, old=old)
+        bytes_max = self.storage_allowance(namespace_of(write.item)).bytes_max
+        if bytes_max is not None:
+            return self._commit_within_write_rate(listers, store, txn, write, bytes_max)
+        if _can_increase_usage(write):
+            return self._update_quota_usage_and_commit(listers, store, txn, write)
+        return store.txn(txn)
+
+    def limit_repeated_deletion(
+        self, kind: ResourceKind, item: Object, options: DeleteOptions, client: WriteOptions
+    ) -> None:
+        """Count the deletion of a terminating object as a write. Raises a 429 `StatusError`.
+
+        Each one can store the object again, with a shorter grace period or other finalizers.
+        """
+        is_requested = client.user is not None or client.is_admitted
+        if not is_requested or not is_terminating(item) or options.is_immediate:
+            return
+        namespace = namespace_of(item)
+        if (bytes_max := self.storage_allowance(namespace).bytes_max) is not None:
+            self._write_rates.check(namespace)
+            self._write_rates.record(namespace, len(encode_for_storage(kind, item)), bytes_max)
 
     def pause_quota_updates(self, namespace: str) -> AbstractAsyncContextManager[None]:
         """Briefly pause a namespace's `status.used` updates, so other quota writes can succeed."""
@@ -119,26 +197,35 @@ class QuotaEnforcer:
             queue = self._queues[namespace] = QuotaWriteQueue(listers)
         return queue
 
-    async def _update_quota_usage_and_commit(  # noqa: PLR0913 - those of `commit_with_quota_usage`
-        self,
-        listers: ObjectLister,
-        store: Store,
-        txn: Txn,
-        kind: ResourceKind,
-        item: Object,
-        *,
-        old: Object | None,
+    async def _commit_within_write_rate(
+        self, listers: ObjectLister, store: Store, txn: Txn, write: QuotaWrite, bytes_max: int
     ) -> TxnResult:
+        namespace = namespace_of(write.item)
+        # An agent would hold back the Events of all namespaces.
+        if not write.is_always_stored and not write.is_by_node:
+            self._write_rates.check(namespace)
+        if _can_increase_usage(write) or write.growth_kib:
+            result = await self._update_quota_usage_and_commit(listers, store, txn, write)
+        else:
+            result = await store.txn(txn)
+        if result.succeeded:
+            self._write_rates.record(namespace, write.size_bytes, bytes_max)
+        return result
+
+    async def _update_quota_usage_and_commit(
+        self, listers: ObjectLister, store: Store, txn: Txn, write: QuotaWrite
+    ) -> TxnResult:
+        kind, item = write.kind, write.item
         if not await _list_quotas_limiting_kind(listers, kind, item):
             return await store.txn(txn)
         weight = await _estimate_quota_evaluation_cpu_cost(kind, item)
-        usage = await offload(weight, _requested_quota_usage, kind, item, old, self._clock.now())
+        usage = await offload(weight, _requested_quota_usage, write, self._clock.now())
         queue = self._quota_write_queue_for_namespace(listers, namespace_of(item))
 
         async def charge() -> list[QuotaUpdate]:
             cached = await _list_quotas_limiting_kind(listers, kind, item)
             latest = list(map(queue.latest_quota_version, cached))
-            return await offload(weight, _compute_quota_updates, latest, kind, item, usage)
+            return await offload(weight, _compute_quota_updates, latest, write, usage)
 
         # etcd reorders concurrent transactions, so most of a pipeline would fail.
         return await queue.commit_with_quota_updates(
@@ -163,9 +250,10 @@ async def _estimate_quota_evaluation_cpu_cost(kind: ResourceKind, item: Object) 
     return await estimate_validation_cpu_cost(kind, item) if kind in (PODS, SERVICES) else 0
 
 
-def _requested_quota_usage(
-    kind: ResourceKind, item: Object, old: Object | None, now: datetime
-) -> _RequestedQuotaUsage:
+def _requested_quota_usage(write: QuotaWrite, now: datetime) -> _RequestedQuotaUsage:
+    kind, item, old = write.kind, write.item, write.old
+    if not _can_increase_usage(write):
+        return _RequestedQuotaUsage({}, {}, (), None)
     total, scopes = quota_usage_of_object(kind, item, now), quota_scopes_of_object(kind, item)
     if old is None:
         return _RequestedQuotaUsage(total, total, scopes, None)
@@ -174,7 +262,7 @@ def _requested_quota_usage(
 
 
 def _compute_quota_updates(
-    quotas: list[ResourceQuota], kind: ResourceKind, item: Object, usage: _RequestedQuotaUsage
+    quotas: list[ResourceQuota], write: QuotaWrite, usage: _RequestedQuotaUsage
 ) -> list[QuotaUpdate]:
     """Return the quotas that a write changes, with their new usage. Raises `StatusError`."""
     updates: list[QuotaUpdate] = []
@@ -183,7 +271,12 @@ def _compute_quota_updates(
             continue
         was_counted = usage.old_scopes is not None and matches_scopes(quota, usage.old_scopes)
         needed = usage.increase if was_counted else usage.total
-        if needed and (used := _check_quota_and_add_usage(quota, kind, item, needed)):
+        hard = quota.get("status", {}).get("hard", {})
+        names = quota_resource_names_for_kind(write.kind, hard, needed) if needed else []
+        if write.growth_kib and matches_scopes(quota, ()):
+            stored = stored_object_usage(int(write.old is None), write.growth_kib)
+            needed, names = needed | stored, sorted({*names, *(hard.keys() & stored.keys())})
+        if names and (used := _check_quota_and_add_usage(quota, write, names, needed)):
             status: ResourceQuotaStatus = {**quota["status"], "used": format_resources(used)}
             updates.append(QuotaUpdate(quota, {**quota, "status": status}))
     return updates
@@ -191,11 +284,13 @@ def _compute_quota_updates(
 
 def _quota_may_apply_to_kind(quota: ResourceQuota, kind: ResourceKind) -> bool:
     hard = quota.get("status", {}).get("hard", {})
-    return kind in EVALUATED_KINDS or not hard.keys().isdisjoint(object_count_usage(kind))
+    names = (*object_count_usage(kind), OBJECT_BYTES, OBJECT_COUNT)
+    return kind in EVALUATED_KINDS or not hard.keys().isdisjoint(names)
 
 
-def _can_increase_usage(kind: ResourceKind, item: Object, old: Object | None) -> bool:
-    """Return whether a create or an update can increase the usage of a quota."""
+def _can_increase_usage(write: QuotaWrite) -> bool:
+    """Return whether a write can increase the usage of a quota, apart from its stored size."""
+    kind, item, old = write.kind, write.item, write.old
     if old is None:
         return kind.is_namespaced
     if kind not in (PERSISTENT_VOLUME_CLAIMS, PODS, SERVICES):
@@ -215,15 +310,14 @@ def _pod_fields_affecting_quota(spec: PodSpec) -> tuple[ResourceList, ResourceLi
 
 
 def _check_quota_and_add_usage(
-    quota: ResourceQuota, kind: ResourceKind, item: Object, usage: ResourceList
+    quota: ResourceQuota, write: QuotaWrite, names: list[str], usage: ResourceList
 ) -> ResourceList | None:
     """Return a quota's `status.used` plus an object's usage, or None if that changes nothing.
 
     Raises `StatusError` if the quota would be exceeded.
     """
-    status = quota.get("status", {})
+    kind, item, status = write.kind, write.item, quota.get("status", {})
     hard, used = status.get("hard", {}), parse_resources(status.get("used"))
-    names = quota_resource_names_for_kind(kind, hard, usage)
     object_name, quota_name = name_of(item), name_of(quota)
     if kind is PODS and (missing := _describe_missing_requests_and_limits(item["spec"], names)):
         raise forbidden(kind, object_name, f"failed quota: {quota_name}: must specify {missing}")

@@ -16,26 +16,23 @@ from decube.parts.orchestrator.model.kinds import (
     RESOURCE_CLAIMS,
     SERVICES,
 )
-from decube.parts.orchestrator.model.pods import has_no_containers, is_terminal
+from decube.parts.orchestrator.model.pods import has_no_containers, is_terminal, pod_affinity_terms
 from decube.parts.orchestrator.model.quantities import Quantity, parse_quantity
 from decube.parts.orchestrator.model.resize import resize_aware_requests_and_limits
 from decube.parts.orchestrator.model.resource_lists import (
     HUGE_PAGES_PREFIX,
+    OBJECT_BYTES,
+    OBJECT_COUNT,
     ResourceList,
     parse_resources,
     qos_class,
 )
 from decube.parts.orchestrator.model.volumes import storage_class_of
-from decube.parts.orchestrator.validation.scheduling import PREFERRED, REQUIRED
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
-
     from decube.parts.orchestrator.model.api import (
         PersistentVolumeClaim,
         Pod,
-        PodAffinityTerm,
-        PodSpec,
         ResourceQuota,
         ScopedResourceSelectorRequirement,
         Service,
@@ -83,6 +80,7 @@ def is_quota_resource_evaluated(name: str) -> bool:
     """Return whether objects can use a resource of `hard`. Validation checks unqualified names."""
     return (
         "/" not in name
+        or name in (OBJECT_BYTES, OBJECT_COUNT)
         or name.startswith(("count/", "requests."))
         or _PER_STORAGE_CLASS in name
         or name.endswith(_PER_DEVICE_CLASS)
@@ -220,7 +218,7 @@ def quota_scopes_of_object(kind: ResourceKind, item: AnyObject) -> ObjectScopes:
         ("Terminating" if "activeDeadlineSeconds" in spec else "NotTerminating", None),
         ("BestEffort" if qos_class(spec) == _BEST_EFFORT else "NotBestEffort", None),
     ]
-    terms = _pod_affinity_terms(spec)
+    terms = pod_affinity_terms(spec)
     if any(term.get("namespaces") or "namespaceSelector" in term for term in terms):
         scopes.append(("CrossNamespacePodAffinity", None))
     return tuple(scopes)
@@ -249,11 +247,3 @@ def _matches_scope_selector_requirement(
         case "Exists":
             return bool(name)
     return not name
-
-
-def _pod_affinity_terms(spec: PodSpec) -> Iterator[PodAffinityTerm]:
-    """Yield the required and preferred terms of `podAffinity` and `podAntiAffinity`."""
-    affinity = spec.get("affinity", {})
-    for rules in (affinity.get("podAffinity", {}), affinity.get("podAntiAffinity", {})):
-        yield from rules.get(REQUIRED, ())
-        yield from (term["podAffinityTerm"] for term in rules.get(PREFERRED, ()))

@@ -29,6 +29,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Mapping
 
     from decube.parts.orchestrator.model.api import Pod
+    from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
     from decube.parts.orchestrator.registry.admission.plugins.pod_security_standards import (
         PodSecurityViolation,
@@ -106,14 +107,19 @@ async def validate_pod_security(
     )
 
 
+def pod_or_template_of(kind: ResourceKind, item: Object) -> Pod:
+    """Return a pod, or the pod template of a workload."""
+    for name in _POD_TEMPLATE_PATHS[kind.group_resource]:
+        item = item.get(name) or {"metadata": {}, "spec": {}}
+    return cast("Pod", item)
+
+
 def _apply_enforce_warn_audit_modes(
     attributes: AdmissionAttributes, item: Object, labels: Mapping[str, str]
 ) -> None:
     """Check a pod in its namespace's `enforce`, `warn` and `audit` modes. Raises `StatusError`."""
     is_pod = attributes.kind is PODS
-    for name in _POD_TEMPLATE_PATHS[attributes.kind.group_resource]:
-        item = item.get(name) or {"metadata": {}, "spec": {}}
-    pod = cast("Pod", item)
+    pod = pod_or_template_of(attributes.kind, item)
     enforced, warned = (
         _pod_security_level_for_mode(labels, "enforce"),
         _pod_security_level_for_mode(labels, "warn"),

@@ -65,6 +65,11 @@ def _reject_priority_mismatch(pod_name: str, label: str, given: object, computed
         raise forbidden(PODS, pod_name, message)
 
 
+async def priority_of_class(name: str, listers: ObjectLister) -> int:
+    """Return the priority that a pod with a `priorityClassName`, or with "", would get."""
+    return (await _resolve_priority_class(name, listers) or _NO_CLASS)["value"]
+
+
 async def _resolve_priority_class(name: str, listers: ObjectLister | None) -> PriorityClass | None:
     """Return the named PriorityClass, or the `globalDefault` one if `name` is empty."""
     if listers is None:

@@ -1,0 +1,1 @@
+"""`decube teams`: namespaces for teams."""

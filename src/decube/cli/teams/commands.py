@@ -1,0 +1,174 @@
+"""`decube teams apply` and `list`."""
+
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Annotated, Any, Final, Literal
+
+from decube.cli.options import Output
+from decube.cli.orchestrator.apply import DryRun
+from decube.cli.orchestrator.options import Cluster, Session
+from decube.cli.parsing.declarations import App, Parameter
+from decube.cli.teams.limits import NAME, Limits
+from decube.cli.terminal.errors import report
+from decube.cli.terminal.output import print_line, print_list, print_object
+from decube.cli.terminal.table import escape_controls, print_table
+from decube.kit.errors import Invalid
+
+if TYPE_CHECKING:
+    from decube.cli.teams.objects import TeamChange, TeamObject
+
+app = App(name="teams", help="Give teams namespaces with limits of their own.")
+_COLUMNS: Final = {
+    "PODS": "pods",
+    "CPU": "requests.cpu",
+    "MEMORY": "limits.memory",
+    "STORAGE": "requests.storage",
+    "OBJECT-BYTES": "decube.io/object-bytes",
+}
+_WARNINGS_MAX: Final = 20
+
+
+def _repeated(text: str, group: str) -> Parameter:
+    return Parameter(help=f"{text}; can be repeated.", negative=(), allow_empty=True, group=group)
+
+
+@app.command
+def apply(
+    name: Annotated[str, Parameter(help="The namespace, which may exist already.")],
+    /,
+    *,
+    user: Annotated[tuple[str, ...], _repeated("A user who gets the role", "Members")] = (),
+    group: Annotated[tuple[str, ...], _repeated("A group that gets the role", "Members")] = (),
+    role: Annotated[
+        Literal["admin", "edit", "view"],
+        Parameter(help="The role of --user and --group.", group="Members"),
+    ] = "admin",
+    host: Annotated[
+        tuple[str, ...], _repeated("A host of its Ingresses, or *.DOMAIN for all below", "Rules")
+    ] = (),
+    pod_security: Annotated[
+        Literal["baseline", "restricted"] | None,
+        Parameter(help="The Pod Security Standard; at first baseline.", group="Rules"),
+    ] = None,
+    toleration: Annotated[
+        tuple[str, ...], _repeated("The key of a taint that its pods may tolerate", "Rules")
+    ] = (),
+    priority_class: Annotated[
+        tuple[str, ...], _repeated("A class above the default that its pods may have", "Rules")
+    ] = (),
+    ingress_annotation: Annotated[
+        tuple[str, ...], _repeated("An ingress controller's annotation to allow", "Rules")
+    ] = (),
+    limits: Limits = Limits(),
+    dry_run: DryRun = False,
+    cluster: Cluster = Cluster(),
+    output: Output = "table",
+) -> None:
+    """Make a namespace for a team, with Pod Security, a quota and its own host names.
+
+    Run it again to change the team: what you leave out stays as it is. A list
+    of rules, such as all --host, replaces the earlier one, and --host "" empties
+    it. Members are added; `decube access revoke` removes them. With --dry-run,
+    -o yaml prints the manifests.
+
+    For example:
+
+        decube teams apply shop --group shop-developers --host shop.example.com
+        decube teams apply shop --memory 16Gi --pods 100
+        decube teams apply shop --user eve --role view
+    """
+    from decube.cli.teams.objects import TeamChange
+
+    subjects = [("User", entry) for entry in user] + [("Group", entry) for entry in group]
+    for kind, subject in subjects:
+        if not subject.strip():
+            raise Invalid(f"--{kind.lower()} needs a name", field=kind.lower())
+    lists = {
+        "hosts": host,
+        "tolerations": toleration,
+        "priority_classes": priority_class,
+        "ingress_annotations": ingress_annotation,
+    }
+    change = TeamChange(name, lists, limits.by_resource(), pod_security, role, subjects)
+    cluster.run(lambda session: _apply_team(session, change, output, dry_run=dry_run))
+
+
+async def _apply_team(
+    session: Session, change: "TeamChange", output: str, *, dry_run: bool
+) -> None:
+    from decube.cli.teams import review
+    from decube.cli.teams.objects import POD_SECURITY, plan_team, wait_until_quota_is_enforced
+    from decube.parts.orchestrator.model.kinds import RESOURCE_QUOTAS
+
+    api = session.api
+    team, objects = await plan_team(api, change)
+    namespace = objects[0]
+    for item in objects:
+        # A dry run cannot check the objects of a namespace that it has not created.
+        is_unchecked = dry_run and namespace.stored is None and item is not namespace
+        result = "created" if is_unchecked else await item.apply(api, dry_run=dry_run)
+        if output == "table":
+            print_line(f"{item.reference} {result}" + " (dry run)" * dry_run)
+        if item.kind is RESOURCE_QUOTAS and not dry_run:
+            _warn([*review.find_quota_problems(await wait_until_quota_is_enforced(api, team.name))])
+    _print_manifests(objects, output)
+    level = namespace.desired["metadata"]["labels"][POD_SECURITY]
+    _warn([text async for text in review.find_existing_violations(api, team, level)])
+
+
+def _warn(warnings: Sequence[str]) -> None:
+    for text in warnings[:_WARNINGS_MAX]:
+        report(f"warning: {escape_controls(text)}")
+    if len(warnings) > _WARNINGS_MAX:
+        report(f"warning: and {len(warnings) - _WARNINGS_MAX} more")
+
+
+def _print_manifests(objects: Sequence["TeamObject"], output: str) -> None:
+    if output in ("json", "yaml"):
+        for item in objects:
+            item.desired["metadata"].pop("resourceVersion", None)
+        items = [item.desired for item in objects]
+        print_object({"apiVersion": "v1", "kind": "List", "items": items}, output)
+    elif output == "name":
+        print_line(objects[0].reference)
+
+
+@app.command(name="list")
+def list_teams(*, cluster: Cluster = Cluster(), output: Output = "table") -> None:
+    """Show the teams, their host names, and how much of their quotas they use.
+
+    For example:
+
+        decube teams list
+    """
+    from decube.parts.orchestrator.model.kinds import NAMESPACES, RESOURCE_QUOTAS
+    from decube.parts.orchestrator.model.metadata import namespace_of
+    from decube.parts.orchestrator.teams.policy import TEAM_LABEL, team_of
+
+    async def work(session: Session) -> list[dict[str, Any]]:
+        namespaces, _ = await session.api.list(NAMESPACES, {"labelSelector": TEAM_LABEL})
+        query = {"fieldSelector": f"metadata.name={NAME}"}
+        quotas, _ = await session.api.list(RESOURCE_QUOTAS, query)
+        statuses = {namespace_of(quota): quota.get("status", {}) for quota in quotas}
+        return [
+            {**team._asdict(), "hard": {}, "used": {}, **statuses.get(team.name, {})}
+            for team in filter(None, map(team_of, namespaces))
+        ]
+
+    teams = cluster.run(work)
+    if output in ("json", "yaml"):
+        print_list("teams", teams, output)
+    elif output == "name":
+        for team in teams:
+            print_line(f"namespace/{team['name']}")
+    elif teams:
+        print_table(("NAME", *_COLUMNS, "HOSTS"), [_row_of_team(team) for team in teams])
+    else:
+        report("there are no teams", "`decube teams apply NAME` makes one")
+
+
+def _row_of_team(team: dict[str, Any]) -> list[str]:
+    usage = [
+        f"{team['used'].get(name, '?')}/{team['hard'][name]}" if name in team["hard"] else "-"
+        for name in _COLUMNS.values()
+    ]
+    return [team["name"], *usage, ",".join(team["hosts"]) or "-"]

@@ -1,0 +1,77 @@
+"""The lines of the guide on teams that need real containers."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import pytest
+from tests.support.nodes.agent import Cluster, cluster_of_one
+from tests.support.nodes.containerd import IMAGE
+from tests.support.orchestrator.teams import Teams
+from tests.support.waiting import wait_until
+
+from decube.parts.orchestrator.model import kinds
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+CAP_NET_RAW = 1 << 13
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+    """Return a cluster with the pod `web` in `default`, and the pod `own` of the team `shop`."""
+    with cluster_of_one(tmp_path_factory.mktemp("cluster")) as running:
+        running.run_pod("web", "sh", "-c", "mkdir /www; echo hi >/www/a; httpd -f -p 80 -h /www")
+        team = Teams(running).add("shop")
+        claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}}
+        assert team.create(kinds.PERSISTENT_VOLUME_CLAIMS, "data", spec=claim).is_ok
+        mounts = [{"name": "data", "mountPath": "/data"}]
+        assert team.create_pod(
+            "own",
+            {"image": IMAGE, "imagePullPolicy": "Never", "volumeMounts": mounts},
+            volumes=[{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}],
+        ).is_ok
+        running.wait_for_ready_pods("web")
+        wait_until(lambda: team.get(kinds.PODS, "own")["status"]["phase"] == "Running", "it runs")
+        yield running
+
+
+def run(cluster: Cluster, script: str, pod: str = "own", namespace: str = "shop") -> str:
+    return cluster.kubectl("exec", "-n", namespace, pod, "--", "sh", "-c", script).strip()
+
+
+def test_raw_sockets(cluster: Cluster) -> None:
+    """It cannot forge packets."""
+    script = "grep CapBnd /proc/1/status | cut -f2"
+    assert int(run(cluster, script, "web", "default"), 16) & CAP_NET_RAW
+    assert not int(run(cluster, script), 16) & CAP_NET_RAW
+
+
+def test_the_network(cluster: Cluster) -> None:
+    """It can connect to the pods of others: until they have a NetworkPolicy."""
+    address = cluster.pod("web")["status"]["podIP"]
+    script = f'printf "GET /a HTTP/1.0\\r\\n\\r\\n" | nc -w 1 {address} 80 | tail -1'
+    assert run(cluster, script) == "hi"
+    policy = "{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: closed}}"
+    cluster.kubectl("apply", "-f", "-", given=policy)
+    wait_until(lambda: not run(cluster, script), "the policy has an effect")
+
+
+def test_cpu_and_processes(cluster: Cluster) -> None:
+    """It can use idle CPU and many processes."""
+    cpu = run(cluster, "cd /sys/fs/cgroup; cat cpu.max 2>/dev/null || cat cpu/cpu.cfs_quota_us")
+    assert cpu.split()[0] in ("max", "-1")
+    assert run(cluster, "cd /sys/fs/cgroup; cat pids.max 2>/dev/null || cat pids/pids.max") == "max"
+
+
+def test_local_volumes(cluster: Cluster) -> None:
+    """It can write more than its claim."""
+    assert run(cluster, "head -c 2000000 /dev/zero >/data/file; wc -c </data/file") == "2000000"
+
+
+def test_images(cluster: Cluster) -> None:
+    """It can run an image that another has pulled."""
+    image_id = "jsonpath={.status.containerStatuses[0].imageID}"
+    own = cluster.kubectl("get", "pod", "own", "-n", "shop", "-o", image_id)
+    assert own == cluster.pod("web")["status"]["containerStatuses"][0]["imageID"]
