@@ -31,6 +31,7 @@ from decube.parts.etcd_clusters.part import EtcdClustersPart
 from decube.parts.jobs.part import JobsNeeds, jobs_parts
 from decube.parts.keys.part import KeysPart
 from decube.parts.leases.part import LeasesPart
+from decube.parts.maintenance.part import MaintenancePart
 from decube.parts.orchestrator.connection_details import ConnectionDetailsPart
 from decube.parts.orchestrator.node_registry.rest import LegacyNodeHeartbeatRoutes
 from decube.parts.pods.part import PodsPart
@@ -114,6 +115,10 @@ COMMANDS: Final[Mapping[str, tuple[str, ...]]] = {
     "snapshots restore": ("get snapshots.decube", "create snapshots/restore.decube"),
     "snapshots download": ("get snapshots.decube", "get snapshots/archive.decube"),
     "snapshots upload": ("get snapshots.decube", "create snapshots/archive.decube"),
+    "kv del": ("deletecollection keys.decube",),
+    "kv compact": ("create compactions.decube",),
+    "kv alarm list": ("list alarms.decube",),
+    "kv alarm disarm": ("deletecollection alarms.decube",),
     "replication status": ("get replication.decube",),
     "replication promote": ("update replication.decube",),
     "replication demote": ("update replication.decube",),
@@ -257,6 +262,7 @@ def parts(*, optional: bool = False) -> tuple[Part, ...]:
         PodsPart(_NOTHING, unreadable),
         LeasesPart(_NOTHING, unreadable),
         KeysPart(_NOTHING, control),
+        MaintenancePart(_NOTHING, {}, metrics),
         snapshots,
         LocationCheck(_NOTHING, tuple),
         ReplicationPart(_NOTHING, None, _NOTHING, metrics),

@@ -218,6 +218,12 @@ class Engine:
     def submit_compact(self, ticket: int, revision: int) -> None:
         """Queue a compaction."""
 
+    def notify_when_freed(self, ticket: int, revision: int) -> None:
+        """Request a result for when the history before a compacted revision has been removed."""
+
+    def submit_disarm(self, ticket: int, member_id: int) -> None:
+        """Queue the end of a member's alarm NOSPACE."""
+
     def submit_lease_grant(self, ticket: int, lease_id: int, ttl_s: int) -> None:
         """Queue a grant; with `lease_id` 0 the engine chooses."""
 
@@ -235,6 +241,9 @@ class Engine:
 
     def leases(self) -> list[int]:
         """Return all live leases in order."""
+
+    def no_space_alarms(self) -> list[int]:
+        """Return the ids of the members that have the alarm NOSPACE, in order."""
 
     def start_leases(self) -> None:
         """Start the expiry timers of leases, if the store was opened with `leases_wait`."""

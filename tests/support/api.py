@@ -6,7 +6,7 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, cast
 
 import httpx2
 from prometheus_client import CollectorRegistry
@@ -27,6 +27,7 @@ from decube.parts.etcd_clusters.known_clusters import ClusterStatusCache
 from decube.parts.etcd_clusters.part import EtcdClustersPart
 from decube.parts.keys.part import KeysPart
 from decube.parts.leases.part import LeasesPart
+from decube.parts.maintenance.part import MaintenancePart
 from decube.parts.pods.part import PodsPart
 from decube.parts.problems.part import ProblemsPart
 from decube.parts.replication.part import ReplicationPart
@@ -46,7 +47,7 @@ if TYPE_CHECKING:
     from decube.access.audit.log import AuditLog
     from decube.serving.part import Part
     from decube.store.embedded import EmbeddedStore
-    from decube.store.protocol import Store
+    from decube.store.protocol import MaintainedStore, Store
 
 ANY_PORT = Address("127.0.0.1", 0)
 
@@ -119,6 +120,7 @@ async def parts_over(
                 PodsPart(store, unreadable),
                 LeasesPart(store, unreadable),
                 KeysPart(store, control),
+                MaintenancePart(cast("MaintainedStore", store), {}, metrics),
                 snapshots,
                 ReplicationPart(store, None, NODE, metrics),
                 AccessPart(store, unreadable, control, "embedded"),

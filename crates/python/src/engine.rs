@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
 use decube_engine::{
-    Command, Engine, Error, KeyRange, LeaseId, Mailbox, RangeResult, Revision, Role, Status,
-    TxnRequest, WatchRequest,
+    Alarm, AlarmKind, Command, Engine, Error, KeyRange, LeaseId, Mailbox, RangeResult, Revision,
+    Role, Status, TxnRequest, WatchRequest,
 };
 use parking_lot::Mutex;
 use pyo3::prelude::*;
@@ -136,6 +136,18 @@ impl PyEngine {
         self.submit(ticket, Command::Compact(Revision(revision)))
     }
 
+    fn notify_when_freed(&self, py: Python<'_>, ticket: u64, revision: i64) -> PyResult<()> {
+        let running = self.running()?;
+        let through = Revision(revision);
+        py.detach(|| running.engine.notify_when_dropped(through, &running.mailbox, ticket))
+            .map_err(|error| self.rejected(&error))
+    }
+
+    fn submit_disarm(&self, ticket: u64, member_id: u64) -> PyResult<()> {
+        let alarm = Alarm { member_id, kind: AlarmKind::NoSpace };
+        self.submit(ticket, Command::Alarm { alarm, raised: false })
+    }
+
     fn submit_lease_grant(&self, ticket: u64, lease_id: i64, ttl_s: i64) -> PyResult<()> {
         self.submit(ticket, Command::LeaseGrant { id: LeaseId(lease_id), ttl_s })
     }
@@ -172,6 +184,13 @@ impl PyEngine {
     fn leases(&self, py: Python<'_>) -> PyResult<Vec<i64>> {
         let running = self.running()?;
         Ok(py.detach(|| running.engine.leases().into_iter().map(|id| id.0).collect()))
+    }
+
+    fn no_space_alarms(&self, py: Python<'_>) -> PyResult<Vec<u64>> {
+        let running = self.running()?;
+        let alarms = py.detach(|| running.engine.status().alarms);
+        let no_space = alarms.iter().filter(|alarm| alarm.kind == AlarmKind::NoSpace);
+        Ok(no_space.map(|alarm| alarm.member_id).collect())
     }
 
     fn start_leases(&self, py: Python<'_>) -> PyResult<()> {

@@ -73,7 +73,8 @@ async def write_state(
         generation = max(old.generation, state.generation) + 1
         new = msgspec.structs.replace(state, uid=uid, generation=generation)
         put, unchanged = Put(KEY, msgspec.json.encode(new)), has_revision(KEY, mod_revision)
-        result = await store.txn(Txn(compares=(unchanged,), success=(put, *secrets)))
+        write = Txn(compares=(unchanged,), success=(put, *secrets), beyond_quota=True)
+        result = await store.txn(write)
         if result.succeeded:
             return new, result.revision
 

@@ -246,14 +246,17 @@ def _create_core_parts(
     keys = SnapshotKeys(keyring)
     settings, replication = node.settings, backend.replication
     resources = {kind.resource: kind.scope() for kind in (PODS, LEASES)}
-    maintenance = MaintenancePart(store, resources, metrics)
+    maintenance = MaintenancePart(backend.store, resources, metrics)
     if backend.store_errors is not None:
         maintenance.add_monitor(backend.store_errors, node.alarm, node.report_storage_problem)
     if settings.store.backend in ("embedded", "tikv"):
         retention_s = settings.etcd.auto_compaction_retention.seconds
         maintenance.add_compaction(backend.own, retention_s)
-        if retention_s and settings.orchestrator.enabled and settings.store.backend == "embedded":
-            maintenance.add_early_compaction(backend.own, settings.etcd.quota_backend_bytes)
+        if settings.store.backend == "embedded":
+            quota_bytes = settings.etcd.quota_backend_bytes
+            maintenance.add_quota_recovery(backend.own, quota_bytes, may_compact=bool(retention_s))
+            if retention_s and settings.orchestrator.enabled:
+                maintenance.add_early_compaction(backend.own, quota_bytes)
     snapshots = SnapshotsPart(
         store,
         settings.snapshot,

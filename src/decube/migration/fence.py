@@ -1,7 +1,7 @@
 """Fences the source during the cutover: makes it read-only, and marks the cutover as begun.
 
 With the alarm NOSPACE, etcd and DeCube reject puts and new leases, also after a restart. Deletes
-and lease expiry remain possible. The alarm has its own member id, unlike that of a full store.
+and lease expiry remain possible. The alarm has its own member id, so that no server disarms it.
 
 The target's record cannot prove that a cutover is complete: the response can be lost, and the
 source be made writable again. So the source holds the lease `MARK` during the cutover, and revoking
@@ -16,15 +16,15 @@ from typing import TYPE_CHECKING, Final
 
 from decube.kit.errors import AlreadyExists, DecubeError, Exhausted, NotFound, Unavailable
 from decube.pb.etcd import rpc_pb2 as rpc
+from decube.store.quota import MIGRATION_FENCE
 from decube.store.remote import methods
-from decube.store.types import Alarm, LeaseId
+from decube.store.types import LeaseId
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
     from decube.store.remote import RemoteStore
 
-ALARM: Final = Alarm(int.from_bytes(b"migrate"), "NOSPACE")
 UNDO_S_MAX: Final = 30.0
 MARK: Final = LeaseId(int.from_bytes(b"migrate"))
 # An interrupted migration can continue much later.
@@ -33,15 +33,15 @@ _TTL_S: Final = 10 * 365 * 24 * 60 * 60
 
 async def make_source_writable(source: RemoteStore) -> None:
     """Disarm the etcd alarm with which the migration made the source read-only."""
-    if ALARM in await source.alarms():
-        await source.disarm(ALARM)
+    if MIGRATION_FENCE in await source.alarms():
+        await source.disarm(MIGRATION_FENCE)
 
 
 @asynccontextmanager
 async def make_source_read_only(source: RemoteStore) -> AsyncIterator[None]:
     """Make the source read-only. It stays so, unless the block fails."""
     message = rpc.AlarmRequest(
-        action=rpc.AlarmRequest.ACTIVATE, memberID=ALARM.member_id, alarm=rpc.NOSPACE
+        action=rpc.AlarmRequest.ACTIVATE, memberID=MIGRATION_FENCE.member_id, alarm=rpc.NOSPACE
     )
     try:
         await source.send(methods.ALARM, message)
@@ -49,7 +49,7 @@ async def make_source_read_only(source: RemoteStore) -> AsyncIterator[None]:
     except BaseException:
         try:
             async with asyncio.timeout(UNDO_S_MAX):
-                await source.disarm(ALARM)
+                await source.disarm(MIGRATION_FENCE)
         except (DecubeError, TimeoutError) as error:
             raise Unavailable(
                 "the switch failed, and the source may still be read-only",

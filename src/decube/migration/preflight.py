@@ -11,7 +11,7 @@ import msgspec
 from decube.kit.errors import Compacted, Conflict, Denied, Invalid
 from decube.migration.change_stream import ChangeStream
 from decube.migration.comparison import DIFFERENT_KEYS_MAX, format_keys
-from decube.migration.fence import ALARM, is_cutover_incomplete
+from decube.migration.fence import is_cutover_incomplete
 from decube.migration.record import (
     FILLER_KEY,
     OWN_KEYS,
@@ -24,6 +24,7 @@ from decube.migration.users import check_target_supports_users, read_users_to_mi
 from decube.model import access_state
 from decube.model.reserved_keys import JOB_PREFIXES, JOBS_PAUSED_KEY
 from decube.store.pages import has_rows
+from decube.store.quota import MIGRATION_FENCE
 from decube.store.remote.member import version_orders_watch_progress
 from decube.store.types import KeyRange, Put, RangeRequest, Revision, Txn, has_revision
 
@@ -148,7 +149,7 @@ async def _check_target_empty(context: MigrationContext) -> None:
     if keys := await count_keys(context.target.store, context.prefixes.target):
         where = f" below {prefix.decode(errors='backslashreplace')}" if prefix else ""
         hint = "migrate to an empty one, or give a --to-prefix without keys"
-        if context.options.makes_read_only and ALARM in await context.source.alarms():
+        if context.options.makes_read_only and MIGRATION_FENCE in await context.source.alarms():
             hint = (
                 "the source has already been migrated, and is read-only: if that was to this"
                 " target, nothing is left to do"
@@ -167,7 +168,7 @@ async def _find_resume_checkpoint(
         await check_source_not_rolled_back(context, record)
         await check_no_client_writes(context)
         return msgspec.structs.replace(record, stage=Stage.COPYING)
-    if context.options.makes_read_only and ALARM not in await context.source.alarms():
+    if context.options.makes_read_only and MIGRATION_FENCE not in await context.source.alarms():
         raise Conflict(
             "the source is writable again after the switch",
             hint="if clients use the source, empty the target and start again. If they use the"

@@ -12,8 +12,8 @@ NO_LEADER: Final = "NoLeader"
 MAINTENANCE_FAILED: Final = "MaintenanceFailed"
 EARLIER_LOCATION_FAILED: Final = "EarlierLocationFailed"
 FULL_STORE_STEP: Final = (
-    "delete data, or raise etcd.quota_backend_bytes; `decube kv --help` lists how to compact and "
-    "to clear the alarm"
+    "delete data, or raise etcd.quota_backend_bytes; docs/limits.md says when to compact and to "
+    "disarm the alarm yourself"
 )
 ALARM_STEP: Final = (
     f"{FULL_STORE_STEP}. If `decube migrate` has raised it, use the new store instead"

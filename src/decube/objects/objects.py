@@ -68,6 +68,8 @@ class Companions(msgspec.Struct, frozen=True, kw_only=True):
     lease: LeaseId = NO_LEASE
     compares: tuple[Compare, ...] = ()
     writes: tuple[Operation, ...] = ()
+    beyond_quota: bool = False
+    """See `Txn.beyond_quota`."""
 
 
 NO_COMPANIONS = Companions()
@@ -285,6 +287,7 @@ class Objects(Generic[T]):
                 compares=(has_revision(key, mod_revision), *companions.compares),
                 success=(write, *companions.writes),
                 failure=(RangeRequest(range=KeyRange(key)),),
+                beyond_quota=companions.beyond_quota,
             )
         )
 

@@ -7,7 +7,7 @@ changes while the server runs; a call belongs to the role at its start.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final, TypeVar, cast
 
 from decube.kit.errors import NOT_SENT, Closed, Denied, NotLeader, Unavailable
 from decube.store.wrappers import WRITES, DelegatingStore
@@ -16,8 +16,8 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
     from contextlib import AbstractAsyncContextManager
 
-    from decube.store.protocol import Store, StoreDump
-    from decube.store.types import RangeRequest, RangeResult, StoreStatus
+    from decube.store.protocol import MaintainedStore, Store, StoreDump
+    from decube.store.types import Alarm, RangeRequest, RangeResult, Revision, StoreStatus
 
 Result = TypeVar("Result")
 
@@ -42,8 +42,8 @@ class ForwardingStore(DelegatingStore):
 
     def __init__(
         self,
-        own: Store,
-        connect: Callable[[str], Store],
+        own: MaintainedStore,
+        connect: Callable[[str], MaintainedStore],
         find_primary: Callable[[], Awaitable[None]],
         check_copy: Callable[[], None] = lambda: None,
     ) -> None:
@@ -97,6 +97,23 @@ class ForwardingStore(DelegatingStore):
     async def status(self) -> StoreStatus:
         """Return the status of the local store; see `Store.status`."""
         return await self._store.status()
+
+    async def compact(self, revision: Revision, *, physical: bool = False) -> None:
+        """Delete history; see `MaintainedStore.compact`."""
+        await self._maintain("compact", lambda store: store.compact(revision, physical=physical))
+
+    async def alarms(self) -> tuple[Alarm, ...]:
+        """List the alarms of the primary; see `MaintainedStore.alarms`."""
+        return await self._maintain("alarms", lambda store: store.alarms())
+
+    async def disarm(self, alarm: Alarm) -> None:
+        """Disarm an alarm; see `MaintainedStore.disarm`."""
+        await self._maintain("disarm", lambda store: store.disarm(alarm))
+
+    async def _maintain(
+        self, operation: str, call: Callable[[MaintainedStore], Awaitable[Result]]
+    ) -> Result:
+        return await self._call(operation, lambda store: call(cast("MaintainedStore", store)))
 
     def dump(self, *, history: bool = False) -> AbstractAsyncContextManager[StoreDump]:
         """Open a dump of the local store; see `Store.dump`."""

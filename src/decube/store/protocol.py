@@ -15,6 +15,7 @@ if TYPE_CHECKING:
     from contextlib import AbstractAsyncContextManager
 
     from decube.store.types import (
+        Alarm,
         LeaseGrant,
         LeaseId,
         LeaseStatus,
@@ -133,4 +134,20 @@ class Store(Protocol):
 
     async def close(self) -> None:
         """Close the store; calls in progress raise `Closed`. Idempotent."""
+        ...
+
+
+class MaintainedStore(Store, Protocol):
+    """A store with the calls that end its alarm NOSPACE. Every backend is one, but no wrapper."""
+
+    async def compact(self, revision: Revision, *, physical: bool = False) -> None:
+        """Delete history; see `Store.compact`. With `physical`, wait until its space is free."""
+        ...
+
+    async def alarms(self) -> tuple[Alarm, ...]:
+        """List the alarms that are raised."""
+        ...
+
+    async def disarm(self, alarm: Alarm) -> None:
+        """Disarm an alarm, if it is raised."""
         ...

@@ -27,10 +27,13 @@ USER_REJECTED = "user_rejected"
 QUOTA = "quota"
 """The reason of an error when the store has reached its quota: waiting does not help."""
 QUOTA_HINT = (
-    "delete keys with `decube kv del`, then run `decube kv compact --physical`; or restart with a "
-    "higher etcd.quota_backend_bytes (an etcd: --quota-backend-bytes). Then end the alarm with "
-    "`decube kv alarm disarm`. But if `decube migrate` has moved this store, use the new one"
+    "delete objects or keys (`decube kv del`), or restart with a higher etcd.quota_backend_bytes: "
+    "writes continue when there is room. An external etcd also needs `decube kv compact "
+    "--physical`, `etcdctl defrag` and `decube kv alarm disarm`. But if `decube migrate` has moved "
+    "this store, use the new one"
 )
+NOSPACE = "NOSPACE"
+"""The alarm of a store that has reached its quota."""
 
 
 class CancelledTooLate(asyncio.CancelledError):

@@ -241,6 +241,8 @@ OTHERWISE_TESTED = (
     "access apply",
     "jobs approve",
     "jobs reject",
+    # After a denial, these use the etcd port.
+    *("kv del", "kv compact", "kv alarm list", "kv alarm disarm"),
 )
 
 

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 import pytest
 from tests.support.cli import InnerCli
 from tests.support.node import NodeProcess
+from tests.support.waiting import wait_until
 
 from decube.store.types import QUOTA_HINT
 
@@ -31,7 +32,7 @@ def test_at_the_quota_the_suggested_steps_allow_writes_again(tmp_path: Path) -> 
         cli = cli_of(node)
         assert cli("kv", "alarm", "list").stdout == ""
         written = 0
-        while (rejected := cli("kv", "put", "old", "x" * 8000)).returncode == 0:
+        while (rejected := cli("kv", "put", f"old{written}", "x" * 8000)).returncode == 0:
             written += 1
             assert written < 10, "the quota was never reached"
         pod = cli("pods", "create", "web", "--annotation", "long=" + "x" * 9000)
@@ -43,10 +44,8 @@ def test_at_the_quota_the_suggested_steps_allow_writes_again(tmp_path: Path) -> 
         (raised,) = json.loads(cli("kv", "alarm", "list", "-o", "json").stdout)["alarms"]
         assert raised["alarm"] == "NOSPACE"
         # The steps of the hint.
-        assert cli("kv", "del", "old").stdout == "1\n"
-        assert cli("kv", "compact", "--physical").stdout.startswith("compacted revision ")
-        assert "alarm NOSPACE" in cli("kv", "alarm", "disarm").stdout
-        assert cli("kv", "alarm", "list").stdout == ""
+        assert cli("kv", "del", "--prefix", "old").stdout == f"{written}\n"
+        wait_until(lambda: not cli("kv", "alarm", "list").stdout, "the alarm is disarmed")
         assert cli("pods", "create", "web", "--annotation", "long=" + "x" * 9000).returncode == 0
 
 

@@ -122,7 +122,7 @@ def fill(server: Orchestrator) -> None:
 
 
 def free_space(address: str) -> None:
-    """Do what the manual says after the deletions."""
+    """Do what the manual says after the deletions on an external etcd."""
     cli = Cli({"DECUBE_ENDPOINTS": address})
     assert cli("kv", "compact", "--physical").returncode == 0
     subprocess.run([require("etcdctl"), f"--endpoints={address}", "defrag"], check=True, timeout=60)
@@ -171,9 +171,10 @@ def test_deletions_work_on_a_full_store_after_a_restart(
         server.kubectl("delete", "namespace", "large")
         wait_until(lambda: not server.kubectl("get", "pods", "-o", "name"), "all pods are gone")
         assert not server.kubectl("get", "configmaps", "-n", "large", "-o", "name")
-        assert "space exceeded" in server.kubectl("create", "namespace", "new", is_ok=False)
 
-        free_space(etcd.etcd_address if backend == "etcd" else server.etcd_address)
+        if backend == "etcd":
+            assert "space exceeded" in server.kubectl("create", "namespace", "new", is_ok=False)
+            free_space(etcd.etcd_address)
         wait_until(lambda: health(server) == (200, ""), "the server is healthy")
         server.kubectl("create", "deployment", "web", "--image=any")
         wait_until(lambda: server.kubectl("get", "pods", "-o", "name"), "all controllers work")

@@ -121,6 +121,7 @@ class Authenticator:
         """Watch tokens and keys in the store, and refresh issuers' keys, until cancelled."""
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self.tokens.cache.run())
+            tasks.create_task(self.tokens.unstored.run())
             tasks.create_task(self.signed.keys.cache.run())
             tasks.create_task(self.signed.keys.run())
             tasks.create_task(self._freshness.run())

@@ -159,6 +159,8 @@ def print_token(created: dict[str, Any], output: OutputFormat) -> None:
         print_line(f"token/{created['info']['id']}")
     else:
         print_line(created["token"])
+    if warning := created.get("warning"):
+        report(warning)
 
 
 def _print_access_state(state: dict[str, Any], output: OutputFormat) -> None:

@@ -9,6 +9,7 @@ from typing import Annotated, Any
 
 from decube.cli.arguments import BYTES, COUNT, to_printable_line
 from decube.cli.kv.lease import app as lease_app
+from decube.cli.kv.login import run_with_login_or_port
 from decube.cli.kv.maintenance import alarm_app, compact
 from decube.cli.kv.output import (
     KvOutput,
@@ -23,8 +24,10 @@ from decube.cli.options import Consistency
 from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.inputs import read_input
 from decube.cli.terminal.output import print_line, print_object
+from decube.client.rest import RestClient
+from decube.client.routes import KEY_RANGE
 from decube.kit.errors import Invalid, NotFound
-from decube.kit.text import unescape_bytes
+from decube.kit.text import escape_bytes, unescape_bytes
 from decube.store.protocol import Store
 from decube.store.types import (
     NO_LEASE,
@@ -182,7 +185,16 @@ def delete(
         decube kv del --escaped '/decube/pods/default/\xff'
     """
     keys = key_range(key, end, prefix=prefix, from_key=from_key, escaped=escaped)
-    result = _execute_operation(target, Delete(keys, prev_kv=prev_kv))
+
+    def with_port() -> object:
+        return _execute_operation(target, Delete(keys, prev_kv=prev_kv))
+
+    def with_login(client: RestClient) -> object:
+        query = {"key": escape_bytes(keys.key), "end": escape_bytes(keys.end)}
+        response = client.call("DELETE", KEY_RANGE, query=query)
+        return DeleteResult(response["revision"], response["deleted"])
+
+    result = with_port() if prev_kv else run_with_login_or_port(target, with_login, with_port)
     if not isinstance(result, DeleteResult):
         raise TypeError(result)
     if output in ("json", "yaml"):

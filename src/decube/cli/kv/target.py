@@ -82,6 +82,16 @@ class EtcdTarget(Credentials):
             key_file=identity.key_file,
         )
 
+    def client_with_login(self) -> RestClient | None:
+        """Return a client of the REST API if it has a token, and no option selects the port."""
+        if self.endpoints or self.cert or self.key_file:
+            return None
+        # --cacert can be the CA of the etcd port; see `with_owner_certificate`.
+        if self.cacert and self.address is DEFAULT_ADDRESS and not is_token_given(self.token_file):
+            return None
+        client = self._client()
+        return client if client.token else None
+
     def _client(self) -> RestClient:
         return open_client(self.address, self.timeout.seconds, self, self.token_file)
 

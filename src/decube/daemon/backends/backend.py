@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from decube.parts.snapshots.dependencies import Restore
     from decube.serving.part import Task
     from decube.store.embedded import EmbeddedStore
-    from decube.store.protocol import Store
+    from decube.store.protocol import MaintainedStore
     from decube.store.remote.store import RemoteStore
     from decube.store.types import Txn, TxnResult
 
@@ -44,8 +44,8 @@ class Backend(NamedTuple):
     for TiKV.
     """
 
-    store: Store
-    own: Store
+    store: MaintainedStore
+    own: MaintainedStore
     # The store if it is an etcd, which can be restored without this server.
     etcd: RemoteStore | None
     exposure: Callable[[], Awaitable[str]] | None = None

@@ -3,9 +3,9 @@
 There are two problems, with different remedies:
 
 * The store rejects writes after an IO error. Only a restart helps, and the server exits for it.
-* The alarm NOSPACE is raised. Writes are rejected until an operator frees space and disarms it. A
-  restart does not help, and interrupts the reads and deletes that still work. Checks that restart
-  a server exclude this alarm.
+* The alarm NOSPACE is raised. Writes are rejected until there is room again. A restart frees no
+  space, and interrupts the reads and deletes that still work. Checks that restart a server exclude
+  this alarm.
 
 The lag of a standby does not count, nor its connection to the primary. Alarms are replicated, so a
 standby reports the alarm of its primary, as members of an etcd cluster do.

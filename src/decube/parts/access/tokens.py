@@ -76,7 +76,10 @@ class Tokens:
         validate_token_spec(spec)
         await reserve_labels(self._store, draft.labels)
         seconds = draft.expires_in_seconds
-        return await self._tokens.create(spec, timedelta(seconds=seconds) if seconds else None)
+        # Administrators must get in to free space. Nobody else may grow a full store.
+        is_emergency = ADMINISTRATORS in creator.groups
+        duration = timedelta(seconds=seconds) if seconds else None
+        return await self._tokens.create(spec, duration, on_full_store=is_emergency)
 
     async def list(self, limit: int, continue_token: str) -> Page[Token]:
         """Read a page of tokens."""

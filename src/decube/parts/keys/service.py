@@ -1,7 +1,8 @@
 """Reads and writes keys of the store.
 
 Keys below `/decube/` belong to the server's objects, among them secrets. Only an administrator sees
-them here, and nobody changes them: their own APIs validate the writes.
+them here, and nobody changes them: their own APIs validate the writes. Only the rows of tables,
+which clients write directly, can be deleted by range.
 """
 
 from __future__ import annotations
@@ -31,6 +32,7 @@ LIMIT_DEFAULT: Final = 200
 LIMIT_MAX: Final = 1_000
 _INTERNAL_PREFIX: Final = ROOT.encode()
 _INTERNAL_END: Final = KeyRange.prefix(_INTERNAL_PREFIX).end
+_TABLES: Final = KeyRange.prefix(f"{ROOT}tables/".encode())
 
 
 class KeyPage(NamedTuple):
@@ -108,17 +110,32 @@ class Keys:
             isinstance(response, DeleteResult) and response.deleted for response in result.results
         )
 
+    async def delete_range(self, key: str, end: str, *, include_tables: bool) -> DeleteResult:
+        """Delete a range in etcd's notation, in one revision. Raises `Invalid` and `Denied`."""
+        keys = KeyRange(self._parse_key(key, allow_internal=True), _unescape(end))
+        first, last = keys.key, keys.end or keys.key + b"\0"
+        is_unbounded = last == b"\0"
+        is_internal = first < _INTERNAL_END and (is_unbounded or last > _INTERNAL_PREFIX)
+        is_table = not is_unbounded and _TABLES.key <= first and last <= _TABLES.end
+        if is_internal and not (is_table and include_tables):
+            raise _internal_key_error()
+        result = await self._store.txn(Txn(success=(Delete(keys),)))
+        return cast("DeleteResult", result.results[0])
+
     @staticmethod
     def _parse_key(key: str, *, allow_internal: bool) -> bytes:
         if not key:
             raise Invalid("key is required", field="key")
         raw_key = _unescape(key)
         if raw_key.startswith(_INTERNAL_PREFIX) and not allow_internal:
-            raise Denied(
-                f"keys below {ROOT} belong to the server's own objects: use their APIs",
-                reason="own_key",
-            )
+            raise _internal_key_error()
         return raw_key
+
+
+def _internal_key_error() -> Denied:
+    return Denied(
+        f"keys below {ROOT} belong to the server's own objects: use their APIs", reason="own_key"
+    )
 
 
 def _unescape(text: str) -> bytes:

@@ -1,14 +1,17 @@
-"""The maintenance part: background tasks that compact the store and monitor its health."""
+"""The maintenance part: compacts the store, monitors its health, and ends its alarms."""
 
 from __future__ import annotations
 
 from functools import partial
 from typing import TYPE_CHECKING
 
+from decube.parts.maintenance.api.rest import MaintenanceRoutes
 from decube.parts.maintenance.tasks.history_compaction import EarlyCompaction, HistoryCompaction
 from decube.parts.maintenance.tasks.object_counts import ObjectCounts
+from decube.parts.maintenance.tasks.quota_recovery import QuotaRecovery
 from decube.parts.maintenance.tasks.store_alarms import monitor_store
 from decube.serving.part import Part, Task
+from decube.serving.rest.routing import RestRoutes, RestStreams
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
@@ -16,7 +19,7 @@ if TYPE_CHECKING:
     from prometheus_client import CollectorRegistry
 
     from decube.parts.maintenance.tasks.store_alarms import StoreErrors
-    from decube.store.protocol import Store
+    from decube.store.protocol import MaintainedStore, Store
     from decube.store.types import KeyRange
 
 
@@ -27,8 +30,9 @@ class MaintenancePart(Part):
     """
 
     def __init__(
-        self, store: Store, resources: Mapping[str, KeyRange], metrics: CollectorRegistry
+        self, store: MaintainedStore, resources: Mapping[str, KeyRange], metrics: CollectorRegistry
     ) -> None:
+        self._store = store
         self._metrics = metrics
         counts = ObjectCounts(store, resources, metrics=metrics)
         self._tasks = [Task("object-counts", counts.run)]
@@ -58,6 +62,17 @@ class MaintenancePart(Part):
         if quota_bytes:
             compaction = EarlyCompaction(local_store, quota_bytes, metrics=self._metrics)
             self._tasks.append(Task("early-compaction", compaction.run))
+
+    def add_quota_recovery(
+        self, local_store: MaintainedStore, quota_bytes: int, *, may_compact: bool
+    ) -> None:
+        """End the alarm NOSPACE of an embedded store; the manager of an etcd ends its own."""
+        recovery = QuotaRecovery(local_store, quota_bytes, may_compact=may_compact)
+        self._tasks.append(Task("quota-recovery", recovery.run))
+
+    def rest_routes(self, streams: RestStreams) -> RestRoutes:  # noqa: ARG002
+        """Return the routes of compaction and alarms."""
+        return RestRoutes(MaintenanceRoutes(self._store))
 
     def background_tasks(self) -> Sequence[Task]:
         """Return all tasks."""

@@ -24,6 +24,8 @@ from decube.store.embedded.replication import Replication
 from decube.store.embedded.watch import EmbeddedWatch
 from decube.store.types import (
     NO_LEASE,
+    NOSPACE,
+    Alarm,
     LeaseGrant,
     LeaseId,
     LeaseStatus,
@@ -184,9 +186,23 @@ class EmbeddedStore:
         except _native.StoreError as error:
             raise translate(error) from None
 
-    async def compact(self, revision: Revision) -> None:
-        """Remove history; see `Store.compact`."""
+    async def compact(self, revision: Revision, *, physical: bool = False) -> None:
+        """Remove history; see `Store.compact`. With `physical`, wait until its space is free."""
         await self._submit(self._engine.submit_compact, revision)
+        if physical:
+            await self._submit(self._engine.notify_when_freed, revision)
+
+    async def alarms(self) -> tuple[Alarm, ...]:
+        """List the alarms that are raised. CORRUPT cannot be."""
+        try:
+            return tuple(Alarm(member, NOSPACE) for member in self._engine.no_space_alarms())
+        except _native.StoreError as error:
+            raise translate(error) from None
+
+    async def disarm(self, alarm: Alarm) -> None:
+        """Disarm an alarm, if it is raised."""
+        if alarm.name == NOSPACE:
+            await self._submit(self._engine.submit_disarm, alarm.member_id)
 
     @asynccontextmanager
     async def dump(self, *, history: bool = False) -> AsyncIterator[StoreDump]:

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-import time
 from base64 import b64encode
+from contextlib import suppress
+from itertools import count
 from typing import TYPE_CHECKING
 from urllib.error import HTTPError
 
@@ -71,7 +72,7 @@ def test_a_full_database_accepts_writes_again(tmp_path: Path) -> None:
 
 
 def test_a_database_that_needs_its_space_is_reported_until_keys_are_deleted(tmp_path: Path) -> None:
-    """After the documented recovery, writes failed until the next try, for up to an hour."""
+    """After deletions, writes failed until the next try, for up to an hour."""
     with managed_cluster(tmp_path, 1) as cluster:
         (machine,) = cluster.machines
         cluster.common["etcd"] = {**cluster.etcd, "quotaBackendBytes": 16 * MEGABYTE}
@@ -93,17 +94,31 @@ def test_a_database_that_needs_its_space_is_reported_until_keys_are_deleted(tmp_
         assert machine.count("large") in (written, written + 1)
 
         keys = {"key": b64encode(b"large1").decode(), "range_end": b64encode(b"large2").decode()}
-        revision = machine.call("kv/deleterange", keys)["header"]["revision"]
-        machine.call("kv/compaction", {"revision": revision, "physical": True})
-        for alarm in machine.call("maintenance/alarm")["alarms"]:
-            machine.call("maintenance/alarm", {**alarm, "action": "DEACTIVATE"})
-        started_s = time.monotonic()
+        machine.call("kv/deleterange", keys)
+        wait_until(lambda: accepts_writes(machine), "the cluster accepts writes again")
 
-        def accepts_writes() -> bool:
-            assert time.monotonic() - started_s < 30, "the manager waits for its next try"
-            try:
-                return bool(machine.put("new", "x" * MEGABYTE))
-            except HTTPError:
-                return False
 
-        wait_until(accepts_writes, "the cluster accepts writes again")
+def accepts_writes(machine: ManagedMachine) -> bool:
+    try:
+        return bool(machine.put("new", "x" * MEGABYTE))
+    except HTTPError:
+        return False
+
+
+@pytest.mark.slow
+def test_a_higher_quota_reaches_an_adopted_etcd(tmp_path: Path) -> None:
+    """Its restart waited for the end of the alarm, which waited for the restart."""
+    with managed_cluster(tmp_path, 1) as cluster:
+        (machine,) = cluster.machines
+        cluster.common["etcd"] = {**cluster.etcd, "quotaBackendBytes": 8 * MEGABYTE}
+        cluster.form()
+        with suppress(HTTPError):
+            for number in count():
+                machine.put(f"large{number}", "x" * MEGABYTE)
+        machine.kill_manager()
+        cluster.common["etcd"] = {**cluster.etcd, "quotaBackendBytes": 64 * MEGABYTE}
+        pid = machine.etcd_pid
+        cluster.start()
+        machine.wait_until_healthy()
+        assert machine.etcd_pid != pid
+        assert accepts_writes(machine)

@@ -25,17 +25,18 @@ from decube.access.authentication.bearer_tokens.types import (
     to_unix_time,
     token_sha256,
 )
+from decube.access.authentication.bearer_tokens.unstored import UnstoredTokens
 from decube.access.users import ANONYMOUS, User
-from decube.kit.errors import Corrupt, DecubeError, Invalid, NotFound, Unauthenticated
+from decube.kit.errors import Corrupt, DecubeError, Exhausted, Invalid, NotFound, Unauthenticated
 from decube.kit.tasks import wait_at_most
 from decube.kit.text import escape_bytes
 from decube.model.metadata import ObjectMeta
 from decube.model.names import Name
 from decube.model.timestamps import rfc3339
 from decube.objects.cache import Cache
-from decube.objects.objects import Objects
+from decube.objects.objects import Companions, Objects
 from decube.objects.pagination import ListQuery
-from decube.store.types import RangeRequest, Revision
+from decube.store.types import QUOTA, RangeRequest, Revision
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -59,10 +60,11 @@ _log = structlog.get_logger("decube.access")
 
 
 class NewToken(NamedTuple):
-    """A stored token and its secret text, which cannot be retrieved later."""
+    """A token and its secret text, which cannot be retrieved later."""
 
     token: Token
     text: str
+    is_stored: bool = True
 
     def __repr__(self) -> str:
         return f"NewToken({self.token.metadata.name})"
@@ -97,11 +99,15 @@ class BearerTokens:
         self._ids = ids
         self.objects = Objects(store, TOKENS, unreadable, clock=clock, ids=ids)
         self.cache = Cache(store, TOKENS.scope(), view=_decode_cached_token, clock=clock)
+        self.unstored = UnstoredTokens(self.objects, clock)
 
-    async def create(self, spec: TokenSpec, duration: timedelta | None = None) -> NewToken:
+    async def create(
+        self, spec: TokenSpec, duration: timedelta | None = None, *, on_full_store: bool = False
+    ) -> NewToken:
         """Create a token, which expires after `duration`. Raises `Invalid`.
 
-        The caller has checked that the creator may act as this user and these groups.
+        The caller has checked that the creator may act as this user and these groups. With
+        `on_full_store` the quota does not prevent it.
         """
         now = self._clock.now()
         if duration is not None and duration.total_seconds() < 1:
@@ -115,21 +121,32 @@ class BearerTokens:
         stored = msgspec.structs.replace(
             spec, expires_at=expires_at, digest=token_sha256(text).hex()
         )
-        token = await self.objects.create(Token(ObjectMeta(name=token_id), stored))
+        draft = Token(ObjectMeta(name=token_id, creation_timestamp=rfc3339(now)), stored)
+        try:
+            token = await self.objects.create(
+                draft, companions=Companions(beyond_quota=on_full_store)
+            )
+        except Exhausted as error:
+            if on_full_store and error.details.get("reason") == QUOTA and self.unstored.add(draft):
+                return NewToken(draft, text, is_stored=False)
+            raise
         await self._wait_for_cache(token.metadata.resource_version)
         return NewToken(token, text)
 
     async def list(self, limit: int = 0, continue_token: str = "") -> Page[Token]:
         """Read a page of tokens."""
         query = ListQuery(namespace=None, limit=limit, continue_token=continue_token)
-        return await self.objects.list(query)
+        page = await self.objects.list(query)
+        unstored = () if page.continue_token else self.unstored.by_id.values()
+        return msgspec.structs.replace(page, items=(*page.items, *unstored))
 
     async def revoke(self, token_id: str) -> bool:
         """Delete a token; return whether it existed. Raises `Invalid`."""
         # Record it first: the deletion can take effect although this call is cancelled.
         if self._record_revocation is not None:
             await self._record_revocation(token_id)
-        existed = await self.objects.delete("", token_id)
+        was_unstored = await self.unstored.remove(token_id)
+        existed = await self.objects.delete("", token_id) or was_unstored
         with suppress(DecubeError):  # the token is deleted, whatever happens now
             after = await self._store.range(RangeRequest(range=TOKENS.scope(), limit=1))
             await self._wait_for_cache(after.revision)
@@ -147,7 +164,7 @@ class BearerTokens:
         """Return the user of an uncached token by reading the store. Raises `Unauthenticated`."""
         token_id = _token_store_key(text).removeprefix(_ROOT).decode()
         try:
-            cached = _to_cached_token(await self.objects.get("", token_id))
+            cached = await self._fetch(token_id)
         except (NotFound, Corrupt) as error:
             raise Unauthenticated(_UNKNOWN) from error
         return _verify_token(cached, text)
@@ -165,9 +182,13 @@ class BearerTokens:
     async def exists(self, token_id: str) -> bool:
         """Return whether the store has a token with this id, which was not revoked."""
         try:
-            return bool(_to_cached_token(await self.objects.get("", token_id)).digest)
+            return bool((await self._fetch(token_id)).digest)
         except (NotFound, Corrupt):
             return False
+
+    async def _fetch(self, token_id: str) -> CachedToken:
+        unstored = self.unstored.by_id.get(token_id)
+        return _to_cached_token(unstored or await self.objects.get("", token_id))
 
     async def _wait_for_cache(self, revision: int) -> None:
         """Wait briefly until this server's cache has reached a revision."""

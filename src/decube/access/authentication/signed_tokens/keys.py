@@ -31,7 +31,7 @@ from decube.model.names import Name
 from decube.model.reserved_keys import SIGNING_KEYS_PREFIX
 from decube.objects.cache import Cache
 from decube.objects.kind import Kind
-from decube.objects.objects import Objects
+from decube.objects.objects import Companions, Objects
 from decube.store.types import Delete, KeyRange, Txn
 
 if TYPE_CHECKING:
@@ -114,7 +114,8 @@ class SigningKeys:
 
     async def current(self) -> LoadedKey:
         """Return this server's private key, creating one if its public key is not stored."""
-        return await self._ensure_private_key("")
+        # Also after a restart on a full store, or no client could get a signed token.
+        return await self._ensure_private_key("", beyond_quota=True)
 
     async def run(self) -> None:
         """Replace this server's key each day, and delete obsolete keys."""
@@ -130,7 +131,7 @@ class SigningKeys:
                 pause_s = _RETRY_S
             await self._clock.sleep(pause_s)
 
-    async def _ensure_private_key(self, day: str) -> LoadedKey:
+    async def _ensure_private_key(self, day: str, *, beyond_quota: bool = False) -> LoadedKey:
         """Return this server's key. Replaces one that was deleted or is from another day."""
         async with self._creating:
             current = self._private_key
@@ -144,7 +145,8 @@ class SigningKeys:
             name = f"{self._current_date()}-{self._ids.request_id()[-8:]}"
             key = ECKey.generate_key(_CURVE)
             spec = SigningKeySpec(key.as_pem(private=False).decode())
-            await self.objects.create(SigningKey(ObjectMeta(name=Name(name)), spec))
+            draft = SigningKey(ObjectMeta(name=Name(name)), spec)
+            await self.objects.create(draft, companions=Companions(beyond_quota=beyond_quota))
             self._private_key = LoadedKey(name, SIGNING_KEYS_PREFIX + name.encode(), key)
             return self._private_key
 

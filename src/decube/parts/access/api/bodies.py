@@ -9,6 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Literal
 
 import msgspec
+from msgspec import UNSET, UnsetType
 
 from decube.access.authentication.signed_tokens.types import AUDIENCE, TTL_S_DEFAULT
 from decube.access.authorization.rules import Rule
@@ -65,10 +66,11 @@ class ReceivedToken(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class TokenCreated(msgspec.Struct, frozen=True):
-    """A new token. Only this response contains `token`."""
+    """A new token. Only this response contains `token`. `warning` says if it is not stored yet."""
 
     info: TokenView
     token: str
+    warning: str | UnsetType = UNSET
 
 
 class AdministratorCreated(msgspec.Struct, frozen=True):

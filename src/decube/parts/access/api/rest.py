@@ -56,6 +56,10 @@ NonResourcePath = Annotated[str, Query("A URL, instead of a resource.")]
 UserName = Annotated[str, Query("Another user than the one of the request.")]
 Groups = Annotated[str, Query("The groups of that user, separated by commas.", name="group")]
 TokenId = Annotated[str, Path("The token's id, not its secret.", name="id")]
+_UNSTORED: Final = (
+    "the store is full: until it has room, only this server accepts the token, and forgets it at "
+    "a restart"
+)
 
 
 class AccessRoutes:
@@ -203,7 +207,7 @@ class AccessRoutes:
         )
         view = view_of(created.token)
         _audit_token(scope, view)
-        return TokenCreated(view, created.text)
+        return TokenCreated(view, created.text, msgspec.UNSET if created.is_stored else _UNSTORED)
 
     @post(
         f"{ROOT}/signed-tokens",

@@ -2,8 +2,9 @@
 
 NOSPACE: a database has reached its quota, and the cluster rejects writes, including that of the
 lock. So the leader's machine acts alone: it compacts the history, defragments all members in turn,
-and disarms the alarm. If the alarm keeps returning, it backs off. Space that an operator frees
-meanwhile is reclaimed at once, because the quota limits the size of the file, not of the data.
+and disarms the alarm once all have room. The quota limits the size of the file, not of the data. It
+tries again after each deletion, but spends only a part of the time on it, because a member serves
+nothing while it is defragmented. The fence of a migration is an alarm too, and stays.
 
 CORRUPT: a member's data differs from the others'. That member's machine sets its data aside and
 rejoins, if the others have quorum. The cluster rejects writes until then.
@@ -11,31 +12,39 @@ rejoins, if the others have quorum. The cluster rejects writes until then.
 
 from __future__ import annotations
 
-from datetime import timedelta
+import math
 from typing import TYPE_CHECKING, Final
 
 import structlog
 
-from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.errors import Invalid
-from decube.parts.etcd_clusters.cluster_state import paused_reason, reason_to_keep_data
+from decube.parts.etcd_clusters.cluster_state import (
+    fetch_cluster_state,
+    paused_reason,
+    reason_to_keep_data,
+)
 from decube.parts.etcd_clusters.etcd_api.client import first_response
 from decube.parts.etcd_clusters.etcd_api.messages import NO_MEMBER
 from decube.parts.etcd_clusters.maintenance.defragmentation import needs_defragmentation
 from decube.parts.etcd_clusters.options import DefragmentationOptions
+from decube.store.quota import (
+    FENCED,
+    MIGRATION_FENCE,
+    REVISIONS_KEPT,
+    has_room,
+    is_history_affordable,
+)
 
 if TYPE_CHECKING:
     from decube.parts.etcd_clusters.cluster_state import ClusterState
     from decube.parts.etcd_clusters.lifecycle import MemberLifecycle
     from decube.parts.etcd_clusters.machine.context import ManagerContext
 
-# Kept so that briefly interrupted watches can resume, unless the database stays half full.
-_REVISIONS_KEPT: Final = 1000
-_USED_SHARE_MAX: Final = 0.5
-_NOSPACE_BACKOFF: Final = BackoffPolicy(initial_s=60.0, max_s=3600.0, jitter=0.0)
-_BACKOFF_RESET_S: Final = 3600.0
+_PAUSE_PER_ATTEMPT: Final = 4
+_RETURN_S: Final = 60.0
+"""An alarm that returns this soon shows too little room: a put can rewrite megabytes of pages."""
 # While writes are rejected, a little space is worth it. Every file has a few free pages.
-_RECLAIMABLE: Final = DefragmentationOptions(free_share=0.02, size_bytes_min=4 << 20)
+_RECLAIMABLE: Final = DefragmentationOptions(free_share=0.02, size_bytes_min=0)
 _log = structlog.get_logger("decube.cluster")
 
 
@@ -45,10 +54,9 @@ class AlarmHandler:
     def __init__(self, context: ManagerContext, lifecycle: MemberLifecycle) -> None:
         self._context = context
         self._lifecycle = lifecycle
-        self._backoff = Backoff(_NOSPACE_BACKOFF, clock=context.clock)
-        self._freed_s: float | None = None
+        self._attempted_revision = 0
         self._retry_s = 0.0
-        self._retry_time = ""
+        self._disarmed_s, self._disarmed_bytes = -math.inf, 0
 
     async def maintain(self, state: ClusterState) -> str | None:
         """Resolve etcd's active alarms. Return why one remains, or None if there are none."""
@@ -62,46 +70,75 @@ class AlarmHandler:
         return await self._handle_nospace_alarm(state)
 
     async def _handle_nospace_alarm(self, state: ClusterState) -> str:
+        if any(alarm.member_id == MIGRATION_FENCE.member_id for alarm in state.alarms):
+            return FENCED
+        if self._lifecycle.is_outdated:
+            return await self._restart_with_new_settings(state)
         if not state.is_leader:
             return "the database is full: the machine of the leader makes room"
-        clock = self._context.clock
-        now_s = clock.monotonic_s()
-        if now_s < self._retry_s:
-            if any(needs_defragmentation(member.status, _RECLAIMABLE) for member in state.members):
-                await self._defragment(state)
-                await self._disarm_nospace_alarm(state)
-                return ""
-            return (
-                "the database is full again: delete keys and compact, or raise "
-                f"{self._context.options.quota_setting} (next try at {self._retry_time})"
-            )
-        if self._freed_s is not None and now_s - self._freed_s > _BACKOFF_RESET_S:
-            self._backoff.reset()
-        await self._make_room(state)
-        await self._disarm_nospace_alarm(state)
-        self._freed_s = clock.monotonic_s()
-        delay_s = self._backoff.next_delay_s()
-        self._retry_s = self._freed_s + delay_s
-        self._retry_time = f"{clock.now() + timedelta(seconds=delay_s):%T} UTC"
+        if not self._has_room(state) and self._can_free_space(state):
+            await self._make_room(state)
+            state = await fetch_cluster_state(self._context)
+        if not self._has_room(state):
+            setting = self._context.options.quota_setting
+            return f"the database is full: delete keys, or raise {setting}"
+        await self._disarm(state, "NOSPACE")
+        self._disarmed_s, self._disarmed_bytes = self._context.clock.monotonic_s(), _size_of(state)
+        await self._context.events.record(
+            "made room in the database", "the alarm NOSPACE has ended"
+        )
         return ""
 
-    async def _make_room(self, state: ClusterState) -> None:
-        options = self._context.options
-        for kept in (0,) if self._backoff.failures else (_REVISIONS_KEPT, 0):
-            await self._compact(kept)
-            await self._defragment(state)
-            status = await self._context.etcd.status(options.local_url)
-            if status.db_size < _USED_SHARE_MAX * options.member.tuning.quota_bytes:
-                return
+    async def _restart_with_new_settings(self, state: ClusterState) -> str:
+        """Apply a higher quota to an adopted etcd. Without the lock, names decide the order."""
+        own, peers = state.own_member.name, self._context.machines.alive()
+        first = [peer.name for peer in peers if peer.needs_restart and peer.name < own]
+        first += [member.name for member in state.others if member.status is None]
+        if first:
+            return f"the restart with changed settings waits for {', '.join(sorted(set(first)))}"
+        await self._lifecycle.restart()
+        return ""
 
-    async def _compact(self, kept: int) -> None:
-        context, url = self._context, self._context.options.local_url
-        status = await context.etcd.status(url)
+    def _has_room(self, state: ClusterState) -> bool:
+        """Return whether writes would fit. If they have just not, more must be free than then."""
+        size_bytes = _size_of(state)
+        has_returned = self._context.clock.monotonic_s() - self._disarmed_s < _RETURN_S
+        if has_returned and size_bytes > (1 - _RECLAIMABLE.free_share) * self._disarmed_bytes:
+            return False
+        return has_room(size_bytes, self._context.options.member.tuning.quota_bytes)
+
+    def _can_free_space(self, state: ClusterState) -> bool:
+        """Return whether it is time for an attempt, and it has more to free than the last one."""
+        status = state.own_member.status
+        if status is None or self._context.clock.monotonic_s() < self._retry_s:
+            return False
+        return status.header.revision != self._attempted_revision or any(
+            needs_defragmentation(member.status, _RECLAIMABLE) for member in state.members
+        )
+
+    async def _make_room(self, state: ClusterState) -> None:
+        context, options = self._context, self._context.options
+        started_s = context.clock.monotonic_s()
+        revision = (await context.etcd.status(options.local_url)).header.revision
+        for kept in (REVISIONS_KEPT, 0):
+            if not await self._compact(max(1, revision - kept)) and kept:
+                continue
+            await self._defragment(state)
+            status = await context.etcd.status(options.local_url)
+            if is_history_affordable(status.db_size, options.member.tuning.quota_bytes):
+                break
+        now_s = context.clock.monotonic_s()
+        self._attempted_revision = revision
+        self._retry_s = now_s + _PAUSE_PER_ATTEMPT * (now_s - started_s)
+
+    async def _compact(self, revision: int) -> bool:
+        """Return False if the history was already compacted beyond the revision."""
         try:
-            await context.etcd.compact(url, max(1, status.header.revision - kept))
+            await self._context.etcd.compact(self._context.options.local_url, revision)
         except Invalid as error:
-            # The history was already compacted beyond this revision.
             _log.debug("nothing to compact", error=error.message)
+            return False
+        return True
 
     async def _defragment(self, state: ClusterState) -> None:
         context, url = self._context, self._context.options.local_url
@@ -109,11 +146,11 @@ class AlarmHandler:
         for urls in (*followers, (url,)):
             await first_response(urls, context.etcd.defragment)
 
-    async def _disarm_nospace_alarm(self, state: ClusterState) -> None:
+    async def _disarm(self, state: ClusterState, kind: str) -> None:
         context, url = self._context, self._context.options.local_url
         for alarm in state.alarms:
-            await context.etcd.disarm(url, alarm.member_id, alarm.alarm)
-        await context.events.record("made room in the database", "the alarm NOSPACE has ended")
+            if alarm.alarm == kind and alarm.member_id != MIGRATION_FENCE.member_id:
+                await context.etcd.disarm(url, alarm.member_id, alarm.alarm)
 
     async def _handle_corrupt_alarm(self, state: ClusterState) -> str:
         corrupt = {alarm.member_id for alarm in state.alarms if alarm.alarm == "CORRUPT"}
@@ -132,9 +169,11 @@ class AlarmHandler:
         is_gone = any(member.waits_without_data for member in state.members if member.name == names)
         if not is_gone or not state.is_leader:
             return f"the data of {names} is corrupt: its machine replaces it"
-        for alarm in state.alarms:
-            await self._context.etcd.disarm(
-                self._context.options.local_url, alarm.member_id, alarm.alarm
-            )
+        await self._disarm(state, "CORRUPT")
         await self._context.events.record("replaced corrupt data", names)
         return ""
+
+
+def _size_of(state: ClusterState) -> int:
+    """Return the size of the largest database file."""
+    return max((member.status.db_size for member in state.members if member.status), default=0)

@@ -36,6 +36,10 @@ Key = Annotated[
         example="greeting",
     ),
 ]
+RangeEnd = Annotated[
+    str,
+    Query(r"The end of the range, which is not included. Empty: only `key`. `\x00`: no end."),
+]
 Prefix = Annotated[str, Query("Only keys with this prefix, escaped like `key`.")]
 KeyLimit = Annotated[
     int, Query(f"Maximum number of keys; 0 means {LIMIT_DEFAULT}.", maximum=LIMIT_MAX)
@@ -62,6 +66,13 @@ class KeyFound(msgspec.Struct, frozen=True):
     """The response with one key."""
 
     key: KeyView
+
+
+class KeysDeleted(msgspec.Struct, frozen=True):
+    """The number of deleted keys, and the revision of the store afterwards."""
+
+    deleted: int
+    revision: int
 
 
 class KeyWrite(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -130,6 +141,17 @@ class KeyRoutes:
         Keys below `/decube/` belong to the server's own objects and cannot be changed here.
         """
         return Deleted(await self._keys.delete(key))
+
+    @delete("/api/v1/store/keys", needs("deletecollection", "keys"), errors=STORE_ERRORS)
+    async def delete_keys(self, scope: Scope, key: Key = "", end: RangeEnd = "") -> KeysDeleted:
+        """Delete a range of keys in one revision.
+
+        It must not reach below `/decube/`, except to `/decube/tables/` for those who see such keys.
+        """
+        result = await self._keys.delete_range(
+            key, end, include_tables=self._may_read_internal_keys(scope)
+        )
+        return KeysDeleted(result.deleted, result.revision)
 
     def _may_read_internal_keys(self, scope: Scope) -> bool:
         """Return whether the user may read the keys below `/decube/`."""

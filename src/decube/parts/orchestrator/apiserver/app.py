@@ -64,8 +64,8 @@ _STREAMED: Final = ((b"transfer-encoding", b"chunked"), NO_SHARED_CACHING)
 _CHUNKED: Final = ((b"content-type", b"application/json"), *_STREAMED)
 _PROTOBUF_WATCH: Final = ((b"content-type", f"{MEDIA_TYPE};stream=watch".encode()), *_STREAMED)
 _FULL_STORE_HINT: Final = (
-    "delete objects with kubectl, then run `decube kv compact --physical` and "
-    "`decube kv alarm disarm`"
+    "delete objects with kubectl: writes continue when there is room. An external etcd also needs "
+    "`decube kv compact --physical`, `etcdctl defrag` and `decube kv alarm disarm`"
 )
 _CLOCK: Final = SystemClock()
 _log = structlog.get_logger("decube.kubernetes")
