@@ -9,7 +9,7 @@ and `closed` after `close`. A `TypeError` means a defect in the caller.
 
 # ruff: noqa: PYI021 - this stub is the module's documentation; stubtest compares both
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from os import PathLike
 from typing import Literal, Protocol, TypeAlias, final
 
@@ -223,6 +223,15 @@ class Engine:
 
     def submit_disarm(self, ticket: int, member_id: int) -> None:
         """Queue the end of a member's alarm NOSPACE."""
+
+    def submit_users(
+        self,
+        ticket: int,
+        settings: tuple[bool, int],
+        users: Sequence[tuple[str, bytes, bool, Sequence[str]]],
+        roles: Sequence[tuple[str, Sequence[tuple[str, bytes, bytes]]]],
+    ) -> None:
+        """Queue the replacement of etcd's users and roles, in the form of a dump's items."""
 
     def submit_lease_grant(self, ticket: int, lease_id: int, ttl_s: int) -> None:
         """Queue a grant; with `lease_id` 0 the engine chooses."""

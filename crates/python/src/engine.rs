@@ -148,6 +148,16 @@ impl PyEngine {
         self.submit(ticket, Command::Alarm { alarm, raised: false })
     }
 
+    fn submit_users(
+        &self,
+        ticket: u64,
+        settings: (bool, u64),
+        users: Vec<convert::UserFields>,
+        roles: Vec<convert::RoleFields>,
+    ) -> PyResult<()> {
+        self.submit(ticket, Command::Auth(convert::read_users(settings, users, roles)?))
+    }
+
     fn submit_lease_grant(&self, ticket: u64, lease_id: i64, ttl_s: i64) -> PyResult<()> {
         self.submit(ticket, Command::LeaseGrant { id: LeaseId(lease_id), ttl_s })
     }

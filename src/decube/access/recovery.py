@@ -7,25 +7,22 @@ the restore undoes.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 
 from decube.access.authentication.bearer_tokens.types import TOKENS
-from decube.access.authorization.rules import Rule
-from decube.access.authorization.types import GROUP, ClusterRole, ClusterRoleBinding
 from decube.access.executor_labels import RESERVED_LABELS
+from decube.access.narrowing import RBAC, narrow_policies
 from decube.model.access_state import KEY, decode_state
 from decube.model.recovery import decode_object, key_suffix, rows_with_prefix
 from decube.model.reserved_keys import SIGNING_KEYS_PREFIX
-from decube.objects.kind import ROOT
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from decube.model.recovery import RecoveryPlan, Rollback
 
-RBAC: Final = f"{ROOT}kubernetes/{GROUP}/".encode()
 _TOKENS: Final = TOKENS.root.encode()
 PREFIXES: Final = (KEY, _TOKENS, SIGNING_KEYS_PREFIX, RBAC, RESERVED_LABELS)
 
@@ -41,7 +38,7 @@ def plan_revocations(rollback: Rollback, plan: RecoveryPlan) -> None:
             return
     writes: dict[bytes, bytes | None] = {}
     for key, value in rows_with_prefix(_TOKENS, restored).items():
-        if key not in later:
+        if key not in later or _is_being_deleted(later[key]):
             writes[key] = None
             match decode_object(value):
                 case {"spec": {"user": str(user)}}:
@@ -50,14 +47,23 @@ def plan_revocations(rollback: Rollback, plan: RecoveryPlan) -> None:
                     )
     writes |= dict.fromkeys(rows_with_prefix(SIGNING_KEYS_PREFIX, restored).keys() - later.keys())
     writes |= rows_with_prefix(RESERVED_LABELS, later)  # a reservation only takes access away
-    for key, value in rows_with_prefix(RBAC, restored).items():
-        if (narrowed := _intersect_versions(value, later.get(key))) != value:
-            writes[key] = narrowed
-            kind, name = describe(key)
-            text = "was deleted since" if narrowed is None else "has lost subjects or rules since"
-            plan.report(kind, name, "revoked", text)
+    policies = narrow_policies(rows_with_prefix(RBAC, restored), rows_with_prefix(RBAC, later))
+    for key, narrowed in policies.items():
+        text = (
+            "was deleted since" if narrowed is None else "has lost subjects, rules or labels since"
+        )
+        plan.report(*describe(key), "revoked", text)
+    writes |= policies
     if not rollback.is_complete:
         plan.writes |= writes
+
+
+def _is_being_deleted(value: bytes) -> bool:
+    match decode_object(value):
+        case {"metadata": {"deletionTimestamp": str()}}:
+            return True
+        case _:
+            return False
 
 
 def _plan_staying_on(restored: bytes | None, later: bytes | None, plan: RecoveryPlan) -> None:
@@ -90,40 +96,3 @@ def describe(key: bytes) -> tuple[str, str]:
     """Return the kind and the name of a role or binding, with its namespace."""
     resource, _, name = key_suffix(key, RBAC).partition("/")
     return resource.removesuffix("s"), name
-
-
-def _intersect_versions(value: bytes, later: bytes | None) -> bytes | None:
-    """Intersect a role or binding with its later version. None means that nothing is left."""
-    if later is None or later == value:
-        return later
-    try:
-        restored, newer = _decode_rbac_object(value), _decode_rbac_object(later)
-    except msgspec.DecodeError:
-        return None  # an unreadable version allows nothing
-    if restored.get("roleRef") != newer.get("roleRef"):
-        return None
-    narrowed: dict[str, Any] = dict(restored)
-    if subjects := restored.get("subjects"):
-        remaining = newer.get("subjects") or ()
-        narrowed["subjects"] = [subject for subject in subjects if subject in remaining]
-    if rules := restored.get("rules"):
-        narrowed["rules"] = _intersect_rules(rules, newer.get("rules") or [])
-    return value if narrowed == restored else msgspec.json.encode(narrowed)
-
-
-def _decode_rbac_object(value: bytes) -> dict[str, Any]:
-    """Return a role or binding whose rules and subjects are valid. Raises `DecodeError`."""
-    for kind in (ClusterRole, ClusterRoleBinding):
-        msgspec.json.decode(value, type=kind)
-    return decode_object(value)
-
-
-def _intersect_rules(restored: list[Any], later: list[Any]) -> list[Any]:
-    """Return rules for what both versions allow. One that a later rule covers keeps its JSON."""
-    later_rules = msgspec.convert(later, list[Rule])
-    common: list[Any] = []
-    for entry in restored:
-        rule = msgspec.convert(entry, Rule)
-        parts = dict.fromkeys(filter(None, map(rule.intersection, later_rules)))
-        common += [entry] if rule in parts else parts
-    return common

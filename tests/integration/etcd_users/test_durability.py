@@ -6,7 +6,7 @@ import asyncio
 from typing import TYPE_CHECKING
 
 from tests.support.cli import Cli
-from tests.support.etcd.users import check_users, enable_users, etcdctl
+from tests.support.etcd.users import DENIED, check_users, enable_users, etcdctl
 from tests.support.node import NodeProcess
 from tests.support.replication.replicas import Replicas, wait_until
 
@@ -77,3 +77,45 @@ def test_a_restore_in_place_keeps_users_and_passwords(tmp_path: Path) -> None:
             address, "lease", "timetolive", lease, "--keys", user="root:root"
         )
         check_users(address)
+
+
+def test_a_restore_on_a_new_machine_applies_the_removals_of_the_newest_snapshot(
+    tmp_path: Path,
+) -> None:
+    """Deleted users, changed passwords and revoked permissions were valid again."""
+    (first := tmp_path / "first").mkdir()
+    (second := tmp_path / "second").mkdir()
+    location = str(tmp_path / "snapshots")
+    before = (
+        "user add bob:old",
+        "user add carol:old",
+        "role grant-permission app readwrite c/ --prefix=true",
+    )
+    after = (
+        "user delete bob",
+        "user delete carol",
+        "user add carol:new",
+        "user add mallory:new",
+        "role revoke-permission app c/ --prefix=true",
+        "role grant-permission app read c/open e",
+    )
+    with NodeProcess(first, DECUBE_SNAPSHOT_LOCATION=location) as node:
+        node.ensure_started()
+        enable_users(node.etcd_address)
+        for name, commands in (("before", before), ("after", after)):
+            for command in commands:
+                assert "Error" not in etcdctl(node.etcd_address, *command.split(), user="root:root")
+            created = Cli({"DECUBE_ADDRESS": node.rest_address})("snapshots", "create", name)
+            assert created.returncode == 0, created.stderr
+    with NodeProcess(second) as node:
+        target, address = node.environment["DECUBE_NODE_DATA_DIR"], node.etcd_address
+        done = Cli()("snapshots", "restore", "--from", f"{location}/before", "--data-dir", target)
+        assert "etcd-user/bob: was deleted since" in done.stderr + done.stdout
+        node.ensure_started()
+        check_users(address)
+        assert etcdctl(address, "user", "list", user="root:root") == "alice\ncarol\nroot\n"
+        for password in ("old", "new"):
+            assert "authentication failed" in etcdctl(address, "get", "a", user=f"carol:{password}")
+        assert etcdctl(address, "get", "c/open", user="alice:secret") == ""
+        for command in ("put c/open v", "get c/closed", "get d"):
+            assert DENIED in etcdctl(address, *command.split(), user="alice:secret")

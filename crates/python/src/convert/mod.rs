@@ -21,6 +21,7 @@ macro_rules! field {
 
 mod command;
 mod response;
+mod users;
 pub(crate) mod wire;
 
 use pyo3::prelude::*;
@@ -28,6 +29,7 @@ use pyo3::types::PyTuple;
 
 pub(crate) use self::command::{read_range, read_txn};
 pub(crate) use self::response::{event, key_values, range_result, record_fields, responses};
+pub(crate) use self::users::{RoleFields, UserFields, read_users};
 
 type Value<'py> = Bound<'py, PyAny>;
 

@@ -33,7 +33,8 @@ fn outcome_of(py: Python<'_>, outcome: Outcome) -> PyResult<Bound<'_, PyAny>> {
         Outcome::Txn(result) => txn_result(py, &result, result.revision.0),
         Outcome::Compact { revision }
         | Outcome::LeaseRevoke { revision }
-        | Outcome::Alarm { revision, .. } => revision.0.into_bound_py_any(py),
+        | Outcome::Alarm { revision, .. }
+        | Outcome::Auth { revision } => revision.0.into_bound_py_any(py),
         Outcome::LeaseGrant { id, ttl_s, .. } => (id.0, ttl_s).into_bound_py_any(py),
         Outcome::LeaseKeepAlive { ttl_s, .. } => ttl_s.into_bound_py_any(py),
         Outcome::Put(_) => errors::unexpected("a put").into_bound_py_any(py),
@@ -42,7 +43,6 @@ fn outcome_of(py: Python<'_>, outcome: Outcome) -> PyResult<Bound<'_, PyAny>> {
         | Outcome::Ignored
         | Outcome::RoleChanged
         | Outcome::Reached => errors::unexpected("a change of role").into_bound_py_any(py),
-        Outcome::Auth { .. } => errors::unexpected("a change of users").into_bound_py_any(py),
         Outcome::DeleteRange(_) => errors::unexpected("a delete").into_bound_py_any(py),
     }
 }

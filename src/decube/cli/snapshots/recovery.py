@@ -16,6 +16,7 @@ from decube.access.authentication.bearer_tokens.service import BearerTokens
 from decube.access.authentication.signed_tokens.service import revoke_all_tokens
 from decube.cli.snapshots.output import print_restore_consequences
 from decube.cli.terminal.errors import report
+from decube.daemon.recovery.etcd_users import narrow_etcd_users
 from decube.daemon.recovery.newer_snapshots import NewerSnapshots
 from decube.daemon.recovery.planning import RowCollector, apply_plan, plan_recovery
 from decube.kit.clock import SystemClock
@@ -23,10 +24,11 @@ from decube.kit.errors import Corrupt
 from decube.kit.ids import RandomIds
 from decube.model.recovery import TIMELINE_KEY, Rollback
 from decube.objects.codec import UnreadableRows
+from decube.store.embedded.users import EtcdUsers
 from decube.store.embedded.wal import Write, read_log
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterable, Iterable
+    from collections.abc import AsyncIterable
     from pathlib import Path
 
     from decube.cli.snapshots.directories import RestoreTarget
@@ -35,6 +37,7 @@ if TYPE_CHECKING:
     from decube.model.recovery import RecoveryPlan, Rows
     from decube.parts.snapshots.locations import SnapshotIndex
     from decube.parts.snapshots.manifest import Manifest
+    from decube.store.embedded import EmbeddedStore
     from decube.store.embedded.wal import LogEntry
     from decube.store.protocol import Store
 
@@ -56,21 +59,21 @@ class OfflineRecovery:
         self, dump: AsyncIterable[bytes], revision: int
     ) -> RecoveryPlan:
         """Plan and print the data repairs for a snapshot that is restored into an etcd."""
-        return await self._plan_repairs(
-            await RowCollector(encryption=self._encryption).read_dump(dump), revision
-        )
+        rows = await RowCollector(encryption=self._encryption).read_dump(dump)
+        plan = await self._plan_repairs(rows, revision)
+        print_restore_consequences(msgspec.to_builtins(plan.consequences))
+        return plan
 
     async def recover_directory(self, target: RestoreTarget, revision: int) -> dict[str, Any]:
         """Repair the data of a restored data directory; return fields for the command's output."""
-        from decube.store.embedded.dump import scan_dump
         from decube.store.types import KeyRange, RangeRequest
 
         store = await target.open_store()
         try:
             rows = await RowCollector(encryption=self._encryption).read_store(store)
-            async with store.dump() as dump:
-                users = await scan_dump(dump, lambda _key, _value: None, b"")
-            plan = await self._plan_repairs(rows, revision, users or ())
+            plan = await self._plan_repairs(rows, revision)
+            await self._repair_etcd_users(store, revision, plan)
+            print_restore_consequences(msgspec.to_builtins(plan.consequences))
             has_timeline = (await store.range(RangeRequest(range=KeyRange(TIMELINE_KEY)))).kvs
             if has_timeline or plan.writes != {TIMELINE_KEY: None}:
                 await apply_plan(plan, partial(store.txn, beyond_quota=True))
@@ -79,30 +82,45 @@ class OfflineRecovery:
             await store.close()
         return {**tokens, **restore_consequences_field(plan)}
 
-    async def _plan_repairs(
-        self, rows: Rows, revision: int, etcd_users: Iterable[str] = ()
-    ) -> RecoveryPlan:
+    async def _repair_etcd_users(
+        self, store: EmbeddedStore, revision: int, plan: RecoveryPlan
+    ) -> None:
+        from decube.store.embedded.dump import scan_dump
+
+        async with store.dump() as dump:
+            users = await scan_dump(dump, lambda _key, _value: None, b"") or EtcdUsers()
+        kept, later = users, None
+        if self._source is not None and not self._options.ignore_later:
+            later = await self._newer_snapshots(*self._source).read_etcd_users(
+                self._source[1].id, revision
+            )
+        if later is not None and (kept := narrow_etcd_users(users, later, plan)) != users:
+            await store.replace_users(kept)
+        for name, user in kept.users.items():
+            if user == users.users[name]:
+                plan.report(
+                    "etcd-user", name, "valid", "has the password and roles of the snapshot"
+                )
+
+    def _newer_snapshots(self, index: SnapshotIndex, manifest: Manifest) -> NewerSnapshots:
+        identity_file = self._options.identity_file
+        return NewerSnapshots(index, manifest.cluster_id, identity_file, self._encryption, report)
+
+    async def _plan_repairs(self, rows: Rows, revision: int) -> RecoveryPlan:
         later = (
             None
             if self._options.ignore_later
             else await self._read_newest_known_data(rows, revision)
         )
         rollback = Rollback(restored=rows, later=later, now=SystemClock().now())
-        plan = plan_recovery(rollback, end_tokens=self._options.end_tokens)
-        for user in etcd_users:
-            plan.report("etcd-user", user, "valid", "has the password and roles of the snapshot")
-        print_restore_consequences(msgspec.to_builtins(plan.consequences))
-        return plan
+        return plan_recovery(rollback, end_tokens=self._options.end_tokens)
 
     async def _read_newest_known_data(self, restored: Rows, revision: int) -> Rows | None:
         """Return the newest keys and values known after the restored revision, or None."""
         if self._source is None or not restored:
             return None
         options, (index, manifest) = self._options, self._source
-        newer = NewerSnapshots(
-            index, manifest.cluster_id, options.identity_file, self._encryption, report
-        )
-        newest = await newer.read(restored, revision, manifest.id)
+        newest = await self._newer_snapshots(index, manifest).read(restored, revision, manifest.id)
         if options.log_dir is None:
             return None if newest is None else newest[0].rows
         if newest is None:

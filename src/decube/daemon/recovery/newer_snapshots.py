@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from decube.model.recovery import Rows, Timeline
     from decube.parts.snapshots.locations import SnapshotIndex
     from decube.parts.snapshots.manifest import Manifest
+    from decube.store.embedded.users import EtcdUsers
 
 
 class NewerSnapshots(NamedTuple):
@@ -64,6 +65,23 @@ class NewerSnapshots(NamedTuple):
                 continue
             if not self.timeline or collector.timeline.created_at == self.timeline.created_at:
                 return collector, int(manifest.etcd_revision)
+        return None
+
+    async def read_etcd_users(self, restored_id: str, revision: int) -> EtcdUsers | None:
+        """Return etcd's users in the newest readable snapshot after the restored one, if any.
+
+        Their changes have no revision, so `read` can miss that snapshot.
+        """
+        for manifest in (await self.snapshots.page(limit=sys.maxsize)).manifests:
+            is_newer = manifest.id > restored_id and int(manifest.etcd_revision) >= revision
+            if manifest.cluster_id != self.cluster_id or not is_newer:
+                continue
+            try:
+                opened = open_snapshot(self.snapshots, manifest, self.identity_file, _no_progress)
+                async with opened as snapshot:
+                    return await scan_dump(snapshot.dump, lambda _key, _value: None, b"")
+            except DecubeError as error:
+                self.warn(f"cannot read the users of etcd in {manifest.id}: {error.message}")
         return None
 
     def _predates_timeline(self, manifest: Manifest, revision: int) -> bool:

@@ -9,6 +9,7 @@ from decube import _native
 from decube.kit.errors import Corrupt
 from decube.store.dumps import DumpFilePart
 from decube.store.embedded.errors import translate
+from decube.store.embedded.users import EtcdPermission, EtcdUser, EtcdUsers
 from decube.store.types import CancelledTooLate, Revision
 
 if TYPE_CHECKING:
@@ -127,14 +128,14 @@ async def await_uninterrupted(call: Coroutine[None, None, T]) -> T:
 
 async def scan_dump(
     pieces: AsyncIterable[bytes], on_key: Callable[[bytes, bytes], None], end: bytes
-) -> list[str] | None:
+) -> EtcdUsers | None:
     """Call `on_key` in a worker thread for each key of a dump before `end`, in order.
 
-    Returns the names of etcd's users, or None if the dump has no users and roles. Raises `Corrupt`,
+    Returns etcd's users and roles, or None if the dump has none. Raises `Corrupt`,
     and `Unimplemented` for a newer format.
     """
     decoder = _native.DumpDecoder()
-    users: list[str] | None = None
+    users: EtcdUsers | None = None
 
     def feed(piece: bytes) -> bool:
         nonlocal users
@@ -144,15 +145,23 @@ async def scan_dump(
                     return False
                 on_key(item[1][0], item[1][1])
             elif item[0] in _ETCD_ACCESS:
-                users = users or []
-                if item[0] == "user":
-                    users.append(item[1])
+                users = users or EtcdUsers()
+                _add_users_item(users, item)
         return True
 
     async for piece in pieces:
         if not await asyncio.to_thread(feed, piece):
             break
     return users
+
+
+def _add_users_item(users: EtcdUsers, item: _native._DumpItem) -> None:
+    if item[0] == "auth":
+        users.is_enabled, users.revision = item[1:]
+    elif item[0] == "user":
+        users.users[item[1]] = EtcdUser(*item[1:])
+    elif item[0] == "role":
+        users.roles[item[1]] = [EtcdPermission(*permission) for permission in item[2]]
 
 
 async def strip_users_from_dump(pieces: AsyncIterable[bytes]) -> AsyncGenerator[bytes]:

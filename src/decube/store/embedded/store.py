@@ -41,6 +41,7 @@ if TYPE_CHECKING:
     from decube.store.dumps import DumpPiece
     from decube.store.embedded.options import EmbeddedOptions, EtcdListenerOptions
     from decube.store.embedded.replication import ReplicationOptions
+    from decube.store.embedded.users import EtcdUsers
     from decube.store.protocol import StoreDump, Watch
     from decube.store.types import KeyValue, RangeRequest, Txn, TxnResult, WatchRequest
 
@@ -228,6 +229,11 @@ class EmbeddedStore:
             return await install_dump(self._engine, "restore", pieces)
         except _native.StoreError as error:
             raise translate(error) from None
+
+    async def replace_users(self, users: EtcdUsers) -> None:
+        """Replace the users and roles of the etcd port. Nothing validates them."""
+        settings, roles = (users.is_enabled, users.revision), list(users.roles.items())
+        await self._submit(self._engine.submit_users, settings, list(users.users.values()), roles)
 
     def peer_auth_token(self) -> str | None:
         """Return the token that authenticates this server to its peers while etcd auth is on."""

@@ -17,7 +17,8 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from decube.access.recovery import RBAC, describe
+from decube.access.narrowing import RBAC
+from decube.access.recovery import describe
 from decube.kit.crypto.encryption import Encryption, UnknownSecret, UnreadableValue
 from decube.model.recovery import (
     RecoveryPlan,
@@ -27,6 +28,7 @@ from decube.model.recovery import (
     rows_with_prefix,
 )
 from decube.objects.kind import ROOT
+from decube.parts.orchestrator.identity.namespace_recovery import narrow_namespace
 from decube.parts.orchestrator.identity.revocations import REVOCATIONS, token_revocation_storage_key
 from decube.parts.orchestrator.model.namespaces import SYSTEM_NAMESPACES
 from decube.parts.orchestrator.model.service_accounts import TOKEN_SECRET_TYPE
@@ -45,9 +47,9 @@ _POD_RANGES: Final = f"{ROOT}kubernetes/reserved/pod-ranges/".encode()
 PODS: Final = f"{ROOT}pods/".encode()
 SYSTEM_NAMESPACE: Final = _NAMESPACES + b"kube-system"
 """Exists in each store on which the orchestrator ran. Its uid identifies the cluster."""
-SUMMARIZED: Final = (_NAMESPACES, _NODES, _SECRETS, _ACCOUNTS, PODS)
+SUMMARIZED: Final = (_NODES, _SECRETS, _ACCOUNTS, PODS)
 """The prefixes of the rows that the plan reads only in the reduced form that it compares."""
-PREFIXES: Final = (REVOCATIONS, _POD_RANGES, *SUMMARIZED)
+PREFIXES: Final = (REVOCATIONS, _POD_RANGES, _NAMESPACES, *SUMMARIZED)
 
 
 class _PartialObjectMeta(msgspec.Struct):
@@ -107,9 +109,7 @@ def plan_post_restore_auth_cleanup(rollback: Rollback, plan: RecoveryPlan) -> No
     """Plan revoking the credentials and deleting the orphaned RBAC that an etcd restore revives."""
     restored, later = rollback.restored, rollback.later or {}
     # In another cluster, or an emptied store, an absent object was never revoked.
-    is_related = SYSTEM_NAMESPACE in later and later[SYSTEM_NAMESPACE] == restored.get(
-        SYSTEM_NAMESPACE
-    )
+    is_related = SYSTEM_NAMESPACE in later and _is_same_namespace(SYSTEM_NAMESPACE, restored, later)
     _plan_keeping_token_revocations(rollback, plan)
     for key in rows_with_prefix(_JOIN_TOKENS, restored):
         if not (is_related and rollback.is_complete and key in later):
@@ -119,6 +119,7 @@ def plan_post_restore_auth_cleanup(rollback: Rollback, plan: RecoveryPlan) -> No
     if is_related:
         _plan_deleting_nodes_revived_by_restore(restored, later, plan)
         _plan_revoking_tokens_revived_by_restore(rollback, later, plan)
+        _plan_keeping_namespace_limits(restored, later, plan)
     if rollback.is_complete:
         _plan_orphaned_rbac_removal(restored, later, plan)
         return
@@ -143,6 +144,26 @@ def plan_revoking_all_service_account_tokens(rollback: Rollback, plan: RecoveryP
         for consequence in plan.consequences
         if (consequence.kind, consequence.outcome) != ("secret", "valid")
     ]
+
+
+def _summarize(key: bytes, value: bytes) -> _TokenBoundObjectFingerprint:
+    return _SUMMARIES.decode(fingerprint_token_bound_object(key, value, None))
+
+
+def _is_same_namespace(
+    key: bytes, restored: Mapping[bytes, bytes], later: Mapping[bytes, bytes]
+) -> bool:
+    return key in restored and _summarize(key, restored[key]) == _summarize(key, later[key])
+
+
+def _plan_keeping_namespace_limits(
+    restored: Mapping[bytes, bytes], later: Mapping[bytes, bytes], plan: RecoveryPlan
+) -> None:
+    for key, value in rows_with_prefix(_NAMESPACES, restored).items():
+        if key in later and (narrowed := narrow_namespace(value, later[key])):
+            plan.writes[key] = narrowed
+            message = "keeps its later Pod Security level and limits of its team"
+            plan.report("namespace", key_suffix(key, _NAMESPACES), "revoked", message)
 
 
 def _plan_keeping_token_revocations(rollback: Rollback, plan: RecoveryPlan) -> None:
@@ -207,7 +228,8 @@ def _plan_orphaned_rbac_removal(
         key_suffix(key, _NAMESPACES)
         for key, value in rows_with_prefix(_NAMESPACES, later).items()
         # An unreadable row is not another namespace: the restore repairs it.
-        if key not in restored or (restored[key] != value and _SUMMARIES.decode(value).is_readable)
+        if key not in restored
+        or (not _is_same_namespace(key, restored, later) and _summarize(key, value).is_readable)
     }.difference(SYSTEM_NAMESPACES)
     for key, value in rows_with_prefix(RBAC, later if removed else None).items():
         kind, name = describe(key)

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from datetime import UTC, datetime
 
+import msgspec
 import pytest
 
-from decube.access.recovery import RBAC
+from decube.access.narrowing import RBAC
 from decube.daemon.recovery.planning import RowCollector, plan_recovery
 from decube.model.recovery import RecoveryPlan, Rollback, Rows
 from decube.parts.orchestrator.identity.recovery import SYSTEM_NAMESPACE
@@ -52,3 +53,39 @@ def test_only_a_replaced_namespace_loses_its_bindings(later: bytes, is_deleted: 
     binding = {RBAC + b"rolebindings/shop/editors": stored("binding")}
     plan = plan_of({SHOP: stored("shop"), **binding}, {SHOP: later, **binding})
     assert (binding.keys() <= plan.writes.keys()) == is_deleted
+
+
+ENFORCE, TEAM, HOSTS = (
+    "pod-security.kubernetes.io/enforce",
+    "decube.io/team",
+    "team.decube.io/hosts",
+)
+
+
+def namespace(level: str = "", hosts: str = "") -> bytes:
+    labels = ({ENFORCE: level} if level else {}) | ({TEAM: "true"} if hosts else {})
+    fields = {"labels": labels, "annotations": {HOSTS: hosts} if hosts else {}}
+    metadata = {name: value for name, value in fields.items() if value}
+    return msgspec.json.encode({"metadata": {"uid": "shop", **metadata}})
+
+
+@pytest.mark.parametrize(
+    ("restored", "later", "expected"),
+    [
+        (namespace(), namespace("baseline"), namespace("baseline")),
+        (namespace("baseline"), namespace("restricted"), namespace("restricted")),
+        (namespace("restricted"), namespace(), namespace("restricted")),
+        (namespace(), namespace("baseline", "a.test"), namespace("baseline", "a.test")),
+        (
+            namespace(hosts="a.test,b.test"),
+            namespace(hosts="b.test,c.test"),
+            namespace("", "b.test"),
+        ),
+        (namespace(hosts="a.test"), namespace(), namespace(hosts="a.test")),
+    ],
+)
+def test_a_namespace_keeps_the_stricter_limits(
+    restored: bytes, later: bytes, expected: bytes
+) -> None:
+    """Its bindings stayed while Pod Security went, so its editors became root on the nodes."""
+    assert plan_of({SHOP: restored}, {SHOP: later}).writes.get(SHOP, restored) == expected
