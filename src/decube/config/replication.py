@@ -8,9 +8,10 @@ from decube.config.clusters import runs_etcd_member
 from decube.config.listeners import listener_tls_settings
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Mapping, Sequence
 
     from decube.config.settings import Settings
+    from decube.kit.net.addresses import Address
 
 _KEYS: Final = (
     "node.peer_addresses",
@@ -41,6 +42,29 @@ def ineffective_replication_keys(settings: Settings) -> Mapping[str, str]:
     if runs_etcd_member(settings):
         del reasons["node.peer_addresses"]
     return reasons
+
+
+def unused_peers(settings: Settings) -> tuple[Address, ...]:
+    """Return the other servers that a server with a store of its own, and no role, lists."""
+    node, replication = settings.node, settings.replication
+    if settings.store.backend != "embedded" or replication.role != "none":
+        return ()
+    others = (peer for peer in node.peer_addresses if peer != replication.listen_address)
+    return tuple(peer for peer in others if peer.host != node.id) if replication.enabled else ()
+
+
+def describe_unused_peers(peers: Sequence[Address]) -> tuple[str, str]:
+    """Return the problem and its remedy. The servers cannot merge their data by themselves."""
+    problem = (
+        f"this server shares no data with its peers ({', '.join(map(str, peers))}): it has a store "
+        "of its own, because replication.role is none"
+    )
+    remedy = (
+        "set replication.role to primary on the server whose data you keep and to standby on the "
+        "others (docs/howto/replication.md), or use store.backend cluster "
+        "(docs/howto/three-machines.md); for a single server, remove node.peer_addresses"
+    )
+    return problem, remedy
 
 
 def validate_replication_settings(settings: Settings) -> list[str]:

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final
 
 from decube.config.keys import keys, setting_value
 from decube.config.listeners import configured_addresses, requires_client_certificates
+from decube.config.replication import describe_unused_peers, unused_peers
 from decube.kit.net.addresses import Address, parse_address
 
 if TYPE_CHECKING:
@@ -52,6 +53,9 @@ def collect_config_warnings(
         *_warn_padded_secrets(settings),
         *_warn_missing_snapshot_directory(settings),
     ]
+    if peers := unused_peers(settings):
+        text, hint = describe_unused_peers(peers)
+        warnings.append(ConfigWarning(text, {"hint": hint}))
     if settings.api.rest.enabled and "*" in settings.api.rest.cors_origins:
         text = "every web page that a user on this network opens can call the REST API"
         warnings.append(ConfigWarning(text, {"setting": "api.rest.cors_origins"}))

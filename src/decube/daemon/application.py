@@ -21,8 +21,10 @@ from decube.access.restores import AccessPreserver
 from decube.access.web_sessions import WebSessions
 from decube.client.local_token import ensure_token
 from decube.config.local_files import serves_files_of_peers
+from decube.config.replication import unused_peers
 from decube.daemon.api.part import NodePart
 from decube.daemon.health.server import HealthSocket
+from decube.daemon.health.unused_peers import UnusedPeers
 from decube.daemon.keyring import open_keyring
 from decube.daemon.location_check import LocationCheck
 from decube.daemon.metrics import node_metrics
@@ -335,6 +337,10 @@ def _store_tasks(
         tasks.append(orchestrator.work_on_primary(backend.own, backend.is_standby))
     if orchestrator is not None:
         tasks.append(orchestrator.networks_task(store))
+    if unused_peers(settings):
+        peers = UnusedPeers(settings)
+        node.part_problems.append(peers.problem)
+        tasks.append(Task("unused-peers", peers.run))
     if backend.secrets is not None:
         tasks.append(Task("server-secrets", backend.secrets.watch_state))
         tasks.append(Task("jobs-secret", backend.secrets.watch_jobs))

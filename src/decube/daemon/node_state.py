@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 from decube.config.clusters import runs_etcd_member
 from decube.config.local_files import describe_local_files, has_other_servers
+from decube.config.replication import describe_unused_peers, unused_peers
 from decube.kit.net.addresses import Address
 from decube.kit.net.local_addresses import default_route_host
 from decube.kit.version import product_version
@@ -114,7 +115,8 @@ class NodeState:
         # The enabled parts whose background work only the leader runs, named as in the settings.
         self.optional_parts = tuple(name for name, is_on in parts.items() if is_on)
         local_files = describe_local_files(settings) if has_other_servers(settings) else []
-        self._warnings = tuple(f"{problem}; {remedy}" for problem, remedy in local_files)
+        alone = [describe_unused_peers(peers)] if (peers := unused_peers(settings)) else []
+        self._warnings = tuple(f"{text}; {remedy}" for text, remedy in (*local_files, *alone))
         is_shared = settings.store.backend != "embedded"
         self.leadership: LeadershipSource = NoLeaderYet() if is_shared else SoleLeader(self)
         self.replication: ReplicationSource | None = None

@@ -6,6 +6,8 @@ import json
 import socket
 from typing import TYPE_CHECKING, Any
 
+import pytest
+from tests.support.cli import Cli
 from tests.support.waiting import wait_until
 
 if TYPE_CHECKING:
@@ -43,3 +45,16 @@ def test_a_silent_peer_is_down_after_the_set_number_of_attempts(node: NodeProces
 def reported(node: NodeProcess, event: str) -> list[dict[str, Any]]:
     lines = [line for line in node.log.read_text().splitlines() if f'"{event}' in line]
     return [json.loads(line) for line in lines]
+
+
+@pytest.mark.parametrize("peers", ["127.0.0.11:2380,127.0.0.12:2380", "localhost:2381"])
+def test_peers_without_a_role_are_a_standing_problem(node: NodeProcess, peers: str) -> None:
+    """Servers that listed each other were healthy, and each had a store of its own."""
+    node.environment = {**node.environment, "DECUBE_NODE_PEER_ADDRESSES": peers}
+    node.ensure_started()
+    cli = Cli({"DECUBE_ADDRESS": node.rest_address})
+    health = ("health", "--address", node.rest_address)
+    wait_until(lambda: cli(*health).returncode == 7, "the server is unhealthy")
+    for command in (health, ("status",)):
+        assert "set replication.role to primary" in cli(*command).stdout
+    assert cli(*health, "--exclude", "NOSPACE").returncode == 0, "a restart would not help"
