@@ -142,7 +142,7 @@ _COMMANDS: Final = {
         "certs": ("server.certs", "Create and inspect certificates for TLS."),
         "cluster-secret": (
             "server.cluster_secret",
-            "Show and rotate the one secret that restores and other servers need.",
+            "Save, show and rotate the one secret that restores and other servers need.",
         ),
     },
     "This program": {

@@ -15,6 +15,7 @@ import structlog
 
 from decube.keyring import row as rows
 from decube.keyring.keys import SecretMissing
+from decube.keyring.secret_file import CONFIRM_HINT
 from decube.keyring.service import Keyring, KeyringOptions
 from decube.keyring.sources import SecretSources
 from decube.kit.clock import SystemClock
@@ -48,6 +49,7 @@ async def open_keyring(node: NodeState, backend: Backend, data_directory: Path) 
     keyring = ServerKeyring(node.settings, backend, data_directory)
     await keyring.open()
     node.keyring_problem = keyring.problem
+    node.secret_warning = lambda: keyring.keyring.warning
     if backend.replication is not None:
         backend.replication.promoting = keyring.promoting
     return keyring
@@ -60,7 +62,7 @@ class ServerKeyring:
         self._settings = settings
         self._backend = backend
         self._sources = SecretSources(settings, data_directory)
-        self._problem = ""
+        self._problem = self._warning = ""
         options = KeyringOptions(
             needs_identity=settings.orchestrator.enabled,
             is_shared=settings.store.backend != "embedded",
@@ -144,6 +146,9 @@ class ServerKeyring:
             self._report_keyring_problem(error)
         else:
             self._problem = ""
+        if self.keyring.warning not in ("", self._warning):
+            _log.warning(self.keyring.warning, hint=CONFIRM_HINT)
+        self._warning = self.keyring.warning
         if self.keyring.has_identity_secret_changed:
             raise StartFailure(
                 "the store has got another identity secret than this server started with",
@@ -214,7 +219,7 @@ class ServerKeyring:
         if not (settings.orchestrator.enabled and settings.snapshot.location):
             return
         if (
-            supplied.secrets
+            supplied.listed.lines
             or supplied.keys.kubernetes
             or await rows.read_keyring_row(self._backend.own)
         ):

@@ -131,6 +131,8 @@ class NodeState:
         self.cluster_metrics: ClusterMetrics | None = None
         # Returns why the cluster secret does not match the store, or "".
         self.keyring_problem: Callable[[], str] = str
+        # Returns why the first line of the file with the cluster secret is not used, or "".
+        self.secret_warning: Callable[[], str] = str
         # The files with which the owner's commands reach the etcd port, if the server issues them.
         self.etcd_client_files: tuple[Path, ...] = ()
         # Returns the directories of the other servers, with their job logs and snapshots.

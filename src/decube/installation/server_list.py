@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final, Literal
 import msgspec
 from msgspec.structs import replace
 
+from decube.keyring.secret_file import SecretLines
 from decube.keyring.sources import SECRET_FILE, new_secret, read_secret_lines, write_secrets
 from decube.kit.errors import Conflict, Corrupt, Denied, system_reason
 from decube.kit.files import replace_file, sync_directory
@@ -137,9 +138,9 @@ def prepare_joining_server(directory: Path, request: JoinRequest, response: Join
     write_server_state(directory, joined)
     file = directory / SECRET_FILE
     try:
-        kept = read_secret_lines(file) if file.exists() else ()
+        kept = read_secret_lines(file) if file.exists() else SecretLines()
         write_secrets(
-            file, (*response.cluster_secrets, *kept), owner=_owner_of_new_files(directory)
+            file, kept.after(*response.cluster_secrets), owner=_owner_of_new_files(directory)
         )
     except OSError as error:
         raise Denied(f"cannot write {file}: {system_reason(error)}") from error

@@ -20,6 +20,7 @@ import structlog
 
 from decube.keyring import row as rows
 from decube.keyring.keys import JOBS, KUBERNETES, Keys, SecretMissing
+from decube.keyring.secret_file import CONFIRM_HINT, SecretLines
 from decube.keyring.sources import IDENTITY_FILE, new_secret, write_secrets
 from decube.keyring.unlocking import (
     ErrorHints,
@@ -86,6 +87,7 @@ class Keyring:
         self._file_keys = Keys()
         self._snapshot_keys = Keys()
         self._identity = self._secret = ""
+        self._listed = SecretLines()
         self._stamp: object = None
         self._row_revision = 0
         self._jobs_error = ""
@@ -125,6 +127,15 @@ class Keyring:
     def has_pending_changes(self) -> bool:
         """Whether a file has changed, or a required `apply` has not succeeded yet."""
         return self._stamp != self.sources.files_fingerprint()
+
+    @property
+    def warning(self) -> str:
+        """Why the first line of the file is not the current secret, or ""."""
+        if not self._listed.skipped:
+            return ""
+        return (
+            f"the first line of {self.sources.origin} does not look like a secret, and is skipped"
+        )
 
     async def wait_until_applied(self) -> None:
         """Wait until another task has applied all pending changes. The caller limits the time."""
@@ -189,7 +200,7 @@ class Keyring:
         """Read, plan and write once. Return False if another server wrote in between."""
         is_standby = self.options.is_standby()
         supplied = self.sources.read()
-        if self._secret and not supplied.secrets:  # its file was deleted, and is written again
+        if self._secret and not supplied.listed.lines:  # its file was deleted, and is written again
             supplied = replace(supplied, others=(self._secret, *supplied.others))
         self._jobs_error = supplied.jobs_error
         row = await rows.read_keyring_row(self.own, serializable=is_standby)
@@ -316,15 +327,18 @@ class Keyring:
         A standby creates none: its primary would not have it.
         """
         sources = self.sources
-        if supplied.secrets and (not matching or matching in supplied.secrets):
-            return supplied.secrets[0]
+        sources.record_current_secret(matching, supplied.listed)
+        listed = supplied.listed.confirming(lambda line: line == matching)
+        self._listed = listed if listed.lines else self._listed
+        if listed.lines and (not matching or matching in listed.lines):
+            return next(iter(listed.confirmed), "")
         if not matching and self.options.is_standby() and not sources.names_key_file:
             if needs_jobs:
                 raise Invalid(f"this standby has no cluster secret: {self._hints.supply_secret}")
             return ""
         secret = matching or next(iter(supplied.others), "") or new_secret()
         try:
-            write_secrets(sources.secret_file, (secret, *supplied.secrets))
+            write_secrets(sources.secret_file, self._listed.after(secret))
         except OSError as error:
             reason = system_reason(error)
             _log.error("cannot write the cluster secret", file=sources.origin, error=reason)
@@ -338,6 +352,8 @@ class Keyring:
 
     async def _write_keyring(self, row: KeyValue | None, keys: Keys, secret: str) -> bool:
         """Write the keyring with compare-and-swap; return False on a conflict."""
+        if keys and not secret and self._listed.unconfirmed:
+            raise Invalid(f"no line of {self.sources.origin} looks like a secret: {CONFIRM_HINT}")
         if keys and not secret:
             raise Unavailable(f"cannot write the cluster secret to {self.sources.origin}")
         unchanged = has_revision(rows.KEY, row.mod_revision if row else 0)

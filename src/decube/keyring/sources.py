@@ -2,6 +2,7 @@
 
     cluster.secret, cluster.secret_file   the cluster secret; without both:
     DATA/cluster-secret.key               one secret on each line, the current one first
+    DATA/cluster-secret.id                the id of a current secret that does not look like one
     DATA/kubernetes/secret.key            the identity secret, or `orchestrator.secret_key_file`
     DATA/kubernetes/secret.key.NAME       those of other servers, which only decrypt
     DATA/jobs.key                         the keys of jobs, or `jobs.secret_key_file`
@@ -13,13 +14,14 @@ that share key files also share their cluster secret.
 from __future__ import annotations
 
 import hashlib
-import re
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from decube.keyring.keys import Keys
+from decube.keyring.row import secret_id
+from decube.keyring.secret_file import SecretLines, parse_lines
 from decube.kit.crypto.encryption import SECRET_BYTES_MIN
 from decube.kit.errors import Invalid, system_reason
 from decube.kit.files import PARTIAL, create_file, replace_file, sync_directory
@@ -27,19 +29,18 @@ from decube.kit.ids import RandomIds
 from decube.kit.text import decode
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
-
     from decube.config.sections.cluster import ClusterSettings
     from decube.config.settings import Settings
 
 SECRET_FILE: Final = "cluster-secret.key"  # noqa: S105 - a name
+_ID_FILE: Final = "cluster-secret.id"
 IDENTITY_FILE: Final = "kubernetes/secret.key"
 JOBS_FILE: Final = "jobs.key"
 
 _FILE_BYTES_MAX: Final = 64 << 10
 _HEADER: Final = (
     "# The cluster secret. Keep a copy: restores and other servers of this store need it.\n"
-    "# The first line is the current secret; the others are still accepted."
+    "# The first line is the current secret; the others are still accepted.\n"
 )
 _IDS: Final = RandomIds()
 
@@ -48,17 +49,27 @@ _IDS: Final = RandomIds()
 class SuppliedSecrets:
     """The secrets and keys that the operator supplied.
 
-    `secrets` has the current cluster secret first; `others` are also tried. `literal` has, for an
-    identity secret from a file with a byte-order mark, the key that earlier versions read there.
+    `listed` has the cluster secrets; `others` are also tried. `literal` has, for an identity
+    secret from a file with a byte-order mark, the key that earlier versions read there.
     `identity_error` and `jobs_error` say why a key file is unusable.
     """
 
-    secrets: tuple[str, ...] = ()
+    listed: SecretLines = field(default_factory=SecretLines)
     others: tuple[str, ...] = ()
     keys: Keys = field(default_factory=Keys)
     literal: dict[str, str] = field(default_factory=dict)
     identity_error: str = ""
     jobs_error: str = ""
+
+    @property
+    def secrets(self) -> tuple[str, ...]:
+        """The confirmed cluster secrets, the current one first."""
+        return self.listed.confirmed
+
+    @property
+    def candidates(self) -> tuple[str, ...]:
+        """Everything that may decrypt a keyring."""
+        return (*self.listed.lines, *self.others)
 
 
 class SecretSources:
@@ -88,9 +99,10 @@ class SecretSources:
         """Read all files. Raises `Invalid` for an unusable file with the cluster secret."""
         others: tuple[str, ...] = ()
         if self.is_configured:
-            secrets = configured_secrets(self._cluster)
+            listed = configured_secrets(self._cluster)
         else:
-            secrets = read_secret_lines(self.secret_file) if _file_exists(self.secret_file) else ()
+            exists = _file_exists(self.secret_file)
+            listed = read_secret_lines(self.secret_file) if exists else SecretLines()
             others = (self._cluster.previous_secret,) if self._cluster.previous_secret else ()
         identities: dict[str, str] = {}
         jobs: tuple[str, ...] = ()
@@ -111,7 +123,14 @@ class SecretSources:
             ordered = (*jobs, *identities) if is_jobs_first else (*identities, *jobs)
             others = (*others, *map(derive_cluster_secret, ordered))
         literal = {key: text for key, text in identities.items() if text != key}
-        return SuppliedSecrets(secrets, others, keys, literal, identity_error, jobs_error)
+        listed = confirm_recorded_secret(listed, self.data_directory)
+        return SuppliedSecrets(listed, others, keys, literal, identity_error, jobs_error)
+
+    def record_current_secret(self, secret: str, listed: SecretLines) -> None:
+        """Tell commands, which cannot ask the store, that an unconfirmed line is the secret."""
+        if secret in listed.unconfirmed:
+            with suppress(OSError):
+                replace_file(self.data_directory / _ID_FILE, secret_id(secret).encode())
 
     def create_jobs_file(self) -> None:
         """Create the file that `jobs.secret_key_file` names, if it is missing. Raises `OSError`."""
@@ -128,17 +147,27 @@ class SecretSources:
         return [self._identity_setting, *files] if self._identity_setting else files
 
 
-def configured_secrets(cluster: ClusterSettings) -> tuple[str, ...]:
+def confirm_recorded_secret(listed: SecretLines, data_directory: Path) -> SecretLines:
+    """Confirm the line that the server has found to be its secret."""
+    if listed.unconfirmed:
+        with suppress(OSError):
+            recorded = (data_directory / _ID_FILE).read_bytes()
+            return listed.confirming(lambda line: secret_id(line).encode() == recorded)
+    return listed
+
+
+def configured_secrets(cluster: ClusterSettings) -> SecretLines:
     """Return the secrets of the settings, the current one first. Raises `Invalid`."""
-    secrets: tuple[str, ...] = (cluster.secret,)
+    listed = SecretLines((cluster.secret,) if cluster.secret else ())
     if file := _optional_path(cluster.secret_file):
         try:
-            secrets = read_secret_lines(file)
+            listed = read_secret_lines(file)
         except Invalid as error:
             raise Invalid(
                 f"cluster.secret_file: {error.message}", field="cluster.secret_file"
             ) from error
-    return tuple(secret for secret in (*secrets, cluster.previous_secret) if secret)
+    previous = cluster.previous_secret
+    return listed.followed_by(SecretLines((previous,))) if previous else listed
 
 
 def new_secret() -> str:
@@ -153,37 +182,35 @@ def derive_cluster_secret(key: str) -> str:
 
 
 def write_secrets(
-    file: Path, secrets: Sequence[str], *, mode: int = 0o600, owner: tuple[int, int] | None = None
+    file: Path, listed: SecretLines, *, mode: int = 0o600, owner: tuple[int, int] | None = None
 ) -> None:
     """Replace a file with cluster secrets, durably. Raises `OSError`."""
-    lines = (re.sub("^#", r"\\#", secret) for secret in dict.fromkeys(secrets))
-    replace_file(file, "\n".join((_HEADER, *lines, "")).encode(), mode=mode, owner=owner)
+    replace_file(file, (_HEADER + listed.format()).encode(), mode=mode, owner=owner)
     sync_directory(file.parent)
 
 
-def read_secret_lines(file: Path) -> tuple[str, ...]:
+def read_secret_lines(file: Path, *, confirms_only_line: bool = True) -> SecretLines:
     """Read a file with one secret per line. Raises `Invalid`."""
-    return parse_secret_lines(read_file(file), file)
+    return parse_secret_lines(read_file(file), file, confirms_only_line=confirms_only_line)
 
 
-def parse_secret_lines(content: bytes, file: Path) -> tuple[str, ...]:
+def parse_secret_lines(
+    content: bytes, file: Path, *, confirms_only_line: bool = True
+) -> SecretLines:
     """Return the lines that are neither empty nor comments. Raises `Invalid` without any."""
     text = _decode_file_content(content, file)
-    if len(words := text.split()) == 1:
-        return (words[0],)  # a generated password can start with #
-    lines = (line.strip() for line in text.splitlines())
-    secrets = tuple(line for line in lines if line and not line.startswith("#"))
-    if not secrets:
+    listed = parse_lines(text, confirms_only_line=confirms_only_line)
+    if not listed.lines:
         raise Invalid(f"{file} has no secret: write it on the first line")
-    return tuple(re.sub(r"^\\#", "#", secret) for secret in secrets)
+    return listed
 
 
 def read_jobs_keys(file: Path) -> tuple[str, ...]:
-    """Read the encryption keys of job secrets from a file. Raises `Invalid`."""
-    keys = read_secret_lines(file)
-    if any(len(key.encode()) < SECRET_BYTES_MIN for key in keys):
+    """Read the encryption keys of job secrets, the confirmed ones first. Raises `Invalid`."""
+    listed = read_secret_lines(file)
+    if any(len(key.encode()) < SECRET_BYTES_MIN for key in listed.lines):
         raise Invalid(f"each key in {file} needs at least {SECRET_BYTES_MIN} random characters")
-    return keys
+    return listed.after(*listed.confirmed).lines
 
 
 def read_identity_secret(file: Path) -> tuple[str, str]:

@@ -53,10 +53,10 @@ class UnlockedKeys(NamedTuple):
 
 def find_secret(secret_id: str, supplied: SuppliedSecrets, hints: ErrorHints) -> str:
     """Return the supplied secret with an id. Raises `SecretMissing`."""
-    for secret in (*supplied.secrets, *supplied.others):
+    for secret in supplied.candidates:
         if rows.secret_id(secret) == secret_id:
             return secret
-    known = ", ".join(map(rows.secret_id, supplied.secrets))
+    known = ", ".join(map(rows.secret_id, supplied.secrets or supplied.listed.lines))
     instead = f"not {known}" if known else "and none was supplied"
     raise SecretMissing(
         f"{hints.subject} needs the cluster secret with the id {secret_id}, {instead}",

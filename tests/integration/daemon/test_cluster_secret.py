@@ -6,6 +6,7 @@ import asyncio
 import json
 import pwd
 import shutil
+import subprocess
 import tempfile
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -15,8 +16,10 @@ from tests.support.cli import Cli, InnerCli
 from tests.support.orchestrator.server import Orchestrator
 from tests.support.replication.replicas import Replicas
 from tests.support.waiting import WAIT_S_MAX, wait_until
+from tools.servers import DECUBE
 
 from decube.keyring import row as rows
+from decube.keyring.secret_file import SecretLines
 from decube.keyring.sources import IDENTITY_FILE, SECRET_FILE, read_secret_lines, write_secrets
 from decube.kit.exit_codes import ExitCode
 from decube.store.embedded import EmbeddedOptions, EmbeddedStore
@@ -73,7 +76,7 @@ def set_job_secret(server: NodeProcess) -> None:
 
 
 def secret_id(server: NodeProcess) -> str:
-    return rows.secret_id(read_secret_lines(server.directory / "data" / SECRET_FILE)[0])
+    return rows.secret_id(read_secret_lines(server.directory / "data" / SECRET_FILE).confirmed[0])
 
 
 @pytest.fixture(scope="module")
@@ -113,19 +116,51 @@ def test_a_named_file_is_the_only_one_that_counts(lost: Orchestrator, tmp_path: 
     (tmp_path / "wrong").write_text("x" * 40)
     with server_in(tmp_path) as new:
         restore(new, tmp_path / "old", "--secret-file", str(tmp_path / "wrong"), code=DENIED)
-        assert "later snapshots" not in restore(new, tmp_path / "old")
+        assert "rotation" not in restore(new, tmp_path / "old")
 
 
-def test_a_restore_warns_if_another_secret_becomes_current(
-    lost: Orchestrator, tmp_path: Path
+@pytest.mark.parametrize("form", ["Production\n{}", "Production\nPassword: {}", "name,{}"])
+def test_a_restore_keeps_the_secret_of_its_snapshot(
+    lost: Orchestrator, tmp_path: Path, form: str
 ) -> None:
     """A title above the saved secret silently became the secret of all later snapshots."""
     saved = tmp_path / "saved"
-    saved.write_text("Production\n" + run(lost, "cluster-secret", "show"))
+    saved.write_text(form.format(run(lost, "cluster-secret", "show")))
     with server_in(tmp_path) as new:
-        output = restore(new, lost.directory / "backups", "--secret-file", str(saved))
-        assert f"later snapshots will need the secret {secret_id(new)}" in output
-        assert f"delete its line from {tmp_path / 'data' / SECRET_FILE}" in output
+        assert "rotation" not in restore(
+            new, lost.directory / "backups", "--secret-file", str(saved)
+        )
+        assert secret_id(new) == secret_id(lost)
+
+
+def test_the_saved_copy_opens_the_snapshots_of_all_secrets(tmp_path: Path) -> None:
+    """After a rotation, `show > FILE` overwrote the secret that older snapshots need."""
+    backups, saved, shown = tmp_path / "backups", tmp_path / "saved", tmp_path / "shown"
+    with server_in(tmp_path / "old", DECUBE_SNAPSHOT_LOCATION=str(backups)) as old:
+        old.ensure_started()
+        run(old, "snapshots", "create", "before")
+        run(old, "cluster-secret", "save", str(saved))
+        first = secret_id(old)
+        run(old, "cluster-secret", "rotate")
+        run(old, "snapshots", "create", "after")
+        with shown.open("w") as output:
+            command = [DECUBE, "cluster-secret", "show", "--data-dir", old.directory / "data"]
+            subprocess.run(command, stdout=output, check=True, timeout=WAIT_S_MAX)
+        # As after the last round of a rotation in the settings.
+        file = old.directory / "data" / SECRET_FILE
+        write_secrets(file, SecretLines(read_secret_lines(file).confirmed[:1]))
+        run(old, "cluster-secret", "save", str(saved))
+    assert saved.stat().st_mode & 0o777 == 0o600
+    assert read_secret_lines(saved) == read_secret_lines(shown)
+    for name, secret in (("before", first), ("after", secret_id(old))):
+        with server_in(tmp_path / name) as new:
+            said = restore(new, backups / name, "--secret-file", str(saved))
+            assert secret_id(new) == secret
+            assert ("undoes the rotation" in said) == (name == "before")
+    write_secrets(saved, SecretLines(read_secret_lines(saved).confirmed[1:]))
+    with server_in(tmp_path / "unaware") as new:
+        said = restore(new, backups / "before", "--secret-file", str(saved))
+        assert f"undoes the rotation to the cluster secret {secret_id(old)}" in said
 
 
 def test_a_server_starts_only_with_the_secret_of_its_store(
@@ -273,9 +308,9 @@ def test_root_rotates_a_file_whose_owner_or_group_differs_from_its_directory(use
     entry = pwd.getpwnam(user)
     with tempfile.TemporaryDirectory(dir="/tmp") as data:  # Only root can enter `tmp_path`.
         file = Path(data, SECRET_FILE)
-        write_secrets(file, [IDENTITY], owner=(entry.pw_uid, entry.pw_gid))
+        write_secrets(file, SecretLines((IDENTITY,)), owner=(entry.pw_uid, entry.pw_gid))
         shutil.chown(data, "nobody", 0)
         done = Cli({})("cluster-secret", "rotate", "--data-dir", data)
         assert done.returncode == 0, done.stderr
-        assert read_secret_lines(file)[1:] == (IDENTITY,)
+        assert read_secret_lines(file).confirmed[1:] == (IDENTITY,)
         assert (file.stat().st_uid, file.stat().st_gid) == (entry.pw_uid, entry.pw_gid)

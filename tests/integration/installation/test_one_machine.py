@@ -39,7 +39,7 @@ def test_an_installation_from_its_first_command_to_its_purge(lab: Lab, release: 
     banner = machine.run(f"umask 077; {source}/bin/decube install")
     assert f"https://{machine.address}:8080" in banner
     assert f"decube join {machine.address}:6443 --token " in banner
-    assert "decube cluster-secret show" in banner
+    assert "decube cluster-secret save" in banner
     secret = banner.partition("--token ")[2].split(".")[1]
     assert machine.attempt(f"grep -r -e {secret} /etc").returncode == 1
 

@@ -10,6 +10,8 @@ import pytest
 from tests.support.manual.guide import Guide
 from tests.support.manual.pages import ROOT
 
+from decube.keyring.sources import read_secret_lines
+
 if TYPE_CHECKING:
     from pathlib import Path
 
@@ -57,7 +59,7 @@ def back_up_to_a_bucket(guide: Guide, machine: Machine) -> None:
     (machine.home / "config.yaml").write_text(guide.text("snapshot:\n  location"))
     terminal.run("decube up --config config.yaml --orchestrator")
     terminal.run("decube kv put greeting hello")
-    guide.run("(umask 077", terminal)
+    guide.run("decube cluster-secret save", terminal)
     guide.run("decube snapshots create", terminal)
     terminal.run("decube kv put greeting changed")
     (restore,) = guide.commands("decube snapshots restore before-upgrade")
@@ -100,10 +102,10 @@ def test_cluster_secret(tmp_path: Path) -> None:
         terminal = machine.terminal
         terminal.run("export DECUBE_SNAPSHOT_LOCATION=/srv/backups")
         terminal.run("decube up --orchestrator")
-        guide.run("(umask 077", terminal)
+        guide.run("decube cluster-secret save", terminal)
+        before = read_secret_lines(machine.home / "cluster-secret.key").lines
         guide.run("decube cluster-secret rotate", terminal)
-        saved = (machine.home / "cluster-secret.key").read_text()
-        assert terminal.run("decube cluster-secret show | head -1") not in saved
+        assert read_secret_lines(machine.home / "cluster-secret.key").lines[1:] == before
         terminal.run("decube snapshots create")
         terminal.stop()
 

@@ -13,6 +13,7 @@ from tests.support.store.backends import embedded
 
 from decube.keyring import row as rows
 from decube.keyring.keys import JOBS, KUBERNETES, SecretMissing, key_id
+from decube.keyring.secret_file import SecretLines
 from decube.keyring.service import KEPT_FILE, Keyring, KeyringOptions
 from decube.keyring.snapshots import SnapshotKeys
 from decube.keyring.sources import IDENTITY_FILE, JOBS_FILE, SECRET_FILE, write_secrets
@@ -195,7 +196,7 @@ async def test_a_secret_that_starts_like_a_comment_can_be_saved(
     keys = (await started(store, tmp_path, secret=generated)).stored
     write(tmp_path / SECRET_FILE, f"{generated}\n")
     assert (await started(store, tmp_path)).stored == keys
-    write_secrets(tmp_path / SECRET_FILE, [NEW, generated])
+    write_secrets(tmp_path / SECRET_FILE, SecretLines((NEW, generated)))
     assert (await started(store, tmp_path)).stored == keys
 
 
@@ -203,9 +204,9 @@ async def test_a_snapshot_continues_as_soon_as_a_rotation_is_applied(
     store: Store, tmp_path: Path
 ) -> None:
     """It polled the secret files instead."""
-    write_secrets(tmp_path / SECRET_FILE, (A,))
+    write_secrets(tmp_path / SECRET_FILE, SecretLines((A,)))
     keyring = await started(store, tmp_path)
-    write_secrets(tmp_path / SECRET_FILE, (B, A))
+    write_secrets(tmp_path / SECRET_FILE, SecretLines((B, A)))
     waiting = asyncio.create_task(SnapshotKeys(keyring).wait_for_rotation())
     await asyncio.sleep(0)
     assert not waiting.done()
@@ -318,3 +319,54 @@ async def test_a_backup_restored_into_a_new_cluster_keeps_its_identity(
         server.own = restored
         await server.refresh()
         assert (await started(restored, tmp_path, SHARED, secret=NEW)).identity() == lost.identity()
+
+
+async def secret_id_of(store: Store) -> str:
+    return rows.decode(await stored_row(store)).secret_id
+
+
+@pytest.mark.parametrize("is_new", [True, False])
+async def test_a_title_never_becomes_the_secret(store: Store, tmp_path: Path, is_new: bool) -> None:  # noqa: FBT001
+    """The first line was current, whatever it said."""
+    if not is_new:
+        await started(store, tmp_path, secret=A)
+    write(tmp_path / SECRET_FILE, f"DeCube production\n{A}\n")
+    keyring = await started(store, tmp_path)
+    assert await secret_id_of(store) == rows.secret_id(A)
+    assert "first line" in keyring.warning
+
+
+async def test_a_passphrase_stays_current_and_needs_a_marker_to_become_so(
+    store: Store, tmp_path: Path
+) -> None:
+    await started(store, tmp_path, secret=OLD)
+    write(tmp_path / SECRET_FILE, f"My notes\n{OLD}\n{A}\n")
+    keyring = await started(store, tmp_path)
+    assert await secret_id_of(store) == rows.secret_id(OLD)
+    assert keyring.sources.read().secrets == (OLD, A), "commands know it without the store"
+    write(tmp_path / SECRET_FILE, f"# secret\nanother phrase\n{OLD}\n")
+    await keyring.refresh()
+    assert await secret_id_of(store) == rows.secret_id("another phrase")
+    assert not keyring.warning
+
+
+async def test_a_file_without_a_clear_secret_encrypts_nothing(store: Store, tmp_path: Path) -> None:
+    write(tmp_path / SECRET_FILE, "Production\nhunter2\n")
+    await started(store, tmp_path, KeyringOptions())
+    with pytest.raises(Invalid, match=r"no line of .* looks like a secret"):
+        await started(store, tmp_path)
+
+
+async def test_a_title_does_not_encrypt_the_secrets_of_jobs(store: Store, tmp_path: Path) -> None:
+    write(tmp_path / JOBS_FILE, f"The keys of jobs of our production cluster\n{A}\n")
+    assert (await started(store, tmp_path)).stored.jobs[0] == A
+
+
+async def test_a_deleted_file_is_written_again_with_the_earlier_secrets(
+    store: Store, tmp_path: Path
+) -> None:
+    write_secrets(tmp_path / SECRET_FILE, SecretLines((B, A)))
+    keyring = await started(store, tmp_path)
+    (tmp_path / SECRET_FILE).unlink()
+    await keyring.refresh()
+    assert keyring.sources.read().secrets == (B, A)

@@ -66,7 +66,7 @@ def format_summary(result: Mapping[str, Any]) -> str:
         lines += [
             "",
             "Save the cluster secret on another machine. A snapshot cannot be restored without it:",
-            "  decube cluster-secret show",
+            "  decube cluster-secret save cluster-secret.key",
         ]
         if not result["snapshot_location"]:
             lines.append("Snapshots stay on this disk until you set snapshot.location.")

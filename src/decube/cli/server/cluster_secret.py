@@ -1,12 +1,13 @@
-"""`decube cluster-secret`: shows and rotates the cluster secret in the files of a server."""
+"""`decube cluster-secret`: saves, shows and rotates the cluster secret in the files of a server."""
 
 import os
 import pwd
 import stat
+import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, Final
 
 from decube.cli.options import ConfigFile, ObjectOutput
 from decube.cli.parsing.declarations import App, Parameter
@@ -17,41 +18,106 @@ from decube.kit.errors import Denied, Invalid, NotFound, system_reason
 
 if TYPE_CHECKING:
     from decube.config.settings import Settings
+    from decube.keyring.secret_file import SecretLines
     from decube.keyring.sources import SecretSources
 
 app = App(
     name="cluster-secret",
-    help="Show and rotate the one secret that restores and other servers need.",
+    help="Save, show and rotate the one secret that restores and other servers need.",
 )
 
+_SAVE_HINT: Final = "`decube cluster-secret save FILE` adds it to the copy that you keep"
 DataDir = Annotated[
     Path | None, Parameter(help="The server's data directory. Default: that of `decube up`.")
 ]
 
 
 @app.command
+def save(
+    file: Annotated[Path, Parameter(help="The copy to create, or to add to.")],
+    /,
+    *,
+    config: ConfigFile = None,
+    data_dir: DataDir = None,
+    output: ObjectOutput = "table",
+) -> None:
+    """Save the cluster secret, and the earlier ones that older snapshots need.
+
+    Run it on the server's machine, as the server's user or root, and again after
+    each rotation. Secrets that FILE already has stay in it. Only you can read it.
+    Then keep it on another machine.
+
+    For example:
+
+        decube cluster-secret save cluster-secret.key
+        sudo decube cluster-secret save /media/usb/cluster-secret.key
+    """
+    from decube.keyring.row import secret_id
+    from decube.keyring.sources import read_secret_lines, write_secrets
+
+    listed = _read_cluster_secrets(_secret_sources(load_settings(config, data_dir)))
+    try:
+        file, owner = file.expanduser(), _user_of_sudo()
+        if os.path.lexists(file):
+            if not stat.S_ISREG((status := file.lstat()).st_mode):
+                raise Invalid(
+                    f"{file} is not a regular file",
+                    hint="`decube cluster-secret show --all` prints the secrets",
+                )
+            owner = (status.st_uid, status.st_gid) if os.geteuid() == 0 else None
+            if status.st_size:
+                if not (kept := read_secret_lines(file)).confirmed:
+                    raise Invalid(f"{file} exists and has no secret", hint="choose another file")
+                listed = listed.followed_by(kept)
+        write_secrets(file, listed, owner=owner)
+    except OSError as error:
+        raise Denied(f"cannot write {file}: {system_reason(error)}") from error
+    ids = list(map(secret_id, listed.confirmed))
+    if output == "table":
+        print_line(f"saved to {file}: the secrets {', '.join(ids)}")
+    else:
+        print_object({"file": str(file), "ids": ids}, output)
+
+
+@app.command
 def show(
-    *, config: ConfigFile = None, data_dir: DataDir = None, output: ObjectOutput = "table"
+    *,
+    all_secrets: Annotated[
+        bool, Parameter(name="--all", negative=(), help="Also print the earlier secrets.")
+    ] = False,
+    config: ConfigFile = None,
+    data_dir: DataDir = None,
+    output: ObjectOutput = "table",
 ) -> None:
     """Print the cluster secret. Run it on the server's machine, as the server's user.
 
     It reads the same settings and files as `decube up`; the server need not run.
-    -o json adds the secret's id, by which snapshots and errors name it.
+    Output into a file implies --all, because older snapshots need the earlier
+    secrets. -o json adds the ids by which snapshots and errors name them.
 
     For example:
 
-        (umask 077; decube cluster-secret show > cluster-secret.key)
+        decube cluster-secret show --all | pass insert --multiline decube
         decube cluster-secret show --config /etc/decube/config.yaml -o json
     """
     from decube.keyring.row import secret_id
 
     sources = _secret_sources(load_settings(config, data_dir))
-    secret, *previous = _read_cluster_secrets(sources)
-    if output == "table":
+    listed = _read_cluster_secrets(sources)
+    secret, *previous = listed.confirmed
+    if output != "table":
+        ids = {"id": secret_id(secret), "previous_ids": list(map(secret_id, previous))}
+        earlier = {"previous_secrets": previous} if all_secrets else {}
+        print_object({"secret": secret, **earlier, **ids, "source": sources.origin}, output)
+    elif len(listed.lines) > 1 and (all_secrets or _prints_to_file()):
+        print_line(listed.format().rstrip("\n"))
+    else:
         print_line(secret)
-        return
-    ids = {"id": secret_id(secret), "previous_ids": list(map(secret_id, previous))}
-    print_object({"secret": secret, **ids, "source": sources.origin}, output)
+        if previous:
+            report(
+                "snapshots from before a rotation need an earlier secret",
+                "--all prints them too, and `decube cluster-secret save FILE` saves them",
+            )
 
 
 @app.command
@@ -61,9 +127,9 @@ def rotate(
     """Put a new cluster secret at the top of the server's secret file.
 
     The server encrypts its keys with it within seconds, or at its next start. Then
-    copy the file to the store's other servers, and to where you keep it. Servers
-    that joined with `decube join` get it by themselves. The old secrets stay in
-    the file, because older snapshots need them.
+    copy the file to the store's other servers, and save it again. Servers that
+    joined with `decube join` get it by themselves. The old secrets stay in the
+    file, because older snapshots need them.
 
     For example:
 
@@ -97,9 +163,23 @@ def rotate(
         return
     print_line(f"cluster secret rotated: its id is {secret_id(secret)}")
     if settings.store.backend == "auto" or (file.parent / SERVER_STATE_FILE).exists():
-        report(f"the other servers get it by themselves; copy {file} to where you keep it")
+        report("the other servers get it by themselves", _SAVE_HINT)
         return
-    report(f"copy {file} to the other servers of the store, and to where you keep it")
+    report(f"copy {file} to the other servers of the store", _SAVE_HINT)
+
+
+def _prints_to_file() -> bool:
+    try:
+        return stat.S_ISREG(os.fstat(sys.stdout.fileno()).st_mode)
+    except OSError:
+        return False
+
+
+def _user_of_sudo() -> tuple[int, int] | None:
+    """Return the user and group that ran `sudo`, who must be able to take the copy away."""
+    user, group = os.environ.get("SUDO_UID", ""), os.environ.get("SUDO_GID", "")
+    is_sudo = os.geteuid() == 0 and user.isdecimal() and group.isdecimal()
+    return (int(user), int(group)) if is_sudo else None
 
 
 def _is_private_file_of_root(status: os.stat_result) -> bool:
@@ -111,7 +191,7 @@ def _prepend_secret(file: Path, status: os.stat_result, secret: str) -> None:
     from decube.keyring.sources import read_secret_lines, write_secrets
 
     mode, owner = status.st_mode & 0o777, (status.st_uid, status.st_gid)
-    write_secrets(file, (secret, *read_secret_lines(file)), mode=mode, owner=owner)
+    write_secrets(file, read_secret_lines(file).after(secret), mode=mode, owner=owner)
 
 
 @contextmanager
@@ -144,13 +224,17 @@ def _secret_sources(settings: "Settings") -> "SecretSources":
     return SecretSources(settings, choose_path(settings.node.data_dir, os.environ))
 
 
-def _read_cluster_secrets(sources: "SecretSources") -> tuple[str, ...]:
-    """Return the secrets, the current one first. Raises `NotFound` without one."""
-    secrets = sources.read().secrets
-    if not secrets:
+def _read_cluster_secrets(sources: "SecretSources") -> "SecretLines":
+    """Return the secrets. Raises `NotFound` without one, and `Invalid` for an unclear file."""
+    from decube.keyring.secret_file import CONFIRM_HINT
+
+    listed = sources.read().listed
+    if listed.lines and not listed.confirmed:
+        raise Invalid(f"no line of {sources.origin} looks like a secret", hint=CONFIRM_HINT)
+    if not listed.lines:
         raise NotFound(
             f"there is no cluster secret in {sources.origin}, or this user cannot see it",
             hint="run this as the server's user, with its --config or --data-dir; a standby gets "
             "the secret from its primary",
         )
-    return secrets
+    return listed

@@ -69,7 +69,7 @@ def create(
     if created.get("secret_id") and output == "table":
         report(
             f"a restore on a new machine also needs the cluster secret ({created['secret_id']})",
-            "`decube cluster-secret show` prints it on the server; keep it separately",
+            "`decube cluster-secret save FILE` saves it on the server; keep it separately",
         )
 
 

@@ -150,11 +150,20 @@ async def restore_to_data_directory(
                             _explain_replay_error, error, replay
                         ) from error
                     continue
-                lost = await secret.finish_directory_restore(manifest, target)
+                newest = await _newer_snapshot(index, restored.restored_revision)
+                lost = await secret.finish_directory_restore(manifest, target, newest)
                 recovery = OfflineRecovery(options, (index, manifest), secret.encryption)
                 tokens = await recovery.recover_directory(target, restored.restored_revision)
                 return _restore_result_fields(manifest, target.directory, restored) | lost | tokens
     raise NotFound("there is no snapshot to restore")
+
+
+async def _newer_snapshot(index: SnapshotIndex, revision: int) -> Manifest | None:
+    """Return the newest snapshot if it is from after a revision. It only serves a message."""
+    with contextlib.suppress(DecubeError):
+        newest = (await index.newest()).manifest
+        return newest if newest and int(newest.etcd_revision) > revision else None
+    return None
 
 
 async def _restore_store(

@@ -8,7 +8,9 @@ gets the secret or the key files that its data needs, so that a server starts on
 from __future__ import annotations
 
 import os
+import re
 from contextlib import suppress
+from functools import reduce
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
@@ -17,6 +19,7 @@ from decube.config.load import load
 from decube.keyring import row as rows
 from decube.keyring import sources
 from decube.keyring.keys import JOBS, KUBERNETES, Keys, SecretMissing, key_id
+from decube.keyring.secret_file import SecretLines
 from decube.keyring.unlocking import (
     ErrorHints,
     UnlockedKeys,
@@ -45,6 +48,10 @@ if TYPE_CHECKING:
     from decube.store.protocol import Store
 
 _KEY_FILES: Final = (sources.SECRET_FILE, sources.IDENTITY_FILE, sources.JOBS_FILE)
+_EMBEDDED_SECRET: Final = re.compile(
+    rf"[0-9A-Za-z+/_-]{{{SECRET_BYTES_MIN},}}={{0,2}}(?![0-9A-Za-z])"
+)
+"""A generated secret within a line, such as after `Password:` or in a row of a CSV export."""
 
 
 class RestoreSecret:
@@ -87,37 +94,38 @@ class RestoreSecret:
         )
 
     async def finish_directory_restore(
-        self, manifest: Manifest | None, target: RestoreTarget
+        self, manifest: Manifest | None, target: RestoreTarget, newest: Manifest | None = None
     ) -> dict[str, Any]:
-        """Check that a restored data directory can be decrypted, and write its secret files."""
+        """Check that a restored data directory can be decrypted, and write its secret files.
+
+        The secret of the data stays the current one. `newest` is a snapshot with later data.
+        """
         directory, store = target.directory, await target.open_store()
         try:
             unlocked, result = await self._unlock_restored_store(store, _error_hints(manifest))
         finally:
             await store.close()
         self.encryption = Encryption(unlocked.keys.kubernetes, KUBERNETES)
-        file, secrets = directory / sources.SECRET_FILE, self._secrets_to_write(unlocked.secret)
-        if unlocked.secret and unlocked.secret != secrets[0]:
-            report(
-                f"later snapshots will need the secret {rows.secret_id(secrets[0])}, because it is "
-                "listed before that of this snapshot",
-                "that is right after a rotation; if it is a title and not a secret, delete its "
-                f"line from {file} before the first start",
-            )
+        file, listed = directory / sources.SECRET_FILE, self._group_of(unlocked.secret)
+        if unlocked.secret:
+            result |= _report_undone_rotation(unlocked, listed, newest)
+            listed = listed.after(unlocked.secret)
         try:
             if unlocked.secret or self._lost_ids:
-                sources.write_secrets(file, secrets)
+                sources.write_secrets(file, listed)
             if not unlocked.secret:
                 _write_key_files(directory, unlocked.keys)
         except OSError as error:
             raise Unavailable(f"cannot write to {directory}: {system_reason(error)}") from error
         return result
 
-    def _secrets_to_write(self, secret: str) -> tuple[str, ...]:
-        """Return the cluster secrets for a new data directory, the newest first."""
+    def _group_of(self, secret: str) -> SecretLines:
+        """Return the secrets that were supplied together with one, for a new data directory."""
         if not secret:
-            return self._groups[0] or (sources.new_secret(),)
-        return next((group for group in self._groups if secret in group), (secret,))
+            configured = self._groups[0]
+            return configured if configured.confirmed else SecretLines((sources.new_secret(),))
+        groups = (group for group in self._groups if secret in group.lines)
+        return next(groups, SecretLines((secret,)))
 
     async def _unlock_restored_store(
         self, store: Store, hints: ErrorHints
@@ -170,15 +178,37 @@ class RestoreSecret:
                 key, identities[key] = sources.parse_identity_secret(content, file)
                 if file.name.startswith(Path(sources.IDENTITY_FILE).name):
                     self._identities.append(key)
-        lines = tuple(line for group in self._groups for line in group)
+        lines = tuple(line for group in self._groups for line in group.lines)
         keys = Keys(
             tuple(identities), tuple(key for key in lines if len(key.encode()) >= SECRET_BYTES_MIN)
         )
         derived = tuple(map(sources.derive_cluster_secret, (*keys.kubernetes, *keys.jobs)))
-        return sources.SuppliedSecrets(lines, derived, keys, identities)
+        embedded = (found for line in lines for found in _EMBEDDED_SECRET.findall(line))
+        listed = reduce(SecretLines.followed_by, self._groups)
+        return sources.SuppliedSecrets(listed, (*derived, *embedded), keys, identities)
 
 
-def _read_secrets_from_environment() -> tuple[str, ...]:
+def _report_undone_rotation(
+    unlocked: UnlockedKeys, listed: SecretLines, newest: Manifest | None
+) -> dict[str, str]:
+    """Say if a later secret is known: that of the newest snapshot, or one listed before this."""
+    own = rows.secret_id(unlocked.secret)
+    later = rows.secret_id(next(iter(listed.confirming(unlocked.secret.__eq__).confirmed)))
+    ids = newest.keyring if newest else None
+    if later == own and ids and set(ids.key_ids) & set(unlocked.keys.ids()):
+        later = ids.secret_id
+    if later == own:
+        return {}
+    report(
+        f"this undoes the rotation to the cluster secret {later}: the restored store has the "
+        f"secret of its snapshot, {own}",
+        "`decube cluster-secret rotate` replaces it again; a server with cluster.secret or "
+        "cluster.secret_file changes to that one when it starts",
+    )
+    return {"undone_rotation": later}
+
+
+def _read_secrets_from_environment() -> SecretLines:
     """Return the secrets that a server would take from this environment."""
     names = (
         "DECUBE_CLUSTER_SECRET",

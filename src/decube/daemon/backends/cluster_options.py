@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 
@@ -11,8 +12,10 @@ from decube.config.cluster_paths import (
 )
 from decube.config.clusters import gossip_address, member_listen_address, uses_derived_certificates
 from decube.config.listeners import ListenerName, listener_tls_settings
+from decube.keyring.secret_file import CONFIRM_HINT
 from decube.keyring.sources import configured_secrets
 from decube.kit.durations import Duration
+from decube.kit.errors import Invalid
 from decube.kit.net.addresses import Address, strip_port
 from decube.parts.etcd_clusters.backups.locations import open_backups
 from decube.parts.etcd_clusters.backups.settings import BackupSettings
@@ -24,7 +27,12 @@ from decube.parts.etcd_clusters.manager import ManagerDependencies
 from decube.parts.etcd_clusters.options import CaOptions, ManagerOptions
 from decube.parts.etcd_clusters.peers.gossip import GossipOptions
 from decube.parts.etcd_clusters.peers.gossip_keys import derive_gossip_key
-from decube.parts.etcd_clusters.pki.certificates import MemberTls, derive_authority, tls_next_to
+from decube.parts.etcd_clusters.pki.certificates import (
+    MemberTls,
+    derive_authority,
+    tls_next_to,
+    trusts_secret,
+)
 from decube.parts.etcd_clusters.process.options import MemberOptions, TlsFiles, Tuning
 
 if TYPE_CHECKING:
@@ -56,7 +64,7 @@ def derive_certificates(
     if not uses_derived_certificates(settings):
         return None
     ca = derive_authority(
-        data_directory / CERTIFICATES_DIRECTORY, configured_secrets(settings.cluster)
+        data_directory / CERTIFICATES_DIRECTORY, _peer_secrets(settings, data_directory)
     )
     node = settings.node
     advertised = node.advertise_host or strip_port(node.advertise_address)
@@ -69,6 +77,24 @@ def derive_certificates(
         ),
         tls_next_to(ca.certificate),
     )
+
+
+def _peer_secrets(settings: Settings, data_directory: Path) -> tuple[str, ...]:
+    """Return the secrets of the CA and of gossip, the current one first. Raises `Invalid`.
+
+    Whoever guesses one can join the cluster. So a title counts only if it already does.
+    """
+    listed = configured_secrets(settings.cluster)
+    if not uses_derived_certificates(settings):
+        # Nothing shows which lines the other machines use for gossip.
+        return listed.after(*listed.confirmed).lines
+    listed = listed.confirming(partial(trusts_secret, data_directory / CERTIFICATES_DIRECTORY))
+    if listed.lines and not listed.confirmed:
+        raise Invalid(
+            f"cluster.secret_file: no line looks like a secret: {CONFIRM_HINT}",
+            field="cluster.secret_file",
+        )
+    return listed.confirmed
 
 
 def manager_options(
@@ -138,7 +164,7 @@ def manager_dependencies(
             listen=str(member_listen_address(gossip_address(local.peer))),
             advertise=str(gossip_address(local.peer)),
             label="decube",
-            keys=tuple(map(derive_gossip_key, configured_secrets(settings.cluster))),
+            keys=tuple(map(derive_gossip_key, _peer_secrets(settings, data_directory))),
         ),
         discovery=open_discovery(
             DiscoverySettings(initial_peers=tuple(map(str, gossip))), local.peer.port

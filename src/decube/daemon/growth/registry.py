@@ -18,7 +18,13 @@ from msgspec.structs import replace
 from decube.daemon.growth.member import cluster_size, peer_url
 from decube.daemon.node_state import ServerGrant
 from decube.installation.server_list import write_server_state
-from decube.keyring.sources import SECRET_FILE, read_secret_lines, write_secrets
+from decube.keyring.secret_file import SecretLines
+from decube.keyring.sources import (
+    SECRET_FILE,
+    confirm_recorded_secret,
+    read_secret_lines,
+    write_secrets,
+)
 from decube.kit.crypto.encryption import Encryption, UnknownSecret, UnreadableValue
 from decube.kit.errors import AlreadyExists, Exhausted, Invalid, Unavailable, system_reason
 from decube.kit.net.addresses import Address
@@ -77,7 +83,7 @@ class ServerRegistry:
             return ServerGrant(servers, waits_for)
         await self.synchronize(lambda current: _add_server(current, server))
         await self.share_secrets()
-        secrets = read_secret_lines(self._directory / SECRET_FILE)
+        secrets = self._read_secrets().confirmed
         return ServerGrant(self.state.server_list, waits_for, secrets, self.state.peer_secret)
 
     async def _reason_to_wait(self, server: Server, listed: ServerList) -> str:
@@ -132,19 +138,27 @@ class ServerRegistry:
         if len(self.servers) == 1:
             return
         file = self._directory / SECRET_FILE
-        own = read_secret_lines(file) if await asyncio.to_thread(file.exists) else ()
+        exists = await asyncio.to_thread(file.exists)
+        listed = self._read_secrets(confirms_only_line=False) if exists else SecretLines()
+        own = listed.confirmed
 
         def merge(stored: list[str] | None) -> list[str]:
-            is_known = stored and (not own or own[0] in stored)
-            return list(dict.fromkeys((*(() if is_known else own), *(stored or ()))))
+            if not stored:
+                return list(self._read_secrets().confirmed) if exists else []
+            return list(dict.fromkeys((*(own if own and own[0] not in stored else ()), *stored)))
 
         with suppress(Exhausted):  # a server on a full store must start
             shared = await self._update_encrypted(_SECRETS_KEY, list[str], merge)
             if tuple(shared[:1]) != own[:1]:
                 try:
-                    write_secrets(file, (*shared, *own))
+                    write_secrets(file, listed.after(*shared))
                 except OSError as error:
                     raise Invalid(f"cannot write {file}: {system_reason(error)}") from error
+
+    def _read_secrets(self, *, confirms_only_line: bool = True) -> SecretLines:
+        file = self._directory / SECRET_FILE
+        listed = read_secret_lines(file, confirms_only_line=confirms_only_line)
+        return confirm_recorded_secret(listed, self._directory)
 
     async def _update_encrypted(
         self, key: bytes, kind: type[_Value], merge: Callable[[_Value | None], _Value]

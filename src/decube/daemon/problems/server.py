@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 from decube.access.permissions import Permission
 from decube.daemon.problems.etcd import find_etcd_problems
 from decube.election.leadership import Leadership
+from decube.keyring.secret_file import CONFIRM_HINT
 from decube.kit.clock import SystemClock
 from decube.model.problems import (
     ALARM_STEP,
@@ -50,7 +51,7 @@ def server_problem_sources(
 
     async def find_own() -> list[Problem]:
         problems = [*find_server_problems(node), *find_storage_problems(node.storage_problem)]
-        problems += find_leader_problems(node)
+        problems += (*find_leader_problems(node), *find_secret_problems(node))
         if statistics is not None and not node.stopped() and not node.alarm():
             quota_bytes = node.settings.etcd.quota_backend_bytes
             problems += find_quota_problems(statistics()["db_size_bytes"], quota_bytes)
@@ -110,6 +111,20 @@ def find_leader_problems(node: NodeState) -> Iterator[Problem]:
             reason=LEADER_LACKS_PART,
             message=f"the leader {leader.node_id} has {settings}, so no server runs {work}",
             next_step=f"enable the same parts on all servers, and restart {leader.node_id}",
+        )
+
+
+def find_secret_problems(node: NodeState) -> Iterator[Problem]:
+    """Yield a warning if a title, or a rotation that did not happen, is above the secret."""
+    if warning := node.secret_warning():
+        yield Problem(
+            kind="Server",
+            resource="nodeinfo",
+            name=node.settings.node.id,
+            severity="warning",
+            reason="SecretSkipped",
+            message=warning,
+            next_step=CONFIRM_HINT,
         )
 
 

@@ -78,7 +78,7 @@ def check_snapshots(target: Target) -> Iterator[Result]:
     yield from ok_unless(map(result_of, find_old_backup(state, settings)), fine)
     if newest and newest.secret_id and (sources := secret_sources(target)):
         supplied = sources.read()
-        if newest.secret_id not in map(secret_id, (*supplied.secrets, *supplied.others)):
+        if newest.secret_id not in map(secret_id, supplied.candidates):
             message = (
                 f"{newest.id} needs the secret {newest.secret_id}, which is not in {sources.origin}"
             )

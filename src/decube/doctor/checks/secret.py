@@ -25,8 +25,8 @@ if TYPE_CHECKING:
 KEYRING_PROBLEM: Final = "the keyring is not usable"
 """How the health of a server begins whose secret does not match the store."""
 _COPY_REMEDY: Final = (
-    "copy the output of `decube cluster-secret show` from a healthy server into that file; see "
-    "docs/howto/cluster-secret.md"
+    "copy the output of `decube cluster-secret show --all` from a healthy server into that file; "
+    "see docs/howto/cluster-secret.md"
 )
 
 

@@ -28,7 +28,11 @@ OURS, OTHER = "the secret of our machines", "the secret of other machines"
 
 
 def issue(
-    directory: Path, machine: int, secret: str = OURS, previous: str = "", host: str = "198.51.100"
+    directory: Path,
+    machine: int,
+    secret: str | Path = OURS,
+    previous: str = "",
+    host: str = "198.51.100",
 ) -> TlsFiles | None:
     """Issue the certificates of a machine, as its manager does; return those between members."""
     peers = [f"{host}.{number}:2380" for number in (1, 2, 3)]
@@ -37,7 +41,7 @@ def issue(
         "DECUBE_NODE_PEER_ADDRESSES": ",".join(peers),
         "DECUBE_NODE_LISTEN_ADDRESS": ":2379",
         "DECUBE_CLUSTER_OWN_ADDRESS": peers[machine - 1],
-        "DECUBE_CLUSTER_SECRET": secret,
+        f"DECUBE_CLUSTER_SECRET{'' if isinstance(secret, str) else '_FILE'}": str(secret),
         "DECUBE_CLUSTER_PREVIOUS_SECRET": previous,
     }
     settings = load(environment=environment).settings
@@ -108,3 +112,15 @@ def test_certificates_are_renewed_after_the_clock_was_set_back(tmp_path: Path) -
     assert len(renew_certificates(ca, ["localhost"], now + timedelta(days=30))) == 3
     assert len(renew_certificates(ca, ["localhost"], now)) == 3
     assert renew_certificates(ca, ["localhost"], now - timedelta(hours=14)) == []
+
+
+def test_a_title_in_the_file_is_trusted_only_where_it_already_is(tmp_path: Path) -> None:
+    """Whoever guessed the title could derive the cluster's CA."""
+    title, secret = "DeCube production", "5f0c1d2e" * 8
+    (file := tmp_path / "secret").write_text(f"{title}\n{secret}\n")
+    guessed, real = issue(tmp_path / "guessed", 1, title), issue(tmp_path / "real", 1, secret)
+    new = issue(tmp_path / "new", 2, file)
+    assert trusts(real, new)
+    assert not trusts(new, guessed)
+    issue(tmp_path / "upgraded", 2, title, secret)
+    assert trusts(guessed, issue(tmp_path / "upgraded", 2, file))

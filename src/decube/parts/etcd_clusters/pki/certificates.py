@@ -40,6 +40,7 @@ if TYPE_CHECKING:
 
 Role = Literal["server", "peer", "client"]
 
+_DERIVED_CA: Final = "DeCube cluster"
 ROLES: Final[tuple[Role, ...]] = ("server", "peer", "client")
 CA_VALIDITY: Final = timedelta(days=3650)
 LEAF_VALIDITY: Final = timedelta(days=365)
@@ -85,7 +86,7 @@ def derive_authority(directory: Path, secrets: Sequence[str]) -> CertificateFile
         derive_root_ca,
     )
 
-    derived = [derive_root_ca("DeCube cluster", secret.strip()) for secret in secrets]
+    derived = [derive_root_ca(_DERIVED_CA, secret.strip()) for secret in secrets]
     desired = PemKeyPair(b"".join(ca.certificate for ca in derived), derived[0].private_key)
     files = files_of(directory, "ca")
     if not files.certificate.exists() or files.certificate.read_bytes() != desired.certificate:
@@ -94,6 +95,17 @@ def derive_authority(directory: Path, secrets: Sequence[str]) -> CertificateFile
             _delete_private_keys(directory)
         _write_key_pair(files, desired)
     return files
+
+
+def trusts_secret(directory: Path, secret: str) -> bool:
+    """Return whether `derive_authority` has written the CA of a secret to a directory."""
+    from decube.kit.crypto.ca import derive_root_ca  # noqa: PLC0415
+
+    try:
+        trusted = files_of(directory, "ca").certificate.read_bytes()
+    except OSError:
+        return False
+    return derive_root_ca(_DERIVED_CA, secret.strip()).certificate in trusted
 
 
 def _delete_private_keys(directory: Path) -> None:
