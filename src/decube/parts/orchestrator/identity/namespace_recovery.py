@@ -11,12 +11,11 @@ from typing import Any, Final
 import msgspec
 
 from decube.model.recovery import decode_object
+from decube.parts.orchestrator.teams.policy import ANNOTATION_PREFIX, TEAM_LABEL
 
 _ENFORCE: Final = "pod-security.kubernetes.io/enforce"
 _VERSION: Final = f"{_ENFORCE}-version"
 _LEVELS: Final = ("privileged", "baseline", "restricted")
-_TEAM_LABEL: Final = "decube.io/team"
-_TEAM_ANNOTATIONS: Final = "team.decube.io/"
 
 
 class _Metadata(msgspec.Struct):
@@ -40,8 +39,8 @@ def narrow_namespace(restored: bytes, later: bytes) -> bytes | None:
     if _strictness(new) > _strictness(old):
         labels.pop(_VERSION, None)
         labels |= {name: new.labels[name] for name in (_ENFORCE, _VERSION) if name in new.labels}
-    if _TEAM_LABEL in new.labels:
-        labels.setdefault(_TEAM_LABEL, new.labels[_TEAM_LABEL])
+    if TEAM_LABEL in new.labels:
+        labels.setdefault(TEAM_LABEL, new.labels[TEAM_LABEL])
         annotations = _common_team_grants(old, new)
     if (labels, annotations) == (old.labels, old.annotations):
         return None
@@ -60,14 +59,14 @@ def _strictness(metadata: _Metadata) -> int:
 
 def _common_team_grants(old: _Metadata, new: _Metadata) -> dict[str, str]:
     """Return the annotations with the grants of both versions. Without a team, all was allowed."""
-    granted = old if _TEAM_LABEL in old.labels else new
+    granted = old if TEAM_LABEL in old.labels else new
     annotations = {
         name: text
         for name, text in old.annotations.items()
-        if not name.startswith(_TEAM_ANNOTATIONS)
+        if not name.startswith(ANNOTATION_PREFIX)
     }
     for name, text in granted.annotations.items():
-        if name.startswith(_TEAM_ANNOTATIONS):
+        if name.startswith(ANNOTATION_PREFIX):
             entries, remaining = _entries(text), set(_entries(new.annotations.get(name, "")))
             kept = [entry for entry in entries if entry in remaining]
             if kept:
