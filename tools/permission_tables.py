@@ -22,7 +22,7 @@ from decube.config.sections.jobs import JobsSettings
 from decube.config.sections.snapshot import SnapshotSettings
 from decube.config.settings import Settings
 from decube.daemon.api.part import NodePart
-from decube.daemon.location_check import LocationCheck
+from decube.daemon.peer_files.location_check import LocationCheck
 from decube.kit.clock import SystemClock
 from decube.objects.codec import UnreadableRows
 from decube.parts.access.local_access import LocalAccessPart

@@ -26,8 +26,8 @@ from decube.daemon.api.part import NodePart
 from decube.daemon.health.server import HealthSocket
 from decube.daemon.health.unused_peers import UnusedPeers
 from decube.daemon.keyring import open_keyring
-from decube.daemon.location_check import LocationCheck
 from decube.daemon.metrics import node_metrics
+from decube.daemon.peer_files.location_check import LocationCheck
 from decube.daemon.problems.server import server_problem_sources
 from decube.daemon.process import ping_watchdog, watchdog_interval_s
 from decube.daemon.recovery.gate import GatedStore

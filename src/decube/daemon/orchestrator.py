@@ -132,9 +132,13 @@ class Orchestrator:
         if settings.manifests_dir:
             directory, name = Path(settings.manifests_dir), node.settings.node.id
             node.part_problems.append(self.part.add_manifest_applier_task(directory, name))
-        limits, certificate = CONNECTION_LIMITS, self.certificates.serving
+        self._create_listener()
+
+    def _create_listener(self) -> None:
+        """Create the listener of the API, on which servers also read each other's files."""
+        node, limits, certificate = self._node, CONNECTION_LIMITS, self.certificates.serving
         options = ListenerOptions(listen=self._listen, limits=limits, certificate=certificate)
-        api = PeerFileServer(self.part.api, data_directory, node.settings)
+        api = PeerFileServer(self.part.api, self._directory, node.settings)
         self._listener = HttpListener(api, options)
         self._peer_files = PeerFileClients(self.part.servers, certificate)
         node.peer_directories = self._peer_files.current

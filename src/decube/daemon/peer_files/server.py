@@ -10,8 +10,8 @@ import msgspec
 from cryptography import x509
 
 from decube.archives.location.directory import DirectoryLocation
-from decube.daemon.location_check import respond_to_probe
 from decube.daemon.peer_files import protocol
+from decube.daemon.peer_files.location_check import respond_to_probe
 from decube.kit.crypto.certificates import certificate_info, subject_of
 from decube.kit.errors import DecubeError, Denied, Invalid, status_codes_for_error
 from decube.parts.orchestrator.identity.files import SERVER_NAME
