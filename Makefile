@@ -34,7 +34,7 @@ UNLESS_GATE := test "$${TEST_REQUIRE_TOOLS:-}" != 1
 export UV_PYTHON_DOWNLOADS := never
 export UV_COMPILE_BYTECODE := 1
 
-.PHONY: help dev up build wheel dist check test test-slow bench fmt proto peers venv clean rust-test \
+.PHONY: help dev up build wheel dist check test test-bare test-slow bench fmt proto peers venv clean rust-test \
   python-test web-tools runtime-validation store-under-test kine redis programs etcd-3.4 promtool \
   conformance conformance-programs test-programs \
   kubernetes newer-python debian-root debian-kernel firewalls containerd-versions nfs-tools
@@ -96,6 +96,9 @@ else
 	wait $$! || status=1; \
 	grep -v ' \.\.\. ok$$' "$$log"; exit $$status
 endif
+
+test-bare: ## run `make test` in a root file system with only the README's prerequisites, as root
+	tools/bare_machine.sh target/bare-machine
 
 test-programs: $(TEST_PROGRAMS)
 	cargo test $(CRATES) --no-run
