@@ -4,14 +4,18 @@ from __future__ import annotations
 
 import json
 import signal
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from itertools import count
 from typing import TYPE_CHECKING
 
 import pytest
 from tests.support.orchestrator.server import Orchestrator
+from tests.support.orchestrator.teams import Teams
 from tests.support.waiting import wait_until
 from tools.servers import EtcdProcess
+
+from decube.parts.orchestrator.model.kinds import CONFIG_MAPS
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -89,3 +93,29 @@ def test_a_renewal_reaches_the_leader_without_being_stored(servers: list[Orchest
         return time != stored_times[version]
 
     wait_until(leader_shows_an_unstored_time, "the leader shows a forwarded renewal")
+
+
+def test_the_rules_and_the_quota_of_a_team_hold_on_all_servers(servers: list[Orchestrator]) -> None:
+    leader, follower = servers
+    member = Teams(follower).add("shop", "--object-bytes", "1Mi")
+    members = [member, member._replace(server=leader)]
+    wait_until(lambda: "items" in members[1].get(CONFIG_MAPS), "the leader knows the member")
+
+    def create(index: int) -> int:
+        return members[index % 2].create(CONFIG_MAPS, data={"padding": "x" * 100_000}).status
+
+    with ThreadPoolExecutor(6) as threads:
+        assert sorted(threads.map(create, range(14))) == [201] * 10 + [403] * 4
+    role = {
+        "apiVersion": "rbac.authorization.k8s.io/v1",
+        "kind": "Role",
+        "metadata": {"name": "a", "namespace": "shop", "annotations": {"a": "x" * 100_000}},
+    }
+    for user in members:
+        assert user.create_pod(priorityClassName="system-node-critical").is_denied("the team")
+        assert user.send_to_rest_port("PUT", "/access/roles/a?namespace=shop", role).is_denied(
+            "quota"
+        )
+        assert user.send_to_rest_port(
+            "PUT", "/access/namespaces/shop/grants?role=view&user=a"
+        ).is_ok
