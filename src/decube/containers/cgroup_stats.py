@@ -109,6 +109,11 @@ class CgroupReader:
             return None
         return CgroupUsage(cpu_ns, max(0, used - inactive))
 
+    def read_file_cache_bytes(self) -> int:
+        """Return the memory that caches files on disks, which the kernel can reclaim."""
+        memory, prefix = self._read_table("memory.stat"), "" if self._is_v2 else "total_"
+        return sum(memory.get(f"{prefix}{state}_file", 0) for state in ("active", "inactive"))
+
     def read_stats(self) -> CgroupStats | None:
         """Return the stats, or None if the cgroup is gone or accounts no CPU time or memory."""
         return self._read_v2() if self._is_v2 else self._read_v1()

@@ -28,8 +28,9 @@ if TYPE_CHECKING:
     from decube.containers.types import Resources
 
 CgroupDriver = Literal["cgroupfs", "systemd"]
+PARENT: Final = "decube"
 SLICE: Final = "decube.slice"
-"""The parent of all pods with the systemd driver."""
+"""The parent of all pods, with the cgroupfs and with the systemd driver."""
 CPU_PERIOD_US: Final = 100_000
 _CPU_QUOTA_US_MIN: Final = 1_000
 """The kernel rejects a smaller quota."""
@@ -46,7 +47,7 @@ class PodCgroup:
     def __init__(self, uid: str) -> None:
         # In the name of a slice, a dash separates the levels.
         self._slice = f"decube-pod{uid.replace('-', '_')}.slice"
-        self._paths = {"cgroupfs": f"decube/pod{uid}", "systemd": f"{SLICE}/{self._slice}"}
+        self._paths = {"cgroupfs": f"{PARENT}/pod{uid}", "systemd": f"{SLICE}/{self._slice}"}
 
     def paths(self) -> tuple[str, ...]:
         """Return the path that the cgroup has with each driver, relative to a hierarchy."""
@@ -110,7 +111,7 @@ def remove_container_cgroups(container_id: str) -> None:
     for hierarchy in _hierarchies():
         with suppress(OSError):  # containerd's default, for a sandbox without a parent
             (hierarchy / "k8s.io" / container_id).rmdir()
-        for cgroup in list(hierarchy.glob(f"decube/pod*/{container_id}")):
+        for cgroup in list(hierarchy.glob(f"{PARENT}/pod*/{container_id}")):
             with suppress(OSError):
                 cgroup.rmdir()
                 cgroup.parent.rmdir()
@@ -121,8 +122,9 @@ def cgroup_files(resources: Resources, *, is_v2: bool) -> dict[str, str]:
     quota_us, huge_pages = cpu_quota_us(resources.cpus), resources.huge_page_bytes
     if is_v2:
         limit = "max"
-        files = {"cpu.weight": str(_cpu_weight(resources.cpu_shares))}
+        files = {"cpu.weight": str(cpu_weight(resources.cpu_shares))}
         files["cpu.max"] = f"{quota_us or 'max'} {CPU_PERIOD_US}"
+        files["memory.swap.max"] = "0"
     else:
         limit = "limit_in_bytes"
         files = {"cpu.shares": str(resources.cpu_shares)}
@@ -144,9 +146,10 @@ def render_slice_unit(resources: Resources) -> str:
 def _slice_properties(resources: Resources) -> tuple[str, ...]:
     quota = f"{round(resources.cpus * 100)}%" if resources.cpus else ""
     return (
-        f"CPUWeight={_cpu_weight(resources.cpu_shares)}",
+        f"CPUWeight={cpu_weight(resources.cpu_shares)}",
         f"CPUQuota={quota}",
         f"MemoryMax={resources.memory_bytes or 'infinity'}",
+        "MemorySwapMax=0",
     )
 
 
@@ -167,6 +170,14 @@ def has_oom_groups() -> bool:
     return is_cgroup_v2() and "memory" in (_ROOT / "cgroup.controllers").read_text().split()
 
 
+@cache
+def has_swap_limits() -> bool:
+    """Return whether cgroups have `memory.swap.max`. The host's root cgroup never has it."""
+    return is_cgroup_v2() and any(
+        any(_ROOT.glob(f"{level}memory.swap.max")) for level in ("", "*/")
+    )
+
+
 def cpu_quota_us(cpus: float) -> int:
     """Return the CPU time that a limit allows in each period, 0 without a limit."""
     return max(_CPU_QUOTA_US_MIN, round(cpus * CPU_PERIOD_US)) if cpus else 0
@@ -184,6 +195,6 @@ def _hierarchies() -> list[Path]:
     return [_ROOT] if is_cgroup_v2() else list(_ROOT.glob("*"))
 
 
-def _cpu_weight(shares: int) -> int:
+def cpu_weight(shares: int) -> int:
     """Convert the shares of cgroup v1 as systemd does: one CPU has 1024, or the weight 100."""
     return min(max(1, round(shares * 100 / 1024)), _CPU_WEIGHT_MAX)

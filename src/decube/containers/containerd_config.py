@@ -7,8 +7,9 @@ import re
 import tempfile
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from decube.containers.containerd_paths import MACHINE_PATHS, ContainerdPaths
 from decube.kit.process.libc import LIBC
 
 if TYPE_CHECKING:
@@ -28,6 +29,7 @@ REGISTRY_CONFIG_PATH: Final = "/etc/containerd/certs.d"
 
 _TEMPLATE_1X: Final = """\
 version = 2
+{paths}\
 [plugins."io.containerd.grpc.v1.cri"]
   sandbox_image = "{image}"
   restrict_oom_score_adj = {restricted}
@@ -36,10 +38,12 @@ version = 2
   [plugins."io.containerd.grpc.v1.cri".registry]
     config_path = "{registries}"
   [plugins."io.containerd.grpc.v1.cri".cni]
+    conf_dir = "{cni}"
     bin_dir = "{plugins[0]}"
 """
 _TEMPLATE_2X: Final = """\
 version = 3
+{paths}\
 [plugins."io.containerd.cri.v1.images"]
   snapshotter = "{snapshotter}"
   [plugins."io.containerd.cri.v1.images".pinned_images]
@@ -49,6 +53,17 @@ version = 3
 [plugins."io.containerd.cri.v1.runtime"]
   restrict_oom_score_adj = {restricted}
   [plugins."io.containerd.cri.v1.runtime".cni]
+    conf_dir = "{cni}"
+"""
+_TEMPLATE_PATHS: Final = """\
+root = "{0.root}"
+state = "{0.state}"
+[grpc]
+  address = "{0.socket}"
+[plugins."io.containerd.internal.v1.opt"]
+  path = "{0.root}/opt"
+[plugins."io.containerd.nri.v1.nri"]
+  socket_path = "{0.state}/nri.sock"
 """
 _BIN_DIRS_SINCE: Final = (2, 1)
 _MNT_DETACH: Final = 2
@@ -68,10 +83,17 @@ def parse_version(output: str) -> ContainerdVersion:
 
 
 def render_config(
-    version: ContainerdVersion, plugins: Sequence[Path], *, is_restricted: bool, has_overlay: bool
+    version: ContainerdVersion,
+    plugins: Sequence[Path],
+    paths: ContainerdPaths = MACHINE_PATHS,
+    *,
+    is_restricted: bool,
+    has_overlay: bool,
 ) -> str:
     """Return the content of `config.toml`. `plugins` are the directories of the CNI plugins."""
-    values = {
+    values: dict[str, Any] = {
+        "paths": "" if paths == MACHINE_PATHS else _TEMPLATE_PATHS.format(paths),
+        "cni": paths.cni,
         "restricted": str(is_restricted).lower(),
         "snapshotter": "overlayfs" if has_overlay else "native",
         "registries": REGISTRY_CONFIG_PATH,

@@ -1,8 +1,8 @@
-"""Starts containerd on hosts where it is installed but no init system runs it.
+"""Starts containerd on hosts where it is installed, but no service runs one that pods can use.
 
-It gets a configuration that works on the host, and the default socket and directories, so `ctr` and
-other tools find it. Like its containers, it outlives the process that started it. The next process
-recognizes it by the configuration file in its command line.
+It gets a configuration that works on the host, and the paths of `containerd_paths.py`. Like its
+containers, it outlives the process that started it. The next process recognizes it by the
+configuration file in its command line.
 """
 
 from __future__ import annotations
@@ -11,7 +11,6 @@ import asyncio
 import os
 import shutil
 import signal
-import socket
 import subprocess
 from contextlib import suppress
 from pathlib import Path
@@ -29,11 +28,15 @@ from decube.containers.containerd_config import (
     render_config,
     supports_overlayfs,
 )
+from decube.containers.containerd_paths import (
+    MACHINE_PATHS,
+    OWN_PATHS,
+    ContainerdPaths,
+    listener_pid,
+)
 from decube.containers.pause_image import import_pause_image
-from decube.containers.types import CONTAINERD_SOCKET
 from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import DecubeError, Unavailable
-from decube.kit.net.unix_sockets import peer_credentials
 from decube.kit.process.subprocesses import default_huge_pages, run_program
 from decube.kit.release import running_release
 
@@ -41,8 +44,9 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
 _INIT_SYSTEM_PATHS: Final = tuple(map(Path, ("/run/systemd/system", "/etc/init.d/containerd")))
-"""If one of these exists, an init system is responsible for containerd."""
-ROOT_DIRECTORY: Final = Path("/var/lib/containerd")
+"""If one of these exists, an init system is responsible for the machine's containerd."""
+INSTALLED_UNIT: Final = Path("/etc/systemd/system/decube-containerd.service")
+"""If this exists, systemd is responsible for DeCube's own containerd."""
 _START_S_MAX: Final = 30.0
 _POLL_INTERVAL_S: Final = 0.05
 _CHECK_INTERVAL_S: Final = 10.0
@@ -55,16 +59,21 @@ _log = structlog.get_logger("decube.containers")
 class ManagedContainerd:
     """Starts, supervises and stops containerd, unless something else has started it."""
 
-    def __init__(self, socket_path: Path = CONTAINERD_SOCKET) -> None:
+    def __init__(self, socket_path: Path) -> None:
         self._socket_path = socket_path
+        self._paths = OWN_PATHS if socket_path == OWN_PATHS.socket else MACHINE_PATHS
         self._config_file = socket_path.parent / "decube.toml"
         self._log_file = socket_path.parent / "decube.log"
 
     def can_start(self) -> bool:
         """Return whether containerd is installed and nothing else would start it."""
-        has_init_system = any(path.exists() for path in _INIT_SYSTEM_PATHS)
-        is_default_socket = self._socket_path == CONTAINERD_SOCKET and os.geteuid() == 0
-        return is_default_socket and not has_init_system and shutil.which("containerd") is not None
+        services = (INSTALLED_UNIT,) if self._paths == OWN_PATHS else _INIT_SYSTEM_PATHS
+        return (
+            self._socket_path == self._paths.socket
+            and os.geteuid() == 0
+            and not any(path.exists() for path in services)
+            and shutil.which("containerd") is not None
+        )
 
     async def ensure(self) -> bool:
         """Start containerd unless it runs; return whether it started. Raises `Unavailable`."""
@@ -76,7 +85,7 @@ class ManagedContainerd:
     async def start(self) -> None:
         """Start containerd, and wait until it can run pods. Raises `Unavailable`."""
         self._socket_path.parent.mkdir(parents=True, exist_ok=True)
-        self._config_file.write_text(await generate_config(cni_plugin_directories()))
+        self._config_file.write_text(await generate_config(cni_plugin_directories(), self._paths))
         process = await asyncio.to_thread(self._launch_containerd)
         await self._wait_until_ready(process)
         await import_pause_image(self._socket_path, PAUSE_IMAGE)
@@ -164,22 +173,15 @@ def cni_plugin_directories() -> list[Path]:
     return present or [CNI_PLUGIN_DIRECTORIES[0]]
 
 
-async def generate_config(plugins: Sequence[Path], program: str = "containerd") -> str:
+async def generate_config(
+    plugins: Sequence[Path], paths: ContainerdPaths, program: str = "containerd"
+) -> str:
     """Return the configuration with which a containerd works on this host. Raises `Unavailable`."""
-    await asyncio.to_thread(ROOT_DIRECTORY.mkdir, parents=True, exist_ok=True)
+    await asyncio.to_thread(paths.root.mkdir, 0o711, parents=True, exist_ok=True)
     return render_config(
         parse_version(await run_program(program, "--version")),
         plugins,
+        paths,
         is_restricted=not can_lower_oom_score(),
-        has_overlay=supports_overlayfs(ROOT_DIRECTORY),
+        has_overlay=supports_overlayfs(paths.root),
     )
-
-
-def listener_pid(socket_path: Path) -> int | None:
-    """Return the pid of the process that listens on a Unix socket, None if there is none."""
-    with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as connection:
-        try:
-            connection.connect(str(socket_path))
-        except OSError:
-            return None
-        return peer_credentials(connection).pid

@@ -12,6 +12,7 @@ from decube.containers.cgroups import (
     CPU_PERIOD_US,
     cpu_quota_us,
     has_oom_groups,
+    has_swap_limits,
     huge_page_size_name,
 )
 from decube.kit.errors import Unimplemented
@@ -165,9 +166,15 @@ def _to_cri_resources(container: ContainerConfig) -> pb.LinuxContainerResources:
             pb.HugepageLimit(page_size=huge_page_size_name(size), limit=limit)
             for size, limit in resources.huge_page_bytes.items()
         ],
-        # Otherwise the kernel kills one process, and the container runs on without it.
-        unified={"memory.oom.group": "1"} if has_oom_groups() else None,
+        unified=_cgroup_v2_files(),
     )
+
+
+def _cgroup_v2_files() -> dict[str, str]:
+    # Otherwise the kernel kills one process, and the container runs on without it.
+    files = {"memory.oom.group": "1"} if has_oom_groups() else {}
+    # The kubelet's `NoSwap`. The runtime sets that only for containers with a memory limit.
+    return files | ({"memory.swap.max": "0"} if has_swap_limits() else {})
 
 
 def _to_cri_security_context(

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 REGISTRIES_FILE: Final = Path("/etc/decube/registries.yaml")
 CNI_CONFIG_DIRECTORY: Final = Path("/etc/cni/net.d")
 CONTAINERD_SOCKET: Final = Path("/run/containerd/containerd.sock")
-"""The default path of containerd's socket."""
+"""The socket of the machine's containerd. `containerd_paths.py` finds the one that DeCube uses."""
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -17,12 +17,11 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.config.clusters import GOSSIP_PORT_OFFSET, PEER_PORT
+from decube.containers.containerd_paths import MACHINE_PATHS, listener_pid
 from decube.containers.managed_containerd import cni_plugin_directories
-from decube.containers.types import CONTAINERD_SOCKET
 from decube.installation import systemd
-from decube.installation.layout import UNITS
+from decube.installation.layout import CONTAINERD_UNIT, UNITS
 from decube.installation.releases import release_directory
-from decube.installation.runtime import is_runtime_running
 from decube.installation.units import is_written_by_decube
 from decube.installation.upgrade.record import read_upgrade
 from decube.kit.errors import Conflict, system_reason
@@ -90,7 +89,7 @@ def check_machine(
     if server:
         yield from _check_server(layout, installation, server)
     if "node" in installation.roles:
-        yield from _check_runtime(installation)
+        yield from _check_runtime(layout, installation)
         if not (layout.units / UNITS["node"]).exists():
             yield from check_port(Address(ALL_INTERFACES, _AGENT_PORT), "the agent", "")
             yield from check_networks(networks, read_host_subnets()) if networks else ()
@@ -217,20 +216,33 @@ def _check_server(
             yield finding._replace(is_warning=True)
 
 
-def _check_runtime(installation: Installation) -> Iterator[Finding]:
-    if is_runtime_running() and not installation.containerd:
-        results = asyncio.run(preflight.check_runtime_config_and_host(CONTAINERD_SOCKET))
-    elif not installation.containerd:
-        remedy = "install a release, or start containerd: apt-get install containerd"
-        yield Finding("there is no container runtime", remedy)
+def check_shared_containerd_paths(layout: Layout) -> Iterator[Finding]:
+    """Find a containerd of the machine at the paths that an earlier release gave to DeCube's."""
+    if layout.containerd_paths().socket != MACHINE_PATHS.socket:
         return
-    else:
+    has_unit = (layout.units / CONTAINERD_UNIT).exists()
+    is_taken = not has_unit and listener_pid(MACHINE_PATHS.socket) is not None
+    if is_taken or (systemd.is_booted() and systemd.status("containerd.service").is_enabled):
+        yield Finding(
+            f"{layout.containerd_settings} has the socket and root of the machine's containerd",
+            ("drain the node, run `decube uninstall`, " if has_unit else "")
+            + "move that file away, and install or join again: DeCube's containerd then has its "
+            "own paths, and pulls its images again",
+        )
+
+
+def _check_runtime(layout: Layout, installation: Installation) -> Iterator[Finding]:
+    if installation.containerd:
         results = preflight.check_host_for_bundled_containerd(cni_plugin_directories())
-        if systemd.status("containerd.service").is_enabled:
-            yield Finding(
-                "containerd.service is enabled, and would take the socket of DeCube's containerd",
-                "start it for DeCube to use it, or `systemctl disable containerd`",
-            )
+        yield from check_shared_containerd_paths(layout)
+    elif listener_pid(MACHINE_PATHS.socket) is not None:
+        results = asyncio.run(preflight.check_runtime_config_and_host(MACHINE_PATHS.socket))
+    else:
+        yield Finding(
+            f"there is no container runtime at {MACHINE_PATHS.socket}",
+            "start containerd (apt-get install containerd), or use that of a release",
+        )
+        return
     for result in results:
         if not result.is_met:
             yield Finding(f"{result.name}: {result.finding}", result.remedy)

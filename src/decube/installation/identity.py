@@ -21,6 +21,7 @@ from decube.parts.orchestrator.validation.formats import subdomain
 
 if TYPE_CHECKING:
     from decube.installation.layout import Layout, Role
+    from decube.installation.runtime import ContainerdChoice
 
 _NAME_LENGTH_MAX: Final = 63
 """A node's name is also the value of a label."""
@@ -28,10 +29,11 @@ _NAME_LENGTH_MAX: Final = 63
 
 @dataclass(frozen=True, kw_only=True)
 class Identity:
-    """The options `--name` and `--host`. An empty one keeps its value, or has its default."""
+    """The options that describe a machine. An empty one keeps its value, or has its default."""
 
     name: str = ""
     host: str = ""
+    containerd: ContainerdChoice | None = None
 
 
 def describe_installation(
@@ -64,9 +66,6 @@ def describe_installation(
             hint="leave out --name and --host; to change them, `decube uninstall --purge` and join",
         )
     roles = tuple(other for other in UNITS if role in ("server", other) or other in known.roles)
-    containerd = known.containerd
-    if "node" in roles and "node" not in known.roles:
-        containerd = choose_containerd(layout)
     return Installation(
         name=name,
         host=host,
@@ -75,8 +74,25 @@ def describe_installation(
         joined=known.joined,
         node_ip=host if host in own_addresses() else "",
         rest_urls=known.rest_urls,
-        containerd=containerd,
+        containerd=_choose_containerd(layout, known, roles, identity.containerd),
     )
+
+
+def _choose_containerd(
+    layout: Layout, known: Installation, roles: tuple[Role, ...], choice: ContainerdChoice | None
+) -> str:
+    if "node" not in roles:
+        if choice:
+            raise Invalid("--containerd is only for servers and nodes", field="containerd")
+        return ""
+    if "node" not in known.roles:
+        return choose_containerd(layout, choice)
+    if choice and choice != (current := "own" if known.containerd else "machine"):
+        raise Conflict(
+            f"this node is installed with --containerd {current}",
+            hint="leave out --containerd; to change it, drain the node and run `decube uninstall`",
+        )
+    return known.containerd
 
 
 def _reject_other_programs(layout: Layout, existing: Installation, command: str) -> None:

@@ -8,6 +8,7 @@ from typing import Final
 
 import msgspec
 
+from decube.containers.containerd_paths import ContainerdPaths, read_installed_paths
 from decube.kit.errors import Invalid, system_reason
 from decube.kit.files import replace_file
 from decube.model.joining import Role as Role  # noqa: PLC0414 - part of this module's interface
@@ -169,6 +170,10 @@ class Layout:
     def job_home(self) -> Path:
         """The home directory of `JOB_USER`."""
         return self.root / "var/lib/decube-jobs"
+
+    def containerd_paths(self) -> ContainerdPaths:
+        """Return the paths of DeCube's own containerd. Earlier releases gave it the machine's."""
+        return read_installed_paths(self.containerd_settings)
 
     def program(self, installation: Installation) -> Path:
         """Return the program `decube` that the units of an installation run."""

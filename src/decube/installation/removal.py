@@ -13,13 +13,16 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from decube.containers.managed_containerd import ROOT_DIRECTORY, listener_pid
-from decube.containers.types import CNI_CONFIG_DIRECTORY, CONTAINERD_SOCKET
+from decube.containers.containerd_paths import (
+    MACHINE_PATHS,
+    OWN_PATHS,
+    listener_pid,
+    locate_containerd,
+)
 from decube.installation import systemd
 from decube.installation.checks import Finding, check_foreign_units
 from decube.installation.layout import CONTAINERD_UNIT, UNITS, UPGRADE_UNIT
 from decube.installation.local_server import LocalServer
-from decube.installation.runtime import is_runtime_running
 from decube.installation.steps import Step, write_file
 from decube.installation.waiting import wait_until_working
 from decube.kit.errors import Conflict, DecubeError, Invalid, Unavailable
@@ -43,6 +46,10 @@ def check_removal(layout: Layout, *, purge: bool) -> Iterator[Finding]:
     pid = listener_pid(layout.server_data / OWNER_SOCKET)
     if purge and pid is not None and not (layout.units / UNITS["server"]).exists():
         yield Finding(f"process {pid} is a server on {layout.server_data}", "stop it")
+    pid = listener_pid(_below_root(layout, OWN_PATHS.socket))
+    if purge and pid is not None and not (layout.units / CONTAINERD_UNIT).exists():
+        problem = f"process {pid} is a containerd on {OWN_PATHS.root}"
+        yield Finding(problem, "`decube agent reset` removes its pods, and stops it")
 
 
 def is_needed_for_quorum(layout: Layout) -> bool:
@@ -92,12 +99,24 @@ def plan_removal(layout: Layout, *, purge: bool) -> list[Step]:
 
 def data_directories(layout: Layout) -> list[Path]:
     """Return the existing directories that only a purge deletes."""
-    has_own_images = layout.containerd_settings.exists() and not (
-        systemd.is_booted() and systemd.status("containerd.service").is_loaded
-    )
-    directories = [ROOT_DIRECTORY] if has_own_images else []
+    directories = _containerd_roots(layout)
     directories += [layout.server_data, layout.server_logs, layout.executor_data, layout.job_home]
     return [path for path in (*directories, layout.configuration) if _has_content(path)]
+
+
+def _containerd_roots(layout: Layout) -> list[Path]:
+    """Return the roots of DeCube's containerd. An earlier release's may have become Docker's."""
+    if layout.containerd_paths().root != MACHINE_PATHS.root:
+        return [_below_root(layout, OWN_PATHS.root)]
+    is_installed = (layout.units / CONTAINERD_UNIT).exists()
+    is_shared = (systemd.is_booted() and systemd.status("containerd.service").is_loaded) or (
+        not is_installed and listener_pid(MACHINE_PATHS.socket) is not None
+    )
+    return [] if is_shared else [_below_root(layout, MACHINE_PATHS.root)]
+
+
+def _below_root(layout: Layout, path: Path) -> Path:
+    return layout.root / path.relative_to("/")
 
 
 def _keep_node_name(layout: Layout) -> Iterator[Step]:
@@ -129,16 +148,18 @@ def _reset_node(layout: Layout) -> None:
     systemd.reload()
     systemd.disable(UNITS["node"])
     systemd.stop(UNITS["node"])
+    runtime = locate_containerd(root=layout.root)
     if (layout.units / CONTAINERD_UNIT).exists():
+        runtime = layout.containerd_paths()  # The record may be damaged.
         with suppress(Unavailable):
             systemd.start(CONTAINERD_UNIT)
             wait_until_working(CONTAINERD_UNIT, timeout_s=_RUNTIME_START_S_MAX)
-    paths = NodeResetPaths(CONTAINERD_SOCKET, layout.agent_data, _POD_LOGS, CNI_CONFIG_DIRECTORY)
+    paths = NodeResetPaths(runtime.socket, layout.agent_data, _POD_LOGS, runtime.cni)
     try:
         asyncio.run(reset_node(paths))
     except Unavailable:
         # A runtime that does not start must not make the removal impossible. The rest is reset.
-        if is_runtime_running():
+        if listener_pid(runtime.socket) is not None:
             raise
 
 

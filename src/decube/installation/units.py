@@ -11,7 +11,6 @@ from importlib import resources
 from typing import TYPE_CHECKING, Final
 
 from decube.containers.containerd_config import ENVIRONMENT
-from decube.containers.managed_containerd import ROOT_DIRECTORY
 from decube.installation.layout import JOB_USER
 from decube.installation.server_list import SERVER_STATE_FILE
 
@@ -175,7 +174,7 @@ def render_executor_unit(layout: Layout, installation: Installation) -> str:
 def render_containerd_unit(layout: Layout, containerd: Path) -> str:
     """Return the unit of the program `containerd`, next to which are its shim and runc."""
     return HEADER + _CONTAINERD_UNIT.format(
-        mounts=_require_mounts(ROOT_DIRECTORY),
+        mounts=_require_mounts(layout.containerd_paths().root),
         defaults=" ".join(f"{name}={value}" for name, value in ENVIRONMENT.items()),
         path=_quote(f"PATH={containerd.parent}{os.pathsep}{_SYSTEM_PATH}"),
         environment=layout.environment,

@@ -14,6 +14,7 @@ from tests.support.nodes.images import Image
 from tests.support.tools import require
 
 from decube.containers.client import ContainerRuntime
+from decube.containers.containerd_paths import OWN_PATHS
 from decube.containers.types import SandboxConfig
 
 if TYPE_CHECKING:
@@ -46,9 +47,10 @@ def test_the_first_container_needs_no_service_and_no_registry(
         server.wait_for_ready_pods("first")
         assert server.kubectl("exec", "first", "--", "echo", "inside") == "inside\n"
     # The containerd of the agent has survived it.
-    machine.run("ctr", "version")
+    ctr = ("ctr", "--address", OWN_PATHS.socket, "version")
+    machine.run(*ctr)
     machine.run(DECUBE, "agent", "reset", "--yes", "--data-dir", tmp_path / "data" / "agent")
-    assert "failed to dial" in machine.run("ctr", "version", is_ok=False)
+    assert "failed to dial" in machine.run(*ctr, is_ok=False)
 
 
 class WithoutRegistry(Containerd):

@@ -26,6 +26,7 @@ from tools.servers import DECUBE
 
 from decube.containers.containerd_config import ContainerdVersion, render_config
 from decube.parts.orchestrator.model.kinds import NODES, PODS
+from decube.parts.orchestrator.model.quantities import parse_quantity
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -39,6 +40,7 @@ HANDLERS = """
 """
 PROFILE = "profile tested flags=(attach_disconnected) { file, signal, unix, network, }"
 LIMITS = {"memory": "96Mi", "cpu": "900m", "hugepages-2Mi": "4Mi"}
+RESERVED_MIB = 1400
 
 
 class Node(NamedTuple):
@@ -86,6 +88,7 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
             *("env", f"PATH={search_path(programs)}", DECUBE, "agent"),
             *("--server", cluster.kubernetes_address, "--token", cluster.node_token()),
             *("--images-dir", machine.shared / "images"),
+            *("--system-reserved", f"memory={RESERVED_MIB}Mi,cpu=750m"),
         )
         wait_until(lambda: "ready for pods" in log.read_text(), str(log), EMULATED_WAIT_S_MAX)
         create_pods(cluster)
@@ -176,6 +179,30 @@ def test_the_cgroup_of_a_pod_keeps_its_limits_when_systemd_reloads(node: Node, n
     node.machine.run("systemctl daemon-reload")
     found = node.read_pod_cgroup(name, "memory.max", "cpu.max", "cpu.weight", "hugetlb.2MB.max")
     assert found == [str(96 << 20), "90000 100000", "10", str(4 << 20)]
+
+
+@pytest.mark.parametrize("name", ["systemd", "cgroupfs"])
+def test_no_container_swaps_and_all_pods_leave_the_reservation(node: Node, name: str) -> None:
+    """The containers have no memory limit of their own, for which the runtime would do that."""
+    node.wait_for_status(name, is_ready)
+    total_kib = node.cluster.objects.get(NODES, "emulated")["status"]["capacity"]["memory"]
+    limit = (parse_quantity(total_kib).value - ((RESERVED_MIB + 8) << 20)) // 4096 * 4096
+    expected = [str(limit), "33", "0"]
+    files = ("../memory.max", "../cpu.weight", "../memory.swap.max")
+    node.machine.run("systemctl daemon-reload")
+    wait_until(lambda: node.read_pod_cgroup(name, *files) == expected, name, EMULATED_WAIT_S_MAX)
+    container = node.cluster.pod(name)["status"]["containerStatuses"][0]["containerID"][-64:]
+    found = node.read_pod_cgroup(name, "memory.swap.max", f"*{container}*/memory.swap.max")
+    assert found == ["0", "0"]
+
+
+def test_a_pod_without_limits_is_killed_before_it_takes_the_reservation(node: Node) -> None:
+    eat = ("dd", "if=/dev/zero", "of=/dev/null", "bs=700M", "count=1")
+    node.cluster.run_pod("greedy", *eat, restartPolicy="Never")
+    node.wait_for_status("greedy", lambda status: status["phase"] in ("Failed", "Succeeded"))
+    status = node.cluster.pod("greedy")["status"]
+    assert status["phase"] == "Failed"  # By the kernel, or by an eviction just before.
+    assert is_ready(node.cluster.pod("systemd")["status"])
 
 
 def test_usage_is_measured(node: Node) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from typing import TYPE_CHECKING
 
 import pytest
@@ -10,6 +11,8 @@ from tests.support.cli import Cli
 from tests.support.nodes.agent import Cluster
 from tests.support.nodes.containerd import IMAGE, Containerd
 from tests.support.waiting import wait_until
+
+from decube.parts.orchestrator.model.resource_lists import parse_resources
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -20,7 +23,7 @@ mkdir -p /etc/cni/net.d /var/log/pods && mount --bind "$1/cni" /etc/cni/net.d
 mount -t tmpfs own /var/log/pods
 mkdir -p /var/lib/kubelet && mount -t tmpfs own /var/lib/kubelet
 shift
-exec "$@"
+DECUBE_CNI=external exec "$@"
 """
 """Puts a private containerd where an agent expects one."""
 
@@ -43,6 +46,15 @@ def server(containerd: Containerd, tmp_path_factory: pytest.TempPathFactory) -> 
 def test_one_command_runs_pods_on_this_machine(server: Cluster) -> None:
     """The option sets orchestrator.agent_enabled."""
     assert server.kubectl("exec", "web", "--", "echo", "inside") == "inside\n"
+
+
+def test_a_server_reserves_cpu_and_memory_for_itself(server: Cluster) -> None:
+    (node,) = json.loads(server.kubectl("get", "nodes", "-o", "json"))["items"]
+    capacity, allocatable = (
+        parse_resources(node["status"][key]) for key in ("capacity", "allocatable")
+    )
+    assert capacity["cpu"].milli_value - allocatable["cpu"].milli_value >= 250
+    assert capacity["memory"].value - allocatable["memory"].value > 384 << 20
 
 
 def test_the_web_page_opens_a_terminal_in_a_container(server: Cluster) -> None:

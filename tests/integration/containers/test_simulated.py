@@ -15,7 +15,7 @@ from tests.support.nodes.simulated_runtime import SimulatedRuntime
 from tests.support.waiting import WAIT_S_MAX
 
 from decube.containers.client import ContainerRuntime
-from decube.containers.managed_containerd import listener_pid
+from decube.containers.containerd_paths import listener_pid
 from decube.containers.types import ContainerConfig, SandboxConfig
 from decube.kit.errors import DecubeError, Unavailable
 

@@ -74,7 +74,8 @@ def test_an_installation_from_its_first_command_to_its_purge(lab: Lab, release: 
 
     assert "--yes is required" in machine.attempt("decube uninstall --purge").stderr
     machine.run("decube health; decube uninstall --purge --yes")
-    assert machine.run(f"{FILES} | grep decube || :") == ""
+    assert machine.run(f"{FILES} | grep decube") == "/var/lib/decube-containerd\n"  # a disk
+    assert machine.run("ls -A /var/lib/decube-containerd") == ""
     assert machine.run("ls /srv/backups") != ""
 
 

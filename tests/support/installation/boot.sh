@@ -8,7 +8,10 @@ root=$disk/root
 mount -t overlay overlay -o "lowerdir=$base,upperdir=$disk/upper,workdir=$disk/work" "$root"
 cd "$root"
 # containerd's own overlays cannot be stacked on another one.
-mount --bind "$disk/var" var/lib/containerd --mkdir
+for directory in containerd decube-containerd; do
+  mkdir -p "$disk/var/$directory"
+  mount --bind "$disk/var/$directory" "var/lib/$directory" --mkdir
+done
 mount --bind -o ro "$media" media
 echo "$name" > etc/hostname
 echo "127.0.0.1 localhost $name" > etc/hosts

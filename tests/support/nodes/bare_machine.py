@@ -16,7 +16,8 @@ if TYPE_CHECKING:
 
 _OWN: Final = """
 mount -t tmpfs own /run
-for place in etc/cni/net.d var/lib/containerd var/lib/kubelet var/log/pods; do
+for place in etc/cni/net.d var/lib/containerd var/lib/decube-containerd var/lib/kubelet \\
+  var/log/pods; do
   mkdir -p "/$place" "$1/$place"
   mount --bind "$1/$place" "/$place"
 done

@@ -12,7 +12,7 @@ share host /host ro,cache=loose
 memory /changes
 mkdir /changes/upper /changes/work /new
 mount -t overlay -o lowerdir=/host,upperdir=/changes/upper,workdir=/changes/work overlay /new
-for directory in run var/lib/containerd var/lib/decube var/lib/kubelet etc/cni etc/containerd etc/decube; do
+for directory in run var/lib/containerd var/lib/decube-containerd var/lib/decube var/lib/kubelet etc/cni etc/containerd etc/decube; do
   memory "/new/$directory"
 done
 share shared "/new$SHARED" cache=none

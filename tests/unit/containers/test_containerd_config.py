@@ -42,7 +42,7 @@ def test_the_first_version_has_one_plugin() -> None:
     assert pods["sandbox_image"] == PAUSE_IMAGE
     assert pods["restrict_oom_score_adj"] is True
     assert pods["containerd"]["snapshotter"] == "native"
-    assert pods["cni"] == {"bin_dir": "/usr/lib/cni"}
+    assert pods["cni"] == {"conf_dir": "/etc/cni/net.d", "bin_dir": "/usr/lib/cni"}
 
 
 @pytest.mark.parametrize(
@@ -54,4 +54,4 @@ def test_the_second_version_separates_images(minor: int, cni: dict[str, object])
     images, runtime = (found[f"io.containerd.cri.v1.{name}"] for name in ("images", "runtime"))
     assert images["pinned_images"] == {"sandbox": PAUSE_IMAGE}
     assert images["snapshotter"] == "native"
-    assert runtime == {"restrict_oom_score_adj": True, "cni": cni}
+    assert runtime == {"restrict_oom_score_adj": True, "cni": {"conf_dir": "/etc/cni/net.d", **cni}}

@@ -66,7 +66,10 @@ def test_each_unit_waits_for_the_disk_of_its_data(tmp_path: Path) -> None:
         (units.render_server_unit(layout, INSTALLATION), disk),
         (units.render_agent_unit(layout, INSTALLATION), disk / "agent/storage"),
         (units.render_executor_unit(layout, INSTALLATION), layout.executor_data),
-        (units.render_containerd_unit(layout, Path("containerd")), Path("/var/lib/containerd")),
+        (
+            units.render_containerd_unit(layout, Path("containerd")),
+            Path("/var/lib/decube-containerd"),
+        ),
     ):
         settings = parse(text.partition("[Service]")[0], tmp_path)
         assert str(directory.resolve()) in settings["RequiresMountsFor"][0].split()

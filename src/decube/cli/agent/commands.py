@@ -6,7 +6,7 @@ import signal
 from collections.abc import Awaitable, Callable
 from ipaddress import ip_address
 from pathlib import Path
-from typing import Annotated, Literal, TypeVar
+from typing import TYPE_CHECKING, Annotated, Any, Literal, TypeVar
 
 from decube.cli.options import Output, Server
 from decube.cli.orchestrator.connection import admin_kubeconfig
@@ -14,20 +14,33 @@ from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.confirmation import Yes, confirm
 from decube.cli.terminal.output import log_to_stderr, print_line, print_object
 from decube.cli.terminal.table import print_table
-from decube.containers.types import CNI_CONFIG_DIRECTORY, CONTAINERD_SOCKET, REGISTRIES_FILE
+from decube.containers.types import REGISTRIES_FILE
 from decube.kit.clock import SystemClock
 from decube.kit.durations import parse_duration
 from decube.kit.errors import Conflict, Invalid
 from decube.kit.imports import import_structlog
 
+if TYPE_CHECKING:
+    from decube.parts.orchestrator.agent.options import SystemReserved
+
 T = TypeVar("T")
-Socket = Annotated[Path, Parameter(help="The socket of the container runtime.")]
+Socket = Annotated[
+    Path | None,
+    Parameter(
+        help="The socket of the container runtime. By default /run/containerd/containerd.sock if "
+        "that one runs pods, or else /run/decube-containerd/containerd.sock."
+    ),
+]
 DataDirectory = Annotated[
     Path, Parameter(help="The directory for volumes and what the agent has to keep.")
 ]
 LogDirectory = Annotated[Path, Parameter(help="The directory for the logs of containers.")]
 NetworkDirectory = Annotated[
-    Path, Parameter(help="The directory of the runtime's network configuration.")
+    Path | None,
+    Parameter(
+        help="The directory of the runtime's network configuration; by default /etc/cni/net.d, "
+        "or that of DeCube's own containerd."
+    ),
 ]
 KubeletDirectory = Annotated[
     Path, Parameter(help="The directory that CSI drivers know as kubelet's.")
@@ -92,6 +105,28 @@ ShutdownGracePeriod = Annotated[
         help="How long a shutdown of the machine waits for pods to stop; 0 turns that off.",
     ),
 ]
+Cni = Annotated[
+    Literal["decube", "external", "external-enforcing"] | None,
+    Parameter(
+        env_var="DECUBE_CNI",
+        help="Who provides the pod network: the agent, a CNI plugin in /etc/cni/net.d, or such a "
+        "plugin with something that enforces NetworkPolicies. By default the last choice, or "
+        "`decube`.",
+    ),
+]
+Reserved = Annotated[
+    str,
+    Parameter(
+        env_var="DECUBE_SYSTEM_RESERVED",
+        help="What pods leave to the system, such as `cpu=500m,memory=1Gi,pid=1000`. By default "
+        "nothing, or a share of the machine if it is also a server.",
+        allow_empty=True,
+    ),
+]
+MaxPods = Annotated[
+    int, Parameter(env_var="DECUBE_MAX_PODS", help="The number of pods that this node takes.")
+]
+_MAX_PODS = range(1, 10_001)
 _DATA_DIRECTORY, _LOG_DIRECTORY = Path("/var/lib/decube/agent"), Path("/var/log/pods")
 app = App(name="agent", help="Run pods as containers on this machine.")
 
@@ -104,10 +139,10 @@ def agent(
     name: NodeName = "",
     ip: NodeAddresses = "",
     kubeconfig: Kubeconfig = None,
-    containerd: Socket = CONTAINERD_SOCKET,
+    containerd: Socket = None,
     data_dir: DataDirectory = _DATA_DIRECTORY,
     log_dir: LogDirectory = _LOG_DIRECTORY,
-    cni_dir: NetworkDirectory = CNI_CONFIG_DIRECTORY,
+    cni_dir: NetworkDirectory = None,
     kubelet_dir: KubeletDirectory = Path("/var/lib/kubelet"),
     static_pods: StaticDirectory = Path("/etc/decube/static-pods"),
     registries: RegistriesFile = REGISTRIES_FILE,
@@ -115,6 +150,9 @@ def agent(
     allowed_unsafe_sysctls: Sysctls = "",
     pod_mtu: PodMtu = 0,
     firewall: Firewall = "open",
+    cni: Cni = None,
+    system_reserved: Reserved = "",
+    max_pods: MaxPods = 110,
     shutdown_grace_period: ShutdownGracePeriod = "45s",
     connection: Server = Server(),
 ) -> int:
@@ -127,26 +165,24 @@ def agent(
     """
     import_structlog()
     from decube.client.kubernetes.kubeconfig import load_client_config
-    from decube.parts.orchestrator.agent.health import (
-        legacy_heartbeat_interval_s,
-        status_endpoint_overrides_from_env,
-    )
+    from decube.containers.containerd_paths import locate_containerd
     from decube.parts.orchestrator.agent.options import AgentOptions
     from decube.parts.orchestrator.agent.process import run
 
     shutdown_grace_period_s = _parse_shutdown_grace_period_s(shutdown_grace_period)
     log_to_stderr()
-    _validate_pod_mtu(pod_mtu)
+    _validate_limits(pod_mtu, max_pods, system_reserved)
     _reject_dev_node()
     addresses = _parse_ip_option(ip)
     name, file = _establish_identity(name, kubeconfig, data_dir, (server, token), connection)
+    runtime, config = locate_containerd(containerd), load_client_config(file)
     options = AgentOptions(
         name=name,
         addresses=addresses,
-        containerd=containerd,
+        containerd=runtime.socket,
         data=data_dir,
         logs=log_dir,
-        cni=cni_dir,
+        cni=cni_dir or runtime.cni,
         kubelet=kubelet_dir,
         static_pods=static_pods,
         registries=registries,
@@ -155,18 +191,29 @@ def agent(
         pod_mtu=pod_mtu,
         opens_firewall=firewall == "open",
         shutdown_grace_period_s=shutdown_grace_period_s,
-        health=_parse_health_address(os.environ.get("MUBELET_HEALTH_LISTEN") or ":10250"),
-        heartbeats=os.environ.get("MUBE_API_SERVER", ""),
-        heartbeat_s=legacy_heartbeat_interval_s(os.environ),
-        reported=status_endpoint_overrides_from_env(os.environ),
+        cni_choice=cni,
+        reserved=_resolve_system_reserved(system_reserved, config.destination.host),
+        pods_max=max_pods,
         kubeconfig=file,
         has_joined=file == data_dir / "kubeconfig",
+        **_read_mube_variables(),
+    )
+    return run(config, options, lambda ip: print_line(f"node/{name} is ready for pods at {ip}"))
+
+
+def _read_mube_variables() -> dict[str, Any]:
+    """Return the options that only the variables of DeCube's predecessor set."""
+    from decube.parts.orchestrator.agent.health import (
+        legacy_heartbeat_interval_s,
+        status_endpoint_overrides_from_env,
     )
 
-    def ready(address: str) -> None:
-        print_line(f"node/{options.name} is ready for pods at {address}")
-
-    return run(load_client_config(file), options, ready)
+    return {
+        "health": _parse_health_address(os.environ.get("MUBELET_HEALTH_LISTEN") or ":10250"),
+        "heartbeats": os.environ.get("MUBE_API_SERVER", ""),
+        "heartbeat_s": legacy_heartbeat_interval_s(os.environ),
+        "reported": status_endpoint_overrides_from_env(os.environ),
+    }
 
 
 def _establish_identity(
@@ -187,7 +234,22 @@ def _establish_identity(
     return name, file
 
 
-def _validate_pod_mtu(mtu: int) -> None:
+def _resolve_system_reserved(text: str, server_host: str) -> "SystemReserved":
+    from decube.installation.layout import UNITS, Layout
+    from decube.kit.net.local_addresses import is_own_host
+    from decube.parts.orchestrator.agent.reservation import resolve_system_reserved
+
+    # The agent of a server that has joined others may know only their addresses.
+    has_server = (Layout().units / UNITS["server"]).exists() or is_own_host(server_host)
+    return resolve_system_reserved(text, has_server=has_server)
+
+
+def _validate_limits(mtu: int, max_pods: int, system_reserved: str) -> None:
+    from decube.parts.orchestrator.agent.reservation import resolve_system_reserved
+
+    resolve_system_reserved(system_reserved, has_server=False)
+    if max_pods not in _MAX_PODS:
+        raise Invalid(f"--max-pods must be from 1 to {_MAX_PODS[-1]}, not {max_pods}")
     if mtu and mtu not in _POD_MTUS:
         raise Invalid(f"--pod-mtu must be from {_POD_MTUS[0]} to {_POD_MTUS[-1]}, not {mtu}")
 
@@ -269,10 +331,10 @@ def _parse_health_address(value: str) -> tuple[str, int]:
 @app.command
 def reset(
     *,
-    containerd: Socket = CONTAINERD_SOCKET,
+    containerd: Socket = None,
     data_dir: DataDirectory = _DATA_DIRECTORY,
     log_dir: LogDirectory = _LOG_DIRECTORY,
-    cni_dir: NetworkDirectory = CNI_CONFIG_DIRECTORY,
+    cni_dir: NetworkDirectory = None,
     yes: Yes = False,
     output: Output = "table",
 ) -> None:
@@ -284,13 +346,16 @@ def reset(
 
         decube agent reset
     """
+    from decube.containers.containerd_paths import locate_containerd
     from decube.kit.process.directory_lock import lock_directory
     from decube.parts.orchestrator.agent.reset import NodeResetPaths, reset_node
 
     _reject_dev_node()
     confirm("remove all pods from this machine, and its access to the cluster", yes=yes)
+    runtime = locate_containerd(containerd)
+    paths = NodeResetPaths(runtime.socket, data_dir, log_dir, cni_dir or runtime.cni)
     with lock_directory(data_dir, "an agent"):
-        asyncio.run(reset_node(NodeResetPaths(containerd, data_dir, log_dir, cni_dir)))
+        asyncio.run(reset_node(paths))
     if output in ("json", "yaml"):
         print_object({"reset": True}, output)
     else:
@@ -300,7 +365,7 @@ def reset(
 @app.command
 def check(
     *,
-    containerd: Socket = CONTAINERD_SOCKET,
+    containerd: Socket = None,
     data_dir: DataDirectory = _DATA_DIRECTORY,
     firewall: Firewall = "open",
     output: Output = "table",
@@ -316,13 +381,13 @@ def check(
         decube agent check
     """
     import_structlog()
+    from decube.containers.containerd_paths import locate_containerd
     from decube.parts.orchestrator.agent.preflight import run_preflight_checks
 
     log_to_stderr()
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # So trial pods are removed.
-    results = asyncio.run(
-        run_preflight_checks(containerd, data_dir, opens_firewall=firewall == "open")
-    )
+    socket = locate_containerd(containerd).socket
+    results = asyncio.run(run_preflight_checks(socket, data_dir, opens_firewall=firewall == "open"))
     if output in ("json", "yaml"):
         items = [
             {"name": result.name, "ok": result.is_met, "found": result.finding}
@@ -351,7 +416,7 @@ def import_(
     name: Annotated[
         str, Parameter(help="The name of an image from a directory, such as localhost/web:1.")
     ] = "",
-    containerd: Socket = CONTAINERD_SOCKET,
+    containerd: Socket = None,
     output: Output = "table",
 ) -> None:
     """Add an image to this machine, without a registry.
@@ -365,6 +430,7 @@ def import_(
     """
     import_structlog()
     from decube.cli.dev.real_node import NODE_SOCKET, is_dev_node_running
+    from decube.containers.containerd_paths import locate_containerd
     from decube.containers.image_import import import_archive, import_directory
     from decube.containers.managed_containerd import ManagedContainerd
 
@@ -376,15 +442,14 @@ def import_(
         )
         raise Invalid(message, field="name")
 
-    if containerd is CONTAINERD_SOCKET and is_dev_node_running():
-        containerd = NODE_SOCKET
+    socket = containerd or (NODE_SOCKET if is_dev_node_running() else locate_containerd().socket)
 
     async def import_image() -> None:
-        await ManagedContainerd(containerd).ensure()
+        await ManagedContainerd(socket).ensure()
         if name:
-            await import_directory(containerd, path, name)
+            await import_directory(socket, path, name)
         else:
-            await import_archive(containerd, path)
+            await import_archive(socket, path)
 
     log_to_stderr()
     asyncio.run(import_image())

@@ -163,10 +163,12 @@ def _mount(source: Path | None, target: Path | str, flags: int) -> None:
 
 
 def _start_containerd_and_become_agent(directory: NodeDirectory, kubeconfig: Path) -> None:
-    asyncio.run(ManagedContainerd().start())
+    asyncio.run(ManagedContainerd(directory.agent.containerd).start())
     options = {
         "name": NODE_NAME,
         "kubeconfig": kubeconfig,
+        "containerd": directory.agent.containerd,
+        "cni-dir": CNI_CONFIG_DIRECTORY,
         "data-dir": directory.agent.data,
         "log-dir": directory.agent.logs,
         "static-pods": directory.path / "static-pods",

@@ -12,7 +12,6 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from decube.cli.dev.directory import try_lock_directory
-from decube.containers.types import CNI_CONFIG_DIRECTORY
 from decube.installation.layout import UNITS, Layout
 from decube.kit.banner import own_command
 
@@ -65,11 +64,13 @@ def find_obstacle() -> Obstacle | None:
 
 def find_other_node() -> str:
     """Return what shows that an agent or a kubelet has this machine, "" if nothing does."""
+    from decube.containers.containerd_paths import MACHINE_PATHS, OWN_PATHS
     from decube.parts.orchestrator.agent.network.cni_config import BRIDGE, CNI_CONFIG_FILE
 
     layout = Layout()
+    networks = (paths.cni / CNI_CONFIG_FILE for paths in (OWN_PATHS, MACHINE_PATHS))
     # A stopped agent still has its pods.
-    for file in (layout.units / UNITS["node"], CNI_CONFIG_DIRECTORY / CNI_CONFIG_FILE):
+    for file in (layout.units / UNITS["node"], *networks):
         if file.exists():
             return f"it has {file}"
     with socket.socket() as probe:

@@ -64,7 +64,7 @@ ConfigFile = Annotated[
 Socket = Annotated[
     Path | None,
     Parameter(
-        help="The socket of containerd; by default /run/containerd/containerd.sock.",
+        help="The socket of containerd; by default the one that `decube agent` would use.",
         allow_empty=True,
     ),
 ]

@@ -1,6 +1,6 @@
 """The options that the commands of an installation share."""
 
-from typing import Annotated
+from typing import Annotated, Literal
 
 from decube.cli.parsing.declarations import Parameter
 
@@ -15,3 +15,10 @@ Host = Annotated[
     ),
 ]
 DryRun = Annotated[bool, Parameter(negative=(), help="Only check, and list the steps.")]
+Containerd = Annotated[
+    Literal["own", "machine"] | None,
+    Parameter(
+        help="`own` runs a containerd beside that of Docker, as a release does by default; "
+        "`machine` uses the one at /run/containerd/containerd.sock."
+    ),
+]

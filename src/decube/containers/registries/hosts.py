@@ -7,13 +7,12 @@ first line marks a file as generated; other files are never changed.
 from __future__ import annotations
 
 import json
-import tomllib
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from decube.containers.containerd_config import REGISTRY_CONFIG_PATH, parse_version
-from decube.containers.managed_containerd import listener_pid
+from decube.containers.containerd_paths import read_running_config
 from decube.containers.registries.settings import ANY_REGISTRY, Endpoint
 from decube.kit.errors import Invalid, system_reason
 from decube.kit.files import replace_file
@@ -82,13 +81,7 @@ async def find_hosts_directory(runtime: ContainerRuntime) -> Path:
 
 def _config_path_of_containerd_2(socket: Path) -> str:
     """Read `config_path` from the file of the running containerd: 2.x does not report it."""
-    plugins: dict[str, Any] = {}
-    with suppress(OSError, ValueError):
-        command = Path(f"/proc/{listener_pid(socket)}/cmdline").read_text()
-        words = command.replace("--config=", "--config\0").split("\0")
-        named = [words[index + 1] for index, word in enumerate(words) if word in ("-c", "--config")]
-        file = Path(named[-1] if named else "/etc/containerd/config.toml")
-        plugins = tomllib.loads(file.read_text()).get("plugins", {})
+    plugins = read_running_config(socket).get("plugins", {})
     registry = plugins.get(_PLUGIN_2X, plugins.get(_PLUGIN_1X, {})).get("registry", {})
     return registry.get("config_path") or ("" if registry.get("mirrors") else REGISTRY_CONFIG_PATH)
 

@@ -10,11 +10,12 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from decube.config.warnings import collect_config_warnings
+from decube.containers.containerd_paths import listener_pid, locate_containerd
 from decube.containers.managed_containerd import cni_plugin_directories
-from decube.containers.types import CONTAINERD_SOCKET
 from decube.doctor.checks.network import server_urls
 from decube.doctor.findings import Check, Result, ok_unless
 from decube.installation import systemd
+from decube.installation.checks import check_shared_containerd_paths
 from decube.installation.layout import CONTAINERD_UNIT, UNITS
 from decube.installation.local_server import fetch_public
 from decube.installation.releases import current_release
@@ -26,7 +27,11 @@ from decube.installation.upgrade.restore import KEPT_DATA_PREFIX
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Unavailable
 from decube.kit.version import product_version
-from decube.parts.orchestrator.agent.host_stats import has_disk_pressure, read_host_memory_usage
+from decube.parts.orchestrator.agent.host_stats import (
+    has_disk_pressure,
+    read_host_memory_usage,
+    read_meminfo,
+)
 from decube.parts.orchestrator.agent.preflight import (
     check_host_for_bundled_containerd,
     check_runtime_config_and_host,
@@ -93,7 +98,7 @@ def check_server_data(target: Target) -> Iterator[Result]:
 
 def check_disks(target: Target) -> Iterator[Result]:
     """Check the free space of each file system that DeCube writes to."""
-    directories = [target.agent_data, Path("/var/lib/containerd")] if target.agent_data else []
+    directories = [target.agent_data, locate_containerd().root] if target.agent_data else []
     directories.append(target.server.directory if target.server else Path("/var/lib"))
     if target.installation is not None:
         directories += [target.layout.executor_data, target.layout.releases]
@@ -109,13 +114,15 @@ def check_disks(target: Target) -> Iterator[Result]:
             yield Result(severity, message, remedy if severity != "ok" else "")
 
 
-def check_memory(_target: Target) -> Iterator[Result]:
+def check_memory(target: Target) -> Iterator[Result]:
     """Check the available memory."""
     memory = read_host_memory_usage()
     severity = _severity_below(memory.available_bytes, _MEMORY_WARNING_BYTES, _MEMORY_ERROR_BYTES)
     message = (
         f"{memory.available_bytes / _GIB:.1f} of {memory.total_bytes / _GIB:.1f} GiB available"
     )
+    if (swap_bytes := read_meminfo().get("SwapTotal")) and target.may_run_pods:
+        message += f"; pods do not use the {swap_bytes / _GIB:.1f} GiB of swap"
     remedy = "stop other programs, or add memory; `decube top pods` shows what pods use"
     yield Result(severity, message, remedy if severity != "ok" else "")
 
@@ -234,10 +241,11 @@ def check_container_runtime(target: Target) -> Iterator[Result]:
     if os.geteuid() != 0:
         yield Result("skipped", "only root can inspect cgroups and the container runtime")
         return
-    if target.agent_data is None and shutil.which("containerd") and not CONTAINERD_SOCKET.exists():
+    socket = locate_containerd().socket
+    if target.agent_data is None and shutil.which("containerd") and listener_pid(socket) is None:
         results = check_host_for_bundled_containerd(cni_plugin_directories())
     else:
-        results = asyncio.run(check_runtime_config_and_host(CONTAINERD_SOCKET))
+        results = asyncio.run(check_runtime_config_and_host(socket))
     severity: Severity = "warning" if target.agent_data is None else "error"
     is_own = bool(target.installation and target.installation.containerd)
     problems = (
@@ -251,6 +259,8 @@ def check_container_runtime(target: Target) -> Iterator[Result]:
     )
     fine = "cgroups, runtime and network tools are complete; `decube agent check` tries a pod"
     yield from ok_unless(problems, fine)
+    for finding in check_shared_containerd_paths(target.layout) if is_own else ():
+        yield Result("warning", finding.problem, finding.remedy)
 
 
 def check_upgrade(target: Target) -> Iterator[Result]:

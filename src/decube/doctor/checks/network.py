@@ -12,7 +12,7 @@ from urllib.parse import urlsplit
 
 from decube.client.responses import failure_reason
 from decube.config.clusters import GOSSIP_PORT_OFFSET, PEER_PORT
-from decube.containers.types import CNI_CONFIG_DIRECTORY
+from decube.containers.containerd_paths import locate_containerd
 from decube.doctor.findings import Check, Result, join_names, ok_unless
 from decube.installation.checks import check_networks
 from decube.installation.components import load_failover_config
@@ -24,7 +24,8 @@ from decube.kit.net.proxies import proxy_url_for
 from decube.kit.text import count_of
 from decube.model.free_networks import choose_free_networks
 from decube.parts.orchestrator.agent.cluster_networks import read_saved_network_config
-from decube.parts.orchestrator.agent.network.cni_config import has_no_third_party_cni_config
+from decube.parts.orchestrator.agent.network.cni_choice import read_cni_choice
+from decube.parts.orchestrator.agent.network.cni_config import CniPaths
 from decube.parts.orchestrator.agent.network.firewall.controller import (
     find_chains_blocking_pods,
     read_host_firewall_state,
@@ -122,7 +123,7 @@ def _connection_failure(address: Address) -> str:
 
 def check_overlaps(target: Target) -> Iterator[Result]:
     """Find networks of this machine that the pod or the Service network would hide."""
-    if not has_no_third_party_cni_config(CNI_CONFIG_DIRECTORY):
+    if not _has_own_pod_network(target):
         yield Result("skipped", "a third-party CNI plugin provides the pod network")
         return
     networks = _networks_of(target)
@@ -132,6 +133,11 @@ def check_overlaps(target: Target) -> Iterator[Result]:
     )
     fine = f"no local network overlaps {networks.pod_network} or {networks.service_network}"
     yield from ok_unless(problems, fine)
+
+
+def _has_own_pod_network(target: Target) -> bool:
+    data = target.agent_data
+    return data is None or read_cni_choice(CniPaths(locate_containerd().cni, data)) == "decube"
 
 
 def _networks_of(target: Target) -> ClusterNetworks:
@@ -147,7 +153,7 @@ def check_forwarding(target: Target) -> Iterator[Result]:
         "the agent turns it on: start the agent, and remove any line in /etc/sysctl.d that turns "
         "it off; `decube agent check` sends real traffic"
     )
-    is_own_network = has_no_third_party_cni_config(CNI_CONFIG_DIRECTORY)
+    is_own_network = _has_own_pod_network(target)
     disabled = (
         find_disabled_required_sysctls(_networks_of(target).families) if is_own_network else []
     )
@@ -160,7 +166,7 @@ def check_firewall(target: Target) -> Iterator[Result]:
     if os.geteuid() != 0:
         yield Result("skipped", "only root can inspect the firewall")
         return
-    if not has_no_third_party_cni_config(CNI_CONFIG_DIRECTORY):
+    if not _has_own_pod_network(target):
         yield Result("skipped", "a third-party CNI plugin provides the pod network")
         return
     traffic = AllowedPodTraffic(_networks_of(target).pod_cidrs)

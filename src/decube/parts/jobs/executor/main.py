@@ -5,12 +5,14 @@ from __future__ import annotations
 import asyncio
 import signal
 import sys
+from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 import structlog
 import uvloop
 
 from decube.client.signed_token import SignedToken
+from decube.containers.types import CONTAINERD_SOCKET
 from decube.kit import logging
 from decube.kit.backoff import Backoff
 from decube.kit.errors import Conflict, Unavailable
@@ -33,6 +35,8 @@ from decube.parts.jobs.executor.transfers.transfer import FileServer
 from decube.parts.jobs.protocol import FILES_FEATURE, OUTPUTS_FEATURE
 
 if TYPE_CHECKING:
+    from pathlib import Path
+
     from decube.parts.jobs.executor.options import ExecutorOptions
     from decube.parts.jobs.executor.runtimes.interface import JobRuntime
     from decube.parts.jobs.executor.supervisor.spawn import JobUser
@@ -64,6 +68,8 @@ def run(options: ExecutorOptions) -> int:
 
 
 async def _run_executors(options: ExecutorOptions, instance: str, user: JobUser | None) -> None:
+    if options.runtime == "container":
+        options = replace(options, containerd=await _ensure_containerd(options.containerd))
     servers = await _wait_for_servers(options)
     signed = SignedToken(servers.connect)
     http, token = servers.http, TokenSource(signed)
@@ -110,6 +116,18 @@ async def _run_executors(options: ExecutorOptions, instance: str, user: JobUser 
         http.close()
 
 
+async def _ensure_containerd(socket: Path | None) -> Path:
+    """Return containerd's socket, and start that if it is DeCube's own. Raises `Unavailable`."""
+    from decube.containers.containerd_paths import OWN_PATHS, locate_containerd  # noqa: PLC0415
+
+    socket = locate_containerd(socket).socket
+    if socket == OWN_PATHS.socket:
+        from decube.containers.managed_containerd import ManagedContainerd  # noqa: PLC0415
+
+        await ManagedContainerd(socket).ensure()
+    return socket
+
+
 async def _wait_for_servers(options: ExecutorOptions) -> ServerTracker:
     """Create the tracker. With a fingerprint, the first start waits until a server sends the CA."""
     backoff = Backoff()
@@ -129,8 +147,9 @@ def _create_runtime(options: ExecutorOptions, instance: str, user: JobUser | Non
     if options.runtime == "process":
         return process_runtime(options.directory(), user)
     if options.runtime == "container":
+        socket = options.containerd or CONTAINERD_SOCKET
         return containerd_runtime(
-            options.directory(), instance, options.containerd, options.registries, options.network
+            options.directory(), instance, socket, options.registries, options.network
         )
     if options.runtime == "kubernetes":
         return kubernetes_runtime(options.directory(), instance, options.cluster)

@@ -67,7 +67,7 @@ class ExecutorOptions:
     capacity: int = CAPACITY_DEFAULT
     runtime: RuntimeName = "process"
     count: int = 1
-    containerd: Path = CONTAINERD_SOCKET
+    containerd: Path | None = None
     registries: Path = REGISTRIES_FILE
     network: NetworkName = "pod"
     cluster: ClusterOptions = field(default_factory=ClusterOptions)
@@ -100,7 +100,7 @@ class ExecutorOptions:
                 ("registries", REGISTRIES_FILE),
                 ("network", "pod"),
             ):
-                if getattr(self, field_name) != default:
+                if getattr(self, field_name) not in (None, default):
                     raise Invalid(
                         f"--{field_name} is only for --runtime container", field=field_name
                     )

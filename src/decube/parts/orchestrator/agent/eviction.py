@@ -83,14 +83,21 @@ _log = structlog.get_logger("decube.agent")
 class NodePressureTracker:
     """Measures the node's pressure conditions, such as `MemoryPressure`."""
 
-    def __init__(self, directory: Path, clock: Clock) -> None:
+    def __init__(
+        self,
+        directory: Path,
+        clock: Clock,
+        find_pods_shortages: Callable[[], list[Shortage]] = list,
+    ) -> None:
+        """`find_pods_shortages` returns what the cgroup of all pods lacks."""
         self._directory = directory
+        self._find_pods_shortages = find_pods_shortages
         self._clock = clock
         self._last_observed_s: dict[str, float] = {}
 
     def check_eviction_thresholds(self) -> dict[str, Shortage]:
         """Return the first shortage of each condition, such as `DiskPressure`, that has one now."""
-        shortages = reversed(find_shortages(self._directory))
+        shortages = reversed(find_shortages(self._directory) + self._find_pods_shortages())
         conditions = {_CONDITIONS[shortage.resource]: shortage for shortage in shortages}
         self._last_observed_s |= dict.fromkeys(conditions, self._clock.monotonic_s())
         return conditions

@@ -321,6 +321,7 @@ class NodeStatusUpdater:
         """Patch the Node's status. `node` is the cached Node, {} until the informer has synced."""
         patch: dict[str, object] = {**status}
         patch["allocatable"] = {**status["allocatable"], **_extended_resources_patch(node)}
+        patch["nodeInfo"] = {"swap": None, **status["nodeInfo"]}  # It may have been turned off.
         del patch["addresses"]
         path = NODES.path(name=self._host.name, subresource="status")
         media_type = "application/strategic-merge-patch+json"

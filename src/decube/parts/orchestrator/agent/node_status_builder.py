@@ -16,13 +16,15 @@ from decube.parts.orchestrator.agent.host_stats import (
     allocatable_disk_bytes,
     read_host_memory_usage,
     read_huge_page_capacity,
+    read_meminfo,
 )
+from decube.parts.orchestrator.agent.options import PODS_MAX_DEFAULT, SystemReserved
 from decube.parts.orchestrator.model.nodes import (
     KUBELET_PORT,
     pressure_conditions,
     well_known_node_labels,
 )
-from decube.parts.orchestrator.model.quantities import Quantity
+from decube.parts.orchestrator.model.quantities import Quantity, canonical_quantity
 from decube.parts.orchestrator.model.resource_lists import HUGE_PAGES_PREFIX
 from decube.parts.orchestrator.model.version import GIT_VERSION, kubelet_version
 
@@ -39,7 +41,6 @@ if TYPE_CHECKING:
     )
 
 _KIB: Final = 1024
-PODS_MAX: Final = 110
 
 
 class NodeStatusBuilder(NamedTuple):
@@ -51,6 +52,8 @@ class NodeStatusBuilder(NamedTuple):
     directory: Path
     kubelet_port: int
     pressure: NodePressureTracker
+    reserved: SystemReserved = SystemReserved()
+    pods_max: int = PODS_MAX_DEFAULT
 
     @property
     def memory_bytes(self) -> int:
@@ -68,7 +71,7 @@ class NodeStatusBuilder(NamedTuple):
             "cpu": str(os.cpu_count() or 1),
             "ephemeral-storage": f"{disk.f_blocks * disk.f_frsize // _KIB}Ki",
             "memory": f"{self.memory_bytes // _KIB}Ki",
-            "pods": str(PODS_MAX),
+            "pods": str(self.pods_max),
             **{
                 HUGE_PAGES_PREFIX + _format_bytes_as_quantity(size): _format_bytes_as_quantity(
                     total
@@ -78,10 +81,12 @@ class NodeStatusBuilder(NamedTuple):
         }
 
     def allocatable(self) -> dict[str, str]:
-        """Return `status.allocatable`: the capacity minus eviction thresholds and huge pages."""
-        huge_page_bytes = sum(read_huge_page_capacity().values())
-        memory_bytes = max(0, self.memory_bytes - AVAILABLE_MEMORY_BYTES_MIN - huge_page_bytes)
+        """Return the capacity without reservations, eviction thresholds and huge pages."""
+        kept_bytes = self.reserved.memory_bytes + sum(read_huge_page_capacity().values())
+        memory_bytes = max(0, self.memory_bytes - AVAILABLE_MEMORY_BYTES_MIN - kept_bytes)
+        milli_cpus = max(0, (os.cpu_count() or 1) * 1000 - self.reserved.milli_cpus)
         return self.capacity() | {
+            "cpu": canonical_quantity(f"{milli_cpus}m"),
             "ephemeral-storage": f"{allocatable_disk_bytes(self.directory) // _KIB}Ki",
             "memory": f"{memory_bytes // _KIB}Ki",
         }
@@ -120,7 +125,7 @@ class NodeStatusBuilder(NamedTuple):
         with suppress(OSError, UnicodeDecodeError):
             os_image = platform.freedesktop_os_release()["PRETTY_NAME"]
         machine_id = _read_file_or_empty("/etc/machine-id")
-        return {
+        info: NodeSystemInfo = {
             "machineID": machine_id,
             "systemUUID": _read_file_or_empty("/sys/class/dmi/id/product_uuid") or machine_id,
             "bootID": _read_file_or_empty("/proc/sys/kernel/random/boot_id"),
@@ -132,6 +137,9 @@ class NodeStatusBuilder(NamedTuple):
             "operatingSystem": "linux",
             "architecture": _cpu_architecture(),
         }
+        if swap_bytes := read_meminfo().get("SwapTotal"):
+            info["swap"] = {"capacity": swap_bytes}
+        return info
 
 
 def new_condition_timestamps(now: datetime) -> NodeCondition:

@@ -21,11 +21,13 @@ from decube.containers.containerd_config import (
     can_lower_oom_score,
     parse_version,
 )
-from decube.containers.managed_containerd import ManagedContainerd
-from decube.containers.types import CNI_CONFIG_DIRECTORY, CONTAINERD_SOCKET, SandboxConfig
+from decube.containers.containerd_paths import locate_containerd
+from decube.containers.managed_containerd import INSTALLED_UNIT, ManagedContainerd
+from decube.containers.types import CNI_CONFIG_DIRECTORY, SandboxConfig
 from decube.kit.errors import DecubeError, Unavailable, Unimplemented
 from decube.parts.orchestrator.agent.cluster_networks import read_saved_network_config
 from decube.parts.orchestrator.agent.connectivity.checks import run_connectivity_checks
+from decube.parts.orchestrator.agent.network.cni_config import CniPaths
 from decube.parts.orchestrator.agent.options import DATA_DIRECTORY
 
 if TYPE_CHECKING:
@@ -38,7 +40,6 @@ _TRIAL_LABELS: Final = {"decube.io/trial": "true"}
 _REASON_MAX: Final = 300
 _NEEDED_CONTROLLERS: Final = ("cpu", "memory", "pids")
 _TRIAL_CGROUP: Final = "decube-check"
-_BUNDLED_CONTAINERD_UNIT: Final = Path("/etc/systemd/system/decube-containerd.service")
 
 
 class PreflightResult(NamedTuple):
@@ -68,7 +69,7 @@ async def run_preflight_checks(
         results += runtime_results
         if is_root and _check_cni_plugins(runtime_config).is_met:
             async for name, outcome, remedy in run_connectivity_checks(
-                runtime_config.cni_config_directory,
+                CniPaths(runtime_config.cni_config_directory, data_directory),
                 runtime_config.cni_plugin_directories,
                 networks,
                 opens_firewall=opens_firewall,
@@ -169,9 +170,11 @@ def _runtime_connection_failure(socket: Path, error: DecubeError) -> PreflightRe
     finding, remedy = error.message, "systemctl start containerd, or name its socket"
     if isinstance(error, Unimplemented):
         finding = "its CRI plugin is disabled"
-        remedy = f'remove "cri" from disabled_plugins in {_CONFIG_FILE_HINT}'
-    elif socket == CONTAINERD_SOCKET and _BUNDLED_CONTAINERD_UNIT.exists():
-        remedy = f"systemctl start {_BUNDLED_CONTAINERD_UNIT.stem}"
+        remedy = (
+            f'leave out --containerd, or remove "cri" from disabled_plugins in {_CONFIG_FILE_HINT}'
+        )
+    elif INSTALLED_UNIT.exists() and socket == locate_containerd().socket:
+        remedy = f"systemctl start {INSTALLED_UNIT.stem}"
     elif shutil.which("containerd") is None:
         finding = f"no response at {socket}"
         remedy = "apt-get install containerd runc, and start it; or name its socket"

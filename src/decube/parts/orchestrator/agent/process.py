@@ -8,6 +8,7 @@ import os
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
+import msgspec
 import structlog
 
 from decube.client.kubernetes.client import KubernetesClient
@@ -15,7 +16,7 @@ from decube.client.kubernetes.informer import Informer, SharedInformer
 from decube.containers.client import ContainerRuntime
 from decube.containers.managed_containerd import ManagedContainerd
 from decube.kit.clock import Clock, SystemClock
-from decube.kit.errors import Unauthenticated, Unavailable
+from decube.kit.errors import Invalid, Unauthenticated, Unavailable
 from decube.kit.exit_codes import StartFailure
 from decube.kit.process.directory_lock import lock_directory
 from decube.kit.process.memory import (
@@ -44,10 +45,9 @@ from decube.parts.orchestrator.agent.image_sources import ImageRegistryAndArchiv
 from decube.parts.orchestrator.agent.kubelet_api.api import KubeletApi
 from decube.parts.orchestrator.agent.kubelet_api.listener import KubeletPortListener
 from decube.parts.orchestrator.agent.kubelet_api.sources import KubeletApiDataSources
-from decube.parts.orchestrator.agent.network.cni_config import (
-    CniPaths,
-    has_no_third_party_cni_config,
-)
+from decube.parts.orchestrator.agent.network.cni_choice import apply_cni_choice, read_cni_choice
+from decube.parts.orchestrator.agent.network.cni_config import CniPaths
+from decube.parts.orchestrator.agent.network.cni_monitor import CniMonitor
 from decube.parts.orchestrator.agent.network.manager import NetworkManager
 from decube.parts.orchestrator.agent.network.pod_cidrs import PodCidrTracker
 from decube.parts.orchestrator.agent.network.policy_controller import NetworkPolicyController
@@ -61,7 +61,7 @@ from decube.parts.orchestrator.agent.node_services.handover import (
 from decube.parts.orchestrator.agent.node_services.manager import DnsAndApiProxyManager
 from decube.parts.orchestrator.agent.node_shutdown import NodeShutdownManager
 from decube.parts.orchestrator.agent.node_status import NodeStatusUpdater
-from decube.parts.orchestrator.agent.node_status_builder import PODS_MAX, NodeStatusBuilder
+from decube.parts.orchestrator.agent.node_status_builder import NodeStatusBuilder
 from decube.parts.orchestrator.agent.pods.context import PodWorkerDependencies
 from decube.parts.orchestrator.agent.pods.manager import PodManager
 from decube.parts.orchestrator.agent.pods.static_pods import (
@@ -69,6 +69,7 @@ from decube.parts.orchestrator.agent.pods.static_pods import (
     StaticPodManifestReader,
 )
 from decube.parts.orchestrator.agent.references import PodReferencedObjectReader
+from decube.parts.orchestrator.agent.reservation import SystemReservationEnforcer
 from decube.parts.orchestrator.agent.resource_metrics import report_resource_usage_periodically
 from decube.parts.orchestrator.agent.runtime.cri_config import NodeConfig
 from decube.parts.orchestrator.agent.streams.server import PodStreamingServer
@@ -91,6 +92,7 @@ if TYPE_CHECKING:
 
 GC_THRESHOLDS: Final = (5_000, 20, 20)
 """The thresholds of Python's garbage collector, for `gc.set_threshold`."""
+_POD_IPS_MAX: Final = 253
 _MEMORY_RELEASE_INTERVAL_S: Final = 60.0
 _log = structlog.get_logger("decube.agent")
 
@@ -103,9 +105,21 @@ def run(client_config: ClientConfig, options: AgentOptions, ready: Callable[[str
     raise_open_file_limit()  # Each watch of a pod is a relayed connection.
     os.umask(0o022)  # As under systemd: the users of pods must enter a new `hostPath`.
     with lock_directory(options.data, "an agent"):
+        options = _with_cni_choice(options)
         save_node_name(options.data, options.name)
         run_until_signal(_run_agent_components(client_config, options, ready))
     return 0
+
+
+def _with_cni_choice(options: AgentOptions) -> AgentOptions:
+    """Return the options with the node's choice of a pod network. Raises `DecubeError`."""
+    paths = CniPaths(options.cni, options.data)
+    if (
+        options.cni_choice or read_cni_choice(paths)
+    ) == "decube" and options.pods_max > _POD_IPS_MAX:
+        message = f"--max-pods must be at most {_POD_IPS_MAX}, the addresses of a node's podCIDR"
+        raise Invalid(message, field="max_pods")
+    return msgspec.structs.replace(options, cni_choice=apply_cni_choice(paths, options.cni_choice))
 
 
 async def _run_agent_components(
@@ -168,7 +182,7 @@ class _NodeAgent:
         clock: Clock,
     ) -> None:
         self._options, self._servers, self._api, self._clock = options, servers, api, clock
-        problems = NodeProblemTracker(owns_network=has_no_third_party_cni_config(options.cni))
+        problems = NodeProblemTracker(owns_network=options.cni_choice == "decube")
         self.problems = problems
         self.addresses = NodeAddressTracker(
             _node_address_config(options, networks),
@@ -177,10 +191,7 @@ class _NodeAgent:
             problems,
             clock,
         )
-        self._pressure = NodePressureTracker(options.data, clock)
-        host = NodeStatusBuilder(
-            options.name, self.addresses, version, options.data, options.health[1], self._pressure
-        )
+        host = self._create_host_components(version)
         dns, runtime_name = (networks.dns_address,), version.partition("://")[0]
         config = NodeConfig(options.logs, host.memory_bytes, dns, networks, runtime_name)
         self._services = ServiceAndEndpointInformers(api)
@@ -214,6 +225,23 @@ class _NodeAgent:
             api, self.node, options.unsafe_sysctls, self.node_status.allocatable
         )
         self.kubelet_api = KubeletApi(KubeletApiDataSources(self.node, self._pods, options))
+
+    def _create_host_components(self, runtime_version: str) -> NodeStatusBuilder:
+        options = self._options
+        self._reservation = SystemReservationEnforcer(options.reserved, self.problems)
+        self._pressure = NodePressureTracker(
+            options.data, self._clock, self._reservation.find_shortages
+        )
+        return NodeStatusBuilder(
+            options.name,
+            self.addresses,
+            runtime_version,
+            options.data,
+            options.health[1],
+            self._pressure,
+            reserved=options.reserved,
+            pods_max=options.pods_max,
+        )
 
     def _create_network_components(
         self, runtime: ContainerRuntime, networks: ClusterNetworks
@@ -276,7 +304,11 @@ class _NodeAgent:
         """Return the tasks that every agent runs, by name."""
         options, servers, services = self._options, self._servers, self._services
         node, images = self.node, self._image_sources
+        pods = self._pods.list_admitted_pods
+        cni = CniMonitor(options, node.config.networks, self.problems, pods)
         return {
+            "reservation": partial(self._reservation.run, node.runtime, pods, self._clock),
+            "cni": partial(cni.run, self._api, self._clock),
             "node-status": partial(self.node_status.run, lambda: ready(self.addresses.primary_ip)),
             "addresses": self.addresses.run,
             "own-node": self._nodes.run,
@@ -434,7 +466,7 @@ def _build_legacy_status_endpoint_body(
         "node": options.name,
         "runtime": version.partition("://")[0],
         "version": GIT_VERSION,
-        "capacity": PODS_MAX,
+        "capacity": options.pods_max,
         "apiServer": options.heartbeats or client_config.destination.address,
         **options.reported,
     }

@@ -21,7 +21,8 @@ from decube.parts.orchestrator.agent.cluster_networks import (
     read_saved_network_config,
 )
 from decube.parts.orchestrator.agent.network.cleanup import remove_pod_network_from_host
-from decube.parts.orchestrator.agent.network.cni_config import IPAM_DIRECTORY
+from decube.parts.orchestrator.agent.network.cni_choice import forget_cni_choice
+from decube.parts.orchestrator.agent.network.cni_config import IPAM_DIRECTORY, CniPaths
 from decube.parts.orchestrator.agent.network.reserved_addresses import RESERVED_ADDRESSES_FILE
 from decube.parts.orchestrator.agent.node_addresses import INTERFACES_FILE
 from decube.parts.orchestrator.agent.node_name import NODE_NAME_FILE
@@ -108,6 +109,7 @@ async def reset_node(paths: NodeResetPaths) -> None:
             f"some things are still there: {'; '.join(errors)}", hint="repeat this command later"
         )
     (paths.data / NETWORKS_FILE).unlink(missing_ok=True)  # Last: a repetition needs the addresses.
+    forget_cni_choice(CniPaths(paths.cni, paths.data))
 
 
 async def remove_node_network(paths: NodeResetPaths) -> None:

@@ -31,12 +31,16 @@ def diagnose_node(view: UserScopedLister, node: Node) -> Finding | None:
     if ready.get("status") != "True" and not view.is_recently_created(node):
         message = f"is not ready: {detail or 'it has never reported'}"
         return Finding(subject, "NodeNotReady", message, step, since=since)
-    for condition in conditions:
-        if condition["status"] == "True" and condition["type"].endswith(_NODE_FAILURES):
-            message = f"has {condition['type']}: {condition.get('message', '')}"
-            since = condition.get("lastTransitionTime") or ""
-            return Finding(subject, condition["type"], message, step, "warning", since)
-    return None
+    failures = [
+        condition
+        for condition in conditions
+        if condition["status"] == "True" and condition["type"].endswith(_NODE_FAILURES)
+    ]
+    if not failures:
+        return None
+    message = "; ".join(f"has {item['type']}: {item.get('message', '')}" for item in failures)
+    since = failures[0].get("lastTransitionTime") or ""
+    return Finding(subject, failures[0]["type"], message, step, "warning", since)
 
 
 def diagnose_pvc(view: UserScopedLister, claim: PersistentVolumeClaim) -> Finding | None:

@@ -41,6 +41,9 @@ DNS_DEGRADED: Final = NodeConditionDefinition(
 POLICY_DEGRADED: Final = NodeConditionDefinition(
     "NetworkPolicyDegraded", "PoliciesLoaded", "the rules of all network policies are loaded"
 )
+EXTERNAL_POLICY_DEGRADED: Final = NodeConditionDefinition(
+    POLICY_DEGRADED.name, "ThirdPartyPlugin", "network policies are left to the CNI plugin"
+)
 VOLUMES_DEGRADED: Final = NodeConditionDefinition(
     "VolumesDegraded", "VolumesPresent", "all local volumes have their directories"
 )
@@ -50,6 +53,9 @@ ORPHANED_VOLUMES: Final = NodeConditionDefinition(
 IMAGES_DEGRADED: Final = NodeConditionDefinition(
     "ImagesDegraded", "ImageSourcesApplied", "registry settings and image archives are applied"
 )
+RESERVATION_DEGRADED: Final = NodeConditionDefinition(
+    "ReservationDegraded", "ReservationEnforced", "pods cannot take what is reserved for the system"
+)
 _COMMON_CONDITIONS: Final = (
     NETWORK_DEGRADED,
     PROXY_DEGRADED,
@@ -57,6 +63,7 @@ _COMMON_CONDITIONS: Final = (
     VOLUMES_DEGRADED,
     ORPHANED_VOLUMES,
     IMAGES_DEGRADED,
+    RESERVATION_DEGRADED,
 )
 
 
@@ -76,7 +83,7 @@ class NodeProblemTracker:
         self._types = (
             (*_COMMON_CONDITIONS, NETWORK_UNAVAILABLE, POLICY_DEGRADED)
             if owns_network
-            else _COMMON_CONDITIONS
+            else (*_COMMON_CONDITIONS, EXTERNAL_POLICY_DEGRADED)
         )
         self.messages: dict[NodeProblemType, str] = {}
         self.changed = asyncio.Event()

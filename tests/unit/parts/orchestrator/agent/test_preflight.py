@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from decube.containers.containerd_paths import OWN_PATHS
 from decube.parts.orchestrator.agent import preflight
 from decube.parts.orchestrator.agent.preflight import find_cgroup_problem
 
@@ -29,8 +30,8 @@ async def test_a_stopped_bundled_containerd_is_named_and_its_settings_are_not_ju
 ) -> None:
     socket, unit = tmp_path / "absent.sock", tmp_path / "decube-containerd.service"
     unit.touch()
-    monkeypatch.setattr(preflight, "CONTAINERD_SOCKET", socket)
-    monkeypatch.setattr(preflight, "_BUNDLED_CONTAINERD_UNIT", unit)
+    monkeypatch.setattr(preflight, "locate_containerd", lambda: OWN_PATHS._replace(socket=socket))
+    monkeypatch.setattr(preflight, "INSTALLED_UNIT", unit)
     monkeypatch.setattr(preflight, "find_cgroup_problem", lambda _: None)  # It writes to the host.
     _, results = await preflight._check_runtime_and_host_and_start_test_pod(socket)
     assert results[0].remedy == "systemctl start decube-containerd"

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from decube.containers.client import ContainerRuntime
+from decube.containers.containerd_paths import locate_containerd
 from decube.containers.image_names import pull_failure_reason
 from decube.containers.logs import LogFile, LogPipe, LogWatch, LogWatcher, unlink_log_pipe
 from decube.containers.processes import terminate_processes
@@ -61,8 +62,7 @@ class ContainerdBackend:
         except Unimplemented as error:
             raise Unavailable(
                 f"containerd at {self._socket} does not speak the CRI",
-                hint='remove "cri" from disabled_plugins in /etc/containerd/config.toml, and '
-                "restart containerd",
+                hint='leave out --containerd, or remove "cri" from its disabled_plugins',
             ) from error
         if "RuntimeReady" in problems:
             raise Unavailable(
@@ -71,7 +71,8 @@ class ContainerdBackend:
         if "NetworkReady" in problems and not self.uses_host_network:
             raise Unavailable(
                 f"containerd has no network for containers: {problems['NetworkReady']}",
-                hint="add a CNI configuration to /etc/cni/net.d, or start with --network host",
+                hint=f"add a CNI configuration to {locate_containerd(self._socket).cni}, or start "
+                "with --network host",
             )
         for pod in await self.runtime.list_sandboxes({_OWNER_LABEL: self.owner}):
             if log := pod.labels.get(_LOG_LABEL):

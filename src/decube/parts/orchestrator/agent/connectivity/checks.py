@@ -19,7 +19,7 @@ from decube.parts.orchestrator.agent.connectivity.temporary_pod_network import (
     check_nftables_support,
     probe_temporary_pod_network,
 )
-from decube.parts.orchestrator.agent.network.cni_config import has_no_third_party_cni_config
+from decube.parts.orchestrator.agent.network.cni_choice import read_cni_choice
 from decube.parts.orchestrator.agent.network.firewall.controller import (
     find_chains_blocking_pods,
     format_firewall_fix_hint,
@@ -34,9 +34,9 @@ from decube.parts.orchestrator.dns.listeners import bind_socket
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Sequence
-    from pathlib import Path
 
     from decube.model.cluster_networks import ClusterNetworks
+    from decube.parts.orchestrator.agent.network.cni_config import CniPaths
 
 _CONDITIONS_HINT: Final = "kubectl describe node shows what a running agent reports"
 _HOOKS: Final = {
@@ -49,7 +49,7 @@ _HOOKS: Final = {
 
 
 async def run_connectivity_checks(
-    cni_directory: Path,
+    cni: CniPaths,
     plugin_directories: Sequence[str],
     networks: ClusterNetworks,
     *,
@@ -63,11 +63,11 @@ async def run_connectivity_checks(
     remedy = "install nft 1.0.2 or later, and the nftables modules of the running kernel"
     yield "nftables rules", await run_connectivity_probe(check_nftables_support()), remedy
     is_node = route_source(networks.dns_address) == networks.dns_address
-    is_live = is_node and has_no_third_party_cni_config(cni_directory)
+    is_live = is_node and read_cni_choice(cni) == "decube"
     try:
         if is_live:
             results = await probe_existing_pod_network(
-                CniNetwork(cni_directory, plugin_directories), networks
+                CniNetwork(cni.config_directory, plugin_directories), networks
             )
         else:
             results = await probe_temporary_pod_network(

@@ -20,7 +20,6 @@ from decube.parts.orchestrator.agent.kubelet_api.usage_metrics import (
     resource_metrics_page,
 )
 from decube.parts.orchestrator.agent.kubelet_api.volume_stats import VolumeStatsCache
-from decube.parts.orchestrator.agent.node_status_builder import PODS_MAX
 from decube.parts.orchestrator.agent.runtime.cri_config import POD_UID_LABEL
 from decube.parts.orchestrator.agent.runtime.state import IMAGE_ANNOTATION
 from decube.parts.orchestrator.model.metadata import key_of, uid_of
@@ -158,12 +157,14 @@ class KubeletApiHandler:
             "clusterDomain": node.config.networks.cluster_domain,
             "containerRuntimeEndpoint": f"unix://{options.containerd}",
             "failSwapOn": False,
-            "maxPods": PODS_MAX,
+            "maxPods": options.pods_max,
+            "memorySwap": {"swapBehavior": "NoSwap"},
             "podLogsDir": options.logs,
             "rotateCertificates": options.has_joined,
             "serverTLSBootstrap": True,
             "shutdownGracePeriod": f"{options.shutdown_grace_period_s:g}s",
             "staticPodPath": options.static_pods,
+            "systemReserved": options.reserved.as_resource_list(),
         }
         return json_response({"kubeletconfig": config})
 

@@ -1,16 +1,16 @@
 """The CNI configuration with which the container runtime connects pods to the bridge.
 
-If another program has written a CNI configuration, the agent leaves the pod network to it, unless
-that is Multus and delegates to the agent's configuration.
+A runtime uses the first file of its directory by name. A file of Multus counts as the agent's if it
+delegates to the agent's configuration.
 """
 
 from __future__ import annotations
 
 import json
+import re
+from contextlib import suppress
 from ipaddress import ip_network
 from typing import TYPE_CHECKING, Final, NamedTuple
-
-import structlog
 
 from decube.kit.net.ip_families import IPV4, IPV6, ip_family_of
 from decube.parts.orchestrator.agent.network.desired import ConfigFile
@@ -26,7 +26,8 @@ IPAM_DIRECTORY: Final = "addresses"
 DEFAULT_ROUTES: Final = {IPV4: "0.0.0.0/0", IPV6: "::/0"}
 _NETWORK_NAME: Final = "decube"
 _CONFIG_SUFFIXES: Final = (".conf", ".conflist", ".json")
-_log = structlog.get_logger("decube.agent")
+_MULTUS: Final = frozenset(("multus", "multus-shim"))
+_PLUGIN_TYPE: Final = re.compile(r'"type"\s*:\s*"([^"]+)"')
 
 
 class CniPaths(NamedTuple):
@@ -85,18 +86,31 @@ def read_configured_pod_cidrs(paths: CniPaths) -> tuple[str, ...]:
         return ()
 
 
-def has_no_third_party_cni_config(directory: Path) -> bool:
-    """Return whether the CNI directory has no configuration from a third-party plugin."""
-    foreign = sorted(
-        file
-        for file in directory.glob("*")
-        if file.suffix in _CONFIG_SUFFIXES
-        and file.name != CNI_CONFIG_FILE
-        and not _is_multus_delegating_to_own_cni_config(file)
+def list_cni_configs(directory: Path) -> list[Path]:
+    """Return the configuration files in a directory, in the order of a runtime's preference."""
+    return sorted(
+        file for file in directory.glob("*") if file.suffix in _CONFIG_SUFFIXES and file.is_file()
     )
-    if foreign:
-        _log.info("a third-party CNI plugin provides the pod network", file=str(foreign[0]))
-    return not foreign
+
+
+def find_third_party_config(directory: Path) -> Path | None:
+    """Return the file that the runtime uses, unless that is the agent's or there is none."""
+    first = next(iter(list_cni_configs(directory)), None)
+    if first is None or first.name == CNI_CONFIG_FILE:
+        return None
+    return None if _is_multus_delegating_to_own_cni_config(first) else first
+
+
+def read_plugin_types(directory: Path) -> set[str]:
+    """Return the `type`s in the file that the runtime uses. Multus delegates to the next one."""
+    types: set[str] = set()
+    for file in list_cni_configs(directory):
+        with suppress(OSError):
+            found = set(_PLUGIN_TYPE.findall(file.read_text(errors="replace")))
+            types |= found
+            if not found & _MULTUS:
+                break
+    return types
 
 
 def _is_multus_delegating_to_own_cni_config(file: Path) -> bool:
@@ -104,7 +118,7 @@ def _is_multus_delegating_to_own_cni_config(file: Path) -> bool:
     try:
         config = json.loads(file.read_bytes())
         plugin = config.get("plugins", [config])[0]
-        if plugin["type"] not in ("multus", "multus-shim"):
+        if plugin["type"] not in _MULTUS:
             return False
         if network := plugin.get("clusterNetwork"):
             return network.rpartition("/")[2] in (CNI_CONFIG_FILE, _NETWORK_NAME)

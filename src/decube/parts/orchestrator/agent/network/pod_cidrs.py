@@ -8,7 +8,11 @@ from typing import TYPE_CHECKING, Final
 
 import structlog
 
-from decube.parts.orchestrator.agent.network.cni_config import read_configured_pod_cidrs
+from decube.kit.errors import Unavailable
+from decube.parts.orchestrator.agent.network.cni_config import (
+    find_third_party_config,
+    read_configured_pod_cidrs,
+)
 from decube.parts.orchestrator.model.nodes import pod_cidrs_of
 from decube.parts.orchestrator.node_state.problems import (
     NETWORK_DEGRADED,
@@ -76,6 +80,13 @@ class PodCidrTracker:
         while self.cidrs == previous:
             await self._changed.wait()
         return self.cidrs
+
+    def require_chosen_network(self) -> None:
+        """Raise `Unavailable` if a new sandbox would get a network that nobody has chosen."""
+        if not self._problems.owns_network:
+            return
+        if file := find_third_party_config(self._cni.config_directory):
+            raise Unavailable(f"the runtime would use {file} instead of DeCube's pod network")
 
     def detect_outdated_pod_ips(self, pod_ips: Sequence[str]) -> bool:
         """Return whether a sandbox has an IP from a pod CIDR that the node no longer has.

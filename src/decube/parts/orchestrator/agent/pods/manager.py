@@ -110,6 +110,13 @@ class PodManager:
         workers = (self._workers[uid] for uid in uids if uid in self._workers)
         return [worker.allocated_pod for worker in workers if not worker.is_static]
 
+    def list_admitted_pods(self) -> list[Pod]:
+        """Return the pods that hold resources of the node, with what is allocated to them."""
+        workers = self._workers.values()
+        return [
+            worker.allocated_pod for worker in workers if worker.is_admitted and worker.is_active
+        ]
+
     def list_terminal_pods(self) -> list[Pod]:
         """Return the node's pods whose phase in the API server is `Succeeded` or `Failed`."""
         return list(filter(is_terminal, self._informer.objects.values()))

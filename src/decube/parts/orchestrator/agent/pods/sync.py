@@ -184,6 +184,8 @@ class PodSyncer:
         for message in dns_limit_warnings(pod, node.config.cluster_dns, domain):
             node.events.record_pod_event(pod, "DNSConfigForming", message, is_warning=True)
         try:
+            if not pod["spec"].get("hostNetwork"):
+                node.pod_cidrs.require_chosen_network()
             with node.metrics.track_sandbox_start(pod):
                 config = await self._prepare_cgroup_and_sandbox_config(pod, attempt)
                 config.log_directory.mkdir(parents=True, exist_ok=True)

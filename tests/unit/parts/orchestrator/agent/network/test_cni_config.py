@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from decube.parts.orchestrator.agent.network.cni_config import has_no_third_party_cni_config
+from decube.parts.orchestrator.agent.network.cni_config import find_third_party_config
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -29,4 +29,4 @@ def test_only_multus_on_top_of_the_agent_leaves_it_the_network(
     tmp_path: Path, config: object, *, is_own: bool
 ) -> None:
     (tmp_path / "00-other.conf").write_text(json.dumps(config))
-    assert has_no_third_party_cni_config(tmp_path) is is_own
+    assert (find_third_party_config(tmp_path) is None) is is_own

@@ -77,6 +77,7 @@ def test_both_versions_of_cgroups_and_systemd_get_the_same_limits() -> None:
         "cpu.weight": "50",
         "cpu.max": "50000 100000",
         "memory.max": "9",
+        "memory.swap.max": "0",
         "hugetlb.2MB.max": "0",
         "hugetlb.2MB.rsvd.max": "0",
     }
@@ -87,7 +88,9 @@ def test_both_versions_of_cgroups_and_systemd_get_the_same_limits() -> None:
         "hugetlb.2MB.limit_in_bytes": "0",
         "hugetlb.2MB.rsvd.limit_in_bytes": "0",
     }
-    assert render_slice_unit(limits).endswith("CPUWeight=50\nCPUQuota=50%\nMemoryMax=9\n")
+    assert render_slice_unit(limits).endswith(
+        "CPUWeight=50\nCPUQuota=50%\nMemoryMax=9\nMemorySwapMax=0\n"
+    )
 
 
 def test_a_pod_does_not_get_the_ids_of_its_predecessor(tmp_path: Path) -> None:
