@@ -54,8 +54,8 @@ class NestedApprovals(msgspec.Struct, frozen=True, omit_defaults=True):
     """What became of the approvals of a workflow that ran as a step.
 
     `are_given`: each was given or unnecessary. `is_rejected`: it failed for no other reason, and no
-    approved step ran. `is_final`: one guards no step there, so it stands for those that follow in
-    the outer workflow, until `valid_until`.
+    approved step ran. `is_final`: one guards no step there, so no step has used it yet.
+    `valid_until` is when the first of those expires, or else the first of all.
     """
 
     are_given: bool = False

@@ -41,7 +41,7 @@ class ApprovalExpiry:
         return [
             gate
             for gate in (self._gates.before(step) if step.approval is None else ())
-            if has_expired(self._statuses[gate], self._now) or not self._gates.is_open(gate)
+            if self._has_expired(gate) or not self._gates.is_open(gate)
             if not self._is_used(gate)
         ]
 
@@ -50,6 +50,10 @@ class ApprovalExpiry:
         for gate in self._gates.names:
             if (end := _end_of(self._statuses[gate])) is not None and end > self._now:
                 yield (end - self._now).total_seconds()
+
+    def _has_expired(self, gate: str) -> bool:
+        end = _end_of(self._statuses[gate])
+        return end is not None and self._now >= end
 
     def _is_used(self, gate: str) -> bool:
         behind = (self._statuses[name] for name in self._gates.behind(gate))
@@ -62,12 +66,9 @@ class ApprovalExpiry:
         )
 
 
-def has_expired(status: StepStatus, now: datetime) -> bool:
-    """Return whether a gate was given, but is too old for a step to start."""
-    end = _end_of(status)
-    return end is not None and now >= end
-
-
 def _end_of(status: StepStatus) -> datetime | None:
-    end = (nested_approvals(status) or status).valid_until
+    nested = nested_approvals(status)
+    if nested is not None and not nested.is_final:
+        return None  # its own steps have used it
+    end = (nested or status).valid_until
     return datetime.fromisoformat(end) if end else None

@@ -108,7 +108,8 @@ class Gates:
             if not self._is_rejected(name)
         )
         final = [gate for gate in rejected or self.names if self._is_final(gate)]
-        ends = ((nested_approvals(self._statuses[gate]) or self._statuses[gate]) for gate in final)
+        statuses = (self._statuses[gate] for gate in final or self.names)
+        ends = (nested_approvals(status) or status for status in statuses)
         return NestedApprovals(
             # An approval in a branch for failures is unnecessary if nothing has failed.
             are_given=all(

@@ -18,10 +18,9 @@ from decube.model.timestamps import rfc3339_micro
 from decube.parts.jobs.definitions.steps import jobs_named_by, task_of_step
 from decube.parts.jobs.file_names import selects
 from decube.parts.jobs.runs.types import StepRun, StepStatus
-from decube.parts.jobs.types import InputFile
+from decube.parts.jobs.types import Approval, InputFile
 from decube.parts.jobs.workflows.approvals import end_of_validity
 from decube.parts.jobs.workflows.conditions import FAILED_STATES, has_run, is_satisfied
-from decube.parts.jobs.workflows.expiry import has_expired
 from decube.parts.jobs.workflows.gates import gates_of, nested_approvals
 from decube.parts.jobs.workflows.inputs import used_products
 
@@ -37,7 +36,7 @@ _APPROVED_FIELDS: Final = ("steps", "step_jobs", "task", "arguments", "secret_na
 
 def resume_from_failure(earlier: Run, run: Run, now: datetime) -> Run:
     """Return the new run of a workflow with the results that it reuses of an earlier one."""
-    statuses = _Resumption(earlier, run.spec, now).statuses()
+    statuses = _Resumption(earlier, run, now).statuses()
     return replace(run, status=replace(run.status, steps=statuses))
 
 
@@ -57,12 +56,19 @@ def reused_files(run: Run) -> dict[str, InputFile]:
 
 
 class _Resumption:
-    def __init__(self, earlier: Run, spec: RunSpec, now: datetime) -> None:
+    def __init__(self, earlier: Run, run: Run, now: datetime) -> None:
         self._earlier = earlier
-        self._spec = spec
+        self._spec = spec = run.spec
         self._now = now
         self._gates = gates_of(earlier)
         self._results = {status.name: status for status in earlier.status.steps}
+        # A nested workflow counts as an approval if it guards steps outside of it.
+        new_gates = gates_of(run)
+        self._decisions = {
+            step.name
+            for step in spec.steps
+            if step.name in new_gates.names and (not step.job or any(new_gates.behind(step.name)))
+        }
         self._unchanged = {
             step.name
             for step in spec.steps
@@ -81,16 +87,9 @@ class _Resumption:
             reused -= void
         return tuple(self._first_status(step, reused) for step in self._spec.steps)
 
-    def _is_decision(self, name: str) -> bool:
-        """Return whether a step is an approval, or a workflow that only ends with one."""
-        nested = nested_approvals(self._results[name])
-        if nested is not None:
-            return nested.is_final
-        return name in self._gates.names and not has_run(self._results[name])
-
     def _is_unchanged(self, step: Step) -> bool:
         old, new = self._earlier.spec, self._spec
-        if step.approval is not None or self._is_decision(step.name):
+        if step.name in self._decisions:
             # The approver has agreed to what follows, too.
             return all(getattr(old, field) == getattr(new, field) for field in _APPROVED_FIELDS)
         return step in old.steps and _meaning_of(step, old) == _meaning_of(step, new)
@@ -101,11 +100,17 @@ class _Resumption:
             return False
         if result.state == "SKIPPED":
             return True
-        if self._is_decision(step.name):
-            is_spent = self._earlier.status.is_retried or has_expired(result, self._now)
-            if _was_vetoed(self._earlier) or (step.approval is None and is_spent):
-                return False
+        if step.name in self._decisions and (
+            _was_vetoed(self._earlier) or (step.job and self._is_nested_approval_spent(result))
+        ):
+            return False
         return is_satisfied(step, result) and result.state != "CANCELLED"
+
+    def _is_nested_approval_spent(self, result: StepStatus) -> bool:
+        """Return whether a workflow must run again, which is the only way to ask again."""
+        nested = nested_approvals(result)  # earlier releases did not record it
+        end = nested.valid_until if nested else end_of_validity(Approval(), result.finished_at)
+        return self._earlier.status.is_retried or bool(end and end <= rfc3339_micro(self._now))
 
     def _void_steps(self, reused: set[str]) -> set[str]:
         """Return the steps that must run again because those outside of `reused` do."""
@@ -115,8 +120,8 @@ class _Resumption:
             status = self._results.get(step.name, StepStatus(step.name))
             if step.name not in reused and (has_run(status) or self._earlier.status.is_retried):
                 void.update(self._undone_by(step))
-        for gate in reused.intersection(self._gates.names):
-            if self._is_decision(gate) and not reused.issuperset(self._subject_of(gate)):
+        for gate in reused & self._decisions:
+            if not reused.issuperset(self._subject_of(gate)):
                 void.add(gate)
         return void
 
@@ -124,16 +129,19 @@ class _Resumption:
         """Return the steps whose work a step may undo. A rollback that names none undoes all."""
         if step.undoes is not None:
             return step.undoes
-        is_rollback = step.approval is None and (
-            step.when == "failure"
-            or any(
-                test.states and FAILED_STATES.issuperset(test.states) for test in step.conditions
-            )
-        )
+        is_rollback = step.approval is None and self._runs_on_failure(step)
         if step.fan_out and step.fan_out.machines_of and (is_rollback or step.when == "always"):
             return (step.fan_out.machines_of,)
         earlier = self._gates.ancestors[step.name] if is_rollback else ()
         return [name for name in earlier if name in self._results and has_run(self._results[name])]
+
+    def _runs_on_failure(self, step: Step) -> bool:
+        """Return whether a step reacts to a failure, also behind an approval that does."""
+        gates = self._gates.before(step)
+        approvals = (
+            gate for gate in self._earlier.spec.steps if gate.approval and gate.name in gates
+        )
+        return any(map(_needs_failure, (step, *approvals)))
 
     def _subject_of(self, gate: str) -> set[str]:
         """Return the steps on which those behind a gate depend, and which it does not precede."""
@@ -175,6 +183,14 @@ class _Resumption:
                 if may_have_run and name in self._undone_by(step):
                     return True
         return False
+
+
+def _needs_failure(step: Step) -> bool:
+    return step.when == "failure" or any(
+        FAILED_STATES.issuperset(test.states) and 0 not in test.exit_codes
+        for test in step.conditions
+        if test.states or test.exit_codes
+    )
 
 
 def _was_vetoed(run: Run) -> bool:

@@ -267,6 +267,32 @@ def test_a_nested_approval_expires_too() -> None:
     assert PlannedRun(spec, jobs=jobs, retry_of=first).active == ["approve"]
 
 
+@pytest.mark.parametrize("cause", ["none", "age", "another command"])
+def test_a_retry_repeats_a_nested_approval_that_does_not_cover_it(cause: str) -> None:
+    jobs = {"gate": workflow(approval(), step("announce", "approve"))}
+    gate = step("approve", job="gate")
+    first, inner = PlannedRun(workflow(gate, DEPLOY), jobs=jobs), PlannedRun(jobs["gate"])
+    inner.decide()
+    finish(inner)
+    first.end_nested("approve", inner)
+    first.settle(DAY_S if cause == "age" else 0)
+    assert not first.plan.expirations
+    first.end("deploy", exit_code=1)
+    deploy = DEPLOY | {"command": ["other"]} if cause == "another command" else DEPLOY
+    second = PlannedRun(workflow(gate, deploy), jobs=jobs, retry_of=first)
+    assert second.active == (["deploy"] if cause == "none" else ["approve"])
+
+
+def test_a_retry_repeats_what_an_approved_rollback_has_undone() -> None:
+    rollback = (approval(when="failure"), step("undo", "approve"))
+    first = PlannedRun(spec := workflow(step("upload"), step("register", "upload"), *rollback))
+    first.end("upload")
+    first.end("register", exit_code=1)
+    first.decide()
+    first.end("undo")
+    assert PlannedRun(spec, retry_of=first).active == ["upload"]
+
+
 def test_an_approval_does_not_cover_another_build() -> None:
     spec = workflow(step("build"), approval(), step("deploy", "approve", "build"))
     first = PlannedRun(spec)
@@ -295,6 +321,7 @@ def test_a_retry_does_not_keep_a_tolerated_rejection() -> None:
         ({"when": "failure"}, "dump"),
         ({"when": "failure", "needs": ["register"]}, "dump"),
         ({"when": "always", "conditions": [{"step": "register", "states": ["FAILED"]}]}, "dump"),
+        ({"when": "always", "conditions": [{"step": "register", "exit_codes": [1]}]}, "dump"),
         ({"when": "failure", "undoes": ["upload"]}, "upload"),
         ({"when": "always", "undoes": ["upload"]}, "upload"),
         ({"when": "failure", "undoes": []}, "register"),
