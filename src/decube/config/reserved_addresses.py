@@ -27,7 +27,7 @@ def reserved_addresses_of_server(settings: Settings) -> ReservedAddressSet:
     """Return what a server reserves: SSH, its listeners, its peers, its store, and the setting."""
     orchestrator = settings.orchestrator
     entries = [reserve_port(int(port), "TCP", "SSH") for port in orchestrator.ssh_ports]
-    hosts = [settings.node.advertise_host]
+    hosts = [settings.node.advertise_host, *settings.node.public_ips]
     for address, protocol, purpose in _addresses_in_use(settings):
         if address.port:
             entries.append(_reserve(address, protocol, purpose))

@@ -237,7 +237,7 @@ class Orchestrator:
         file = self.files.kubeconfig
         _log.info("the Kubernetes API is ready", address=str(bound), kubeconfig=str(file))
         if self._node.settings.orchestrator.agent_enabled:
-            running = run_agent(file, self._directory / "agent")
+            running = run_agent(file, self._directory / "agent", self._node.settings.node.public_ip)
             self._agent = asyncio.create_task(running, name="agent")
 
     async def drain(self, timeout_s: float) -> None:
@@ -277,7 +277,7 @@ def _warn_if_pods_lack_ipv6(host: str, networks: ClusterNetworks) -> None:
 
 def _configured_hosts(settings: Settings) -> list[str]:
     """Return the hosts that the settings add to the serving certificate."""
-    hosts = list(settings.orchestrator.certificate_names)
+    hosts = [*settings.orchestrator.certificate_names, *settings.node.public_ips]
     if settings.security.issue_certificates:
         mapped = (settings.node, settings.api.rest, settings.api.grpc)
         addresses = filter(None, (section.advertise_address for section in mapped))
@@ -308,7 +308,7 @@ async def run_on_primary(work: Work, local_store: Store, is_standby: Callable[[]
             await cancel_and_wait(running)
 
 
-async def run_agent(kubeconfig: Path, directory: Path) -> None:
+async def run_agent(kubeconfig: Path, directory: Path, public_ip: str) -> None:
     """Run this machine's agent as a child process until cancelled. Its containers survive."""
     command = python_command(sys.argv[0], "agent", "--kubeconfig", str(kubeconfig))
     backoff = Backoff(_AGENT_BACKOFF)
@@ -317,6 +317,7 @@ async def run_agent(kubeconfig: Path, directory: Path) -> None:
             *command,
             "--data-dir",
             str(directory),
+            *(("--public-ip", public_ip) if public_ip else ()),
             stdin=asyncio.subprocess.DEVNULL,
             # The next server starts its own.
             preexec_fn=parent_death_signal(signal.SIGTERM),

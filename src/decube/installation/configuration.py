@@ -60,7 +60,11 @@ _DEFAULTS: Final[RawSettings] = {"jobs.executor_ttl": "2m"}
 _COMMENTS: Final = {
     "  executor_ttl: 2m\n": "  # Running jobs outlast the restart of a server, as in an upgrade.\n"
 }
-_OPTION_OF_KEY: Final = {"node.id": "--name", "node.advertise_host": "--host"}
+_OPTION_OF_KEY: Final = {
+    "node.id": "--name",
+    "node.advertise_host": "--host",
+    "node.public_ip": "--public-ip",
+}
 _LOCATION_KEYS: Final = ("snapshot.location", "jobs.log_location")
 _LOG_KEYS: Final = ("logging.output", "access.audit.output")
 _LOG_STREAMS: Final = ("stdout", "stderr", "auto", "none")

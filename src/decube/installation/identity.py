@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sysconfig
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
@@ -12,8 +13,8 @@ from decube.installation.releases import current_release, release_directory
 from decube.installation.runtime import choose_containerd
 from decube.installation.server_list import read_server_state
 from decube.kit.errors import Conflict, Invalid
-from decube.kit.net.addresses import Address, parse_address
-from decube.kit.net.local_addresses import own_addresses
+from decube.kit.net.addresses import Address, parse_address, read_public_ips
+from decube.kit.net.local_addresses import is_own_host, own_addresses
 from decube.kit.release import running_release
 from decube.model.joining import Server
 from decube.parts.orchestrator.agent.node_name import determine_node_name
@@ -33,6 +34,7 @@ class Identity:
 
     name: str = ""
     host: str = ""
+    public_ip: str = ""
     containerd: ContainerdChoice | None = None
 
 
@@ -73,6 +75,7 @@ def describe_installation(
         command=command,
         joined=known.joined,
         node_ip=host if host in own_addresses() else "",
+        public_ip=_choose_public_ip(identity, known, host),
         rest_urls=known.rest_urls,
         containerd=_choose_containerd(layout, known, roles, identity.containerd),
     )
@@ -131,3 +134,17 @@ def _parse_host(host: str) -> str:
             hint="give one IP address or DNS name, without a port, such as 10.0.0.5",
         )
     return address.host.lower()
+
+
+def _choose_public_ip(identity: Identity, known: Installation, host: str) -> str:
+    """Return `--public-ip`, or the last one, or a new `--host` that a router must translate."""
+    text = identity.public_ip
+    if not text and identity.host and known.public_ip in ("", known.host):
+        with suppress(ValueError):  # It is a name, or loopback.
+            text = read_public_ips(host)
+        return "" if text and is_own_host(text) else text
+    text = text or known.public_ip
+    try:
+        return "" if text.lower() == "none" else read_public_ips(text)
+    except ValueError as error:
+        raise Invalid(f"--public-ip: {error}", field="public_ip") from error

@@ -39,6 +39,8 @@ class Installation(msgspec.Struct, frozen=True, kw_only=True):
     """The address that `decube join` was given; "" on the first server."""
     node_ip: str = ""
     """The address of the node; "" if the agent takes that of its route to the server."""
+    public_ip: str = ""
+    """The value of `--public-ip`."""
     rest_urls: tuple[str, ...] = ()
     """The REST APIs that the executor calls first."""
     containerd: str = ""

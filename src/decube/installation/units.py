@@ -98,7 +98,8 @@ def is_written_by_decube(file: Path) -> bool:
 
 def server_identity(installation: Installation) -> dict[str, str]:
     """Return the settings that differ between servers, and so are not in their shared file."""
-    return {"node.id": installation.name, "node.advertise_host": installation.host}
+    identity = {"node.id": installation.name, "node.advertise_host": installation.host}
+    return identity | ({"node.public_ip": installation.public_ip} if installation.public_ip else {})
 
 
 def render_server_unit(
@@ -144,6 +145,7 @@ def render_agent_unit(layout: Layout, installation: Installation) -> str:
     """Return the agent's unit."""
     command = [layout.program(installation), "agent", "--name", installation.name]
     command += ["--ip", installation.node_ip] if installation.node_ip else []
+    command += ["--public-ip", installation.public_ip] if installation.public_ip else []
     command += ["--data-dir", layout.agent_data, "--kubeconfig", layout.agent_kubeconfig]
     return HEADER + _CLIENT_UNIT.format(
         description="DeCube node agent",

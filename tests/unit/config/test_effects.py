@@ -124,6 +124,8 @@ KEY_TESTS = {
     "node.id": f"{SETTINGS}::test_the_server_and_the_member_have_their_names",
     "node.data_dir": f"{SERVER}::test_the_port_chosen_for_0_is_in_the_node_file_and_the_log",
     "node.listen_address": f"{SERVER}::test_the_port_chosen_for_0_is_in_the_node_file_and_the_log",
+    "node.public_ip": "integration/containers/test_public_addresses.py::"
+    "test_the_certificate_of_a_server_has_its_public_ip",
     "node.advertise_host": f"{SETTINGS}::test_the_server_and_the_member_have_their_names",
     "node.advertise_address": MAPPED_PORTS,
     "api.rest.advertise_address": MAPPED_PORTS,

@@ -38,6 +38,7 @@ CHOSEN = {
     "access.insecure_open_routes": "true",
     "access.audit.level": "request",
     "node.advertise_host": "decube.example",
+    "node.public_ip": "203.0.113.7,2001:db8::7",
     "node.advertise_address": "127.0.0.1:12379",
     "api.rest.advertise_address": "127.0.0.1:18080",
     "api.grpc.advertise_address": "127.0.0.1:19090",

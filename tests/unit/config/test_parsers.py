@@ -14,6 +14,9 @@ from decube.config.load import ConfigError, load
         ("node.advertise_host", "http://a", "is a URL: write only the host"),
         ("node.advertise_host", "0.0.0.0", "means all interfaces"),  # noqa: S104 - rejected
         ("node.advertise_host", "256.1.1.1", "is not a valid IP address"),
+        ("node.public_ip", "example.com", "is not an IP address"),
+        ("node.public_ip", "127.0.0.1", "is not an address at which clients can reach"),
+        ("node.public_ip", "192.0.2.1,192.0.2.2", "has two addresses of one IP family"),
         ("node.advertise_host", "a b", "is not a host name"),
         ("node.advertise_address", "a:0", "is not an address to connect to"),
         ("node.peer_addresses", ":2380", "is not an address to connect to"),

@@ -19,6 +19,7 @@ from decube.kit.clock import SystemClock
 from decube.kit.durations import parse_duration
 from decube.kit.errors import Conflict, Invalid
 from decube.kit.imports import import_structlog
+from decube.kit.net.addresses import read_public_ips
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.agent.options import SystemReserved
@@ -65,6 +66,14 @@ NodeAddresses = Annotated[
     str,
     Parameter(
         help="The address at which other nodes reach this machine; or one of each IP family.",
+        allow_empty=True,
+    ),
+]
+PublicAddresses = Annotated[
+    str,
+    Parameter(
+        help="The address at which clients reach this machine through NAT; or one of each IP "
+        "family.",
         allow_empty=True,
     ),
 ]
@@ -138,6 +147,7 @@ def agent(
     token: JoinToken = "",
     name: NodeName = "",
     ip: NodeAddresses = "",
+    public_ip: PublicAddresses = "",
     kubeconfig: Kubeconfig = None,
     containerd: Socket = None,
     data_dir: DataDirectory = _DATA_DIRECTORY,
@@ -173,12 +183,13 @@ def agent(
     log_to_stderr()
     _validate_limits(pod_mtu, max_pods, system_reserved)
     _reject_dev_node()
-    addresses = _parse_ip_option(ip)
+    addresses, public_addresses = _parse_ip_option(ip), _parse_public_ip_option(public_ip)
     name, file = _establish_identity(name, kubeconfig, data_dir, (server, token), connection)
     runtime, config = locate_containerd(containerd), load_client_config(file)
     options = AgentOptions(
         name=name,
         addresses=addresses,
+        public_addresses=public_addresses,
         containerd=runtime.socket,
         data=data_dir,
         logs=log_dir,
@@ -318,6 +329,13 @@ def _parse_ip_option(value: str) -> tuple[str, ...]:
     if len({address.version for address in addresses}) < len(addresses):
         raise Invalid(f'--ip has two addresses of one IP family: "{value}"', field="ip")
     return tuple(map(str, addresses))
+
+
+def _parse_public_ip_option(value: str) -> tuple[str, ...]:
+    try:
+        return tuple(filter(None, read_public_ips(value).split(",")))
+    except ValueError as error:
+        raise Invalid(f"--public-ip: {error}", field="public_ip") from error
 
 
 def _parse_health_address(value: str) -> tuple[str, int]:

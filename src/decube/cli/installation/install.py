@@ -4,7 +4,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Final
 
-from decube.cli.installation.options import Containerd, DryRun, Host, Name
+from decube.cli.installation.options import Containerd, DryRun, Host, Name, PublicIp
 from decube.cli.options import ObjectOutput
 from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.errors import report
@@ -45,6 +45,7 @@ def install(
     *,
     name: Name = "",
     host: Host = "",
+    public_ip: PublicIp = "",
     containerd: Containerd = None,
     config: Annotated[
         Path | None, Parameter(help="A file with settings for /etc/decube/config.yaml.")
@@ -79,7 +80,7 @@ def install(
 
     given = read_options(config, dict(map(split_set_option, assignments)))
     restore = _prepare_restore(snapshot)
-    identity = Identity(name=name, host=host, containerd=containerd)
+    identity = Identity(name=name, host=host, public_ip=public_ip, containerd=containerd)
     with changing_machine("install", _WITHOUT_SYSTEMD) as layout:
         plan = plan_install(layout, identity, given, restore, report_wait)
         execute_plan(layout, plan, output, dry_run=dry_run)

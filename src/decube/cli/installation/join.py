@@ -3,7 +3,7 @@
 from pathlib import Path
 from typing import Annotated, Final, Literal
 
-from decube.cli.installation.options import Containerd, DryRun, Host, Name
+from decube.cli.installation.options import Containerd, DryRun, Host, Name, PublicIp
 from decube.cli.options import ObjectOutput
 from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.inputs import read_input
@@ -38,6 +38,7 @@ def join(
     ] = "node",
     name: Name = "",
     host: Host = "",
+    public_ip: PublicIp = "",
     containerd: Containerd = None,
     dry_run: DryRun = False,
     output: ObjectOutput = "table",
@@ -60,7 +61,7 @@ def join(
     from decube.installation.plan import plan_join
 
     invitation = Invitation(address, _read_token(token, token_file))
-    identity = Identity(name=name, host=host, containerd=containerd)
+    identity = Identity(name=name, host=host, public_ip=public_ip, containerd=containerd)
     with changing_machine("join", _WITHOUT_SYSTEMD[role].format(address=address)) as layout:
         plan = plan_join(layout, role, identity, invitation, report_wait)
         execute_plan(layout, plan, output, dry_run=dry_run)

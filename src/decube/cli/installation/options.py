@@ -14,6 +14,13 @@ Host = Annotated[
         "address of its route to them."
     ),
 ]
+PublicIp = Annotated[
+    str,
+    Parameter(
+        help="The address at which clients reach this machine through NAT, or one of each IP "
+        "family; `none` removes it."
+    ),
+]
 DryRun = Annotated[bool, Parameter(negative=(), help="Only check, and list the steps.")]
 Containerd = Annotated[
     Literal["own", "machine"] | None,

@@ -68,7 +68,7 @@ def derive_certificates(
     )
     node = settings.node
     advertised = node.advertise_host or strip_port(node.advertise_address)
-    hosts = (local.peer.host, advertised or node.listen_address.host, *_LOCAL)
+    hosts = (local.peer.host, advertised or node.listen_address.host, *node.public_ips, *_LOCAL)
     return ClusterTls(
         CaOptions(
             certificate=ca.certificate,

@@ -117,3 +117,18 @@ def _parse_host(text: str, host: str) -> str:
     if any(char.isspace() or char in _INVALID_HOST_CHARACTERS for char in host):
         raise ValueError(f'"{text}" is not host:port: write it like 127.0.0.1:8080, without a URL')
     return host
+
+
+def read_public_ips(text: str) -> str:
+    """Validate and normalize one public IP, one of each family, or "". Raises `ValueError`."""
+    try:
+        ips = [ipaddress.ip_address(part.strip().strip("[]")) for part in text.split(",") if text]
+    except ValueError as error:
+        raise ValueError(f'"{text}" is not an IP address like 203.0.113.7') from error
+    for ip in ips:
+        is_local = ip.is_unspecified or ip.is_loopback or ip.is_link_local or "%" in str(ip)
+        if is_local or ip.is_multicast or getattr(ip, "ipv4_mapped", None):
+            raise ValueError(f"{ip} is not an address at which clients can reach a machine")
+    if len({ip.version for ip in ips}) < len(ips):
+        raise ValueError(f'"{text}" has two addresses of one IP family')
+    return ",".join(map(str, ips))

@@ -8,6 +8,9 @@ For each IP family, the address is the first of these that exists:
 4. the previous address, or any other of the machine.
 
 While the machine has none, the node keeps the previous address and reports a problem.
+
+Behind NAT a node has two addresses. With `--public-ip`, other nodes still use its own. An `--ip`
+that no interface ever had is a public address too, and other nodes use that one.
 """
 
 from __future__ import annotations
@@ -77,6 +80,8 @@ class NodeAddressConfig(NamedTuple):
     """The addresses of `--ip`, at most one of each family."""
     excluded: tuple[str, ...] = ()
     """The cluster IPs that the agent itself assigns to the machine."""
+    public: tuple[str, ...] = ()
+    """The addresses of `--public-ip`, at most one of each family."""
 
 
 class HostAddressSnapshot(NamedTuple):
@@ -108,6 +113,8 @@ class NodeAddressTracker:
         self._changed = asyncio.Event()
         self.addresses: tuple[str, ...] = ()
         """Never empty. Loopback only if the machine has had no address since the agent's start."""
+        self.own_addresses: tuple[str, ...] = ()
+        """The same, with the machine's own address in the place of one that a router translates."""
         self.refresh()
 
     @property
@@ -115,11 +122,29 @@ class NodeAddressTracker:
         """The first `InternalIP` of the Node, and the `hostIP` of its pods."""
         return self.addresses[0]
 
+    @property
+    def public_addresses(self) -> tuple[str, ...]:
+        """The `ExternalIP`s of the Node, at most one for each IP family."""
+        translated = (ip for ip in self.addresses if ip not in self.own_addresses)
+        by_family = {ip_family_of(ip): ip for ip in (*translated, *self._config.public)}
+        return tuple(by_family.values())
+
+    @property
+    def all_addresses(self) -> tuple[str, ...]:
+        """All addresses that lead to the node."""
+        return tuple(dict.fromkeys((*self.addresses, *self.own_addresses, *self.public_addresses)))
+
     async def wait_for_change(self, previous: tuple[str, ...]) -> tuple[str, ...]:
         """Wait until the addresses differ from `previous`, and return them."""
         while self.addresses == previous:
             await self._changed.wait()
         return self.addresses
+
+    async def wait_for_any_change(self, previous: tuple[str, ...]) -> tuple[str, ...]:
+        """Wait until `all_addresses` differ from `previous`, and return them."""
+        while self.all_addresses == previous:
+            await self._changed.wait()
+        return self.all_addresses
 
     async def run(self) -> None:
         """Update the node's IPs when the host's addresses or routes change, until cancelled."""
@@ -155,13 +180,25 @@ class NodeAddressTracker:
             )
         else:
             self._problems.clear(_ADDRESS_MISSING)
-        if addresses != self.addresses:
+        own = tuple(
+            self._find_own_address(ip, host) if ip in translated else ip for ip in addresses
+        )
+        if (addresses, own) != (self.addresses, self.own_addresses):
             if self.addresses:
-                _log.info("the node's address has changed", old=self.addresses, new=addresses)
-                shut_down_connections_from(set(self.addresses) - assigned - _LOOPBACKS)
-            self.addresses = addresses
+                _log.info("the node's address has changed", old=self.own_addresses, new=own)
+                shut_down_connections_from(set(self.own_addresses) - assigned - _LOOPBACKS)
+            self.addresses, self.own_addresses = addresses, own
             self._changed.set()
             self._changed.clear()
+
+    def _find_own_address(self, translated: str, host: HostAddressSnapshot) -> str:
+        """Return the address to which a router translates an `--ip`, or else that itself."""
+        if Address(translated, 0).is_loopback:
+            return translated
+        family = ip_family_of(translated)
+        previous = _filter_by_ip_family(self.own_addresses, family)
+        found = _select_node_ip_for_family(family, host, previous, self._config.excluded)
+        return found or next(iter(previous), translated)
 
     def _read_host_addresses(self) -> HostAddressSnapshot:
         servers = [host for host, port in self._servers.all() if Address(host, port).is_ip]

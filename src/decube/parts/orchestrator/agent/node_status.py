@@ -16,7 +16,7 @@ from decube.parts.orchestrator.agent.node_status_builder import (
 from decube.parts.orchestrator.agent.runtime.node_features import read_runtime_handlers_and_features
 from decube.parts.orchestrator.model.conditions import find_condition, is_condition_true
 from decube.parts.orchestrator.model.kinds import NODES
-from decube.parts.orchestrator.model.metadata import labels_of
+from decube.parts.orchestrator.model.metadata import Object, annotations_of, labels_of
 from decube.parts.orchestrator.model.nodes import LABEL_ARCH, LABEL_OS, node_owner_reference
 from decube.parts.orchestrator.model.resource_lists import is_native_resource
 from decube.parts.orchestrator.model.volumes import SUPPORTS_LOCAL_VOLUMES
@@ -56,6 +56,8 @@ _REQUEST_S_MAX: Final = 8.0
 _RUNTIME_STATUS_S_MAX: Final = 20.0
 """Short enough to report a runtime that hangs before the Lease expires."""
 _OWN_ADDRESS_TYPES: Final = ("InternalIP", "Hostname")
+_PUBLIC_IPS_ANNOTATION: Final = "decube.io/public-ips"
+"""The `ExternalIP`s that the agent has set, and so removes. Others are from other programs."""
 _log = structlog.get_logger("decube.agent")
 
 
@@ -165,8 +167,8 @@ class NodeStatusUpdater:
     async def _update_status_on_address_change(self) -> None:
         tracker = self._host.addresses
         while True:
-            await tracker.wait_for_change(tracker.addresses)
-            message = f"the node now has the address {', '.join(tracker.addresses)}"
+            addresses = await tracker.wait_for_any_change(tracker.all_addresses)
+            message = f"the node now has the address {', '.join(addresses)}"
             self._events.record_node_event("AddressChanged", message)
             self._problems.changed.set()
 
@@ -234,10 +236,7 @@ class NodeStatusUpdater:
             for condition in conditions
         )
         node = self._cached_node()
-        reported = node.get("status", {}).get("addresses") or []
-        is_current &= (
-            not node or _merge_external_node_addresses(status["addresses"], node) == reported
-        )
+        is_current &= not node or not _plan_address_patch(status["addresses"], node)
         is_current &= status.get("images") == self._reported_images
         is_current &= not _extended_resources_patch(node)
         if not is_current or now_s - self._reported_at_s >= _REPORT_INTERVAL_S:
@@ -346,11 +345,9 @@ class NodeStatusUpdater:
 
         The list cannot be merged: its key is `type`, which two addresses share if dual-stack.
         """
-        addresses = _merge_external_node_addresses(own, node)
-        if addresses == node["status"].get("addresses"):
+        if not (patch := _plan_address_patch(own, node)):
             return
-        precondition = {"resourceVersion": node["metadata"]["resourceVersion"]}
-        patch = {"metadata": precondition, "status": {"addresses": addresses}}
+        patch["metadata"]["resourceVersion"] = node["metadata"]["resourceVersion"]
         try:
             await self._api.patch(NODES, "", self._host.name, patch, "status")
         except Conflict:
@@ -368,10 +365,23 @@ def _extended_resources_patch(node: Node) -> dict[str, str | None]:
     }
 
 
-def _merge_external_node_addresses(own: list[NodeAddress], node: Node) -> list[NodeAddress]:
-    """Return `own` plus the Node addresses that the agent does not manage, such as `ExternalIP`."""
-    reported = node.get("status", {}).get("addresses") or ()
-    return [*own, *(entry for entry in reported if entry["type"] not in _OWN_ADDRESS_TYPES)]
+def _plan_address_patch(own: list[NodeAddress], node: Node) -> Object:
+    """Return the patch that sets the agent's addresses and keeps those of others, {} if done."""
+    reported = node.get("status", {}).get("addresses") or []
+    annotated = annotations_of(node).get(_PUBLIC_IPS_ANNOTATION, "")
+    public = [entry["address"] for entry in own if entry["type"] == "ExternalIP"]
+    managed = {*annotated.split(","), *public}
+    addresses = own + [
+        entry
+        for entry in reported
+        if entry["type"] not in _OWN_ADDRESS_TYPES and entry["address"] not in managed
+    ]
+    metadata: Object = {}
+    if annotated != ",".join(public):
+        metadata["annotations"] = {_PUBLIC_IPS_ANNOTATION: ",".join(public) or None}
+    elif addresses == reported:
+        return {}
+    return {"metadata": metadata, "status": {"addresses": addresses}}
 
 
 def _condition_without_timestamps(condition: NodeCondition) -> NodeCondition:

@@ -103,10 +103,14 @@ class NodeStatusBuilder(NamedTuple):
         }
 
     def _node_addresses(self) -> list[NodeAddress]:
-        ips: list[NodeAddress] = [
-            {"type": "InternalIP", "address": ip} for ip in self.addresses.addresses
+        tracker = self.addresses
+        # Other nodes use the first of each family.
+        internal = dict.fromkeys((*tracker.addresses, *tracker.own_addresses))
+        return [
+            *(_address("InternalIP", ip) for ip in internal),
+            *(_address("ExternalIP", ip) for ip in tracker.public_addresses),
+            {"type": "Hostname", "address": self.name},
         ]
-        return [*ips, {"type": "Hostname", "address": self.name}]
 
     def _node_conditions(self, problems: list[str], now: datetime) -> list[NodeCondition]:
         reason, message = "KubeletReady", "the agent and the container runtime are ready"
@@ -145,6 +149,10 @@ class NodeStatusBuilder(NamedTuple):
 def new_condition_timestamps(now: datetime) -> NodeCondition:
     """Return a Node condition's `lastHeartbeatTime` and `lastTransitionTime`, both set to now."""
     return {"lastHeartbeatTime": rfc3339(now), "lastTransitionTime": rfc3339(now)}
+
+
+def _address(kind: str, ip: str) -> NodeAddress:
+    return {"type": kind, "address": ip}
 
 
 def _format_bytes_as_quantity(count: int) -> str:

@@ -33,7 +33,8 @@ class SystemReserved(NamedTuple):
 class AgentOptions(msgspec.Struct, frozen=True, kw_only=True):
     """The configuration of a node agent. With `has_joined`, the agent renews its certificate.
 
-    `addresses` are those of `--ip`; `NodeAddressTracker` has the current ones.
+    `addresses` are those of `--ip`, and `public_addresses` those of `--public-ip`;
+    `NodeAddressTracker` has the current ones.
     Without a `cni_choice`, the node keeps its last one.
     `health` is the address of the kubelet API and of the health endpoints.
     `heartbeats` is the address of a node registry of DeCube's predecessor Mube, to which the node
@@ -42,6 +43,7 @@ class AgentOptions(msgspec.Struct, frozen=True, kw_only=True):
 
     name: str
     addresses: tuple[str, ...]
+    public_addresses: tuple[str, ...] = ()
     containerd: Path
     data: Path
     logs: Path

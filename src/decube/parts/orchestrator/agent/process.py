@@ -380,7 +380,10 @@ async def _read_runtime_version(runtime: ContainerRuntime, options: AgentOptions
 
 def _node_address_config(options: AgentOptions, networks: ClusterNetworks) -> NodeAddressConfig:
     return NodeAddressConfig(
-        networks.families, options.addresses, (networks.api_address, networks.dns_address)
+        networks.families,
+        options.addresses,
+        (networks.api_address, networks.dns_address),
+        options.public_addresses,
     )
 
 

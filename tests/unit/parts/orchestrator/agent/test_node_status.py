@@ -30,10 +30,11 @@ class Lab:
         self.images: list[ContainerImage] | None = None
         self.runtime.failed_conditions.return_value = {}
         self.runtime.features_by_handler.side_effect = Unavailable("down")
-        addresses, pressure = Mock(addresses=["127.0.0.1"]), Mock(node_conditions=dict)
+        addresses = Mock(addresses=["127.0.0.1"], own_addresses=[], public_addresses=[])
+        pressure = Mock(node_conditions=dict)
         self.host = NodeStatusBuilder("one", addresses, "test", directory, 0, pressure)
         self.addresses = self.host.status([], ManualClock().now())["addresses"]
-        self.api.call.return_value = {"status": {"addresses": self.addresses}}
+        self.api.call.return_value = {"metadata": {}, "status": {"addresses": self.addresses}}
         self.updater = NodeStatusUpdater(
             Mock(with_timeout=lambda _: self.api),
             self.runtime,
@@ -88,7 +89,7 @@ async def test_addresses_are_not_replaced_from_the_cache(lab: Lab) -> None:
     """An `ExternalIP` that the informer had not seen yet was lost."""
     old = {"type": "InternalIP", "address": "192.0.2.1"}
     external = {"type": "ExternalIP", "address": "203.0.113.7"}
-    lab.nodes.objects["", "one"] = {"status": {"addresses": [old]}}
+    lab.nodes.objects["", "one"] = {"metadata": {}, "status": {"addresses": [old]}}
     version = {"resourceVersion": "7"}
     lab.api.call.return_value = {"metadata": version, "status": {"addresses": [old, external]}}
     await lab.updater._sync_node_status()
@@ -103,7 +104,8 @@ async def test_changes_of_readiness_are_events(lab: Lab) -> None:
         lab.runtime.failed_conditions.return_value = failed
         await lab.updater._sync_node_status()
     lab.nodes.objects["", "one"] = {
-        "status": {"conditions": [{"type": "Ready", "status": "Unknown"}]}
+        "metadata": {},
+        "status": {"conditions": [{"type": "Ready", "status": "Unknown"}]},
     }
     await lab.updater._sync_node_status()
     assert lab.reasons() == ["Starting", "Registered", "NodeNotReady", "NodeReady", "NodeReady"]

@@ -65,12 +65,12 @@ class ServingCertificateManager:
         return (
             self._current is None
             or self._current.validity.needs_renewal(self._node.clock.now())
-            or self._current.addresses != tuple(self._node.addresses.addresses)
+            or self._current.addresses != self._node.addresses.all_addresses
         )
 
     async def _request_certificate(self) -> _ServingCertificate:
         key = await create_signing_request(self._private_key)
-        self._private_key, addresses = key.private_key, tuple(self._node.addresses.addresses)
+        self._private_key, addresses = key.private_key, self._node.addresses.all_addresses
         body = {"node": self._node.name, "request": key.request, "addresses": addresses}
         issued = await self._api.call("POST", _PATH, body)
         certificate = issued["certificate"].encode()

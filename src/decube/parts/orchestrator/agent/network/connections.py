@@ -80,10 +80,10 @@ class RouteAndFirewallManager:
 
     async def _watch_node_ips_and_pod_cidrs(self) -> None:
         while True:
-            addresses, pod_cidrs = self._addresses.addresses, self._pod_cidrs.cidrs
+            addresses, pod_cidrs = self._addresses.all_addresses, self._pod_cidrs.cidrs
             self._update_routes_and_firewall()
             await wait_for_any(
-                self._addresses.wait_for_change(addresses),
+                self._addresses.wait_for_any_change(addresses),
                 self._pod_cidrs.wait_for_change(pod_cidrs),
             )
 
@@ -96,8 +96,10 @@ class RouteAndFirewallManager:
 
     def _update_routes_and_firewall(self) -> None:
         mode, peers = self._membership.mode, self._membership.peers
+        own = self._addresses.own_addresses
+        is_translated = own != self._addresses.addresses
         self.paths.set_routing_inputs(
-            InterNodeRoutingInputs(self._addresses.addresses, self._pod_cidrs.cidrs, mode, peers)
+            InterNodeRoutingInputs(own, self._pod_cidrs.cidrs, mode, peers, is_translated)
         )
         if mode is not None:
             ips = tuple(sorted({ip for peer in peers.values() for ip in peer.addresses}))

@@ -26,6 +26,8 @@ class VxlanConfig(Struct, frozen=True):
     port: int
     local_ip: str
     is_learning: bool = False
+    has_checksums: bool = True
+    """Whether outer IPv4 packets have UDP checksums."""
 
 
 class Link(Struct, frozen=True):

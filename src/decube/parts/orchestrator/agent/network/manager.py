@@ -90,7 +90,7 @@ class NetworkManager:
         overlaps = NetworkOverlapDetector(networks, problems)
         self._reconciler.add_post_reconcile_callback(
             lambda observed: overlaps.report_overlaps(
-                observed, pod_cidrs.cidrs, addresses.addresses
+                observed, pod_cidrs.cidrs, addresses.own_addresses
             )
         )
         self._routes = RouteAndFirewallManager(
@@ -207,11 +207,11 @@ class NetworkManager:
 
     def _plan_api_and_dns_ips_on_loopback(self, observed: ObservedNetwork) -> DesiredNetwork:
         ips = (self._networks.api_address, self._networks.dns_address)
-        HostIpConflictChecker(self._addresses.addresses, observed).verify_no_cidr_conflict(ips)
+        HostIpConflictChecker(self._addresses.own_addresses, observed).verify_no_cidr_conflict(ips)
         return pod_network.plan_api_and_dns_ips_on_loopback(self._networks)
 
     def _plan_bridge(self, observed: ObservedNetwork) -> DesiredNetwork:
-        HostIpConflictChecker(self._addresses.addresses, observed).verify_no_cidr_conflict(
+        HostIpConflictChecker(self._addresses.own_addresses, observed).verify_no_cidr_conflict(
             self._pod_cidrs.cidrs
         )
         cni = CniPaths(self._options.cni, self._options.data)

@@ -54,7 +54,7 @@ _IFLA_ADDRESS, _IFLA_IFNAME, _IFLA_MTU, _IFLA_MASTER = 1, 3, 4, 10
 _IFLA_LINKINFO, _IFLA_IFALIAS = 18, 20
 _IFLA_INFO_KIND, _IFLA_INFO_DATA, _IFLA_INFO_SLAVE_KIND, _IFLA_INFO_SLAVE_DATA = 1, 2, 4, 5
 _IFLA_VXLAN_ID, _IFLA_VXLAN_LOCAL, _IFLA_VXLAN_LEARNING = 1, 4, 7
-_IFLA_VXLAN_PORT, _IFLA_VXLAN_LOCAL6 = 15, 17
+_IFLA_VXLAN_PORT, _IFLA_VXLAN_LOCAL6, _IFLA_VXLAN_UDP_CSUM = 15, 17, 18
 _IFLA_BRPORT_MODE, _IFF_UP = 4, 1
 
 _ADDRESS: Final = struct.Struct("=BBBBi")
@@ -175,6 +175,7 @@ def _decode_vxlan(data: bytes) -> VxlanConfig:
         int.from_bytes(attributes.get(_IFLA_VXLAN_PORT, b""), "big"),
         _decode_ip(attributes.get(_IFLA_VXLAN_LOCAL) or attributes.get(_IFLA_VXLAN_LOCAL6)),
         is_learning=bool(_decode_int_attribute(attributes, _IFLA_VXLAN_LEARNING)),
+        has_checksums=bool(_decode_int_attribute(attributes, _IFLA_VXLAN_UDP_CSUM)),
     )
 
 
@@ -266,6 +267,7 @@ def _encode_vxlan(vxlan: VxlanConfig) -> bytes:
         encode_u32_attribute(_IFLA_VXLAN_ID, vxlan.vni),
         encode_attribute(_IFLA_VXLAN_PORT, vxlan.port.to_bytes(2, "big")),
         encode_attribute(_IFLA_VXLAN_LEARNING, bytes([vxlan.is_learning])),
+        encode_attribute(_IFLA_VXLAN_UDP_CSUM, bytes([vxlan.has_checksums])),
         _encode_ip_attribute(local, vxlan.local_ip) if vxlan.local_ip else b"",
     )
 

@@ -60,6 +60,18 @@ def test_an_older_agent_in_the_subnet_is_routed_directly_and_not_probed(mode: st
     assert not planned.probe_targets
 
 
+def test_both_ends_use_the_tunnel_to_a_node_behind_nat() -> None:
+    translated = NEAR._replace(addresses=("203.0.113.2", "172.30.0.2"))
+    towards = plan(translated)
+    back = plan_routes_to_peers(LOCAL._replace(is_translated=True), [NEAR], {}, HOST)
+    for planned in (towards, back):
+        assert [route.link for route in planned.network.routes] == ["decube1"]
+        assert planned.network.links[0].vxlan == VxlanConfig(
+            1, 4789, "172.30.0.1", has_checksums=False
+        )
+    assert towards.probe_targets["near"].other_sources == ("172.30.0.2",)
+
+
 def test_a_peer_without_a_path_does_not_affect_the_others() -> None:
     twin, ipv6 = NEAR._replace(name="twin"), FAR._replace(addresses=("fd00::3",))
     planned = plan(NEAR, twin, ipv6)

@@ -51,6 +51,8 @@ class InterNodeRoutingInputs(NamedTuple):
     mode: TunnelMode | None
     """None until the mode and the peers are known."""
     peers: Mapping[str, PeerNode]
+    is_translated: bool = False
+    """Whether peers know this node by an address that a router translates to `addresses`."""
 
 
 class InterNodeRouteController:
@@ -138,6 +140,7 @@ class InterNodeRouteController:
             self._networks.pod_cidrs,
             inputs.mode,
             self._tunnel_mtu(observed),
+            inputs.is_translated,
         )
         self._plan = plan_routes_to_peers(
             local, list(inputs.peers.values()), self._is_direct_working, observed

@@ -6,6 +6,7 @@ import base64
 from ipaddress import ip_address
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from decube.kit.net.ip_families import first_of_family, ip_family_of
 from decube.parts.orchestrator.model.metadata import annotations_of, name_of
 from decube.parts.orchestrator.model.nodes import pod_cidrs_of, ready_condition_status
 from decube.parts.orchestrator.model.pod_tunnel import (
@@ -32,6 +33,12 @@ class PeerNode(NamedTuple):
     public_key: bytes = b""
     is_ready: bool = True
     creation_timestamp: str = ""
+
+    @property
+    def addresses_behind_nat(self) -> tuple[str, ...]:
+        """Its own IPs, if it is reached at a public one: those after the first of their family."""
+        addresses = self.addresses
+        return tuple(ip for ip in addresses if ip != first_of_family(addresses, ip_family_of(ip)))
 
 
 def parse_peer_node(node: Node) -> PeerNode:

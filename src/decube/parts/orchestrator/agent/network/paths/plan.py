@@ -55,6 +55,8 @@ class LocalNodeRoutingConfig(NamedTuple):
     """The pod networks of the cluster."""
     mode: TunnelMode
     tunnel_mtu: int
+    is_translated: bool = False
+    """Behind NAT, even a peer in the same subnet sends through the tunnel, and expects that."""
 
 
 class ReachabilityProbeAddresses(NamedTuple):
@@ -76,6 +78,8 @@ class PeerNodeProbeTarget(NamedTuple):
     """Takes the path of the tunnel. A response shows that the peer's agent runs."""
     direct: tuple[ReachabilityProbeAddresses, ...] = ()
     """Have pod addresses and bypass the tunnel, one for each IP family."""
+    other_sources: tuple[str, ...] = ()
+    """The control probes of a peer behind NAT have these IPs if they pass no router."""
 
 
 class WireGuardPeer(NamedTuple):
@@ -179,14 +183,15 @@ def _plan_direct_and_vxlan_routes(
         *(_peer_tunnel_endpoint_ip(peer, local) for peer in peers if peer.is_ready),
     }
     for peer in peers:
-        gateways = (
-            subnets.direct_gateways_for_peer(peer) if local.mode == "auto" or not peer.mode else {}
-        )
+        may_be_direct = (local.mode == "auto" or not peer.mode) and not local.is_translated
+        gateways = subnets.direct_gateways_for_peer(peer) if may_be_direct else {}
         endpoint, mac = _peer_tunnel_endpoint_ip(peer, local), _vtep_mac(peer.pod_cidrs)
         if peer.mode and (peer.is_ready or endpoint not in live_ips):
             control = ReachabilityProbeAddresses(local.address, endpoint, endpoint, endpoint)
             targets[peer.name] = PeerNodeProbeTarget(
-                control, tuple(_reachability_probe_ips_per_pod_cidr(local, gateways))
+                control,
+                tuple(_reachability_probe_ips_per_pod_cidr(local, gateways)),
+                peer.addresses_behind_nat,
             )
             if not is_direct_working.get(peer.name, in_tunnel.isdisjoint(gateways)):
                 # Reverse path filters would drop the probes that find out when it works again.
@@ -208,7 +213,9 @@ def _plan_direct_and_vxlan_routes(
             routes.append(Route(cidr, VXLAN_LINK, vtep, is_onlink=not is_ipv6(cidr)))
             neighbours.append(Neighbour(VXLAN_LINK, vtep, mac))
             fdb_entries[mac] = FdbEntry(VXLAN_LINK, mac, endpoint)
-    vxlan = VxlanConfig(_VXLAN_ID, VXLAN_PORT, local.address)
+    # A hypervisor's NAT spoils a checksum that the guest has left to its virtual network card.
+    has_nat = local.is_translated or any(peer.addresses_behind_nat for peer in peers)
+    vxlan = VxlanConfig(_VXLAN_ID, VXLAN_PORT, local.address, has_checksums=not has_nat)
     link = Link(VXLAN_LINK, "vxlan", _vtep_mac(local.pod_cidrs), local.tunnel_mtu, vxlan)
     network = DesiredNetwork(
         # The device accepts packets from anybody, so it exists only while it is needed.

@@ -104,6 +104,8 @@ class PeerReachabilityProber:
                 self._has_urgent_peer.set()
             for route in (target.control, *target.direct):
                 self._by_source[route.peer_source] = (peer, route)
+            for source in target.other_sources:
+                self._by_source.setdefault(source, (peer, target.control))
 
     def direct_reachability_by_peer(self) -> dict[str, bool]:
         """Return whether each peer node is reachable without a tunnel, where that is known."""
