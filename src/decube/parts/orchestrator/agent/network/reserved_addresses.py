@@ -15,7 +15,6 @@ from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
-from urllib.parse import urlsplit
 
 import msgspec
 import structlog
@@ -150,11 +149,8 @@ class ReservedAddressTracker:
     def _destinations(self) -> Iterator[ServerAddress]:
         """Yield the addresses to which the agent connects to reach a server."""
         yield from sorted(self._servers.addresses.all())
-        with suppress(ValueError):
-            proxy = urlsplit(self._servers.client_config.destination.proxy)
-            if proxy.hostname:
-                default_port = 443 if proxy.scheme == "https" else 80
-                yield ServerAddress(proxy.hostname, proxy.port or default_port)
+        if proxy := self._servers.client_config.destination.proxy:
+            yield ServerAddress(proxy.host, proxy.port)
 
     def _publish(self) -> None:
         """Combine all sources, and tell the proxy."""
