@@ -7,9 +7,10 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Callable, Mapping
     from pathlib import Path
 
+    from decube.client.rest import RestClient
     from decube.config.load import LoadedSettings
     from decube.config.settings import Settings
     from decube.installation.layout import Installation, Layout
@@ -33,6 +34,8 @@ class Target:
     agent_data: Path | None = None
     server_urls: tuple[str, ...] = ()
     """The REST APIs of servers on other machines, which an executor uses."""
+    login: Callable[[], RestClient] | None = None
+    """Opens a client with the user's login, on a machine without a cluster of its own."""
     config_file: Path | None = None
     is_selected: bool = False
     """Whether the user has named a server, so that the machine's services are of no concern."""

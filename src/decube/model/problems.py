@@ -9,6 +9,7 @@ import msgspec
 LEADER_LACKS_PART: Final = "LeaderLacksPart"
 """The reason of the problem that the leader runs no jobs or no controllers."""
 NO_LEADER: Final = "NoLeader"
+SECRET_SKIPPED: Final = "SecretSkipped"  # noqa: S105 - a reason
 MAINTENANCE_FAILED: Final = "MaintenanceFailed"
 EARLIER_LOCATION_FAILED: Final = "EarlierLocationFailed"
 FULL_STORE_STEP: Final = (

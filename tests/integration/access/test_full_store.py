@@ -9,6 +9,7 @@ from itertools import count
 from typing import TYPE_CHECKING
 
 import pytest
+from tests.support.access.secured import laptop, owner_of, printed_login, secure, succeed
 from tests.support.cli import Cli
 from tests.support.node import EtcdProcess, NodeProcess
 from tests.support.replication.replicas import Replicas
@@ -172,3 +173,22 @@ def test_the_fence_of_a_migration_stays(tmp_path: Path, backend: str) -> None:
         server.wait_until_written(server.log, "`decube migrate` has made this store read-only")
         assert f"{MIGRATION_FENCE.member_id:x}" in user_of(server, "ada")("kv", "alarm", "list")
         wait_until(lambda: not accepts_writes(server), "health reports the alarm")
+
+
+def test_a_laptop_diagnoses_and_frees_a_secured_server(tmp_path: Path) -> None:
+    """Its etcd port needs certificates, and `decube doctor` found no error."""
+    with NodeProcess(tmp_path, **QUOTA) as server:
+        secure(server)
+        server.ensure_started()
+        owner, ada = owner_of(server), laptop(tmp_path / "ada")
+        succeed(ada, *printed_login(owner, "ada", "--group", "system:masters"))
+        for number in count():
+            if owner("kv", "put", f"large/{number}", "x" * 400_000).returncode == EXHAUSTED:
+                break
+        found = ada("doctor", "cluster/server")
+        assert (found.returncode, "the store is full" in found.stdout) == (7, True), found.stdout
+        assert "NOSPACE" in succeed(ada, "kv", "alarm", "list")
+        for _ in range(2):
+            succeed(ada, "kv", "compact")
+        succeed(ada, "kv", "del", "--prefix", "large/")
+        wait_until(lambda: ada("status").returncode == 0, "the server is healthy")

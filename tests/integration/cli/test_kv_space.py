@@ -65,6 +65,7 @@ def test_compact_removes_history_before_a_revision(cli: InnerCli) -> None:
     rejected = cli("kv", "compact", str(third + 100))
     assert (rejected.returncode, "future revision" in rejected.stderr) == (2, True)
     assert cli("kv", "compact", "-1").returncode == 2
+    assert [cli("kv", "compact").returncode for _ in range(2)] == [0, 0]
 
 
 @pytest.mark.parametrize(

@@ -6,14 +6,17 @@ import sys
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Final
 
 from decube.cli.options import ConfigFile, ObjectOutput, Timeout
 from decube.cli.parsing.declarations import App, Parameter
+from decube.cli.server_selection import open_client
 from decube.cli.terminal.output import print_line, print_object
 from decube.cli.terminal.table import escape_controls
-from decube.client.rest import RestClient
+from decube.client.rest import DEFAULT_ADDRESS, RestClient
+from decube.client.tls import ClientTls
 from decube.kit.durations import Duration
 from decube.kit.errors import AlreadyExists
 from decube.kit.imports import import_structlog
@@ -86,8 +89,9 @@ def doctor(
     urls = (RestClient(address, timeout.seconds).address,) if address else ()
     target = find_target(Layout(), config, data_dir, urls)
     has_cluster = target.is_selected or target.installation or target.api or target.agent_data
-    if not (urls or has_cluster) and (login := find_login(None)) is not None:
-        target = replace(target, server_urls=login.servers)
+    if not has_cluster and (login := find_login(address or None)) is not None:
+        connect = partial(_client_of_login, address, timeout.seconds)
+        target = replace(target, server_urls=urls or login.servers, login=connect)
     redact = redactor_for(target).redact
     findings = [
         Finding(found.check, found.severity, redact(found.message), found.remedy)
@@ -128,6 +132,12 @@ def _print_findings(findings: Sequence["Finding"]) -> None:
         print_line(f"{severity}  {finding.check:<{width}}  {message}")
         if finding.remedy:
             print_line(f"{'':<7}  {'remedy:':>{width}}  {escape_controls(finding.remedy)}")
+
+
+def _client_of_login(address: str, timeout_s: float) -> RestClient:
+    client = open_client(address or DEFAULT_ADDRESS, timeout_s, ClientTls())
+    client.prepare = None  # it would update the saved login
+    return client
 
 
 def _summary(errors: int, warnings: int) -> str:

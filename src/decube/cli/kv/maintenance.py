@@ -5,6 +5,7 @@ alarm is disarmed. The stores that DeCube runs do both by themselves; an externa
 """
 
 import asyncio
+from contextlib import nullcontext, suppress
 from typing import TYPE_CHECKING, Annotated
 
 from decube.cli.arguments import COUNT
@@ -14,6 +15,7 @@ from decube.cli.kv.target import EtcdTarget, revision_hints, run_with_store
 from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.output import print_line, print_object
 from decube.client.routes import ALARMS, COMPACT
+from decube.kit.errors import Compacted
 from decube.store.types import Alarm, Revision
 
 if TYPE_CHECKING:
@@ -48,7 +50,9 @@ def compact(
 
     async def run(store: "RemoteStore") -> Revision:
         oldest = (await store.status()).revision if revision is None else Revision(revision)
-        await store.compact(oldest, physical=physical)
+        # A full store may have compacted itself a moment ago.
+        with suppress(Compacted) if revision is None else nullcontext():
+            await store.compact(oldest, physical=physical)
         return oldest
 
     with revision_hints(compacted="nothing to do: the history before it is already removed"):

@@ -13,7 +13,7 @@ from decube.cli.options import ConfigFile, ObjectOutput
 from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.server.start import load_settings
 from decube.cli.terminal.errors import report
-from decube.cli.terminal.output import print_line, print_object
+from decube.cli.terminal.output import print_line, print_object, write_bytes
 from decube.kit.errors import Denied, Invalid, NotFound, system_reason
 
 if TYPE_CHECKING:
@@ -110,9 +110,9 @@ def show(
         earlier = {"previous_secrets": previous} if all_secrets else {}
         print_object({"secret": secret, **earlier, **ids, "source": sources.origin}, output)
     elif len(listed.lines) > 1 and (all_secrets or _prints_to_file()):
-        print_line(listed.format().rstrip("\n"))
+        _print_exactly(listed.format())
     else:
-        print_line(secret)
+        _print_exactly(f"{secret}\n")
         if previous:
             report(
                 "snapshots from before a rotation need an earlier secret",
@@ -166,6 +166,11 @@ def rotate(
         report("the other servers get it by themselves", _SAVE_HINT)
         return
     report(f"copy {file} to the other servers of the store", _SAVE_HINT)
+
+
+def _print_exactly(text: str) -> None:
+    """Print UTF-8 in every locale: an escaped character would make another secret."""
+    write_bytes(text.encode(errors="surrogateescape"))
 
 
 def _prints_to_file() -> bool:
@@ -237,4 +242,4 @@ def _read_cluster_secrets(sources: "SecretSources") -> "SecretLines":
             hint="run this as the server's user, with its --config or --data-dir; a standby gets "
             "the secret from its primary",
         )
-    return listed
+    return listed.after(*listed.confirmed)

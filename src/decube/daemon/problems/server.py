@@ -17,6 +17,7 @@ from decube.model.problems import (
     LEADER_LACKS_PART,
     MAINTENANCE_FAILED,
     NO_LEADER,
+    SECRET_SKIPPED,
     Problem,
 )
 from decube.serving.problem_source import ProblemSource
@@ -122,7 +123,7 @@ def find_secret_problems(node: NodeState) -> Iterator[Problem]:
             resource="nodeinfo",
             name=node.settings.node.id,
             severity="warning",
-            reason="SecretSkipped",
+            reason=SECRET_SKIPPED,
             message=warning,
             next_step=CONFIRM_HINT,
         )

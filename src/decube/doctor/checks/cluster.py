@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final, NoReturn
 
 from decube.daemon.growth.registry import THIRD_NEEDED
 from decube.daemon.problems.server import find_quota_problems
-from decube.doctor.checks.problems import check_external_etcd
+from decube.doctor.checks.problems import check_external_etcd, check_server_of_login
 from decube.doctor.checks.secret import KEYRING_PROBLEM
 from decube.doctor.findings import Check, Result, join_names, ok_unless, result_of
 from decube.doctor.metrics import read_gauges
@@ -38,7 +38,10 @@ if TYPE_CHECKING:
 
 
 def check_server(target: Target) -> Iterator[Result]:
-    """Check that the server of this machine responds and is healthy."""
+    """Check that the server of this machine, or of a login, responds and is healthy."""
+    if target.login is not None:
+        yield from check_server_of_login(target.login())
+        return
     if not (target.server or target.installation or target.is_restricted):
         yield Result("skipped", "no server was found on this machine: see --config and --data-dir")
     if target.server is None or target.is_restricted:

@@ -9,12 +9,13 @@ import msgspec
 
 from decube.client.routes import PROBLEMS
 from decube.doctor.findings import Check, Result, ok_unless, result_of
-from decube.kit.errors import Unimplemented
+from decube.kit.errors import Denied, Unauthenticated, Unavailable, Unimplemented
 from decube.model.problems import (
     EARLIER_LOCATION_FAILED,
     LEADER_LACKS_PART,
     MAINTENANCE_FAILED,
     NO_LEADER,
+    SECRET_SKIPPED,
     Problem,
     ProblemList,
 )
@@ -28,7 +29,13 @@ if TYPE_CHECKING:
 WORKLOADS_CHECK: Final = "cluster/workloads"
 _SOURCES: Final = ("kubernetes", "schedules", "runs", "issuers")
 """Other checks apply the rules of the other sources, and of nodes, also without a server."""
-_SERVER_REASONS: Final = (EARLIER_LOCATION_FAILED, LEADER_LACKS_PART, MAINTENANCE_FAILED, NO_LEADER)
+_SERVER_REASONS: Final = (
+    SECRET_SKIPPED,
+    EARLIER_LOCATION_FAILED,
+    LEADER_LACKS_PART,
+    MAINTENANCE_FAILED,
+    NO_LEADER,
+)
 """The server's own problems that no other check can see."""
 _READ_MAX: Final = 1000
 _SHOWN_MAX: Final = 20
@@ -60,6 +67,22 @@ def check_external_etcd(client: RestClient) -> Iterator[Result]:
         for problem in _list_problems(client):
             if problem.source == "store":
                 yield result_of(problem)
+
+
+def check_server_of_login(client: RestClient) -> Iterator[Result]:
+    """Report the problems of a server on another machine, and of its store."""
+    try:
+        reason = client.health({}).get("reason")
+    except Unavailable:
+        return  # `network/servers` reports it.
+    results = []
+    with suppress(Denied, Unauthenticated, Unimplemented):
+        problems = _list_problems(client)
+        results = [result_of(problem) for problem in problems if problem.source not in _SOURCES]
+    if reason and not results:  # The list has only what this user may read.
+        remedy = "`decube status` shows more to an administrator"
+        results = [Result("error", f"the server is unhealthy: {reason}", remedy)]
+    yield from ok_unless(results, f"{client.address} is healthy")
 
 
 def _list_problems(client: RestClient) -> Sequence[Problem]:

@@ -5,10 +5,12 @@ None of the routes needs space, so all work on a full store.
 
 from __future__ import annotations
 
+from contextlib import nullcontext, suppress
 from typing import TYPE_CHECKING, Annotated
 
 import msgspec
 
+from decube.kit.errors import Compacted
 from decube.serving.rest.permissions import needs
 from decube.serving.rest.routing import STORE_ERRORS, delete, get, post
 from decube.store.types import Revision
@@ -80,10 +82,11 @@ class MaintenanceRoutes:
     async def compact_store(self, body: CompactionRequest) -> Compaction:
         """Remove the history before a revision.
 
-        The present keys and values stay. 410 if that history is removed already.
+        The present keys and values stay. 410 if the history before a given revision is removed.
         """
         oldest = (await self._store.status()).revision if body.revision is None else body.revision
-        await self._store.compact(Revision(oldest), physical=body.physical)
+        with suppress(Compacted) if body.revision is None else nullcontext():
+            await self._store.compact(Revision(oldest), physical=body.physical)
         return Compaction(oldest)
 
 
