@@ -9,7 +9,7 @@ and `closed` after `close`. A `TypeError` means a defect in the caller.
 
 # ruff: noqa: PYI021 - this stub is the module's documentation; stubtest compares both
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from os import PathLike
 from typing import Literal, Protocol, TypeAlias, final
 
@@ -36,6 +36,7 @@ from decube._native_node_arrays import NodeMask as NodeMask
 from decube._native_node_arrays import NodeValues as NodeValues
 from decube._native_offline import OfflineRestore as OfflineRestore
 from decube._native_offline import import_etcd_file as import_etcd_file
+from decube._native_offline import read_log as read_log
 from decube.store.types import (
     Event,
     KeyValue,
@@ -532,25 +533,6 @@ class DumpInstaller:
 
     def close(self) -> None:
         """Discard the dump, unless it was committed. Idempotent."""
-
-_Logged: TypeAlias = (
-    tuple[Literal["write"], list[tuple[_KeyValue, bool]]]
-    | tuple[Literal["lease_grant"], int, int, float]
-    | tuple[Literal["lease_keep_alive"], int, float]
-    | tuple[Literal["lease_end"], int]
-    | tuple[Literal["compact"], int]
-    | tuple[Literal["alarm"], int, Literal["no_space", "corrupt"], bool]
-    | tuple[Literal["auth"], list[str]]
-)
-
-# sequence, term, wall time in seconds since the epoch, revision after it, change
-_LogEntry: TypeAlias = tuple[int, int, float, int, _Logged]
-
-def read_log(path: PathLike[str] | str, take: Callable[[list[_LogEntry]], object]) -> None:
-    """Pass the entries of a closed store's log, or of a side file, to `take`. Blocks.
-
-    Kinds: `locked` (path, pid), `corrupt` and `newer_format` for a file, `io`.
-    """
 
 @final
 class DumpDecoder:

@@ -2,10 +2,11 @@
 
 # ruff: noqa: PYI021 - this stub is the module's documentation; stubtest compares both
 
+from collections.abc import Callable
 from os import PathLike
-from typing import final
+from typing import Literal, TypeAlias, final
 
-from decube._native import _EngineOptions
+from decube._native import _EngineOptions, _KeyValue
 
 @final
 class OfflineRestore:
@@ -38,4 +39,23 @@ def import_etcd_file(path: PathLike[str] | str, options: _EngineOptions) -> dict
 
     Keeps revisions and history. Returns the same as `OfflineRestore.create`. Blocks. Kinds:
     `bad_argument` for another kind of file, `corrupt`, `locked` by a running etcd, `not_empty`.
+    """
+
+_Logged: TypeAlias = (
+    tuple[Literal["write"], list[tuple[_KeyValue, bool]]]
+    | tuple[Literal["lease_grant"], int, int, float]
+    | tuple[Literal["lease_keep_alive"], int, float]
+    | tuple[Literal["lease_end"], int]
+    | tuple[Literal["compact"], int]
+    | tuple[Literal["alarm"], int, Literal["no_space", "corrupt"], bool]
+    | tuple[Literal["auth"], list[str]]
+)
+
+# sequence, term, wall time in seconds since the epoch, revision after it, change
+_LogEntry: TypeAlias = tuple[int, int, float, int, _Logged]
+
+def read_log(path: PathLike[str] | str, take: Callable[[list[_LogEntry]], object]) -> None:
+    """Pass the entries of a closed store's log, or of a side file, to `take`. Blocks.
+
+    Kinds: `locked` (path, pid), `corrupt` and `newer_format` for a file, `io`.
     """

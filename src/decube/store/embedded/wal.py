@@ -14,6 +14,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from pathlib import Path
 
+    from decube._native_offline import _LogEntry, _Logged
+
 
 class KeyChange(msgspec.Struct, frozen=True):
     """A put or delete of one key in the write-ahead log."""
@@ -89,7 +91,7 @@ def read_log(path: Path, on_entry: Callable[[LogEntry], None]) -> None:
     file, after the entries before the damage.
     """
 
-    def on_batch(entries: list[_native._LogEntry]) -> None:
+    def on_batch(entries: list[_LogEntry]) -> None:
         for sequence, term, written_at_s, revision, change in entries:
             logged = _decode_logged_change(change)
             on_entry(LogEntry(sequence, term, written_at_s, Revision(revision), logged))
@@ -125,7 +127,7 @@ def cluster_id_of_log(directory: Path) -> int:
     return int.from_bytes(header[16:], "little") if header.startswith(b"DECUBELG") else 0
 
 
-def _decode_logged_change(change: _native._Logged) -> Logged:  # noqa: PLR0911 - one for each kind
+def _decode_logged_change(change: _Logged) -> Logged:  # noqa: PLR0911 - one for each kind
     match change:
         case ("write", records):
             return Write(tuple(KeyChange(KeyValue(*kv), deleted) for kv, deleted in records))
