@@ -5,8 +5,6 @@ query, and a checksum. So a token is rejected when it is damaged, or used with a
 selector. It grants no permission: a forged token only reads what the query may list anyway.
 
     base64url( checksum[8] + json{"v": 1, "r": revision, "k": last key, "l": digest} )
-
-A token of the Kubernetes API also has "t", the time at which it was issued.
 """
 
 from __future__ import annotations
@@ -26,12 +24,11 @@ TOKEN_LENGTH_MAX = 1024
 _CHECKSUM_BYTES = 8
 
 
-class _ContinuePayload(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
+class _ContinuePayload(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     v: int
     r: int
     k: str
     l: str  # noqa: E741 - one letter each keeps the token short
-    t: int = 0
 
 
 class ListCursor(msgspec.Struct, frozen=True):
@@ -39,8 +36,6 @@ class ListCursor(msgspec.Struct, frozen=True):
 
     resource_version: ResourceVersion
     last_key: str
-    issued_unix_s: int = 0
-    """0 if the token is valid until its revision is compacted."""
 
 
 def listing_digest(*parts: str) -> str:
@@ -54,9 +49,7 @@ def listing_digest(*parts: str) -> str:
 def encode_cursor(position: ListCursor, listing: str) -> str:
     """Encode a continue token for a position in a list."""
     payload = msgspec.json.encode(
-        _ContinuePayload(
-            1, position.resource_version, position.last_key, listing, position.issued_unix_s
-        )
+        _ContinuePayload(1, position.resource_version, position.last_key, listing)
     )
     return base64.urlsafe_b64encode(_token_checksum(payload) + payload).decode().rstrip("=")
 
@@ -84,7 +77,7 @@ def decode_cursor(token: str, listing: str) -> ListCursor:
             f"{FIELD} belongs to another list: pass it with the parameters it came with",
             field=FIELD,
         )
-    return ListCursor(ResourceVersion(read.r), read.k, read.t)
+    return ListCursor(ResourceVersion(read.r), read.k)
 
 
 def _token_checksum(payload: bytes) -> bytes:

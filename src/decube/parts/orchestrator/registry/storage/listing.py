@@ -31,6 +31,9 @@ _FIRST_READ_KEYS: Final = 8
 """Few, because a row can have 1.5 MiB. The sizes of these rows determine the next read."""
 CONTINUE_TOKEN_TTL_S: Final = 360
 """Kubernetes compacts every 5 minutes, so its tokens last 5 to 10. Our history is kept longer."""
+_BEFORE_ISSUE_TIME: Final = "\0"
+"""A token's key ends with this and its time of issue. Released servers reject any new field, but
+continue after such a key with the same object."""
 _REVISION_EXPIRED: Final = "The resourceVersion for the provided list is too old."
 _CONTINUE_EXPIRED: Final = (
     "The provided continue parameter is too old to display a consistent list result. You can start "
@@ -115,12 +118,12 @@ class ListIterator:
         self.remaining = 0
         self._continue_from: ListCursor | None = None
         if query.token:
-            self._continue_from = _parse_continue_token(query.token, self._digest)
+            self._continue_from, issued_unix_s = _parse_continue_token(query.token, self._digest)
             self.revision = self._continue_from.resource_version
             # Anyone can compute a token, and the request is authorized only for this prefix.
             if not self._continue_from.last_key.startswith(key_prefix):
                 raise bad_request("continue key is not valid: it belongs to another list")
-            if 0 < self._continue_from.issued_unix_s < query.received_unix_s - CONTINUE_TOKEN_TTL_S:
+            if 0 < issued_unix_s < query.received_unix_s - CONTINUE_TOKEN_TTL_S:
                 raise self._expired_revision_error()
             last = self._continue_from.last_key.encode(errors="surrogateescape")
             self._keys = KeyRange(last + b"\0", self._keys.end)
@@ -168,7 +171,8 @@ class ListIterator:
         self._keys = KeyRange(last_key + b"\0", self._keys.end)
         if self.is_complete:
             last = last_key.decode(errors="surrogateescape")
-            position = ListCursor(ResourceVersion(self.revision), last, self._query.received_unix_s)
+            dated = f"{last}{_BEFORE_ISSUE_TIME}{self._query.received_unix_s}"
+            position = ListCursor(ResourceVersion(self.revision), dated)
             self.token = encode_cursor(position, self._digest)
             if self._query.selection.matches_everything:
                 self.remaining = page.count - scanned
@@ -238,8 +242,13 @@ async def read_list_page(store: Store, kind: ResourceKind, query: ListParameters
     return ListResult(rows, listing.revision, listing.unreadable)
 
 
-def _parse_continue_token(token: str, digest: str) -> ListCursor:
+def _parse_continue_token(token: str, digest: str) -> tuple[ListCursor, int]:
+    """Return a token's position and its time of issue, which is 0 if it has none."""
     try:
-        return decode_cursor(token, digest)
+        cursor = decode_cursor(token, digest)
     except Invalid as error:
         raise bad_request(f"continue key is not valid: {error.message}") from error
+    key, separator, issued = cursor.last_key.rpartition(_BEFORE_ISSUE_TIME)
+    if separator and issued.isdecimal():
+        return ListCursor(cursor.resource_version, key), int(issued)
+    return cursor, 0

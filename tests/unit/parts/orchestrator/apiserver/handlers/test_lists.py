@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import base64
+import json
 from typing import TYPE_CHECKING
 
 import pytest
@@ -150,6 +152,16 @@ async def test_a_continue_token_expires_without_a_compaction(api: OwnApi) -> Non
     token = rejected.item["metadata"]["continue"]
     rest = (await api.send(Request("GET", f"{MAPS}?continue={token}"))).item
     assert [item["metadata"]["name"] for item in rest["items"]] == NAMES[16:]
+
+
+async def test_a_continue_token_works_at_a_server_of_the_last_release(api: OwnApi) -> None:
+    """It rejects unknown fields, and continues with the first key after the token's."""
+    token = (await api.send(Request("GET", f"{MAPS}?limit=5"))).item["metadata"]["continue"]
+    payload = json.loads(base64.urlsafe_b64decode(token + "==")[8:])
+    assert payload.keys() == {"v", "r", "k", "l"}
+    assert (
+        MAP.key("default", NAMES[4]) <= payload["k"].encode() < MAP.key("default", NAMES[4] + "-")
+    )
 
 
 async def test_a_watch_from_an_old_revision_ends_with_an_event(api: OwnApi) -> None:
