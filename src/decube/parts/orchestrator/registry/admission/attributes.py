@@ -16,6 +16,7 @@ from decube.parts.orchestrator.model.kinds import (
 from decube.parts.orchestrator.model.metadata import Object
 from decube.parts.orchestrator.registry.decoding import decode_request_object
 from decube.parts.orchestrator.registry.options import WriteOptions
+from decube.parts.orchestrator.registry.storage.stored_versions import is_kind_as_stored
 from decube.parts.orchestrator.registry.storage.versions import (
     autoscaler_v1_to_v2,
     autoscaler_v2_to_v1,
@@ -153,8 +154,14 @@ async def convert_attributes_to_version(
 async def convert_object_to_request_version(
     item: Object, attributes: AdmissionAttributes, listers: ObjectLister
 ) -> Object:
-    """Convert a mutated object back to the version of the request. Raises `StatusError`."""
-    return await _convert_object(item, attributes.kind, listers, attributes.new)
+    """Convert a mutated object back to the version of the request. Raises `StatusError`.
+
+    Cleanup ignores a mutation in another version, whose fields it would store unconverted.
+    """
+    kind, unmutated = attributes.kind, attributes.new
+    if unmutated and is_kind_as_stored(kind) and item.get("apiVersion") != kind.api_version:
+        return unmutated
+    return await _convert_object(item, kind, listers, unmutated)
 
 
 async def _convert_object(

@@ -82,6 +82,11 @@ def kind_as_stored(kind: ResourceKind, row: KeyValue) -> ResourceKind:
     return kind
 
 
+def is_kind_as_stored(kind: ResourceKind) -> bool:
+    """Return whether `kind_as_stored` has made a kind, so that nothing can be converted to it."""
+    return kind.custom is not None and not kind.custom.all_versions
+
+
 @lru_cache(_KINDS_MAX)
 def _kind_with_only_version(kind: ResourceKind, api_version: str) -> ResourceKind:
     version = api_version.rpartition("/")[2]

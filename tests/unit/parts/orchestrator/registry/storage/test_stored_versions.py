@@ -18,7 +18,7 @@ from tests.support.orchestrator.versioned_resources import (
     database,
     definition,
 )
-from tests.support.orchestrator.webhook_server import WebhookServer
+from tests.support.orchestrator.webhook_server import WebhookServer, patch
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterator
@@ -125,6 +125,27 @@ async def test_cleanup_converts_nothing(
     await api.write(Request("DELETE", DEFINITION))
     await api.until_gone(DEFINITION)
     assert not webhooks.received
+
+
+async def test_a_patch_for_another_version_does_not_change_a_released_object(
+    api: DatabasesApi, webhooks: WebhookServer
+) -> None:
+    """The patched object was stored as v1 with the fields of v2, which lost its size."""
+    uid = (await api.write(Request("POST", MAPS, {"metadata": {"name": "a"}})))["metadata"]["uid"]
+    owner = {"apiVersion": "v1", "kind": "ConfigMap", "name": "a", "uid": uid}
+    await api.create_in_v1("main", ownerReferences=[owner])
+    await api.define("v1", "v2", webhook=webhooks.client_config("/convert"))
+    rule = {"apiGroups": ["*"], "apiVersions": ["v2"], "resources": ["databases"]}
+    label = patch({"op": "add", "path": "/metadata/labels", "value": {"seen": "yes"}})
+    hook = webhooks.hook("/label", lambda _: label, rules=[{**rule, "operations": ["UPDATE"]}])
+    configurations = "/apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations"
+    await api.write(
+        Request("POST", configurations, {"metadata": {"name": "a"}, "webhooks": [hook]})
+    )
+    await api.write(Request("DELETE", f"{MAPS}/a?propagationPolicy=Orphan"))
+    await api.until_gone(f"{MAPS}/a")
+    orphan = (await api.send(Request("GET", f"{V1_DATABASES}/main"))).item
+    assert (orphan["spec"], orphan["metadata"].get("ownerReferences")) == ({"size": 3}, None)
 
 
 async def test_admission_sees_garbage_collection_but_not_the_deletion_of_a_crd(
