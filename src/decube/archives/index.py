@@ -288,7 +288,7 @@ class UnfinishedChunks:
             # The listing is old by now: the writer may have continued.
             current = await self._index.location.list_objects(self._index.folder(item_id))
             if frozenset(current) == seen.objects and item_id not in own_ids():
-                with suppress(Conflict):  # Another server still uses that earlier location.
+                with suppress(Conflict):  # They are in an earlier location, and must stay.
                     await self._index.location.delete([stored.key for stored in current])
                     removed.append(item_id)
         self._is_first_exclusive_pass = False

@@ -9,12 +9,15 @@ from __future__ import annotations
 
 import asyncio
 import math
+from contextlib import suppress
 from datetime import timedelta
 from typing import TYPE_CHECKING, Final, TypeVar
 
+from decube.archives.location.distributed import DistributedLocation
 from decube.archives.location.protocol import PEER_UNREACHABLE
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Conflict, DecubeError, NotFound, Unavailable
+from decube.kit.tasks import wait_at_most
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
@@ -31,7 +34,7 @@ _LISTING_S_MAX: Final = 50.0
 _RETRY_AFTER_S: Final = 5.0
 _WAIT_S_MAX: Final = 3.0
 """Requests wait for a listing only in its first seconds, and then use the one before."""
-_CHANGE_DURATION: Final = timedelta(days=1)
+CHANGE_DURATION: Final = timedelta(days=1)
 """The servers of a cluster get a new setting one after the other."""
 _CLOCK: Final = SystemClock()
 
@@ -43,6 +46,8 @@ class _Listing:
         self.folders: frozenset[str] = frozenset()
         self.expires_s = self.wait_until_s = -math.inf
         self.request: asyncio.Future[None] | None = None
+        self.is_settled = asyncio.Event()
+        """Set when the request has ended, or is overdue."""
 
 
 class EarlierLocation:
@@ -68,45 +73,58 @@ class EarlierLocation:
     async def has_folder_of(self, key: str) -> bool:
         """Return whether a key or prefix can have objects here."""
         top, _, rest = key.partition("/")
-        folders = await self.folders(top)
-        return rest.partition("/")[0] in folders if rest else bool(folders)
+
+        def is_among(folders: frozenset[str]) -> bool:
+            return rest.partition("/")[0] in folders if rest else bool(folders)
+
+        if not is_among(await self.folders(top)):
+            return False
+        # A file server that is switched off would block a thread with each further request.
+        await self._listings[top].is_settled.wait()
+        return is_among(self._listings[top].folders)
 
     async def folders(self, top: str) -> frozenset[str]:
         """Return the names below a top folder, as of the last minute; none after a failure."""
         listing, now_s = self._listings.setdefault(top, _Listing()), self._clock.monotonic_s()
         if now_s >= listing.expires_s:
             listing.expires_s, listing.wait_until_s = math.inf, now_s + _WAIT_S_MAX
+            listing.is_settled.clear()
             listing.request = asyncio.ensure_future(self._renew(listing, top))
-        wait_s = listing.wait_until_s - now_s
-        if listing.request is not None and not listing.request.done() and wait_s > 0:
-            await asyncio.wait([listing.request], timeout=wait_s)
+        if not listing.is_settled.is_set() and listing.wait_until_s > now_s:
+            await wait_at_most(listing.is_settled.wait(), listing.wait_until_s - now_s)
         return listing.folders
 
     async def _renew(self, listing: _Listing, top: str) -> None:
-        age_s_max = LISTING_AGE_S_MAX
+        def settle(folders: Sequence[str], error: str) -> None:
+            listing.folders, self.list_error = frozenset(folders), error
+            listing.is_settled.set()
+
+        age_s_max, loop = LISTING_AGE_S_MAX, asyncio.get_running_loop()
+        # Not a timeout, because a call to a file system cannot be cancelled.
+        overdue = loop.call_later(_LISTING_S_MAX, settle, (), "it does not respond")
         try:
-            async with asyncio.timeout(_LISTING_S_MAX):
-                listing.folders = frozenset(await self.source.list_folders(top))
-            self.list_error = ""
-        except (DecubeError, TimeoutError) as error:
-            listing.folders = frozenset()
-            self.list_error = getattr(error, "message", "it does not respond")
+            settle(await self.source.list_folders(top), "")
+        except DecubeError as error:
+            settle((), error.message)
             if self._clock.monotonic_s() < listing.wait_until_s - _WAIT_S_MAX / 2:
                 age_s_max = _RETRY_AFTER_S  # A quick failure, such as of a server that restarts.
         finally:
+            overdue.cancel()
+            listing.is_settled.set()
             listing.expires_s = self._clock.monotonic_s() + age_s_max
 
     async def delete(self, keys: Sequence[str]) -> None:
-        """Delete objects. Raises `Conflict` for those that were written after `left_at`.
+        """Delete objects. Raises `Conflict` if some stay, which must not stop other deletions.
 
-        They belong to the original of a copied machine, which has the same identity.
+        Those written after `left_at` stay: they belong to the original of a copied machine, which
+        has the same identity.
         """
         try:
             foreign = await self._written_since_leaving(keys)
             await self.source.delete([key for key in keys if key not in foreign])
         except DecubeError as error:
             self.delete_error = error.message
-            raise
+            raise Conflict(f"{keys[0]} stays in {self.name}: {error.message}") from error
         self.delete_error = ""
         if foreign:
             raise Conflict(f"{min(foreign)} stays in {self.name}, where another server wrote it")
@@ -118,7 +136,7 @@ class EarlierLocation:
             stored.key
             for folder in {key.rpartition("/")[0] for key in keys}
             for stored in await self.source.list_objects(folder)
-            if stored.modified_at > self._left_at + _CHANGE_DURATION
+            if stored.modified_at > self._left_at + CHANGE_DURATION
         }.intersection(keys)
 
 
@@ -193,10 +211,14 @@ class CombinedLocation:
         if failures:
             raise failures[0]
 
-    async def earlier_url_of(self, folder: str) -> str:
-        """Return the path or URL of a folder in an earlier location, or "" if none has it."""
-        holders = await self._holders(folder)
-        return f"{holders[0].name}/{folder.removeprefix(self._prefix)}" if holders else ""
+    async def earlier_url_of(self, key: str) -> str:
+        """Return the path or URL of an object if only an earlier location has it, or else ""."""
+        if not (holders := await self._holders(key)):
+            return ""
+        with suppress(NotFound):  # It may be a copy, or the same directory under another path.
+            await self.current.find(key)
+            return ""
+        return f"{holders[0].name}/{key.removeprefix(self._prefix)}"
 
     async def _ask_holder(
         self, key: str, ask: Callable[[Location | PeerDirectory, str], Awaitable[T]]
@@ -227,3 +249,9 @@ class CombinedLocation:
             for peer in self._peers()
         }
         return [*self.earlier, *self._of_peers.values()]
+
+
+async def find_earlier_url(location: Location, key: str) -> str:
+    """Like `CombinedLocation.earlier_url_of`, for any location."""
+    own = location.local if isinstance(location, DistributedLocation) else location
+    return await own.earlier_url_of(key) if isinstance(own, CombinedLocation) else ""

@@ -16,6 +16,7 @@ from tests.support.store.snapshots import stream
 from tests.support.waiting import WAIT_S_MAX
 
 from decube.archives.location.directory import DirectoryLocation
+from decube.archives.location.earlier import CombinedLocation, EarlierLocation
 from decube.kit.clock import ManualClock
 from decube.kit.errors import Denied, Unavailable
 from decube.kit.ids import SequentialIds
@@ -162,6 +163,20 @@ async def test_a_snapshot_is_created_every_interval(scene: Scene) -> None:
     await scene.write("b")
     await scene.pass_time(1.1 * HOUR_S)
     assert await scene.kinds() == ["automatic"] * 2
+
+
+async def test_a_copied_machine_does_not_count_the_snapshots_of_its_original(
+    scene: Scene, tmp_path: Path
+) -> None:
+    """They kept coming in its earlier location, so none of its own was ever due."""
+    original, own = scene.service_of(scene.clock), DirectoryLocation(tmp_path / "copy")
+    scene.service.index.location = CombinedLocation(own, [EarlierLocation(scene.location, "old")])
+    await original.create(SnapshotDraft(kind="automatic"))
+    changed_at = scene.clock.now() - timedelta(days=2)
+    scene.start(SchedulePlan(interval_s=HOUR_S, retention_count=1, location_changed_at=changed_at))
+    await scene.pass_time(1.2 * HOUR_S)
+    assert len(await own.list_folders("snapshots")) == 1
+    assert len(await scene.location.list_folders("snapshots")) == 1
 
 
 async def test_a_revision_with_a_snapshot_gets_no_second_one(scene: Scene) -> None:

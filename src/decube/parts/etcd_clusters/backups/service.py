@@ -21,7 +21,7 @@ import structlog
 
 from decube.archives.index import UnfinishedChunks
 from decube.archives.location.directory import PARTIAL, DirectoryLocation, translate_os_error
-from decube.archives.location.earlier import CombinedLocation
+from decube.archives.location.earlier import find_earlier_url
 from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import Conflict, Damaged, DecubeError, Unavailable, system_reason
 from decube.kit.ids import Ids, RandomIds
@@ -90,6 +90,7 @@ class BackupService:
         self._verify_lock = asyncio.Lock()
         # Only checksums count: the restore tool can also fail for a reason of this machine.
         self._damaged_ids: set[str] = set()
+        self._undeletable_ids: set[str] = set()
 
     def record_location(self) -> None:
         """Remember the location, so that its backups are still found after it has changed."""
@@ -142,8 +143,10 @@ class BackupService:
         backups = await self._list_decube_backups()
         await self._check_newest_manifest()
         if backups:
+            # An operator may have set the location in order to restore the cluster that is there.
+            latest = next(filter(self._is_in_current_location, backups), backups[0])
             # The revisions of a cluster only grow, but a clock can be wrong.
-            cluster = [backup for backup in backups if backup.cluster_id == backups[0].cluster_id]
+            cluster = [backup for backup in backups if backup.cluster_id == latest.cluster_id]
             return max(cluster, key=lambda backup: backup.revision)
         return await self._e2d.find() if self._e2d is not None else None
 
@@ -234,10 +237,14 @@ class BackupService:
         intact = [backup for backup in backups if backup.id not in self._damaged_ids]
         damaged = [backup for backup in expired_of(backups) if backup.id in self._damaged_ids]
         for backup in (*expired_of(intact), *damaged):
-            with suppress(Conflict):  # Another machine still uses that earlier location.
+            try:
                 if not self._in_use[backup.id] and await self._index.delete(backup.id):
                     _log.info("an old backup was deleted", id=backup.id)
                     removed += 1
+            except Conflict as error:
+                if backup.id not in self._undeletable_ids:
+                    _log.warning("an old backup stays", id=backup.id, error=error.message)
+                self._undeletable_ids.add(backup.id)
         return removed
 
     async def _list_decube_backups(self) -> Sequence[Backup]:
@@ -317,9 +324,8 @@ class BackupService:
         return backup.location == self._current_url_of(backup.id)
 
     async def _backup_from_manifest(self, manifest: BackupManifest, *, verified: bool) -> Backup:
-        location, earlier_url = self._index.location, ""
-        if isinstance(location, CombinedLocation):
-            earlier_url = await location.earlier_url_of(self._index.folder(manifest.id))
+        key = self._index.manifest_key(manifest.id)
+        earlier_url = (await find_earlier_url(self._index.location, key)).rpartition("/")[0]
         return Backup(
             id=manifest.id,
             created_at=datetime.fromisoformat(manifest.created_at),

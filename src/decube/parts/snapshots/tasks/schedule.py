@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Final
 import structlog
 
 from decube.archives.index import UnfinishedChunks
+from decube.archives.location.earlier import CHANGE_DURATION, find_earlier_url
 from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import Closed, Conflict, DecubeError, NotLeader, require
@@ -139,7 +140,11 @@ class SnapshotSchedule:
         # Several stores can share a location; each counts and deletes only its own snapshots.
         status = await self._source.status()
         cluster_id = f"{status.cluster_id:016x}"
-        manifests = [manifest for manifest in manifests if manifest.cluster_id == cluster_id]
+        manifests = [
+            manifest
+            for manifest in manifests
+            if manifest.cluster_id == cluster_id and not await self._is_of_original(manifest)
+        ]
         automatic = [manifest for manifest in manifests if manifest.kind == "automatic"]
         remaining_s = self._seconds_until_due(self._newest_snapshot(automatic))
         # A jittered wait can end a little early.
@@ -161,6 +166,16 @@ class SnapshotSchedule:
         self._retries.reset()
         await self._delete_old_snapshots(self._ids_beyond_retention(automatic))
         return self._intervals.next_delay_s()
+
+    async def _is_of_original(self, manifest: Manifest) -> bool:
+        """Return whether a snapshot is of a machine that this one was copied from.
+
+        That has the same cluster id, and still writes to the location that this one has left.
+        """
+        changed_at, index = self._plan.location_changed_at, self._service.index
+        if changed_at is None or _creation_time(manifest) <= changed_at + CHANGE_DURATION:
+            return False
+        return bool(await find_earlier_url(index.location, index.manifest_key(manifest.id)))
 
     async def _is_backup_of(self, manifest: Manifest, revision: int) -> bool:
         """Return whether a snapshot has this revision, all its chunks, and no known damage."""
