@@ -115,7 +115,7 @@ class GrowingServer(ServerProcess):
     def call(self, method: str, path: str, body: object = None) -> dict[str, Any]:
         """Call its Kubernetes API as the owner. Raises `DecubeError`."""
         config = load_client_config(self.data / "kubernetes" / "kubeconfig")
-        destination = config.destination._replace(host=self.host, proxy="")
+        destination = config.destination._replace(host=self.host)
 
         async def send() -> dict[str, Any]:
             api = KubernetesClient(config._replace(destination=destination), timeout_s=10)
