@@ -54,6 +54,12 @@ def read_listening_sockets() -> list[ListeningSocket]:
     ]
 
 
+def has_udp_listener(ip: str, port: int) -> bool:
+    """Return whether a socket gets the datagrams for a port of one of the machine's IPs."""
+    sockets = (found for suffix in ("", "6") for found in _read_table("UDP", suffix))
+    return any(found.port == port and found.accepts(ip) for found in sockets)
+
+
 def find_socket_owners(inodes: Collection[int]) -> dict[int, SocketOwner]:
     """Return the newest process of each socket, where it is visible. Blocks.
 

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.containers.types import DnsConfig
+from decube.kit.net.listening_sockets import has_udp_listener
 from decube.kit.text import decode
 
 if TYPE_CHECKING:
@@ -31,10 +32,18 @@ class NameServer(NamedTuple):
     port: int = _PORT
 
 
-class ResolvConfReloader:
-    """A resolv.conf file that is reloaded every two seconds."""
+_LOCAL_SERVER: Final = NameServer("127.0.0.1")
 
-    def __init__(self, path: Path, clock: Clock) -> None:
+
+class ResolvConfReloader:
+    """A resolv.conf file that is reloaded every two seconds.
+
+    As in glibc, one without name servers means the `local` one. It has to run, or else each query
+    would wait for its timeout.
+    """
+
+    def __init__(self, path: Path, clock: Clock, local: NameServer = _LOCAL_SERVER) -> None:
+        self._local = local
         self._path = path
         self._clock = clock
         self._servers: tuple[NameServer, ...] = ()
@@ -47,6 +56,8 @@ class ResolvConfReloader:
             self._next_reload_s = now_s + _RELOAD_PERIOD_S
             with suppress(OSError):
                 self._servers = name_servers_of(read_resolv_conf(self._path))
+                if not self._servers and has_udp_listener(*self._local):
+                    self._servers = (self._local,)
         return self._servers
 
 

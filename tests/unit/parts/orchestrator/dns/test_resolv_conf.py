@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import socket
 from typing import TYPE_CHECKING
 
 import pytest
@@ -55,3 +56,13 @@ def test_an_unspecified_address_means_this_host() -> None:
     """Glibc accepts it, but the forwarder ignored the responses, which come from loopback."""
     servers = name_servers_of(DnsConfig(servers=("0.0.0.0", "::")))  # noqa: S104 - no bind
     assert [server.host for server in servers] == ["127.0.0.1", "::1"]
+
+
+def test_a_file_without_name_servers_means_the_local_one_if_it_runs(tmp_path: Path) -> None:
+    """The host resolved names through its own server, but pods did not."""
+    (path := tmp_path / "resolv.conf").write_text("search example.com\n")
+    with socket.socket(type=socket.SOCK_DGRAM) as server:
+        server.bind(("127.0.0.1", 0))
+        local = NameServer(*server.getsockname())
+        assert ResolvConfReloader(path, ManualClock(), local).name_servers() == (local,)
+    assert ResolvConfReloader(path, ManualClock(), local).name_servers() == ()
