@@ -34,7 +34,8 @@ if TYPE_CHECKING:
     from decube.serving.certificate import ServerCertificate
     from decube.serving.rest.asgi import Scope
 
-KEEP_ALIVE_S: Final = 75.0
+KEEP_ALIVE_S: Final = 90.0
+"""As in kube-apiserver. Go's clients reuse an idle connection for this long."""
 _STOP_S_MIN: Final = 1.0
 _CANCEL_S_MAX: Final = 1.0
 _FAILURE_BODY: Final = b"Internal Server Error"
