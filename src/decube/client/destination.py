@@ -31,6 +31,8 @@ class Destination(NamedTuple):
     failover: FailoverList | None = None
     """Equivalent servers that replace `host` and `port`, each certified for its own address."""
     proxy: Proxy | None = None
+    may_bypass_proxy: bool = False
+    """Whether to connect directly if the proxy does not lead to the server. Only with TLS."""
     connect_timeout_s: float = 10.0
 
 

@@ -7,10 +7,11 @@ decides what it sends, which requests it repeats, and how it words `CONNECTION_E
 from __future__ import annotations
 
 import asyncio
+import ssl
 from typing import TYPE_CHECKING
 
 from decube.kit.http.async_connections import Connection, open_connection
-from decube.kit.http.messages import HTTP_PORT, HTTPS_PORT
+from decube.kit.http.messages import CONNECTION_ERRORS, HTTP_PORT, HTTPS_PORT
 from decube.kit.net.unix_sockets import short_socket_path
 
 if TYPE_CHECKING:
@@ -58,6 +59,8 @@ class ConnectionPool:
 
 async def connect(destination: Destination, tunnel: socket.socket | None = None) -> Connection:
     """Connect to a server, or through `tunnel`, a connected Unix socket that leads to it."""
+    if destination.proxy and destination.may_bypass_proxy:
+        return await _connect_with_or_without_proxy(destination)
     host, tls, name = destination.host, destination.context, destination.name
     async with asyncio.timeout(destination.connect_timeout_s):
         if tunnel is None and destination.socket is None:
@@ -75,3 +78,18 @@ async def connect(destination: Destination, tunnel: socket.socket | None = None)
             with short_socket_path(destination.socket) as path:
                 await loop.create_unix_connection(lambda: connection, path)
     return connection
+
+
+async def _connect_with_or_without_proxy(destination: Destination) -> Connection:
+    """If both fail, raise the proxy's error, unless the server itself was reached."""
+    timeout_s = destination.connect_timeout_s / 2
+    attempt = destination._replace(may_bypass_proxy=False, connect_timeout_s=timeout_s)
+    try:
+        return await connect(attempt)
+    except CONNECTION_ERRORS as of_proxy:
+        try:
+            return await connect(attempt._replace(proxy=None))
+        except ssl.SSLError:
+            raise
+        except OSError:
+            raise of_proxy from None

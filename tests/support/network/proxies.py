@@ -6,7 +6,7 @@ import asyncio
 from contextlib import asynccontextmanager, closing, suppress
 from typing import TYPE_CHECKING
 
-from decube.kit.http.messages import encode_response_head, read_request_head
+from decube.kit.http.messages import CONNECTION_ERRORS, encode_response_head, read_request_head
 from decube.kit.tasks import cancel_and_wait
 
 if TYPE_CHECKING:
@@ -26,7 +26,7 @@ async def tunnel_proxy(
     handlers: list[asyncio.Task[None]] = []
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        with suppress(OSError, EOFError), closing(writer):
+        with suppress(*CONNECTION_ERRORS), closing(writer):
             handshake = _accept_socks if scheme == "socks5" else _accept_connect
             asked.append(await handshake(reader, writer))
             if asked[-1][1]:

@@ -133,3 +133,17 @@ def test_keys_may_be_in_the_configuration_of_aws(tmp_path: Path) -> None:
     assert read is not None
     assert read() == ("A", "B", "C")
     assert aws_keys_loader(environment) is None
+
+
+def test_more_sources_of_keys_do_not_replace_those_in_use(tmp_path: Path) -> None:
+    """Installations rely on the machine's role, and on the keys of the profile `default`."""
+    (directory := tmp_path / ".aws").mkdir()
+    (directory / "config").write_text("[default]\naws_access_key_id=A\naws_secret_access_key=B")
+    environment = {"HOME": str(tmp_path)}
+    assert aws_keys_loader(environment) is not None
+    assert aws_keys_loader(environment | {"AWS_EC2_METADATA_DISABLED": "false"}) is None
+    assert aws_keys_loader(environment, metadata_allowed=True) is None
+    (directory / "config").rename(directory / "credentials")
+    read = aws_keys_loader(environment | {"AWS_DEFAULT_PROFILE": "sso"}, metadata_allowed=True)
+    assert read is not None
+    assert read() == ("A", "B", "")

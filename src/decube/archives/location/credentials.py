@@ -20,6 +20,7 @@ if TYPE_CHECKING:
 METADATA_SETTING: Final = "snapshot.metadata_credentials"
 METADATA_VARIABLE: Final = "DECUBE_SNAPSHOT_METADATA_CREDENTIALS"
 
+_AWS_METADATA_DISABLED: Final = "AWS_EC2_METADATA_DISABLED"
 _TRUE: Final = ("1", "true", "on", "yes", "y", "t")
 _FALSE: Final = ("0", "false", "off", "no", "n")
 
@@ -109,14 +110,13 @@ def missing_credentials_error(
         scheme, environment
     ):
         return None
-    disabled = environment.get("AWS_EC2_METADATA_DISABLED", "") if scheme == "s3" else ""
-    if disabled and disabled.lower() not in _FALSE:
+    if _allows_machine_role(scheme, environment, metadata_allowed=metadata_allowed):
+        return None
+    if scheme == "s3" and environment.get(_AWS_METADATA_DISABLED):
         return Unauthenticated(
             f"no credentials for {url}: AWS_EC2_METADATA_DISABLED forbids the role of this machine",
             hint=f"set {provider.example}",
         )
-    if metadata_allowed or disabled or any(environment.get(name) for name in provider.metadata):
-        return None
     return Unauthenticated(
         f"no credentials for {url}: set {provider.example}, or {METADATA_SETTING} to true to use "
         "the role that the cloud gives to this machine",
@@ -134,29 +134,41 @@ def allows_metadata_credentials(environment: Mapping[str, str]) -> bool:
     return environment.get(METADATA_VARIABLE, "").strip().lower() in _TRUE
 
 
-def aws_keys_loader(environment: Mapping[str, str]) -> Callable[[], AwsKeys] | None:
+def aws_keys_loader(
+    environment: Mapping[str, str], *, metadata_allowed: bool = False
+) -> Callable[[], AwsKeys] | None:
     """Return a function that reads the AWS access keys; None for roles and anonymous access.
 
-    Keys of a profile are read each time, because other tools renew them in the file.
+    Keys of a profile are read each time, because other tools renew them in the file. The role
+    of the machine, if it is allowed, precedes those in AWS' configuration.
     """
     names = ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN")
     access_key, secret_key, token = (environment.get(name, "") for name in names)
     if access_key and secret_key:
         keys = AwsKeys(access_key, secret_key, token)
         return lambda: keys
+    has_role = _allows_machine_role("s3", environment, metadata_allowed=metadata_allowed)
     if (
         _are_variables_set(_PROVIDERS["s3"].credentials, environment)
-        or _read_aws_profile_keys(environment) is None
+        or _read_aws_profile_keys(environment, reads_config=not has_role) is None
     ):
         return None
 
     def read() -> AwsKeys:
-        profile_keys = _read_aws_profile_keys(environment)
+        profile_keys = _read_aws_profile_keys(environment, reads_config=not has_role)
         if profile_keys is None:
             raise Unauthenticated(f"{_aws_credentials_file_path(environment)} has no keys any more")
         return profile_keys
 
     return read
+
+
+def _allows_machine_role(
+    scheme: str, environment: Mapping[str, str], *, metadata_allowed: bool
+) -> bool:
+    if scheme == "s3" and (disabled := environment.get(_AWS_METADATA_DISABLED)):
+        return disabled.lower() in _FALSE
+    return metadata_allowed or any(map(environment.get, _PROVIDERS[scheme].metadata))
 
 
 def _are_variables_set(
@@ -171,7 +183,7 @@ def _are_variables_set(
 
 def _has_credentials_file(scheme: str, environment: Mapping[str, str]) -> bool:
     if scheme == "s3":
-        return _read_aws_profile_keys(environment) is not None
+        return _read_aws_profile_keys(environment, reads_config=True) is not None
     home = environment.get("HOME", "")
     login = Path(home) / ".config" / "gcloud" / "application_default_credentials.json"
     return scheme == "gs" and bool(home) and login.exists()
@@ -186,14 +198,23 @@ def _aws_file(environment: Mapping[str, str], variable: str, name: str) -> Path:
     return Path(environment.get("HOME", ""), *path.parts[1:]) if path.parts[:1] == ("~",) else path
 
 
-def _read_aws_profile_keys(environment: Mapping[str, str]) -> AwsKeys | None:
+def _read_aws_profile_keys(environment: Mapping[str, str], *, reads_config: bool) -> AwsKeys | None:
     """Read the profile's keys in AWS' credentials file, or else in its configuration, as botocore.
 
+    Unlike `AWS_PROFILE`, an `AWS_DEFAULT_PROFILE` without keys leaves those of `default`.
     Raises `Invalid`.
     """
     profile = environment.get("AWS_PROFILE") or environment.get("AWS_DEFAULT_PROFILE") or "default"
-    if keys := _aws_keys_of(_read_ini(_aws_credentials_file_path(environment)).get(profile, {})):
-        return keys
+    sections = _read_ini(_aws_credentials_file_path(environment))
+    keys = _aws_keys_of(sections.get(profile, {}))
+    if keys is None and reads_config:
+        keys = _read_aws_config_keys(environment, profile)
+    if keys is None and not environment.get("AWS_PROFILE"):
+        keys = _aws_keys_of(sections.get("default", {}))
+    return keys
+
+
+def _read_aws_config_keys(environment: Mapping[str, str], profile: str) -> AwsKeys | None:
     try:
         sections = _read_ini(_aws_file(environment, "AWS_CONFIG_FILE", "config"))
     except Invalid:

@@ -74,7 +74,9 @@ def open_bucket(
     options: dict[str, Any] = {"prefix": prefix or None}
     if auth_error is not None:
         options["skip_signature"] = True
-    keys = aws_keys_loader(environment) if scheme == "s3" else None
+    keys = (
+        aws_keys_loader(environment, metadata_allowed=metadata_allowed) if scheme == "s3" else None
+    )
     if scheme == "s3":
         options |= _s3_options(bucket, environment, keys)
     client_options = _client_options(scheme, bucket, environment)
@@ -117,11 +119,11 @@ def _bypass_options(host: str, environment: Mapping[str, str]) -> dict[str, str]
 
     It takes exceptions only with one proxy for all requests, also those for credentials.
     """
-    if proxy := proxy_variable(environment, "https_proxy"):
-        exceptions = f"{host},{_METADATA_SERVICES},{proxy_variable(environment, 'no_proxy')}"
+    variable = partial(proxy_variable, environment, like_go=True)  # obstore has the same order
+    if proxy := variable("https_proxy"):
+        exceptions = f"{host},{_METADATA_SERVICES},{variable('no_proxy')}"
         return {"proxy_url": proxy, "proxy_excludes": exceptions}
-    proxy = proxy_variable(environment, "http_proxy")
-    return {"proxy_url": proxy, "proxy_excludes": "*,0.0.0.0/0,::/0"}
+    return {"proxy_url": variable("http_proxy"), "proxy_excludes": "*,0.0.0.0/0,::/0"}
 
 
 def _s3_options(

@@ -55,6 +55,7 @@ class TokenFile:
         """Read the file. Without a `fallback`, raises `OSError` and `ValueError`."""
         self._file = file
         self._clock = clock
+        self._fallback = fallback
         self._stale_at_s = 0.0
         self.token = fallback or validate_token(read_text(file))
         self._reload()
@@ -65,9 +66,11 @@ class TokenFile:
             self._reload()
         return self.token and f"Bearer {self.token}"
 
-    def invalidate(self, rejected: str) -> None:  # noqa: ARG002 - reading is cheap
-        """Read the file again."""
+    def invalidate(self, rejected: str) -> None:
+        """Read the file again. If it still has the rejected token, use the fallback for a while."""
         self._reload()
+        if self._fallback and rejected == f"Bearer {self.token}":
+            self.token = self._fallback
 
     def _reload(self) -> None:
         self._stale_at_s = self._clock.monotonic_s() + TOKEN_FILE_FRESH_S

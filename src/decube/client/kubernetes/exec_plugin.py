@@ -57,7 +57,7 @@ class _Status(msgspec.Struct, rename="camel"):
     token: str | None = None
     client_certificate_data: str | None = None
     client_key_data: str | None = None
-    expiration_timestamp: datetime | None = None
+    expiration_timestamp: object = None
 
 
 class _ExecCredential(msgspec.Struct, rename="camel"):
@@ -108,6 +108,10 @@ class ExecPlugin:
                 self._runs += 1
             return self._header
 
+    def defer_until_rejected(self) -> None:
+        """Send no header until the server responds with 401: the user has a certificate."""
+        self._header = ""
+
     def invalidate(self, rejected: str) -> None:
         """Run the plugin for the next request, unless it has replaced this header already."""
         if rejected == self._header:
@@ -116,7 +120,7 @@ class ExecPlugin:
     async def _run(self) -> bytes:
         config = self._config
         has_terminal = self._is_attended and os.isatty(0)
-        if config.interactive_mode == "Always" and not has_terminal:
+        if config.interactive_mode == "Always" and self._is_attended and not has_terminal:
             raise self._error("needs a terminal, as its interactiveMode is Always")
         is_interactive = has_terminal and config.interactive_mode != "Never"
         try:
@@ -173,13 +177,20 @@ class ExecPlugin:
                 load_pem_pair(self._tls, certificate.encode(), key.encode())
             except OSError as error:
                 raise self._error(f"returned an invalid certificate or key: {error}") from error
-        expires_at = status.expiration_timestamp
-        self._expires_at = expires_at and expires_at.astimezone()
+        self._expires_at = _parse_expiry(status.expiration_timestamp)
         return token and f"Bearer {token}"
 
     def _error(self, reason: str, hint: str | None = None) -> Unavailable:
         message = f"the credential plugin {self._config.command} {reason}"
         return Unavailable(message, hint=" ".join((hint or _HINT).split()))
+
+
+def _parse_expiry(timestamp: object) -> datetime | None:
+    """Without a valid time, credentials are kept until the server rejects them."""
+    try:
+        return msgspec.convert(timestamp, datetime).astimezone()
+    except (ValueError, OverflowError):
+        return None
 
 
 async def _read(pipe: asyncio.StreamReader | None) -> bytes:

@@ -5,8 +5,8 @@ What applies depends on the purpose:
 | purpose | proxy | credential plugins and impersonation |
 |---|---|---|
 | `component`, such as an agent | none: its variables are for registries | rejected |
-| `command` | as in kubectl, but DeCube's own clusters ignore the variables | as in kubectl |
-| `executor` | as in kubectl, and `ALL_PROXY` | as in kubectl, without a terminal |
+| `command` | `proxy-url`; for other clusters than DeCube's, tries the variables | as in kubectl |
+| `executor` | `proxy-url`, the variables, or `ALL_PROXY` | as in kubectl, without a terminal |
 
 DeCube's own plugin for failover is never run: its servers and credentials are used directly.
 """
@@ -15,6 +15,7 @@ from __future__ import annotations
 
 import os
 import ssl
+from contextlib import suppress
 from typing import TYPE_CHECKING, Literal, NamedTuple
 from urllib.parse import quote, urlsplit
 
@@ -27,7 +28,7 @@ from decube.kit.crypto.pem import load_pem_pair
 from decube.kit.crypto.trust import client_context
 from decube.kit.errors import Invalid
 from decube.kit.net.addresses import Address, parse_address
-from decube.kit.net.proxies import Proxy, parse_proxy, proxy_url_for, proxy_variable
+from decube.kit.net.proxies import parse_proxy, proxy_url_for, proxy_variable
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -56,13 +57,15 @@ def load_client_config(
 
     A string lists files like `KUBECONFIG`, and the empty one means the pod's service account.
     """
-    with open_context(files, context) as written:
+    with open_context(files, context, last_entry_wins=purpose == "executor") as written:
         found, failover = _without_relay(written)
         if purpose == "executor":
             found = found._replace(user=found.user._replace(tries_working_directory=True))
         if purpose == "component":
             _reject_plugins_and_impersonation(found.user)
         destination = _destination(found, purpose)._replace(failover=failover)
+        if purpose != "component":
+            destination = _with_proxy(destination, found, purpose)
         token, source = "", None
         if _may_send_credentials(destination):
             token, source = _credentials(found, destination.context, purpose)
@@ -116,29 +119,37 @@ def _reject_plugins_and_impersonation(user: Entry) -> None:
 
 def _destination(found: Context, purpose: Purpose) -> Destination:
     server = found.cluster.text("server").strip()
+    if not server and purpose == "executor":
+        server = "localhost:8080"  # kubectl's default
     address = server if "://" in server else f"http://{server}"  # as in kubectl
     url = urlsplit(address)
     if url.scheme not in ("http", "https") or not url.hostname or not server.isprintable():
         raise ValueError(f'its server "{server}" is not a URL')
     tls = _create_tls_context(found, purpose) if url.scheme == "https" else None
     name = found.cluster.text("tls-server-name") if tls else ""
-    base, proxy = url.path.rstrip("/"), _proxy(found, address, purpose)
-    return Destination(address, url.hostname, url.port, base, tls, None, name or None, proxy=proxy)
+    base = url.path.rstrip("/")
+    return Destination(address, url.hostname, url.port, base, tls, None, name or None)
 
 
-def _proxy(found: Context, address: str, purpose: Purpose) -> Proxy | None:
-    if purpose == "component":
-        return None
+def _with_proxy(destination: Destination, found: Context, purpose: Purpose) -> Destination:
     if own := found.cluster.text("proxy-url"):
         try:
-            return parse_proxy(own)
+            return destination._replace(proxy=parse_proxy(own))
         except ValueError as error:
             raise ValueError(f"`proxy-url`: {error}") from error
-    if purpose == "command" and found.cluster_name.partition("-")[0] == "decube":
-        return None  # as all other commands reach DeCube
-    fallback = proxy_variable(os.environ, "all_proxy") if purpose == "executor" else ""
-    environment = {"https_proxy": fallback, "http_proxy": fallback, **os.environ}
-    return parse_proxy(proxy_url_for(address, environment))
+    if destination.failover is not None:
+        return destination  # as the relay reaches its servers
+    if purpose == "executor":
+        fallback = proxy_variable(os.environ, "all_proxy")
+        environment = {"HTTPS_PROXY": fallback, "HTTP_PROXY": fallback, **os.environ}
+        proxy = parse_proxy(proxy_url_for(destination.address, environment))
+        return destination._replace(proxy=proxy)
+    # A shell's variables may be meant for the internet only, so they must not stop a command.
+    if destination.context is not None and found.cluster_name.partition("-")[0] != "decube":
+        with suppress(ValueError):
+            proxy = parse_proxy(proxy_url_for(destination.address, os.environ, like_go=True))
+            return destination._replace(proxy=proxy, may_bypass_proxy=True)
+    return destination
 
 
 def _create_tls_context(found: Context, purpose: Purpose) -> ssl.SSLContext:
@@ -169,7 +180,10 @@ def _may_send_credentials(destination: Destination) -> bool:
 def _credentials(
     found: Context, tls: ssl.SSLContext | None, purpose: Purpose
 ) -> tuple[str, CredentialSource | None]:
-    """Return the token and its source. As in client-go, a plugin runs only without other ones."""
+    """Return the token and its source. As in client-go, a plugin runs only without other ones.
+
+    An executor prefers its plugin to a password, and runs it if a certificate is rejected.
+    """
     user = found.user
     token = validate_token(user.text("token"))
     if user.text("tokenFile"):
@@ -177,12 +191,17 @@ def _credentials(
         return file.token, file
     if token:
         return token, None
+    if user.fields.get("exec"):
+        has_certificate = tls is not None and all(_client_certificate(user))
+        if purpose == "executor" or not (has_certificate or user.text("username")):
+            from decube.client.kubernetes.exec_plugin import ExecPlugin  # noqa: PLC0415 - rare
+
+            plugin = ExecPlugin(user, found.cluster, tls, is_attended=purpose == "command")
+            if has_certificate:
+                plugin.defer_until_rejected()
+            return "", plugin
     if user.text("username"):
         return "", BasicCredentials(user.text("username"), user.text("password"))
-    if user.fields.get("exec") and not (tls and all(_client_certificate(user))):
-        from decube.client.kubernetes.exec_plugin import ExecPlugin  # noqa: PLC0415 - rare
-
-        return "", ExecPlugin(user, found.cluster, tls, is_attended=purpose == "command")
     if provider := user.fields.get("auth-provider"):
         return _oidc_token(Entry(provider)), None
     return "", None

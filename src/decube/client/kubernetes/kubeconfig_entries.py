@@ -60,7 +60,7 @@ class Entry(NamedTuple):
         """Return the content of `FIELD-data`, or else of the file; none if both are absent."""
         if data := self.text(f"{field}-data"):
             try:
-                return decode(decode_base64(data.strip())).encode()
+                return decode(decode_base64("".join(data.split()))).encode()
             except ValueError as error:
                 raise ValueError(f"`{field}-data` is not PEM in base64: {error}") from error
         return read_text(self.file(field)).encode() if self.text(field) else b""
@@ -76,10 +76,13 @@ class Context(NamedTuple):
 
 
 @contextmanager
-def open_context(files: Path | str, name: str = "") -> Iterator[Context]:
+def open_context(
+    files: Path | str, name: str = "", *, last_entry_wins: bool = False
+) -> Iterator[Context]:
     """Yield a context, by default the current one. Raises `Invalid`, also for errors in the block.
 
     A string is a list like `KUBECONFIG`, and the empty one means the pod's service account.
+    `last_entry_wins` is for a name that one file has twice, which kubectl rejects.
     """
     is_list = isinstance(files, str) and not expand_home(Path(files)).is_file()
     title = (f"KUBECONFIG={files}" if is_list else str(files)) if files else "the service account"
@@ -88,7 +91,8 @@ def open_context(files: Path | str, name: str = "") -> Iterator[Context]:
             yield _in_cluster_context()
         else:
             paths = _existing_files(str(files)) if is_list else [expand_home(Path(files))]
-            yield _find_context([(path, _read_kubeconfig(path)) for path in paths], name)
+            contents = [(path, _read_kubeconfig(path)) for path in paths]
+            yield _find_context(contents, name, last_entry_wins=last_entry_wins)
     except ssl.SSLError as error:
         raise _unusable(title, f"a certificate or key is not valid: {error}") from error
     except OSError as error:
@@ -134,12 +138,15 @@ def _read_kubeconfig(file: Path) -> Mapping[str, Any]:
     return document or {}
 
 
-def _find_context(contents: Sequence[tuple[Path, Mapping[str, Any]]], name: str) -> Context:
+def _find_context(
+    contents: Sequence[tuple[Path, Mapping[str, Any]]], name: str, *, last_entry_wins: bool
+) -> Context:
     """Find a context. The first file with a current context, or an entry of some name, decides."""
 
     def find(kind: str, name: str) -> Entry | None:
         for file, content in contents:
-            for item in _items(content, kind):
+            items = _items(content, kind)
+            for item in reversed(items) if last_entry_wins else items:
                 if Entry(item).text("name") == name:
                     if not isinstance(fields := item.get(kind) or {}, dict):
                         raise ValueError(f'its {kind} "{name}" has to be a mapping')

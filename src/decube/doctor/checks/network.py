@@ -253,7 +253,7 @@ def check_proxy(target: Target) -> Iterator[Result]:
 def is_proxied(host: str, environment: Mapping[str, str]) -> bool:
     """Return whether a Go program would reach a host through a proxy."""
     urls = (f"{scheme}://{Address(host, port)}" for scheme, port in (("http", 80), ("https", 443)))
-    return any(proxy_url_for(url, environment) for url in urls)
+    return any(proxy_url_for(url, environment, like_go=True) for url in urls)
 
 
 CHECKS: Final = (

@@ -227,6 +227,14 @@ async def _connect_to_proxy(proxy: Proxy, server_tls: ssl.SSLContext | None) -> 
             raise
         # Go verifies the proxy with the server's CAs, so kubeconfigs have its CA among those.
         return await open_connection(proxy.host, proxy.port, tls=server_tls)
+    except (ssl.SSLError, ConnectionResetError) as error:
+        if server_tls is None or proxy.username is not None:
+            raise ConnectionError(
+                "the TLS handshake with the proxy failed: does its address need http://?"
+            ) from error
+        # `HTTPS_PROXY=https://...` often names a proxy without TLS, which Python's clients accept.
+        # Nothing secret is exposed: there is no password, and the tunnel has its own TLS.
+        return await open_connection(proxy.host, proxy.port, tls=None)
 
 
 async def _request_http_tunnel(connection: Connection, proxy: Proxy, server: Address) -> None:

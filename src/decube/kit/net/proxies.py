@@ -1,12 +1,12 @@
-"""Chooses the proxy for a URL as Go's `httpproxy` does, and so as kubectl and containerd do.
+"""Chooses the proxy for a URL, with all the exceptions of Go's `httpproxy` and Python's `urllib`.
 
-`HTTPS_PROXY` and `HTTP_PROXY` name it, and `NO_PROXY` lists the exceptions. Each counts in lower
-case if it is empty in upper case. Loopback never goes through a proxy.
+`HTTPS_PROXY` and `HTTP_PROXY` name it, and `NO_PROXY` lists the exceptions. Loopback never goes
+through a proxy. Of a name in both cases, Python and curl take lower case, and Go upper case.
 
 | entry of `NO_PROXY` | matches |
 |---|---|
-| `example.com` | this name and all below it |
-| `.example.com`, `*.example.com` | only the names below it |
+| `example.com`, `.example.com` | this name and all below it; in Go, the second only those below |
+| `*.example.com` | only the names below it |
 | `192.0.2.7`, `192.0.2.0/24`, `2001:db8::/32` | addresses in a URL; names are not resolved |
 | `example.com:8443`, `[2001:db8::1]:8443` | only this port |
 | `*` | everything |
@@ -54,23 +54,24 @@ class Proxy(NamedTuple):
         return [("proxy-authorization", f"Basic {credentials.decode()}")]
 
 
-def proxy_url_for(url: str, environment: Mapping[str, str]) -> str:
+def proxy_url_for(url: str, environment: Mapping[str, str], *, like_go: bool = False) -> str:
     """Return the proxy that the variables select for a URL, as written; "" for none.
 
-    Raises `ValueError` for an invalid `url`.
+    `like_go` gives the choice of kubectl and containerd. Raises `ValueError` for an invalid `url`.
     """
     parts = urlsplit(url)
     if parts.scheme not in ("http", "https"):
         return ""
-    if not (proxy := proxy_variable(environment, f"{parts.scheme}_proxy")):
+    if not (proxy := proxy_variable(environment, f"{parts.scheme}_proxy", like_go=like_go)):
         return ""
     host, port = _to_ascii(parts.hostname or ""), str(parts.port or _DEFAULT_PORTS[parts.scheme])
     address = _parse_ip(host)
     if host == "localhost" or (address is not None and address.is_loopback):
         return ""
-    entries = (
-        entry.strip() for entry in proxy_variable(environment, "no_proxy").lower().split(",")
-    )
+    entries = _split(proxy_variable(environment, "no_proxy", like_go=True))
+    if not like_go:
+        entries += _split(environment.get("no_proxy", ""))
+        entries = [entry.lstrip(".") for entry in entries]
     return "" if any(_matches(entry, address or host, port) for entry in entries) else proxy
 
 
@@ -84,23 +85,30 @@ def parse_proxy(url: str) -> Proxy | None:
     """Parse a proxy's URL or `host:port`; None for "". Raises `ValueError`, without a password."""
     if not url:
         return None
+    scheme, rest = url.split("://", 1) if "://" in url else ("http", url)
+    credentials, _, address = rest.rpartition("@")  # A password may have `/`, `?` and `#`.
     try:
-        parts = urlsplit(url if "://" in url else f"http://{url}")
+        parts = urlsplit(f"{scheme}://{address}")
         port = parts.port
     except ValueError:
-        raise ValueError(
-            "the proxy's address is not a URL: percent-encode special characters of its password"
-        ) from None
+        raise ValueError("the proxy's address is not a URL") from None
     if parts.scheme not in _DEFAULT_PORTS or not parts.hostname:
         raise ValueError("the proxy's address needs http://, https:// or socks5://, and a host")
-    username = None if parts.username is None else unquote(parts.username)
-    port = port or _DEFAULT_PORTS[parts.scheme]
-    return Proxy(parts.scheme, parts.hostname, port, username, unquote(parts.password or ""))
+    proxy = Proxy(parts.scheme, parts.hostname, port or _DEFAULT_PORTS[parts.scheme])
+    if not credentials:
+        return proxy
+    username, _, password = credentials.partition(":")
+    return proxy._replace(username=unquote(username), password=unquote(password))
 
 
-def proxy_variable(environment: Mapping[str, str], name: str) -> str:
-    """Return a variable such as `no_proxy`, in whichever case it is set."""
-    return (environment.get(name.upper()) or environment.get(name, "")).strip()
+def proxy_variable(environment: Mapping[str, str], name: str, *, like_go: bool = False) -> str:
+    """Return a variable such as `https_proxy`, in whichever case it is set."""
+    upper = environment.get(name.upper(), "")
+    return (upper if like_go and upper else environment.get(name, upper)).strip()
+
+
+def _split(exceptions: str) -> list[str]:
+    return [entry.strip() for entry in exceptions.lower().split(",")]
 
 
 def _matches(entry: str, target: IPv4Address | IPv6Address | str, port: str) -> bool:
@@ -114,7 +122,7 @@ def _matches(entry: str, target: IPv4Address | IPv6Address | str, port: str) -> 
             return False
         entry = match["ipv6"] or match["host"] or ""
     if not isinstance(target, str):
-        return _parse_ip(entry) == target
+        return _parse_ip(entry.strip("[]")) == target
     if entry.startswith((".", "*.")):
         return target.endswith(f".{_to_ascii(entry.partition('.')[2])}")
     return bool(entry) and f".{target}".endswith(f".{_to_ascii(entry)}")

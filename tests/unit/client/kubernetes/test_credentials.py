@@ -12,13 +12,18 @@ from typing import TYPE_CHECKING, Any
 import pytest
 from tests.support.access.certificates import TestCa
 from tests.support.network.http_server import responding, send
+from tests.support.network.proxies import tunnel_proxy
 
+from decube.client.destination import Destination
+from decube.client.http_connection import connect
 from decube.client.kubernetes import exec_plugin
 from decube.client.kubernetes.client import KubernetesClient
 from decube.client.kubernetes.credentials import TokenFile
 from decube.client.kubernetes.kubeconfig import load_client_config
 from decube.kit.clock import ManualClock
+from decube.kit.crypto.trust import client_context
 from decube.kit.errors import Unavailable
+from decube.kit.net.proxies import parse_proxy
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -33,11 +38,12 @@ class Cluster:
 
     def __init__(self, directory: Path) -> None:
         self.directory, self.ca, self.address = directory, TestCa(directory), ""
+        self.rejected: set[str | None] = {"Bearer revoked"}
 
     def respond(self, request: BaseHTTPRequestHandler) -> None:
         headers = [[name, value] for name, value in request.headers.items()]
         body = {"headers": headers, "certificate": request.connection.getpeercert()}
-        status = 401 if request.headers["authorization"] == "Bearer revoked" else 200
+        status = 401 if request.headers["authorization"] in self.rejected else 200
         send(request, json.dumps(body).encode(), status)
 
     def client(self, **user: object) -> closing[KubernetesClient]:
@@ -121,6 +127,42 @@ async def test_a_token_file_is_read_again_after_a_minute(tmp_path: Path) -> None
     assert await source.authorization() == "Bearer first"
     await clock.advance(60)
     assert await source.authorization() == "Bearer second"
+
+
+async def test_the_inline_token_replaces_a_rejected_one_of_a_file(cluster: Cluster) -> None:
+    (cluster.directory / "token").write_text("revoked")
+    with cluster.client(token="t", tokenFile="token") as client:  # noqa: S106 - no secret
+        assert await authorization(client) == "Bearer t"
+
+
+@pytest.mark.parametrize("expiry", ["", "0001-01-01T00:00:00Z", "9999-12-31T23:59:59-01:00"])
+async def test_an_executor_takes_any_token_of_its_plugin(cluster: Cluster, expiry: str) -> None:
+    """As earlier releases did: despite a password, the lack of a terminal, and an invalid time."""
+    plugin = cluster.plugin({"token": "t", "expirationTimestamp": expiry}, interactiveMode="Always")
+    with cluster.client(exec=plugin, username="ada") as client:
+        assert await authorization(client) == "Bearer t"
+
+
+async def test_a_plugin_runs_only_if_the_certificate_is_not_enough(cluster: Cluster) -> None:
+    pair = cluster.ca.issue("ann")
+    user = {"client-certificate": str(pair.cert_file), "client-key": str(pair.key_file)}
+    with cluster.client(exec=cluster.plugin({"token": "t"}), **user) as client:
+        assert await authorization(client) == ""
+        cluster.rejected.add(None)
+        assert await authorization(client) == "Bearer t"
+
+
+async def test_a_proxy_that_refuses_may_be_bypassed(cluster: Cluster) -> None:
+    """A command with a kubeconfig has to work in a shell whose proxy leads only to the internet."""
+    host, _, port = cluster.address.partition(":")
+    tls = client_context(ca_file=cluster.ca.ca_file)
+    async with tunnel_proxy("http", cluster.address) as (at, asked):
+        to = Destination(cluster.address, host, int(port), "", tls, None, proxy=parse_proxy(at))
+        with pytest.raises(OSError, match="status 407"):
+            await connect(to)
+        with closing(await connect(to._replace(may_bypass_proxy=True))) as direct:
+            assert direct.transport.get_extra_info("peername") == (host, int(port))
+    assert len(asked) == 2
 
 
 async def test_a_plugin_runs_again_only_for_an_expired_or_rejected_token(cluster: Cluster) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import base64
 import os
 import ssl
 from typing import TYPE_CHECKING
@@ -11,6 +12,7 @@ import yaml
 from tests.support.access.certificates import TestCa
 
 from decube.client.kubernetes import kubeconfig_entries
+from decube.client.kubernetes.failover import RelayConfig, failover_kubeconfig
 from decube.client.kubernetes.kubeconfig import load_client_config
 from decube.kit.errors import Invalid
 
@@ -138,6 +140,7 @@ def test_a_quoted_false_does_not_turn_off_verification(tmp_path: Path) -> None:
     ("purpose", "name", "fields", "proxy"),
     [
         ("command", "c", {}, "variable"),
+        ("command", "c", {"server": "http://a.test"}, None),
         ("command", "decube", {}, None),
         ("command", "decube", {"proxy-url": "socks5://own"}, "own"),
         ("executor", "decube", {}, "variable"),
@@ -152,9 +155,47 @@ def test_the_purpose_decides_about_the_proxy(  # noqa: PLR0913, PLR0917 - a tabl
     fields: dict[str, object],
     proxy: str | None,
 ) -> None:
-    monkeypatch.setattr(os, "environ", {"HTTPS_PROXY": "variable:3128"})
+    monkeypatch.setattr(os, "environ", dict.fromkeys(("HTTPS_PROXY", "HTTP_PROXY"), "variable"))
     found = destination(tmp_path, fields, purpose, name).proxy
     assert (found.host if found else None) == proxy
+
+
+def test_a_command_may_bypass_only_the_proxy_of_the_variables(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(os, "environ", {"HTTPS_PROXY": "variable"})
+    assert destination(tmp_path, {}).may_bypass_proxy
+    assert not destination(tmp_path, {"proxy-url": "own"}).may_bypass_proxy
+    assert not destination(tmp_path, {}, "executor").may_bypass_proxy
+    monkeypatch.setattr(os, "environ", {"HTTPS_PROXY": "socks4://variable"})
+    assert destination(tmp_path, {}).proxy is None
+
+
+def test_an_executor_reaches_the_servers_of_a_relay_directly(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """As the relay does, which an executor used to run."""
+    monkeypatch.setattr(os, "environ", {"HTTPS_PROXY": "variable"})
+    ca = TestCa(tmp_path).ca_file.read_text()
+    relay = RelayConfig(port=1, servers=("a.test:6443",), ca=ca, token="t")  # noqa: S106
+    (tmp_path / "config").write_bytes(failover_kubeconfig(relay, {}, user="u", program="decube"))
+    to = load_client_config(tmp_path / "config", purpose="executor").destination
+    assert (to.host, to.proxy) == ("a.test", None)
+
+
+def test_an_executor_reads_files_that_kubectl_rejects(tmp_path: Path) -> None:
+    """Earlier releases did: a name twice, no server, and base64 in a folded scalar."""
+    content = config(token="old")  # noqa: S106 - no secret
+    content["users"].append({"name": "u", "user": {"token": "new"}})
+    content["clusters"].append({"name": "c", "cluster": {}})
+    (tmp_path / "config").write_text(yaml.safe_dump(content))
+    found = load_client_config(tmp_path / "config", purpose="executor")
+    assert (found.token, found.destination.address) == ("new", "http://localhost:8080")
+    assert load_client_config(tmp_path / "config").token == "old"  # noqa: S105 - no secret
+    folded = base64.encodebytes(TestCa(tmp_path).ca_file.read_bytes()).decode().replace("\n", " ")
+    tls = destination(tmp_path, {"certificate-authority-data": folded}, "executor").context
+    assert tls is not None
+    assert tls.cert_store_stats()["x509"] == 1
 
 
 def test_a_pod_uses_its_service_account(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

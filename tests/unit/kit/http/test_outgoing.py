@@ -63,6 +63,17 @@ async def test_https_goes_through_a_tunnel(tls: ssl.SSLContext, scheme: str) -> 
     )
 
 
+async def test_a_proxy_without_tls_may_be_written_with_https(tls: ssl.SSLContext) -> None:
+    """`urllib` accepts that. A password must not be sent in clear text, though."""
+    with responding(echo_target, tls) as server:
+        async with tunnel_proxy("http", server) as (at, asked):
+            with pytest.raises(OSError, match="does its address need http://"):
+                await get("https://files.test", dialer=Dialer({"HTTPS_PROXY": f"https://a:b@{at}"}))
+            with pytest.raises(OSError, match="status 407"):
+                await get("https://files.test", dialer=Dialer({"HTTPS_PROXY": f"https://{at}"}))
+    assert asked == [("files.test:443", "")]
+
+
 async def test_a_loopback_address_bypasses_the_proxy() -> None:
     with responding(echo_target) as server:
         response = await get(f"http://{server}/file", dialer=Dialer({"http_proxy": server}))

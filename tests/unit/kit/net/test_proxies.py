@@ -1,4 +1,4 @@
-"""The proxy variables are read as Go's `httpproxy` reads them."""
+"""The proxy variables have the exceptions of Go's `httpproxy` and of Python's `urllib`."""
 
 from __future__ import annotations
 
@@ -13,7 +13,8 @@ from decube.kit.net.proxies import Proxy, parse_proxy, proxy_url_for
         ("", "localhost 127.0.0.2:8 [::1] [::ffff:127.0.0.1]", "a.test 192.0.2.7"),
         ("*", "a.test 192.0.2.7", ""),
         (" A.test , ,", "a.test b.A.test:8443", "ba.test"),
-        (".a.test,*.b.test", "x.a.test x.b.test", "a.test b.test"),
+        (".a.test,*.b.test", "a.test x.a.test x.b.test", "xa.test b.test"),
+        ("[2001:db8::1]", "[2001:db8::1]:8443", "[2001:db8::2]"),
         ("a.test:443,b.test:8443", "a.test x.b.test:8443", "a.test:8443 b.test"),
         ("192.0.2.7", "192.0.2.7:8443", "192.0.2.70"),
         ("192.0.2.9/24,2001:db8::/32", "192.0.2.7 [2001:db8::1]", "192.0.3.7 [2001:db9::1] a.test"),
@@ -31,10 +32,30 @@ def test_no_proxy_lists_the_exceptions(no_proxy: str, direct: str, proxied: str)
     )
 
 
-def test_the_scheme_selects_the_variable_and_upper_case_comes_first() -> None:
-    environment = {"HTTPS_PROXY": "a", "https_proxy": "b", "HTTP_PROXY": "", "http_proxy": "c"}
-    assert proxy_url_for("https://a.test", environment) == "a"
-    assert proxy_url_for("http://a.test", environment) == "c"
+@pytest.mark.parametrize(
+    ("environment", "own", "of_go"),
+    [
+        ({"HTTP_PROXY": "a"}, "", ""),
+        ({"HTTPS_PROXY": "a", "https_proxy": "b"}, "b", "a"),
+        ({"HTTPS_PROXY": "", "https_proxy": "b"}, "b", "b"),
+        ({"HTTPS_PROXY": "a", "https_proxy": ""}, "", "a"),
+        ({"HTTPS_PROXY": "a", "NO_PROXY": ".a.test"}, "", "a"),
+        ({"HTTPS_PROXY": "a", "NO_PROXY": "b.test", "no_proxy": "a.test"}, "", "a"),
+        ({"HTTPS_PROXY": "a", "NO_PROXY": "a.test", "no_proxy": "b.test"}, "", ""),
+    ],
+)
+def test_where_go_differs_python_decides(environment: dict[str, str], own: str, of_go: str) -> None:
+    """Installations rely on the choice of `urllib`."""
+    assert proxy_url_for("https://a.test", environment) == own
+    assert proxy_url_for("https://a.test", environment, like_go=True) == of_go
+
+
+@pytest.mark.parametrize("password", ["a/b", "12/b", "#b", "a?b", "a@b", "[a]"])
+def test_a_password_needs_no_percent_encoding(password: str) -> None:
+    """As in `urllib`. Otherwise the user's name could be taken for the proxy."""
+    assert parse_proxy(f"http://ada:{password}@proxy/") == Proxy(
+        "http", "proxy", 80, "ada", password
+    )
 
 
 def test_a_proxy_needs_no_scheme_or_port() -> None:
@@ -42,7 +63,7 @@ def test_a_proxy_needs_no_scheme_or_port() -> None:
     assert parse_proxy("SOCKS5://a:b%2F@[::1]/") == Proxy("socks5", "::1", 1080, "a", "b/")
 
 
-@pytest.mark.parametrize("url", ["ftp://a:hunter@proxy", "http://a:hunter/2@proxy", "http://"])
+@pytest.mark.parametrize("url", ["ftp://a:hunter@proxy", "http://a:hunter@proxy:x", "http://"])
 def test_an_invalid_proxy_is_reported_without_its_password(url: str) -> None:
     with pytest.raises(ValueError, match="the proxy's address") as raised:
         parse_proxy(url)
