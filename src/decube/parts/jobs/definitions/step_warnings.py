@@ -38,8 +38,10 @@ def step_warnings(steps: Sequence[Step]) -> Iterator[str]:
     ]
     for step in steps:
         has_machines = step.fan_out is not None and step.fan_out.machines_of
-        if step.when == "failure" and guarded and unguarded and not (step.needs or has_machines):
+        may_undo = step.when == "failure" and step.undoes != ()
+        if may_undo and guarded and unguarded and not (step.needs or has_machines):
             yield (
                 f"step {step.name} has no needs, so it also runs if step {unguarded[0]} fails and "
-                "nothing was approved. If it is a rollback, let it need the steps that it undoes"
+                "nothing was approved. If it is a rollback, let it need the steps that it undoes; "
+                "if it is an alarm, give it `undoes: []`"
             )

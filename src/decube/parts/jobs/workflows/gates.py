@@ -136,10 +136,18 @@ class Gates:
             for gate in earlier.intersection(self.names)
             if self._is_rejected(gate) and self._has_stopped(gate, set(step.needs))
         }
-        machines_of = step.fan_out.machines_of if step.fan_out else ""
-        if not rejected or self._has_deployed(earlier, machines_of):
+        if not rejected or self._has_work(step):
             return False
         return all(self._steps[name].allow_failure or self._is_rejected(name) for name in failed)
+
+    def _has_work(self, step: Step) -> bool:
+        """Return whether a step has run that a rollback undoes. An alarm always has work."""
+        if step.undoes is None:
+            machines_of = step.fan_out.machines_of if step.fan_out else ""
+            return self._has_deployed(self.ancestors[step.name], machines_of)
+        return not step.undoes or any(
+            has_run(self._statuses[name]) and not self._is_rejected(name) for name in step.undoes
+        )
 
     def _is_final(self, gate: str) -> bool:
         """Return whether a gate guards nothing in its own workflow."""

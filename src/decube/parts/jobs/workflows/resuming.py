@@ -25,7 +25,7 @@ from decube.parts.jobs.workflows.gates import gates_of, nested_approvals
 from decube.parts.jobs.workflows.inputs import used_products
 
 if TYPE_CHECKING:
-    from collections.abc import Collection
+    from collections.abc import Collection, Sequence
     from datetime import datetime
 
     from decube.parts.jobs.runs.types import Run, RunSpec
@@ -36,7 +36,7 @@ _APPROVED_FIELDS: Final = ("steps", "step_jobs", "task", "arguments", "secret_na
 
 def resume_from_failure(earlier: Run, run: Run, now: datetime) -> Run:
     """Return the new run of a workflow with the results that it reuses of an earlier one."""
-    statuses = _Resumption(earlier, run, now).statuses()
+    statuses = _Resumption(_with_current_undoes(earlier, run.spec), run, now).statuses()
     return replace(run, status=replace(run.status, steps=statuses))
 
 
@@ -61,6 +61,7 @@ class _Resumption:
         self._spec = spec = run.spec
         self._now = now
         self._gates = gates_of(earlier)
+        self._after_failure = _steps_after_failure(earlier.spec.steps)
         self._results = {status.name: status for status in earlier.status.steps}
         # A nested workflow counts as an approval if it guards steps outside of it.
         new_gates = gates_of(run)
@@ -136,12 +137,12 @@ class _Resumption:
         return [name for name in earlier if name in self._results and has_run(self._results[name])]
 
     def _runs_on_failure(self, step: Step) -> bool:
-        """Return whether a step reacts to a failure, also behind an approval that does."""
+        """Return whether a step reacts to a failure, also behind another step that does."""
         gates = self._gates.before(step)
         approvals = (
             gate for gate in self._earlier.spec.steps if gate.approval and gate.name in gates
         )
-        return any(map(_needs_failure, (step, *approvals)))
+        return step.name in self._after_failure or any(map(_needs_failure, (step, *approvals)))
 
     def _subject_of(self, gate: str) -> set[str]:
         """Return the steps on which those behind a gate depend, and which it does not precede."""
@@ -155,7 +156,7 @@ class _Resumption:
         if step.name in reused:
             result = self._results[step.name]
             if step.approval is not None and result.decided_by:
-                until = end_of_validity(step.approval, result.finished_at)
+                until = result.valid_until or end_of_validity(step.approval, result.finished_at)
                 is_spent = self._earlier.status.is_retried
                 result = replace(
                     result, valid_until=rfc3339_micro(self._now) if is_spent else until
@@ -183,6 +184,29 @@ class _Resumption:
                 if may_have_run and name in self._undone_by(step):
                     return True
         return False
+
+
+def _with_current_undoes(earlier: Run, spec: RunSpec) -> Run:
+    """Give an earlier run the `undoes` of today: they describe its steps, and change none."""
+    current = {step.name: step for step in spec.steps}
+
+    def described(old: Step) -> Step:
+        new = current.get(old.name, old)
+        return new if replace(old, undoes=new.undoes) == new else old
+
+    steps = tuple(map(described, earlier.spec.steps))
+    return replace(earlier, spec=replace(earlier.spec, steps=steps))
+
+
+def _steps_after_failure(steps: Sequence[Step]) -> set[str]:
+    """Return the steps that react to a failure that is not tolerated, and those that continue."""
+    tolerated = {step.name for step in steps if step.allow_failure}
+    found: set[str] = set()
+    for step in steps:
+        is_first = step.when == "failure" and not tolerated.issuperset(step.needs)
+        if is_first or (step.when == "success" and not found.isdisjoint(step.needs)):
+            found.add(step.name)
+    return found
 
 
 def _needs_failure(step: Step) -> bool:

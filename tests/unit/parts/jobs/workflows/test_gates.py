@@ -209,6 +209,25 @@ def test_a_rejection_rolls_back_what_was_deployed(steps: tuple[dict[str, Any], .
     assert finish(flow) == ["canary", "rollback"]
 
 
+@pytest.mark.parametrize(
+    ("undoes", "runs"), [([], True), (["reserve"], True), (["stage"], True), (["deploy"], False)]
+)
+@pytest.mark.parametrize("is_staging_approved", [True, False])
+def test_after_a_rejection_a_step_runs_by_what_it_undoes(
+    undoes: list[str], *, runs: bool, is_staging_approved: bool
+) -> None:
+    """An alarm stayed silent, and production was rolled back because staging was deployed."""
+    first = [approval(name="first")] if is_staging_approved else []
+    stage = step("stage", *(gate["name"] for gate in first))
+    steps = (*first, step("reserve"), stage, approval("reserve", "stage"), DEPLOY)
+    flow = PlannedRun(workflow(*steps, ROLLBACK | {"undoes": undoes}))
+    if first:
+        flow.decide(name="first")
+    flow.end("reserve", "stage")
+    flow.decide(is_approved=False)
+    assert ("rollback" in finish(flow)) == runs
+
+
 def test_an_approval_that_no_step_has_used_in_time_is_requested_again() -> None:
     flow = PlannedRun(workflow(approval(), step("slow"), step("deploy", "approve", "slow")))
     flow.decide()
@@ -253,6 +272,20 @@ def test_a_retry_asks_again_without_repeating_approved_steps(cause: str) -> None
     assert second.states["approve"] == ("SUCCEEDED" if cause == "none" else "AWAITING_APPROVAL")
     second.decide()
     assert finish(second) == ["deploy"]
+
+
+def test_a_spent_approval_is_not_revived_by_cancelling_and_retrying() -> None:
+    spec = workflow(approval(), step("slow", "approve", when="always"), step("deploy", "slow"))
+    first = PlannedRun(spec)
+    first.decide()
+    first.end("slow", exit_code=1)
+    first.run = replace(first.run, status=replace(first.run.status, is_retried=True))
+    second = PlannedRun(spec, retry_of=first)
+    second.cancel()
+    second.end("slow", state="CANCELLED", exit_code=None)
+    third = PlannedRun(spec, retry_of=second)
+    third.end("slow")
+    assert (third.active, third.states["approve"]) == ([], "AWAITING_APPROVAL")
 
 
 def test_a_nested_approval_expires_too() -> None:
@@ -338,6 +371,38 @@ def test_a_retry_repeats_what_a_rollback_has_undone(undo: dict[str, Any], repeat
     assert PlannedRun(spec, retry_of=first).active == [repeated]
 
 
+@pytest.mark.parametrize(
+    ("when", "undoes", "repeated"), [("failure", [], "deploy"), ("always", ["migrate"], "migrate")]
+)
+def test_undoes_can_be_added_after_the_run_has_failed(
+    when: str, undoes: list[str], repeated: str
+) -> None:
+    """The runs of earlier releases have none, so their alarms made each retry start over."""
+    steps = [step("build"), approval("build"), step("migrate", "approve")]
+    steps.append(step("deploy", "migrate"))
+    first = PlannedRun(workflow(*steps, step("last", when=when)))
+    first.end("build")
+    first.decide()
+    first.end("migrate")
+    first.end("deploy", exit_code=1)
+    first.end("last")
+    spec = workflow(*steps, step("last", when=when, undoes=undoes))
+    assert PlannedRun(spec, retry_of=first).active == [repeated]
+
+
+@pytest.mark.parametrize(("is_tolerated", "repeated"), [(False, "upload"), (True, "last")])
+def test_a_rollback_can_follow_an_alarm(*, is_tolerated: bool, repeated: str) -> None:
+    """After a tolerated failure, such steps continue the work instead."""
+    register = step("register", "upload", allow_failure=is_tolerated)
+    alarm = step("alarm", "register", when="failure", undoes=[])
+    first = PlannedRun(spec := workflow(step("upload"), register, alarm, step("last", "alarm")))
+    first.end("upload")
+    first.end("register", exit_code=1)
+    first.end("alarm")
+    first.end("last", exit_code=int(is_tolerated))
+    assert PlannedRun(spec, retry_of=first).active == [repeated]
+
+
 def test_a_step_undoes_only_earlier_ones() -> None:
     with pytest.raises(Invalid, match="step b: undoes names 'a', which does not end before it"):
         PlannedRun(workflow(step("a"), step("b", undoes=["a"])))
@@ -352,6 +417,7 @@ def test_a_step_undoes_only_earlier_ones() -> None:
         ((approval(), step("deploy", "approve", when="always")), ["approval approve"]),
         ((approval(), approval("approve", name="b")), ["approval approve", "approval b"]),
         ((step("build"), approval("build"), DEPLOY, ROLLBACK), ["step rollback"]),
+        ((step("build"), approval("build"), DEPLOY, ROLLBACK | {"undoes": []}), []),
     ],
 )
 def test_warnings_name_the_step(steps: tuple[dict[str, Any], ...], subjects: list[str]) -> None:
