@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from decube.access.authentication.bearer_tokens.types import TOKENS, Token
+from decube.access.authentication.bearer_tokens.types import TOKENS, Token, validate_granted_labels
 from decube.kit.errors import Conflict
 from decube.model.labels import validate_labels
 from decube.objects.kind import ROOT
@@ -34,7 +34,8 @@ def reservation_key(key: str, value: str) -> bytes:
 
 
 async def reserve_labels(store: Store, labels: Mapping[str, str]) -> None:
-    """Reserve valid labels. Call this before the token that grants them exists."""
+    """Reserve labels, before the token that grants them exists. Raises `Invalid`."""
+    validate_granted_labels(labels)
     if labels:
         puts = tuple(Put(reservation_key(*label), b"{}") for label in labels.items())
         await store.txn(Txn(success=puts))

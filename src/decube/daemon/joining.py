@@ -14,6 +14,7 @@ import structlog
 from msgspec.structs import replace
 
 from decube.access.authentication.bearer_tokens.types import NOTE_LENGTH_MAX, TokenSpec
+from decube.access.executor_labels import reserve_labels
 from decube.access.users import EXECUTOR_PREFIX, EXECUTORS
 from decube.config.parsers import read_host
 from decube.kit.errors import (
@@ -31,7 +32,7 @@ from decube.objects.kind import ROOT
 from decube.store.types import KeyRange, RangeRequest
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+    from collections.abc import Callable, Mapping, Sequence
 
     from decube.access.authentication.bearer_tokens.service import BearerTokens
     from decube.access.authentication.bearer_tokens.types import Token
@@ -63,8 +64,18 @@ class MachineRegistrar:
         self._running_servers = running_servers
         self._lock = asyncio.Lock()
 
+    async def reserve_labels(self, labels: Mapping[str, str]) -> None:
+        """Keep executors from claiming labels that a join token grants. Raises `Invalid`."""
+        await reserve_labels(self._store, labels)
+
     async def register(
-        self, machine: JoinRequest, *, token_user: str, token_role: Role, dry_run: bool
+        self,
+        machine: JoinRequest,
+        *,
+        token_user: str,
+        token_role: Role,
+        labels: Mapping[str, str],
+        dry_run: bool,
     ) -> JoinResponse:
         """Return what a machine needs for its role. All checks come before the first change.
 
@@ -73,14 +84,14 @@ class MachineRegistrar:
         _validate_host(machine.host)
         async with self._lock:
             response = await self._admit_server(machine, dry_run=True)
-            needs_token = machine.role != "node" and not await self._has_executor_token(machine)
+            needs_token = machine.role != "node" and not await self._has_token(machine, labels)
             stale = await self._stale_tokens(machine, token_user, token_role) if needs_token else ()
             if dry_run:
                 return response
             response = await self._admit_server(machine, dry_run=False)
             token = machine.executor_token if machine.role != "node" else ""
             if needs_token:
-                token = await self._replace_tokens(machine, token_user, stale)
+                token = await self._replace_tokens(machine, token_user, labels, stale)
         _log.info(
             "a machine joins",
             role=machine.role,
@@ -137,12 +148,20 @@ class MachineRegistrar:
             raise Unavailable("the tokens are not loaded yet")
         return self._access.authenticator.tokens
 
-    async def _has_executor_token(self, machine: JoinRequest) -> bool:
+    async def _has_token(self, machine: JoinRequest, labels: Mapping[str, str]) -> bool:
+        """Return whether a machine keeps its executor's token. Raises if that lacks `labels`."""
         try:
             user = await self._tokens.fetch_user(machine.executor_token)
         except Unauthenticated:
             return False
-        return user.name == EXECUTOR_PREFIX + machine.name and not user.expires_at_s
+        if user.name != EXECUTOR_PREFIX + machine.name or user.expires_at_s:
+            return False
+        if not labels.items() <= set(user.executor_labels):
+            raise AlreadyExists(
+                f'executor "{machine.name}" has a token without these labels: stop it, run '
+                f"`decube access tokens revoke {user.credential}`, and join again"
+            )
+        return True
 
     async def _stale_tokens(
         self, machine: JoinRequest, token_user: str, token_role: Role
@@ -177,8 +196,13 @@ class MachineRegistrar:
                 return tokens
 
     async def _replace_tokens(
-        self, machine: JoinRequest, token_user: str, stale: Sequence[Token]
+        self,
+        machine: JoinRequest,
+        token_user: str,
+        labels: Mapping[str, str],
+        stale: Sequence[Token],
     ) -> str:
+        await self.reserve_labels(labels)  # They may have been released since.
         for token in stale:
             await self._tokens.revoke(token.metadata.name)
         spec = TokenSpec(
@@ -186,6 +210,7 @@ class MachineRegistrar:
             groups=(EXECUTORS,),
             note=_note(machine),
             created_by=token_user,
+            executor_labels=dict(labels),
         )
         return (await self._tokens.create(spec)).text
 

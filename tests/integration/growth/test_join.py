@@ -7,6 +7,7 @@ import json
 from typing import TYPE_CHECKING
 
 import pytest
+from tests.support.access.principals import owner_of
 from tests.support.cli import InnerCli
 from tests.support.orchestrator.server import Orchestrator
 from tests.support.waiting import wait_until
@@ -14,6 +15,7 @@ from tests.support.waiting import wait_until
 from decube.client.join import request_join
 from decube.client.kubernetes.client import KubernetesClient
 from decube.client.kubernetes.kubeconfig import load_client_config
+from decube.client.routes import EXECUTOR_LABELS
 from decube.installation.server_list import (
     prepare_first_server,
     prepare_joining_server,
@@ -132,6 +134,23 @@ def test_an_executor_is_joined_again_only_by_its_machine(server: Orchestrator) -
     with pytest.raises(AlreadyExists):
         join(server, token, "executor", "c", host=OTHER_HOST)
     assert join(server, token_for(server, "server"), "executor", "c").executor_token != issued
+
+
+def test_a_token_grants_its_labels_to_the_executor(server: Orchestrator) -> None:
+    def reserved() -> object:
+        return owner_of(server).call("GET", EXECUTOR_LABELS)["labels"]
+
+    token = create_token(server, "--as", "executor", "--label", "env=prod", "-o", "name")[0]
+    assert reserved() == [{"label": "env=prod", "executors": []}]
+    issued = join(server, token, "executor", "prod").executor_token
+    assert join(server, token, "executor", "prod", executor_token=issued).executor_token == issued
+    plain = join(server, token_for(server, "executor"), "executor", "plain").executor_token
+    with pytest.raises(AlreadyExists, match="has a token without these labels"):
+        join(server, token, "executor", "plain", executor_token=plain, dry_run=True)
+    for role, labels in (("node", {"zone": "a"}), ("executor", {"zone": "a env=test"})):
+        with pytest.raises(Invalid, match="label"):
+            call(server, "POST", "/decube/v1/node-tokens", {"role": role, "labels": labels})
+    assert reserved() == [{"label": "env=prod", "executors": ["prod"]}]
 
 
 def test_only_a_token_for_servers_replaces_a_dead_node(

@@ -6,7 +6,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
-from decube.cli.arguments import parse_ttl_seconds
+from decube.cli.arguments import parse_key_value_pairs, parse_ttl_seconds
 from decube.cli.options import Output, Server
 from decube.cli.orchestrator.connection import (
     connect,
@@ -17,7 +17,7 @@ from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import print_line, print_object
 from decube.client.routes import KUBERNETES_MOUNT
-from decube.kit.errors import DecubeError
+from decube.kit.errors import DecubeError, Invalid
 from decube.kit.net.addresses import Address, parse_address, strip_port
 from decube.model.joining import Role
 
@@ -40,6 +40,10 @@ def create(
         Parameter(name="--as", help="What the machine may become. Default: node."),
     ] = None,
     name: Annotated[str, Parameter(help="The only name that the new machine may have.")] = "",
+    label: Annotated[
+        tuple[str, ...],
+        Parameter(negative=(), help="KEY=VALUE that its executor is granted; can be repeated."),
+    ] = (),
     ttl: Annotated[str, Parameter(help="How long the token is valid.")] = "1h",
     server: Annotated[
         str, Parameter(help="HOST:PORT by which the machine reaches the Kubernetes API.")
@@ -61,10 +65,13 @@ def create(
         decube nodes token create
         decube nodes token create --as server
         decube nodes token create --name worker-1 --ttl 10m
+        decube nodes token create --as executor --label env=production
     """
     from decube.client.kubernetes.client import KubernetesClient
 
-    ttl_s = parse_ttl_seconds(ttl)
+    ttl_s, labels = parse_ttl_seconds(ttl), parse_key_value_pairs("label", label)
+    if labels and role in (None, "node"):
+        raise Invalid("--label is for executors: add --as executor or --as server", field="label")
     client_config = find_client_config(connection, kubeconfig)
 
     destination = client_config.destination
@@ -79,9 +86,11 @@ def create(
     async def request_token() -> tuple[dict[str, Any], str]:
         api = KubernetesClient(client_config)
         try:
-            body = {"node": name, "ttlSeconds": ttl_s}
+            body: dict[str, object] = {"node": name, "ttlSeconds": ttl_s}
             if role not in (None, "node"):  # older servers reject the field
                 body["role"] = role
+            if labels:  # and this one
+                body["labels"] = labels
             response: dict[str, Any] = await api.call("POST", "/decube/v1/node-tokens", body)
             return response, server or await _reachable_server_address(api, used)
         finally:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from datetime import UTC, datetime
 from hashlib import sha256
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 
@@ -17,6 +17,9 @@ from decube.kit.errors import Invalid
 from decube.model.labels import validate_labels
 from decube.model.metadata import Resource
 from decube.objects.kind import ROOT, Kind
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
 
 PREFIX: Final = "decube_"
 ID_LENGTH: Final = 12
@@ -77,10 +80,15 @@ def validate_token_spec(spec: TokenSpec) -> None:
         raise Invalid(f"note has more than {NOTE_LENGTH_MAX} characters", field="note")
     if not spec.note.isprintable():
         raise Invalid("note has characters that cannot be printed", field="note")
-    if len(spec.executor_labels) > LABELS_MAX:
+    validate_granted_labels(spec.executor_labels)
+
+
+def validate_granted_labels(labels: Mapping[str, str]) -> None:
+    """Validate the labels that a token grants to an executor. Raises `Invalid`."""
+    if len(labels) > LABELS_MAX:
         raise Invalid(f"labels has more than {LABELS_MAX} entries", field="labels")
-    validate_labels(spec.executor_labels)
-    if "runtime" in spec.executor_labels:
+    validate_labels(labels)
+    if "runtime" in labels:
         raise Invalid("labels cannot grant runtime: each executor sets it itself", field="labels")
 
 

@@ -3,7 +3,7 @@
 `HASH` is the fingerprint of the CA certificate, so that an agent can verify the server from its
 first request. A Secret in `kube-system` stores the hash of `SECRET`, the expiry and the role. The
 role (node, executor or server) limits what a machine may join as. A server token allows every role,
-because its holder obtains the cluster secret anyway.
+because its holder obtains the cluster secret anyway. A token can grant labels to executors.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ import hashlib
 import hmac
 import secrets
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import TYPE_CHECKING, Annotated, Final, NamedTuple
 
 import msgspec
 import structlog
@@ -28,7 +28,7 @@ from decube.parts.orchestrator.model.nodes import ready_condition_status
 from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Mapping
 
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.model.api import Secret
@@ -43,12 +43,23 @@ _log = structlog.get_logger("decube.kubernetes")
 
 
 class _StoredJoinToken(msgspec.Struct):
-    """A join token as stored in its Secret: the hash, expiry, allowed node name and role."""
+    """A join token as stored in its Secret: the hash, expiry, allowed node name and role.
+
+    `labels` are `KEY=VALUE`, separated by spaces.
+    """
 
     hash: str
     expires: Annotated[datetime, msgspec.Meta(tz=True)]
     node: str
     role: Role = "node"
+    labels: str = ""
+
+
+class JoinGrant(NamedTuple):
+    """What a join token allows: a role, and the labels of its executors."""
+
+    role: Role
+    labels: dict[str, str]
 
 
 class JoinTokenManager:
@@ -66,7 +77,7 @@ class JoinTokenManager:
         self._clock = clock
         self._ca_fingerprint = ca_fingerprint
 
-    async def create(self, node: str, ttl_s: int, role: Role) -> Object:
+    async def create(self, node: str, ttl_s: int, role: Role, labels: Mapping[str, str]) -> Object:
         """Create a join token for the named machine; an empty name allows any new machine."""
         await self._delete_expired_tokens()
         token_id, secret = secrets.token_hex(5), secrets.token_urlsafe(24)
@@ -77,6 +88,8 @@ class JoinTokenManager:
             "node": node,
             "role": role,
         }
+        if labels:
+            fields["labels"] = " ".join(f"{key}={value}" for key, value in labels.items())
         stored = {
             "metadata": {"name": f"{_NAME_PREFIX}{token_id}", "namespace": _NAMESPACE},
             "type": _SECRET_TYPE,
@@ -100,14 +113,14 @@ class JoinTokenManager:
         Rejects the name of an existing Node, unless the machine has proved to be that node
         (`is_rejoining`), or the token has the role `server` and the Node is not ready.
         """
-        role = await self.verify_token_and_get_role(token, name, "node")
+        role = (await self.verify_token(token, name, "node")).role
         node = None if is_rejoining else await self._listers.get_from_store(NODES, "", name)
         if node is not None and (role != "server" or ready_condition_status(node) == "True"):
             message = f'node "{name}" exists: delete it first, or give this machine another name'
             raise StatusError("AlreadyExists", message)
 
-    async def verify_token_and_get_role(self, token: str, name: str, role: Role) -> Role:
-        """Verify that a join token allows a machine's name and role, and return the token's role.
+    async def verify_token(self, token: str, name: str, role: Role) -> JoinGrant:
+        """Verify that a join token allows a machine's name and role, and return what it grants.
 
         Raises `StatusError`.
         """
@@ -134,7 +147,8 @@ class JoinTokenManager:
                 f"the token is for {stored.role}s: join with --as {stored.role}, or create another "
                 f"with `decube nodes token create --as {role}`",
             )
-        return stored.role
+        pairs = (label.partition("=") for label in stored.labels.split())
+        return JoinGrant(stored.role, {key: value for key, _, value in pairs})
 
     async def _delete_expired_tokens(self) -> None:
         """Delete expired tokens. Errors are only logged: they must not prevent new tokens."""

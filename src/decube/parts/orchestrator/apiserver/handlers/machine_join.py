@@ -19,6 +19,8 @@ from decube.parts.orchestrator.model.kinds import NODES
 from decube.parts.orchestrator.model.nodes import ready_condition_status
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
     from decube.model.joining import JoinRequest, JoinResponse, Role
     from decube.parts.orchestrator.apiserver.http.request import ApiRequest
     from decube.parts.orchestrator.identity.join_tokens import JoinTokenManager
@@ -28,10 +30,20 @@ if TYPE_CHECKING:
 class MachineRegistrar(Protocol):
     """Registers a machine added by `decube join`, to run DeCube's jobs or the control plane."""
 
+    async def reserve_labels(self, labels: Mapping[str, str]) -> None:
+        """Keep executors from claiming labels that a join token grants. Raises `Invalid`."""
+        ...
+
     async def register(
-        self, machine: JoinRequest, *, token_user: str, token_role: Role, dry_run: bool
+        self,
+        machine: JoinRequest,
+        *,
+        token_user: str,
+        token_role: Role,
+        labels: Mapping[str, str],
+        dry_run: bool,
     ) -> JoinResponse:
-        """Register a joining machine.
+        """Register a joining machine, whose executor is granted `labels`.
 
         Raises `AlreadyExists` if the name is in use, and `Conflict` if a later retry may succeed.
         """
@@ -51,7 +63,7 @@ class MachineJoinHandler:
     async def handle(self, request: ApiRequest, token: str, machine: JoinRequest) -> Response:
         """Verify a machine's join token, and register the machine. Raises `StatusError`."""
         request.object_name = machine.name
-        token_role = await self._tokens.verify_token_and_get_role(token, machine.name, machine.role)
+        token_role, labels = await self._tokens.verify_token(token, machine.name, machine.role)
         request.user = audit_user_of_join_token(token)
         dry_run = request.query.get("dryRun", "")
         if dry_run not in ("", "All"):
@@ -61,7 +73,11 @@ class MachineJoinHandler:
             await self._reject_node_name_in_use(machine, token_role)
         try:
             response = await self._registrar.register(
-                machine, token_user=request.user.name, token_role=token_role, dry_run=bool(dry_run)
+                machine,
+                token_user=request.user.name,
+                token_role=token_role,
+                labels=labels,
+                dry_run=bool(dry_run),
             )
         except AlreadyExists as error:
             raise StatusError("AlreadyExists", error.message) from error

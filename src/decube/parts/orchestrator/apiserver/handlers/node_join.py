@@ -54,6 +54,7 @@ class _JoinTokenRequest(msgspec.Struct, forbid_unknown_fields=True, rename="came
     node: str = ""
     ttl_seconds: int = 3600
     role: Role = "node"
+    labels: dict[str, str] = {}
 
 
 class _KubeletClientCertRequest(msgspec.Struct, forbid_unknown_fields=True):
@@ -91,6 +92,7 @@ class NodeJoinHandler:
         self._tokens = JoinTokenManager(
             registry, listers, clock, lambda: certificates.ca_fingerprint
         )
+        self._registrar = registrar
         self._machines = registrar and MachineJoinHandler(self._tokens, listers, registrar)
 
     async def handle(self, request: ApiRequest) -> Response:
@@ -101,17 +103,7 @@ class NodeJoinHandler:
         if route == ("GET", "kubelet-authority"):
             return Response(200, self._certificates.kubelet_ca_pem, _PEM)
         if route == ("POST", "node-tokens"):
-            self._access.authorize_node_credential_issuance(
-                await self._access.authenticate_request(request)
-            )
-            body = _decode_request_body(await request.read_body(), _JoinTokenRequest)
-            if not 1 <= body.ttl_seconds <= TTL_S_MAX:
-                raise bad_request(f"ttlSeconds must be from 1 to {TTL_S_MAX}")
-            if body.node:
-                _validate_node_name(body.node)
-            created = await self._tokens.create(body.node, body.ttl_seconds, body.role)
-            request.object_name = audit_user_of_join_token(created["token"]).credential
-            return json_response(created, _CREATED)
+            return await self._create_join_token(request)
         if route == ("POST", "node-certificates"):
             return await self._issue_kubelet_client_cert(request)
         if route == ("POST", "kubelet-certificates"):
@@ -123,6 +115,23 @@ class NodeJoinHandler:
                 request, token, await _read_machine_join_request(request)
             )
         raise path_not_found_error()
+
+    async def _create_join_token(self, request: ApiRequest) -> Response:
+        self._access.authorize_node_credential_issuance(
+            await self._access.authenticate_request(request)
+        )
+        body = _decode_request_body(await request.read_body(), _JoinTokenRequest)
+        if not 1 <= body.ttl_seconds <= TTL_S_MAX:
+            raise bad_request(f"ttlSeconds must be from 1 to {TTL_S_MAX}")
+        if body.node:
+            _validate_node_name(body.node)
+        if body.labels:
+            if body.role == "node" or self._registrar is None:
+                raise bad_request("labels are for executors, which this token does not admit")
+            await self._registrar.reserve_labels(body.labels)
+        created = await self._tokens.create(body.node, body.ttl_seconds, body.role, body.labels)
+        request.object_name = audit_user_of_join_token(created["token"]).credential
+        return json_response(created, _CREATED)
 
     async def _issue_kubelet_client_cert(self, request: ApiRequest) -> Response:
         body = _decode_request_body(await request.read_body(), _KubeletClientCertRequest)
