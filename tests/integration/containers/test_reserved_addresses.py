@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 from tests.support.network.shell import shell
+from tests.support.nodes.containerd import IMAGE
 from tests.support.nodes.machines import cluster_of_machines
 from tests.support.waiting import wait_until
 
@@ -79,11 +80,15 @@ def test_ssh_keeps_its_port_and_other_programs_cause_an_event(
     assert agent.machine is not None
     address = agent.machine.address
     create = ("create", "service", "loadbalancer")
-    cluster.kubectl(*create, "greedy", "--tcp=2222:80", "--tcp=5432:80")
+    cluster.kubectl(*create, "greedy", "--tcp=2222:80", "--tcp=5432:80", "--tcp=81:80")
+    container = {"name": "main", "image": IMAGE, "ports": [{"containerPort": 80, "hostPort": 81}]}
+    cluster.run_pod("published", containers=[container])
+    cluster.wait_for_ready_pods("published")
     wait_until(lambda: f"{address} . tcp . 2222" in on(agent, "nft list ruleset"), "it is served")
     with listening(agent, tmp_path / "sshd", 2222), listening(agent, tmp_path / "postgres", 5432):
         for name in ("greedy", "one"):
             cluster.wait_for_event(name, f"PortTaken: .* takes {address}:5432/TCP from postgres")
+        cluster.wait_for_event("greedy", f"PortTaken: .* {address}:81/TCP from a pod's hostPort")
         cluster.wait_for_event("greedy", f"ReservedAddress: .* {address}:2222/TCP is reserved")
         cluster.objects.wait_for(
             NODES,
@@ -100,3 +105,4 @@ def test_ssh_keeps_its_port_and_other_programs_cause_an_event(
             socket.create_connection((address, 5432), 5).close()
         error = cluster.kubectl(*create, "late", "--tcp=2222:80", is_ok=False)
         assert "port 2222/TCP is reserved for a program of the node one" in error
+    cluster.delete_pods("published")

@@ -354,7 +354,13 @@ class _NodeAgent:
         )
         return {
             "pod-cidrs": partial(self._pod_cidrs.run, self._nodes),
-            "reserved-addresses": partial(reserved.run, self._api, self._nodes, networks),
+            "reserved-addresses": partial(
+                reserved.run,
+                self._api,
+                self._nodes,
+                networks,
+                self._network.host_ports.list_mappings,
+            ),
             "network": partial(
                 self._network.run,
                 node_services,

@@ -95,6 +95,10 @@ class HostPortController:
         if self._mappings_by_pod.pop(uid, None):
             self._needs_sync.set()
 
+    def list_mappings(self) -> set[HostPortMapping]:
+        """Return the host ports of all pods."""
+        return {mapping for of_pod in self._mappings_by_pod.values() for mapping in of_pod}
+
     async def run(self) -> None:
         """Keep the `hostPort` rules loaded until cancelled, and leave them in place."""
         await self._saved.enforce_saved_rules_during_startup(
@@ -147,7 +151,7 @@ class HostPortController:
 
     async def _sync_rules(self) -> None:
         self._needs_sync.clear()
-        mappings = {mapping for of_pod in self._mappings_by_pod.values() for mapping in of_pod}
+        mappings = self.list_mappings()
         udp = {mapping for mapping in mappings if mapping.protocol == "udp"}
         self._recent_udp |= udp
         script = host_port_nft_script(mappings, self._networks)

@@ -22,8 +22,13 @@ import structlog
 from decube.client.destination import ServerAddress
 from decube.kit.errors import DecubeError, Unavailable, system_reason
 from decube.kit.files import replace_file
-from decube.kit.net.addresses import PORT_MAX, Address
-from decube.kit.net.listening_sockets import find_socket_owners, read_listening_sockets
+from decube.kit.net.addresses import ALL_INTERFACES, PORT_MAX, Address
+from decube.kit.net.ip_families import IPV6
+from decube.kit.net.listening_sockets import (
+    ListeningSocket,
+    find_socket_owners,
+    read_listening_sockets,
+)
 from decube.kit.net.local_addresses import interface_addresses, resolve_host
 from decube.kit.tasks import run_all, run_in_network_thread, wait_at_most
 from decube.model.reserved_addresses import (
@@ -48,15 +53,16 @@ from decube.parts.orchestrator.service_proxy.machine import MachineAddresses
 from decube.parts.orchestrator.service_proxy.reserved_rules import exempt_from_loaded_rules
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Callable, Iterable, Iterator
 
     from decube.client.kubernetes.client import KubernetesClient
     from decube.client.kubernetes.informer import SharedInformer
     from decube.kit.clock import Clock
-    from decube.kit.net.listening_sockets import ListeningSocket, SocketOwner
+    from decube.kit.net.listening_sockets import SocketOwner
     from decube.model.cluster_networks import ClusterNetworks
     from decube.model.reserved_addresses import ReservedAddress
     from decube.parts.orchestrator.agent.api_servers import ApiServerAddressTracker
+    from decube.parts.orchestrator.agent.network.host_port_table import HostPortMapping
     from decube.parts.orchestrator.agent.options import AgentOptions
     from decube.parts.orchestrator.model.api import Node
 
@@ -94,6 +100,7 @@ class ReservedAddressTracker:
         self._of_programs: list[ReservedAddress] = []
         self._interface_ips: set[str] = set()
         self._node_ips: list[str] = []
+        self._host_ports: Callable[[], Iterable[HostPortMapping]] = tuple
 
     async def clear_way_to_servers(self, networks: ClusterNetworks) -> None:
         """Exempt the reserved addresses from the rules that an earlier agent has left."""
@@ -105,9 +112,14 @@ class ReservedAddressTracker:
             _log.warning("cannot exempt reserved addresses from old rules", error=error.message)
 
     async def run(
-        self, api: KubernetesClient, nodes: SharedInformer[Node], networks: ClusterNetworks
+        self,
+        api: KubernetesClient,
+        nodes: SharedInformer[Node],
+        networks: ClusterNetworks,
+        host_ports: Callable[[], Iterable[HostPortMapping]],
     ) -> None:
         """Follow the servers and the machine until cancelled."""
+        self._host_ports = host_ports
         self._built_in, api = (
             reserved_addresses_of_agents(networks),
             api.with_timeout(_REQUEST_S_MAX),
@@ -177,7 +189,7 @@ class ReservedAddressTracker:
             listener: owner.program if owner else ""
             for listener, owner in self._owners.items()
             if not owner or owner.pid != os.getpid()
-        }
+        } | {_listener_of_host_port(mapping): "a pod's hostPort" for mapping in self._host_ports()}
         machine.notify()
 
     async def _follow_servers(self, api: KubernetesClient) -> None:
@@ -227,6 +239,11 @@ class ReservedAddressTracker:
                 patch = {"metadata": {"annotations": {RESERVED_PORTS_ANNOTATION: value}}}
                 with suppress(DecubeError):  # It is tried again after the next inspection.
                     await api.patch(NODES, "", name, patch)
+
+
+def _listener_of_host_port(mapping: HostPortMapping) -> ListeningSocket:
+    ip = mapping.host_ip or ("::" if mapping.family == IPV6 else ALL_INTERFACES)
+    return ListeningSocket(ip, mapping.protocol.upper(), mapping.host_port, inode=0)
 
 
 def _read_configured_ssh_ports() -> list[int]:
