@@ -39,6 +39,13 @@ def etcd_of(version: str) -> str:
     return str(require(f"etcd {version}"))
 
 
+def restoring_etcd_of(version: str) -> str:
+    """Like `etcd_of`, for a test that restores a backup: 3.4 does that with its own etcdctl."""
+    if version == "3.4":
+        require("etcdctl 3.4")
+    return etcd_of(version)
+
+
 def run_peer(
     program: str, command: str, store: str, *flags: str, timeout_s: float = 100
 ) -> dict[str, Any]:

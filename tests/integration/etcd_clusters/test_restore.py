@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 from tests.support.etcd.backups import backups_in, e2d_file
 from tests.support.node import EtcdProcess
-from tests.support.peers import ETCD_VERSIONS, PATIENT_ETCDCTL, etcd_of, peer
+from tests.support.peers import ETCD_VERSIONS, PATIENT_ETCDCTL, etcd_of, peer, restoring_etcd_of
 from tests.support.store.snapshots import stream
 from tests.support.waiting import WAIT_S_MAX
 
@@ -104,7 +104,7 @@ async def restore(tool: RestoreTool, database: Path, to: Path, **options: Any) -
 async def test_a_restored_backup_starts_the_same_and_a_newer_etcd(
     tmp_path: Path, start: Start, before: str, after: str
 ) -> None:
-    tool = RestoreTool.find(Path(etcd_of(after)))
+    tool = RestoreTool.find(Path(restoring_etcd_of(after)))
     backups = backups_in(tmp_path)
     created = await create(backups, saved(start("before", before)))
     await backups.fetch(created, tmp_path / "file")

@@ -8,6 +8,7 @@ import socket
 from contextlib import suppress
 from pathlib import Path
 
+import pytest
 import uvloop
 from tests.support.network.loopback_only import LoopbackOnly
 from tests.support.orchestrator.server import Orchestrator
@@ -81,6 +82,7 @@ async def check(api: KubernetesClient, data: Path) -> None:
         api.close()
 
 
+@pytest.mark.requires("nft")
 def test_the_port_follows_the_endpoints_of_its_node(tmp_path: Path) -> None:
     network = LoopbackOnly()
     with network.entered(), Orchestrator(tmp_path) as server:

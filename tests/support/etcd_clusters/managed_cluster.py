@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Any
 import yaml
 from tests.support.cli import InnerCli
 from tests.support.etcd_clusters.etcd_pid import etcd_of_manager
-from tests.support.peers import etcd_of
+from tests.support.peers import restoring_etcd_of
 from tests.support.processes.systemd_unit import command_under
 from tests.support.waiting import wait_until
 from tools.ports import free_port
@@ -262,7 +262,7 @@ class ManagedCluster:
     def __init__(self, directory: Path, size: int, *, etcd_version: str = "3.7") -> None:
         self._directory = directory
         self._size = size
-        self._etcd = etcd_of(etcd_version)
+        self._etcd = restoring_etcd_of(etcd_version)
         self.etcd: dict[str, Any] = {"binary": self._etcd}
         self.machines: list[ManagedMachine] = []
         self.common: dict[str, Any] = {"requiredClusterSize": size}
