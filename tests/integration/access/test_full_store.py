@@ -112,6 +112,7 @@ def test_only_administrators_grow_or_maintain_a_full_store(tmp_path: Path) -> No
             client.call("DELETE", ALARMS)
         bob("pods", "create", "web", code=EXHAUSTED)
         ada("kv", "del", "--prefix", "/", code=DENIED)
+        assert ada("kv", "del", "--prefix", "/decube/tables/") == "0"
         ada("access", "tokens", "create", "--signed")
         ada("access", "off", "--yes")
 

@@ -107,3 +107,25 @@ async def test_a_query_is_utf8_with_or_without_percent_encoding(api: RestApi) ->
     rejected = await api.client.delete(f"{KEY}?key=%FF")
     assert (rejected.status_code, await listed(api)) == (400, ["\ufffd"])
     assert "UTF-8" in rejected.json()["error"]["message"]
+
+
+@pytest.mark.parametrize(
+    ("key", "end", "deleted"),
+    [
+        ("a", "", 1),
+        ("a", "c", 2),
+        ("/decube0", r"\x00", 3),
+        ("/", "/decube/", 0),
+        ("/", "0", None),
+        ("/", r"\x00", None),
+        ("/decube/pods/default/web", "", None),
+        ("/decube/tables/", "/decube/tables0", None),
+    ],
+)
+async def test_a_range_is_deleted_unless_it_has_keys_of_the_server(
+    api: RestApi, key: str, end: str, deleted: int | None
+) -> None:
+    await put(api, b"a", b"b", b"c")
+    response = await api.client.delete("/api/v1/store/keys", params={"key": key, "end": end})
+    assert response.status_code == (403 if deleted is None else 200), response.text
+    assert response.json().get("deleted") == deleted
