@@ -130,6 +130,8 @@ def cgroup_files(resources: Resources, *, is_v2: bool) -> dict[str, str]:
         files = {"cpu.shares": str(resources.cpu_shares)}
         files["cpu.cfs_quota_us"] = str(quota_us or -1)
     files[f"memory.{limit}"] = str(resources.memory_bytes or ("max" if is_v2 else -1))
+    if resources.pids:
+        files["pids.max"] = str(resources.pids)
     for size, limit_bytes in huge_pages.items():
         # With a limit on reservations, `mmap` fails instead of a later access, by SIGBUS.
         for counter in (limit, f"rsvd.{limit}"):
@@ -150,6 +152,7 @@ def _slice_properties(resources: Resources) -> tuple[str, ...]:
         f"CPUQuota={quota}",
         f"MemoryMax={resources.memory_bytes or 'infinity'}",
         "MemorySwapMax=0",
+        *([f"TasksMax={resources.pids}"] if resources.pids else []),
     )
 
 

@@ -98,6 +98,8 @@ class Resources:
     cpus: float = 0.0
     cpu_shares: int = 0
     huge_page_bytes: Mapping[int, int] = field(default_factory=dict)
+    pids: int = 0
+    """The limit on processes and threads. Only the cgroup of a pod has one."""
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+import json
 from typing import TYPE_CHECKING
 
 import pytest
 from tests.support.nodes.agent import Cluster, cluster_of_one
 from tests.support.nodes.containerd import IMAGE
-from tests.support.orchestrator.teams import Teams
+from tests.support.orchestrator.teams import Teams, pod_spec
 from tests.support.waiting import wait_until
 
+from decube.containers.cgroup_stats import CgroupReader
+from decube.containers.cgroups import PodCgroup
 from decube.parts.orchestrator.model import kinds
 
 if TYPE_CHECKING:
@@ -58,11 +61,49 @@ def test_the_network(cluster: Cluster) -> None:
     wait_until(lambda: not run(cluster, script), "the policy has an effect")
 
 
-def test_cpu_and_processes(cluster: Cluster) -> None:
-    """It can use idle CPU and many processes."""
+def test_idle_cpu(cluster: Cluster) -> None:
+    """It can use idle CPU."""
     cpu = run(cluster, "cd /sys/fs/cgroup; cat cpu.max 2>/dev/null || cat cpu/cpu.cfs_quota_us")
     assert cpu.split()[0] in ("max", "-1")
-    assert run(cluster, "cd /sys/fs/cgroup; cat pids.max 2>/dev/null || cat pids/pids.max") == "max"
+
+
+def start_pod(cluster: Cluster, name: str, script: str, **spec: object) -> CgroupReader:
+    """Start a pod of the team with 128Mi of memory, and return its cgroup."""
+    container = {
+        "image": IMAGE,
+        "imagePullPolicy": "Never",
+        "command": ["sh", "-c", script],
+        "resources": {"limits": {"memory": "128Mi"}},
+    }
+    manifest = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}}
+    manifest["spec"] = pod_spec(container, **spec)
+    create = ("create", "-n", "shop", "-f", "-", "-o", "jsonpath={.metadata.uid}")
+    uid = cluster.kubectl(*create, given=json.dumps(manifest))
+    cluster.kubectl("wait", "-n", "shop", "--for=condition=Ready", f"pod/{name}")
+    return next(filter(CgroupReader.exists, map(CgroupReader, PodCgroup(uid).paths())))
+
+
+def count_threads(cgroup: CgroupReader) -> int:
+    stats = cgroup.read_stats()
+    return (stats and stats.threads) or 0
+
+
+def test_processes(cluster: Cluster) -> None:
+    """It cannot use up the PIDs of a node."""
+    script = "(for i in $(seq 300); do sleep 600 & done); echo ended; exec sleep 600"
+    cgroup = start_pod(cluster, "forks", script, terminationGracePeriodSeconds=0)
+    wait_until(lambda: "ended" in cluster.kubectl("logs", "-n", "shop", "forks"), "it has forked")
+    assert 200 < count_threads(cgroup) <= 256
+    cluster.kubectl("delete", "-n", "shop", "pod/forks")
+
+
+def test_deleted_pods(cluster: Cluster) -> None:
+    """It cannot keep a deleted pod running: neither its quota nor the scheduler would count it."""
+    cgroup = start_pod(cluster, "deaf", "exec sleep 600", terminationGracePeriodSeconds=600)
+    cluster.kubectl("annotate", "-n", "shop", "pod/deaf", "decube.io/team-")
+    assert count_threads(cgroup)
+    cluster.kubectl("delete", "-n", "shop", "pod/deaf", "--force")
+    wait_until(lambda: not count_threads(cgroup), "its processes are gone")
 
 
 def test_local_volumes(cluster: Cluster) -> None:

@@ -340,6 +340,18 @@ def test_available_volumes(teams: Teams, shop: Member) -> None:
     wait_until(lambda: shop.get(claims, "data")["spec"].get("volumeName") == "spare", "it is bound")
 
 
+def test_devices(teams: Teams) -> None:
+    """It can request all GPUs or huge pages: until a quota names them."""
+    team = teams.add("greedy")
+    limits = {"memory": "64Mi", "nvidia.com/gpu": "64", "hugepages-2Mi": "1Ti"}
+    everything = {"resources": {"limits": limits}}
+    assert team.create_pod(container=everything).is_ok
+    admin, spec = teams.root.within("greedy"), {"hard": {"requests.nvidia.com/gpu": "0"}}
+    assert admin.create(kinds.RESOURCE_QUOTAS, "gpus", spec=spec).is_ok
+    wait_until(lambda: "used" in team.get(kinds.RESOURCE_QUOTAS, "gpus")["status"], "it counts")
+    assert team.create_pod(container=everything).is_denied("exceeded quota: gpus")
+
+
 def test_low_priorities(teams: Teams, shop: Member) -> None:
     """It can preempt pods below the default priority."""
     other = teams.add_ordinary_namespace("batch")

@@ -28,3 +28,8 @@ def test_new_limits_replace_those_of_an_earlier_resize(
     cgroup.ensure_limits("systemd", Resources(memory_bytes=200))
     assert not drop_ins.exists()
     assert "MemoryMax=200" in (tmp_path / "decube-podtest.slice").read_text()
+
+
+def test_the_unit_limits_pids_only_if_the_pod_has_a_limit() -> None:
+    assert "TasksMax=256\n" in cgroups.render_slice_unit(Resources(pids=256))
+    assert "TasksMax" not in cgroups.render_slice_unit(Resources())

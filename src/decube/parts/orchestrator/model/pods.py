@@ -27,6 +27,8 @@ TERMINAL_PHASES: Final = ("Succeeded", "Failed")
 DEFAULT_SCHEDULER: Final = "default-scheduler"
 MIRROR_ANNOTATION: Final = "kubernetes.io/config.mirror"
 """Marks a mirror pod, which represents a node's static pod in the API."""
+TEAM_ANNOTATION: Final = "decube.io/team"
+"""Admission marks the pods of teams with it, because agents do not read Namespaces."""
 DELETION_COST_ANNOTATION: Final = "controller.kubernetes.io/pod-deletion-cost"
 APP_ARMOR_ANNOTATION_PREFIX: Final = "container.apparmor.security.beta.kubernetes.io/"
 """Followed by a container's name: the deprecated way to set its AppArmor profile."""
@@ -35,6 +37,11 @@ SIDECAR_RESTART_POLICY: Final = "Always"
 PREEMPTION_POLICIES: Final = ("PreemptLowerPriority", "Never")
 SYSTEM_CRITICAL_PRIORITY: Final = 2_000_000_000
 """The lowest priority of critical pods, which a kubelet neither rejects nor evicts."""
+
+
+def is_team_pod(pod: Pod) -> bool:
+    """Return whether a pod was created in the namespace of a team."""
+    return TEAM_ANNOTATION in pod["metadata"].get("annotations", {})
 
 
 def phase_of(pod: Pod) -> str:

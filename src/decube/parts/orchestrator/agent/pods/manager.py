@@ -15,6 +15,7 @@ from decube.client.kubernetes.informer import Informer
 from decube.kit.errors import DecubeError, Unavailable, Unimplemented
 from decube.kit.tasks import wait_for_any
 from decube.parts.orchestrator.agent.pods.preemption import select_pods_to_preempt
+from decube.parts.orchestrator.agent.pods.termination import ORPHAN_GRACE_PERIOD_S
 from decube.parts.orchestrator.agent.pods.worker import PodAdmitResult, PodWorker
 from decube.parts.orchestrator.agent.runtime.cri_config import POD_UID_LABEL
 from decube.parts.orchestrator.model.kinds import NODES, PODS
@@ -50,7 +51,6 @@ if TYPE_CHECKING:
 
 _POLL_INTERVAL_S: Final = 1.0
 _POLLS_PER_RELIST: Final = 5
-_ORPHAN_GRACE_PERIOD_S: Final = 2
 """As short as the kubelet's: the pod's replacement may be running already."""
 _NODE_SHUTDOWN: Final = PodRejection("NodeShutdown", "the node is shutting down")
 _StatesByPod = dict[str, set[tuple[str, object]]]
@@ -357,7 +357,7 @@ class PodManager:
         """Remove a pod that was deleted while no agent was running."""
         pod: Pod = {
             "metadata": {"namespace": namespace, "name": name, "uid": uid},
-            "spec": {"containers": [], "terminationGracePeriodSeconds": _ORPHAN_GRACE_PERIOD_S},
+            "spec": {"containers": [], "terminationGracePeriodSeconds": ORPHAN_GRACE_PERIOD_S},
         }
         self._start_pod_worker(pod, is_gone=True)
 

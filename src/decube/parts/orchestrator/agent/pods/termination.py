@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.agent.runtime.state import PodRuntimeState
     from decube.parts.orchestrator.model.api import Pod, PodStatus
 
+ORPHAN_GRACE_PERIOD_S: Final = 2
 _GRACE_AFTER_WAIT_S_MIN: Final = 2.0
 """A container gets this long to exit if its hook or earlier containers used up the grace period."""
 

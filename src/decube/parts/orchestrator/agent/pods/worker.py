@@ -21,7 +21,11 @@ from decube.parts.orchestrator.agent.pods.resize import PodResizer
 from decube.parts.orchestrator.agent.pods.status_manager import PodStatusManager
 from decube.parts.orchestrator.agent.pods.sync import PodSyncer
 from decube.parts.orchestrator.agent.pods.sync_terminating import POD_REMOVED, TerminatingPodSyncer
-from decube.parts.orchestrator.agent.pods.termination import PodKillRequest, deletion_grace_period_s
+from decube.parts.orchestrator.agent.pods.termination import (
+    ORPHAN_GRACE_PERIOD_S,
+    PodKillRequest,
+    deletion_grace_period_s,
+)
 from decube.parts.orchestrator.agent.runtime.logs import ensure_container_log_symlinks
 from decube.parts.orchestrator.agent.runtime.plan import (
     PodAction,
@@ -40,7 +44,12 @@ from decube.parts.orchestrator.agent.runtime.status import (
     status_delay_for_kubectl_attach_s,
 )
 from decube.parts.orchestrator.model.metadata import is_terminating, key_of, uid_of
-from decube.parts.orchestrator.model.pods import host_ports_of, is_scheduled, is_terminal
+from decube.parts.orchestrator.model.pods import (
+    host_ports_of,
+    is_scheduled,
+    is_team_pod,
+    is_terminal,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
@@ -186,6 +195,8 @@ class PodWorker:
         if not self.is_stopping:
             return math.inf
         limit_s = math.inf if self.kill_request is None else self.kill_request.grace_s_max
+        if self.is_gone and is_team_pod(self.pod):  # Neither its quota nor the scheduler counts it.
+            limit_s = min(limit_s, ORPHAN_GRACE_PERIOD_S)
         return min(limit_s, deletion_grace_period_s(self.pod))
 
     async def run(self) -> None:

@@ -2,12 +2,17 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from decube.containers.types import Resources
 from decube.parts.orchestrator.agent.host_stats import huge_page_sizes
 from decube.parts.orchestrator.agent.runtime.environment import effective_container_limits
-from decube.parts.orchestrator.model.pods import init_and_regular_containers, is_sidecar
+from decube.parts.orchestrator.model.pods import (
+    init_and_regular_containers,
+    is_sidecar,
+    is_team_pod,
+)
 from decube.parts.orchestrator.model.quantities import Quantity
 from decube.parts.orchestrator.model.resource_lists import (
     CPU,
@@ -29,15 +34,23 @@ _MEMORY_BYTES_MAX, _MILLI_CPUS_MAX = 2**63 - 1, 10**9
 """Limits can exceed the node, and even the integers of the CRI."""
 _OOM_BEST_EFFORT, _OOM_GUARANTEED = 1000, -997
 """The `oom_score_adj` of these QoS classes. The kernel kills the highest score first."""
+_MEMORY_BYTES_PER_PID: Final = 512 * 1024
+"""Linux allows a thread for each 128 KiB of a machine, so teams get at most a quarter of those."""
+_TEAM_PIDS_MIN, _TEAM_PIDS_MAX = 256, 32_768
 _ZERO: Final = Quantity(0)
 
 
 def pod_cgroup_resources(pod: Pod) -> Resources:
     """Return the settings of a pod's cgroup, like `ResourceConfigForPod`.
 
-    It has a limit if the pod has one, or all of its containers do.
+    It has a limit if the pod has one, or all of its containers do. The PIDs of a team's pod follow
+    its memory limit, so that the team's quota bounds their sum.
     """
-    return _to_cgroup_resources(pod_requests(pod["spec"]), pod_cgroup_limits(pod["spec"]))
+    resources = _to_cgroup_resources(pod_requests(pod["spec"]), pod_cgroup_limits(pod["spec"]))
+    if not is_team_pod(pod):
+        return resources
+    pids = (resources.memory_bytes or _MEMORY_BYTES_MAX) // _MEMORY_BYTES_PER_PID
+    return replace(resources, pids=min(max(pids, _TEAM_PIDS_MIN), _TEAM_PIDS_MAX))
 
 
 def container_cgroup_resources(pod: Pod, container: Container) -> Resources:

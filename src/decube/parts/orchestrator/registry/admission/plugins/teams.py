@@ -21,7 +21,7 @@ from decube.parts.orchestrator.model.metadata import (
 )
 from decube.parts.orchestrator.model.namespaces import SYSTEM_NAMESPACES
 from decube.parts.orchestrator.model.node_users import node_name_of_user
-from decube.parts.orchestrator.model.pods import init_and_regular_containers
+from decube.parts.orchestrator.model.pods import TEAM_ANNOTATION, init_and_regular_containers
 from decube.parts.orchestrator.registry.admission.plugins.pod_security import (
     POD_SECURITY_KINDS,
     pod_or_template_of,
@@ -46,10 +46,12 @@ _VIOLATIONS_MAX: Final = 10
 
 
 async def set_team_pod_defaults(attributes: AdmissionAttributes, listers: ObjectLister) -> None:
-    """Drop raw sockets from a team's pod, and fit its resources to the namespace's defaults."""
+    """Mark a team's pod, drop its raw sockets, and fit its resources to the default limits."""
     if attributes.new is None or await _read_team(attributes.namespace, listers) is None:
         return
-    spec = cast("Pod", attributes.new)["spec"]
+    spec, metadata = cast("Pod", attributes.new)["spec"], attributes.new["metadata"]
+    if attributes.old is None or TEAM_ANNOTATION in annotations_of(attributes.old):
+        metadata["annotations"] = {**annotations_of(attributes.new), TEAM_ANNOTATION: "true"}
     if attributes.old is not None:
         pods.keep_raw_sockets_dropped(spec, attributes.old["spec"])
         return
