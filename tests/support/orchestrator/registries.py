@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
     from decube.access.guard import Guard
+    from decube.store.protocol import Store
 
 ADMISSION_API_VERSION = "admissionregistration.k8s.io/v1"
 
@@ -27,13 +28,18 @@ ADMISSION_API_VERSION = "admissionregistration.k8s.io/v1"
 @asynccontextmanager
 async def registry_with_admission(guard: Guard | None = None) -> AsyncIterator[Registry]:
     """Yield a registry on a new store that has the namespace `default`."""
-    async with embedded() as store, asyncio.TaskGroup() as tasks:
+    async with embedded() as store, registry_on(store, guard) as registry:
+        await registry.create(NAMESPACES, {"metadata": {"name": "default"}}, WriteOptions())
+        yield registry
+
+
+@asynccontextmanager
+async def registry_on(store: Store, guard: Guard | None = None) -> AsyncIterator[Registry]:
+    """Yield a registry with watch caches of its own, as each server of a store has."""
+    async with asyncio.TaskGroup() as tasks:
         watch_caches, clock = WatchCacheManager(store), SystemClock()
         running = tasks.create_task(watch_caches.run())
-        registry = Registry(
+        yield Registry(
             store, clock, RandomIds(), listers=ObjectLister(store, watch_caches, clock), guard=guard
         )
-        namespace = {"metadata": {"name": "default"}}
-        await registry.create(NAMESPACES, namespace, WriteOptions())
-        yield registry
         running.cancel()

@@ -3,7 +3,7 @@
 All kinds take the same steps: the check of the namespace, mutating admission, validation, the
 allocation of addresses and ports, and validating admission. The transaction requires that the name
 is unused and the namespace is active. A retry repeats validating admission only if it has changed
-the object's name or allocations.
+the object's name or allocations, or if admission has added conditions.
 """
 
 from __future__ import annotations
@@ -138,9 +138,10 @@ class ObjectCreator:
                 reserved=self._admission.reserved,
                 read_taken=read_taken,
             )
-            if allocated != admitted:
+            if allocated != admitted or attributes.extra.compares:
                 attributes.new = admitted = allocated
                 await self._admission.validate(attributes)
+            extra += attributes.extra
             if options.is_dry_run:
                 return await self._check_and_return_dry_run_create(store, kind, key, allocated)
             # In Kubernetes this is an error of the storage: it comes last, and not in a dry run.

@@ -59,6 +59,8 @@ if TYPE_CHECKING:
     from decube.store.protocol import Store
 
 _KEY_PREFIX: Final = "/decube/kubernetes/reserved/"
+TEAMS_VERSION_KEY: Final = f"{_KEY_PREFIX}teams".encode()
+"""Written with each change of a team, so that a claim of a host name can require that none came."""
 _RESERVATIONS_MAX: Final = 118
 """The most reservations that one write can change: etcd allows 128 operations in a transaction."""
 _LOOKUP_ROUNDS_MAX: Final = 16
@@ -226,6 +228,7 @@ async def find_leaked_ip_and_port_allocations(
     """
     prefix = KeyRange.prefix(_KEY_PREFIX.encode())
     orphans = {row.key: row async for row in pages.read_all(store, prefix)}
+    orphans.pop(TEAMS_VERSION_KEY, None)
     holders: set[bytes] = set()
     for kind in (SERVICES, NODES):
         async for row in pages.read_all(store, KeyRange.prefix(kind.key_prefix.encode())):

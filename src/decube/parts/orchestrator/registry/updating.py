@@ -275,7 +275,7 @@ class ObjectUpdater:
         frees_space = isinstance(write, Delete) or update_unblocks_deletion(
             attributes, growth_bytes
         )
-        txn = compare_and_swap_txn(row, write, extra, frees_space=frees_space)
+        txn = compare_and_swap_txn(row, write, extra + attributes.extra, frees_space=frees_space)
         await next_stage()
         charged = _as_write(attributes, row, write.value if isinstance(write, Put) else b"")
         result = await self._quotas.commit_with_quota_usage(store, txn, charged)

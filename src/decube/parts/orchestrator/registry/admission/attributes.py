@@ -17,6 +17,10 @@ from decube.parts.orchestrator.model.metadata import Object
 from decube.parts.orchestrator.registry.decoding import decode_request_object
 from decube.parts.orchestrator.registry.options import WriteOptions
 from decube.parts.orchestrator.registry.storage.stored_versions import is_kind_as_stored
+from decube.parts.orchestrator.registry.storage.transactions import (
+    NO_EXTRA_OPERATIONS,
+    ExtraTxnOperations,
+)
 from decube.parts.orchestrator.registry.storage.versions import (
     autoscaler_v1_to_v2,
     autoscaler_v2_to_v1,
@@ -48,6 +52,8 @@ class AdmissionAttributes(msgspec.Struct, kw_only=True):
     options: WriteOptions
     delete_options: Object = {}
     connect_metadata: Object | None = None
+    extra: ExtraTxnOperations = NO_EXTRA_OPERATIONS
+    """What validating admission adds to the transaction. If that fails, admission runs again."""
 
     @property
     def name(self) -> str:

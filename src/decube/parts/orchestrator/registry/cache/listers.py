@@ -20,7 +20,15 @@ from decube.parts.orchestrator.registry.storage.versioned_store import convert_t
 from decube.parts.orchestrator.registry.webhooks.connection_pool import WebhookConnectionPool
 from decube.parts.orchestrator.registry.webhooks.conversion import CustomResourceConverter
 from decube.store.revisions import read_current_revision
-from decube.store.types import KeyRange, KeyValue, RangeRequest, Revision
+from decube.store.types import (
+    Compare,
+    CompareOperator,
+    CompareTarget,
+    KeyRange,
+    KeyValue,
+    RangeRequest,
+    Revision,
+)
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterable
@@ -76,6 +84,17 @@ class ObjectLister:
     def record_write_revision(self, kind: ResourceKind, revision: int) -> None:
         """Record a write by this server, so that later lists wait for the cache to contain it."""
         self._last_writes[kind.group_resource] = revision
+
+    async def require_unchanged(self, kind: ResourceKind, keys: KeyRange) -> Compare:
+        """Return the condition that no key is written from now on. Deletions do not count.
+
+        Later lists of `kind` contain the last write of these keys, whichever server made it.
+        """
+        result = await self._store.range(RangeRequest(range=keys, keys_only=True))
+        revision = max((row.mod_revision for row in result.kvs), default=0)
+        if revision > self._last_writes.get(kind.group_resource, 0):
+            self.record_write_revision(kind, revision)
+        return Compare(keys, CompareTarget.MOD_REVISION, CompareOperator.LESS, revision + 1)
 
     def served_kinds(self) -> list[ResourceKind]:
         """Return all built-in and custom kinds that the API serves."""

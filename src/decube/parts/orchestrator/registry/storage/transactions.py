@@ -42,6 +42,10 @@ class ExtraTxnOperations(msgspec.Struct, frozen=True):
     compares: tuple[Compare, ...] = ()
     writes: tuple[Operation, ...] = ()
 
+    def __add__(self, other: ExtraTxnOperations) -> ExtraTxnOperations:
+        """Return the operations of both."""
+        return ExtraTxnOperations(self.compares + other.compares, self.writes + other.writes)
+
 
 NO_EXTRA_OPERATIONS: Final = ExtraTxnOperations()
 

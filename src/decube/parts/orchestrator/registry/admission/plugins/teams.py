@@ -2,6 +2,9 @@
 
 As with Pod Security, only pods are rejected, and workloads get warnings. An Ingress from before the
 team is checked at the next change of its rules or annotations, so that it can still be deleted.
+
+Host names are compared in the watch caches. The transaction requires that no team has changed
+since, and for a team's new host names also no Ingress, so two servers cannot both give one away.
 """
 
 from __future__ import annotations
@@ -28,9 +31,12 @@ from decube.parts.orchestrator.registry.admission.plugins.pod_security import (
 )
 from decube.parts.orchestrator.registry.admission.plugins.priority import priority_of_class
 from decube.parts.orchestrator.registry.cpu_cost import estimate_validation_cpu_cost
+from decube.parts.orchestrator.registry.reservations import TEAMS_VERSION_KEY
 from decube.parts.orchestrator.registry.storage.rows import decode_stored_object
+from decube.parts.orchestrator.registry.storage.transactions import ExtraTxnOperations
 from decube.parts.orchestrator.teams import ingresses, pods
 from decube.parts.orchestrator.teams.policy import TEAM_LABEL, Team, annotation_key, team_of
+from decube.store.types import KeyRange, Put
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -42,6 +48,8 @@ if TYPE_CHECKING:
 
 TEAM_KINDS: Final = POD_SECURITY_KINDS | {INGRESSES.group_resource}
 _LABEL_BYTES: Final = f'"{TEAM_LABEL}"'.encode()
+_TEAMS: Final = KeyRange(TEAMS_VERSION_KEY)
+_INGRESSES: Final = KeyRange.prefix(INGRESSES.key_prefix.encode())
 _VIOLATIONS_MAX: Final = 10
 
 
@@ -128,6 +136,7 @@ async def _validate_ingress(
     old = attributes.old
     if old and (old["spec"], annotations_of(old)) == (ingress["spec"], annotations_of(ingress)):
         return
+    attributes.extra = ExtraTxnOperations((await listers.require_unchanged(NAMESPACES, _TEAMS),))
     teams = await _list_teams(listers)
     weight = await estimate_validation_cpu_cost(INGRESSES, cast("Object", ingress))
     if own := teams.get(attributes.namespace):
@@ -183,8 +192,13 @@ async def _validate_namespace(
     if errors:
         raise invalid(NAMESPACES, team.name, errors)
     added = [host for host in team.hosts if old is None or host not in old.hosts]
-    if added and (conflict := await _find_host_conflict(team.name, added, listers)):
-        raise forbidden(NAMESPACES, team.name, conflict)
+    compares = []
+    if added:
+        compares.append(await listers.require_unchanged(NAMESPACES, _TEAMS))
+        compares.append(await listers.require_unchanged(INGRESSES, _INGRESSES))
+        if conflict := await _find_host_conflict(team.name, added, listers):
+            raise forbidden(NAMESPACES, team.name, conflict)
+    attributes.extra = ExtraTxnOperations(tuple(compares), (Put(TEAMS_VERSION_KEY, b""),))
 
 
 async def _find_host_conflict(namespace: str, hosts: list[str], listers: ObjectLister) -> str:
