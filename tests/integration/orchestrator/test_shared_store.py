@@ -15,7 +15,7 @@ from tests.support.orchestrator.teams import Teams
 from tests.support.waiting import wait_until
 from tools.servers import EtcdProcess
 
-from decube.parts.orchestrator.model.kinds import CONFIG_MAPS
+from decube.parts.orchestrator.model.kinds import CONFIG_MAPS, NAMESPACES
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -119,3 +119,18 @@ def test_the_rules_and_the_quota_of_a_team_hold_on_all_servers(servers: list[Orc
         assert user.send_to_rest_port(
             "PUT", "/access/namespaces/shop/grants?role=view&user=a"
         ).is_ok
+
+
+def test_one_team_gets_a_host_that_many_claim_on_all_servers(servers: list[Orchestrator]) -> None:
+    root = Teams(servers[0]).root
+    roots = [root, root._replace(server=servers[1])]
+    wait_until(lambda: "items" in roots[1].get(NAMESPACES), "the follower knows the user")
+    team = {"labels": {"decube.io/team": ""}, "annotations": {"team.decube.io/hosts": "a.example"}}
+
+    def claim(index: int) -> int:
+        return roots[index % 2].create(NAMESPACES, metadata=team).status
+
+    with ThreadPoolExecutor(6) as threads:
+        assert sorted(threads.map(claim, range(6))) == [201] + [403] * 5
+    assert roots[1].within("default").create_ingress("a.example").is_denied("of a team")
+    assert roots[1].within("default").create_ingress("b.example").is_ok
