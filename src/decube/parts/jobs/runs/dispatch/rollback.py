@@ -9,7 +9,7 @@ again, and lists its active attempts and its latest results:
   the concurrency limits of its job.
 
 An executor's word counts only for runs that it could have been given. A run that no executor knows
- ends as LOST, or awaits an operator's decision if it was pending.
+ends as LOST, or awaits an operator's decision if it was pending.
 """
 
 from __future__ import annotations
