@@ -22,6 +22,7 @@ import structlog
 
 from decube.kit.errors import DecubeError, Internal, Unavailable, status_codes_for_error
 from decube.kit.http.messages import MalformedMessage, encode_response_head
+from decube.kit.net.connection_slots import ConnectionSlots, Slot, peer_address
 
 _READ_BYTES: Final = 16 << 10
 _JSON: Final = "application/json"
@@ -62,17 +63,20 @@ class Response(NamedTuple):
 
 
 class ServerLimits(NamedTuple):
-    """The limits of one listener. `read_timeout_s` covers a request and the idle time before it."""
+    """The limits of one listener.
+
+    `read_timeout_s` covers a request and the idle time before it, and then each write. Above
+    `connections_max`, a new connection evicts one that waits for its client.
+    """
 
     request_bytes_max: int
     read_timeout_s: float
-    connections_max: float
+    connections_max: int
     keep_alive: bool
 
 
 API_LIMITS: Final = ServerLimits(64 << 10, 60.0, 100, keep_alive=True)
-HEALTH_CHECK_LIMITS: Final = ServerLimits(16 << 10, 5.0, math.inf, keep_alive=False)
-"""Without a connection limit, so that idle clients cannot make a node look unhealthy."""
+HEALTH_CHECK_LIMITS: Final = ServerLimits(16 << 10, 5.0, 512, keep_alive=False)
 
 JsonLines = AsyncGenerator[bytes, None]
 """A streamed response: one JSON document per line, while a long operation runs."""
@@ -106,6 +110,7 @@ class HttpServer:
         self._handler = handler
         self._limits = limits
         self._tasks: set[asyncio.Task[None] | None] = set()
+        self._slots = ConnectionSlots(limits.connections_max)
         self._listeners: list[asyncio.Server] = []
         self._is_closed = False
 
@@ -119,16 +124,20 @@ class HttpServer:
         self._tasks.add(task)
         try:
             # The task of a connection that was accepted just before `close` starts after it.
-            if not self._is_closed and len(self._tasks) <= self._limits.connections_max:
-                await self._serve_requests(reader, writer)
-        except OSError:  # also a timeout
+            if not self._is_closed:
+                with self._slots.take(peer_address(writer)) as slot:
+                    await self._serve_requests(reader, writer, slot)
+                    writer.close()
+                    async with asyncio.timeout(self._limits.read_timeout_s):
+                        await writer.wait_closed()
+        except OSError:  # also a timeout or an eviction
             return
         except asyncio.CancelledError:
             if not self._is_closed:  # Python 3.11's streams log a cancelled task as an error.
                 raise
         finally:
             self._tasks.discard(task)
-            writer.close()
+            writer.transport.abort()  # Closing would wait for a client that does not read.
 
     def close(self) -> None:
         """Close the ports and all connections, including idle ones."""
@@ -140,35 +149,33 @@ class HttpServer:
                 task.cancel()
 
     async def _serve_requests(
-        self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+        self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, slot: Slot
     ) -> None:
         parser = _RequestParser(self._limits.request_bytes_max)
-        peer = writer.get_extra_info("peername")
-        keep_alive = True
+        timeout_s, keep_alive = self._limits.read_timeout_s, True
         while keep_alive:
             try:
-                async with asyncio.timeout(self._limits.read_timeout_s):
+                async with asyncio.timeout(timeout_s):
                     request = await parser.read(reader)
             except MalformedMessage as error:
                 body = {"error": {"code": "invalid", "message": str(error), "details": {}}}
-                await _write_response(
-                    writer, json_response(body, HTTPStatus.BAD_REQUEST), keep_alive=False
-                )
+                rejection = json_response(body, HTTPStatus.BAD_REQUEST)
+                await _write(writer, _encode_response(rejection, keep_alive=False), timeout_s)
                 return
             if request is None:
                 return
             request = request._replace(
-                peer_certificate=writer.get_extra_info("peercert"),
-                peer_address=peer[0] if peer else "",
+                peer_certificate=writer.get_extra_info("peercert"), peer_address=slot.address
             )
-            response = await self._handle_request(request)
-            if not isinstance(response, Response):
-                await _stream_json_lines(writer, response)
-                return
+            with self._slots.busy(slot):
+                response = await self._handle_request(request)
+                if not isinstance(response, Response):
+                    await _stream_json_lines(writer, response, timeout_s)
+                    return
             keep_alive = request.keep_alive and self._limits.keep_alive
-            await _write_response(
-                writer, response, keep_alive=keep_alive, has_body=request.method != "HEAD"
-            )
+            has_body = request.method != "HEAD"
+            encoded = _encode_response(response, keep_alive=keep_alive, has_body=has_body)
+            await _write(writer, encoded, timeout_s)
 
     async def _handle_request(self, request: Request) -> Response | JsonLines:
         try:
@@ -231,9 +238,7 @@ class _RequestParser:
         self._complete.append(request._replace(body=self._body, keep_alive=keep_alive))
 
 
-async def _write_response(
-    writer: asyncio.StreamWriter, response: Response, *, keep_alive: bool, has_body: bool = True
-) -> None:
+def _encode_response(response: Response, *, keep_alive: bool, has_body: bool = True) -> bytes:
     headers = (
         ("Content-Type", response.media_type),
         ("Content-Length", str(len(response.body))),
@@ -241,15 +246,21 @@ async def _write_response(
         *response.headers,
     )
     head = encode_response_head(response.status, headers)
-    writer.write(head + response.body if has_body else head)
-    await writer.drain()
+    return head + response.body if has_body else head
 
 
-async def _stream_json_lines(writer: asyncio.StreamWriter, lines: JsonLines) -> None:
+async def _write(writer: asyncio.StreamWriter, content: bytes, timeout_s: float) -> None:
+    writer.write(content)
+    async with asyncio.timeout(timeout_s):
+        await writer.drain()
+
+
+async def _stream_json_lines(
+    writer: asyncio.StreamWriter, lines: JsonLines, timeout_s: float
+) -> None:
     """Stream JSON lines. Closing the connection ends the body."""
     headers = (("Content-Type", "application/jsonl"), ("Connection", "close"))
     writer.write(encode_response_head(HTTPStatus.OK, headers))
     async with contextlib.aclosing(lines):
         async for line in lines:
-            writer.write(line + b"\n")
-            await writer.drain()
+            await _write(writer, line + b"\n", timeout_s)

@@ -12,9 +12,11 @@ from decube.kit.errors import Conflict, Unavailable
 from decube.kit.http.server import API_LIMITS, HttpServer, Response, json_response
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
+    from collections.abc import AsyncIterator, Awaitable, Callable
 
-    from decube.kit.http.server import JsonLines, Request
+    from decube.kit.http.server import Handler, JsonLines, Request, ServerLimits
+
+    Connect = Callable[[str, str], Awaitable[asyncio.StreamReader]]
 
 HEAD = "Host: a\r\n"
 
@@ -119,3 +121,74 @@ async def test_an_upgrade_to_http_2_is_ignored() -> None:
     """As of `curl --http2`, which then continues with HTTP/1.1."""
     upgrade = "Connection: Upgrade\r\nUpgrade: h2c\r\n"
     assert '["GET","/a",{},0]' in await exchange(f"GET /a HTTP/1.1\r\n{HEAD}{upgrade}\r\n")
+
+
+@asynccontextmanager
+async def serving(limits: ServerLimits, handler: Handler = handle) -> AsyncIterator[Connect]:
+    """Yield a function that connects from an address, and sends a text."""
+    http = HttpServer(handler, limits)
+    server = await asyncio.start_server(http.serve, "127.0.0.1", 0)
+    writers: list[asyncio.StreamWriter] = []
+
+    async def connect(address: str, text: str) -> asyncio.StreamReader:
+        target = server.sockets[0].getsockname()
+        reader, writer = await asyncio.open_connection(*target, local_addr=(address, 0))
+        writers.append(writer)
+        writer.write(text.encode())
+        return reader
+
+    try:
+        async with asyncio.timeout(30):
+            yield connect
+    finally:
+        for writer in writers:
+            writer.transport.abort()
+        http.close()
+        server.close()
+
+
+async def test_idle_clients_of_one_address_give_way_to_others() -> None:
+    """They could take all connections."""
+    request = f"GET /a HTTP/1.1\r\n{HEAD}Connection: close\r\n\r\n"
+    async with serving(API_LIMITS._replace(connections_max=3)) as connect:
+        other = await connect("127.0.0.2", "")
+        oldest, *newer = [await connect("127.0.0.1", "") for _ in range(3)]
+        assert await oldest.read() == b""
+        assert b" 200 " in await (await connect("127.0.0.1", request)).read()
+        assert not other.at_eof()
+        assert not newer[-1].at_eof()
+
+
+async def test_a_running_request_is_not_evicted() -> None:
+    started, released = asyncio.Event(), asyncio.Event()
+
+    async def wait(_: Request) -> Response:
+        started.set()
+        await released.wait()
+        return Response()
+
+    async with serving(API_LIMITS._replace(connections_max=1), wait) as connect:
+        running = await connect("127.0.0.1", f"GET / HTTP/1.1\r\n{HEAD}\r\n")
+        await started.wait()
+        assert await (await connect("127.0.0.1", "")).read() == b""
+        released.set()
+        assert b" 200 " in await running.readline()
+
+
+async def test_a_response_that_is_not_read_is_given_up() -> None:
+    """Its connection stayed for ever."""
+    ended = asyncio.Event()
+
+    async def endless() -> JsonLines:
+        try:
+            while True:
+                yield bytes(1 << 20)
+        finally:
+            ended.set()
+
+    async def respond(_: Request) -> JsonLines:
+        return endless()
+
+    async with serving(API_LIMITS._replace(read_timeout_s=1.0), respond) as connect:
+        await connect("127.0.0.1", f"GET / HTTP/1.1\r\n{HEAD}\r\n")
+        await ended.wait()

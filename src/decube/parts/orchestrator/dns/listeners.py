@@ -13,6 +13,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Final, TypeAlias
 
 from decube.kit.errors import Invalid
+from decube.kit.net.connection_slots import ConnectionSlots, peer_address
 from decube.kit.net.ip_families import socket_family_of
 from decube.kit.tasks import cancel_and_wait, finish_or_cancel
 from decube.parts.orchestrator.dns.messages import (
@@ -123,6 +124,7 @@ class TcpListener:
         self._listener = listener
         self._resolver = resolver
         self._connections: set[asyncio.Task[None]] = set()
+        self._slots = ConnectionSlots(_CONNECTIONS_MAX)
 
     async def run(self) -> None:
         """Serve queries until cancelled."""
@@ -134,9 +136,6 @@ class TcpListener:
             await cancel_and_wait(*self._connections)
 
     def _accept_client(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        if len(self._connections) >= _CONNECTIONS_MAX:
-            writer.close()
-            return
         task = asyncio.create_task(
             self._serve_tcp_connection(reader, writer), name="dns-connection"
         )
@@ -147,14 +146,15 @@ class TcpListener:
         self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
     ) -> None:
         try:
-            while True:
-                async with asyncio.timeout(_IDLE_TIMEOUT_S):
-                    size = int.from_bytes(await reader.readexactly(2), "big")
-                    response = await self._answer_query(
-                        await reader.readexactly(min(size, _QUERY_BYTES_MAX))
-                    )
-                    writer.write(len(response).to_bytes(2, "big") + response)
-                    await writer.drain()
+            with self._slots.take(peer_address(writer)) as slot:
+                while True:
+                    async with asyncio.timeout(_IDLE_TIMEOUT_S):
+                        size = int.from_bytes(await reader.readexactly(2), "big")
+                        query = await reader.readexactly(min(size, _QUERY_BYTES_MAX))
+                        with self._slots.busy(slot):
+                            response = await self._answer_query(query)
+                        writer.write(len(response).to_bytes(2, "big") + response)
+                        await writer.drain()
         except (OSError, TimeoutError, asyncio.IncompleteReadError):
             pass
         finally:

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import asyncio
 import socket
-from collections import Counter
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
@@ -18,6 +17,7 @@ import structlog
 from decube.kit.errors import DecubeError, system_reason
 from decube.kit.http.server import HEALTH_CHECK_LIMITS, HttpServer, ServerLimits
 from decube.kit.net.addresses import ALL_INTERFACES
+from decube.kit.net.connection_slots import ConnectionSlots
 from decube.kit.net.ip_families import IPV6, socket_family_of
 from decube.kit.tasks import cancel_and_wait, wait_until_readable
 from decube.parts.orchestrator.agent.kubelet_api.auth import DelegatingAuthorizer
@@ -34,9 +34,8 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.agent.pods.context import PodWorkerDependencies
 
 _TLS_HANDSHAKE_RECORD: Final = b"\x16"
-_TLS_CONNECTIONS_MAX: Final = 200
-_TLS_CONNECTIONS_PER_ADDRESS_MAX: Final = 32
-_TLS_LIMITS: Final = ServerLimits(64 << 10, 90.0, _TLS_CONNECTIONS_MAX, keep_alive=True)
+_HANDSHAKES_MAX: Final = 32
+_TLS_LIMITS: Final = ServerLimits(64 << 10, 90.0, 128, keep_alive=True)
 _HANDSHAKE_S_MAX: Final = 10.0
 _BIND_RETRY_S: Final = 10.0
 _ACCEPT_RETRY_S: Final = 1.0
@@ -60,7 +59,8 @@ class KubeletPortListener:
         self._plain = HttpServer(health, HEALTH_CHECK_LIMITS)
         self._secure = HttpServer(self._authorize_and_respond, _TLS_LIMITS)
         self._connections: set[asyncio.Task[None]] = set()
-        self._tls_connections_by_address: Counter[str] = Counter()
+        self._silent = ConnectionSlots(HEALTH_CHECK_LIMITS.connections_max)
+        self._handshakes = ConnectionSlots(_HANDSHAKES_MAX)
 
     async def run(self, host: str, port: int) -> None:
         """Serve the kubelet API on its port until cancelled, waiting if the port is in use."""
@@ -113,28 +113,17 @@ class KubeletPortListener:
             _log.exception("a connection to the kubelet API failed")
 
     async def _detect_tls_and_serve(self, connection: socket.socket) -> None:
-        async with asyncio.timeout(HEALTH_CHECK_LIMITS.read_timeout_s):
-            first_byte = await _peek_first_byte(connection)
+        address = connection.getpeername()[0]
+        with self._silent.take(address):
+            async with asyncio.timeout(HEALTH_CHECK_LIMITS.read_timeout_s):
+                first_byte = await _peek_first_byte(connection)
         if first_byte != _TLS_HANDSHAKE_RECORD:
             await self._plain.serve(*await _wrap_socket_in_streams(connection, None))
-        else:
-            await self._serve_tls_connection(connection)
-
-    async def _serve_tls_connection(self, connection: socket.socket) -> None:
-        address, counts = connection.getpeername()[0], self._tls_connections_by_address
-        if (
-            counts.total() >= _TLS_CONNECTIONS_MAX
-            or counts[address] >= _TLS_CONNECTIONS_PER_ADDRESS_MAX
-        ):
             return
-        counts[address] += 1
-        try:
+        with self._handshakes.take(address):
             context = await self._certificate.ensure_tls_context()
-            await self._secure.serve(*await _wrap_socket_in_streams(connection, context))
-        finally:
-            counts[address] -= 1
-            if not counts[address]:
-                del counts[address]
+            streams = await _wrap_socket_in_streams(connection, context)
+        await self._secure.serve(*streams)
 
     async def _authorize_and_respond(self, request: Request) -> Response:
         await self._authorizer.authorize(request)
