@@ -85,6 +85,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has used {{ $value | humanizePercentage }} of its memory"
 
+      - alert: DecubePortBudgetFull
+        expr: rate(decube_port_evictions_total[5m]) + rate(decube_port_rejections_total[5m]) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "the {{ $labels.port }} port of {{ $labels.instance }} has no memory left for some clients ({{ $labels.clients }})"
+
       - alert: DecubeDiskNearlyFull
         expr: decube_disk_usage / decube_disk_total > 0.9
         for: 5m

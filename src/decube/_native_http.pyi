@@ -27,6 +27,8 @@ class _GrpcLimits(Protocol):
     @property
     def streams_max(self) -> int: ...
     @property
+    def stall_timeout_s(self) -> float: ...
+    @property
     def ping_interval_s(self) -> float: ...
     @property
     def ping_timeout_s(self) -> float: ...
@@ -36,6 +38,8 @@ class _ListenerOptions(Protocol):
 
     @property
     def limits(self) -> _ConnectionLimits: ...
+    @property
+    def budget(self) -> tuple[int, int, int, int]: ...
     @property
     def keep_alive_s(self) -> float: ...
     @property
@@ -80,6 +84,9 @@ class HttpServer:
     def handshakes(self) -> int:
         """Return the number of connections that are in their handshake, or are being rejected."""
 
+    def usage(self) -> list[tuple[str, int, int, int, int]]:
+        """Return each share of the budget: name, bytes, limit, evictions and rejections."""
+
     def drain(self) -> None:
         """Stop listening, and close each connection after its running requests."""
 
@@ -95,6 +102,18 @@ class HttpExchange:
 
         After a 101 they are those of the new protocol. If there are none, a change follows.
         """
+
+    def admit(self, user: str) -> None:
+        """Move the connection from the share of unknown clients to that of users."""
+
+    def is_admitted(self) -> bool:
+        """Return whether this or an earlier request of the connection was admitted."""
+
+    def stream_body(self) -> None:
+        """Count only the unread part of the body in the budget: the application keeps none."""
+
+    def hold(self, size: int) -> bool:
+        """Set what the application holds beside head and body. False: the connection is evicted."""
 
     def respond(self, status: int, headers: _Headers, body: bytes) -> None:
         """Send a complete response. Raises `ValueError` for an invalid status or header."""

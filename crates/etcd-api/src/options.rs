@@ -5,6 +5,7 @@ use std::num::NonZeroUsize;
 use std::thread;
 use std::time::Duration;
 
+use decube_http2::BudgetLimits;
 use decube_tls::TlsFiles;
 
 use crate::access::OwnerToken;
@@ -65,8 +66,10 @@ pub struct ServeOptions {
     pub receive_buffer_bytes_max: usize,
     /// Time limit for receiving the rest of a message.
     pub receive_timeout: Duration,
-    /// Further connections are closed at once.
+    /// Further connections evict unknown ones, or are closed at once.
     pub connections_max: usize,
+    /// The memory for all connections, their calls and their incomplete messages.
+    pub budget: BudgetLimits,
     /// Concurrent calls of one connection.
     pub streams_per_connection_max: u32,
     /// Size of one call's headers, as HTTP/2 counts it.
@@ -109,6 +112,7 @@ impl ServeOptions {
             receive_buffer_bytes_max: 128 << 20,
             receive_timeout: Duration::from_secs(60),
             connections_max: 20_000,
+            budget: BudgetLimits::default(),
             streams_per_connection_max: 10_000,
             header_bytes_max: 256 << 10,
             first_byte_timeout: Duration::from_secs(15),

@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use decube_engine::Engine;
 use decube_front_end::FrontEnd;
+use decube_http2::Budget;
 use decube_tls::{ServerLimits, ServerTls, TlsError};
 use parking_lot::Mutex;
 use socket2::{Domain, Protocol, Socket, Type};
@@ -28,6 +29,9 @@ use crate::options::ServeOptions;
 use crate::router::{Handler, Router, Shared};
 use crate::store::Store;
 use crate::worker::{Accepted, Worker};
+
+/// How long a new connection waits for the workers to close the ones that it has evicted.
+const EVICTION_TIME: Duration = Duration::from_secs(1);
 
 /// Connections that the operating system holds before they are accepted.
 const BACKLOG: i32 = 4096;
@@ -101,7 +105,8 @@ impl EtcdServer {
         router: impl Fn(&Worker, &Arc<Inbox>) -> io::Result<Services>,
     ) -> Result<Self, ServeError> {
         let handshake_timeout = options.tls_handshake_timeout;
-        let limits = ServerLimits { handshake_timeout, ..ServerLimits::default() };
+        // The budget limits handshakes. In a queue, stalled ones would hold up all others.
+        let limits = ServerLimits { handshake_timeout, handshakes_max: Semaphore::MAX_PERMITS };
         let tls = options.tls.clone();
         let tls = tls.map(|files| ServerTls::open(files, limits)).transpose()?;
         let users = Arc::new(Users::open(&options)?);
@@ -134,6 +139,7 @@ impl EtcdServer {
             (0..options.workers.get()).map(|_| Arc::new(Counters::default())).collect();
         let shared = Shared {
             counters: Arc::clone(&counters),
+            budget: Budget::new(options.budget),
             checks: Arc::default(),
             draining: draining.clone(),
             users,
@@ -269,12 +275,14 @@ impl Acceptor {
         for worker in self.workers.iter().cycle() {
             let accepted = loop {
                 match listener.accept().await {
-                    Ok((stream, _)) => {
-                        if let Some(accepted) = self.admit(stream) {
+                    Ok((stream, client)) => {
+                        if let Some(accepted) = self.admit(stream, client).await {
                             break accepted;
                         }
                     }
                     Err(error) => {
+                        // That frees their descriptors.
+                        let _ = self.shared.budget.evict_unknown();
                         tracing::warn!(%error, "cannot accept a connection");
                         tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
                     }
@@ -286,11 +294,16 @@ impl Acceptor {
         }
     }
 
-    fn admit(&self, stream: tokio::net::TcpStream) -> Option<Accepted> {
-        let Ok(permit) = Arc::clone(&self.permits).try_acquire_owned() else {
+    async fn admit(&self, stream: tokio::net::TcpStream, client: SocketAddr) -> Option<Accepted> {
+        let mut permit = Arc::clone(&self.permits).try_acquire_owned().ok();
+        if permit.is_none() && self.shared.budget.evict_unknown() {
+            let freed = Arc::clone(&self.permits).acquire_owned();
+            permit = tokio::time::timeout(EVICTION_TIME, freed).await.ok().and_then(Result::ok);
+        }
+        let Some(permit) = permit else {
             tracing::warn!("too many connections: closed a new one");
             return None;
         };
-        Some(Accepted { stream: stream.into_std().ok()?, permit })
+        Some(Accepted { stream: stream.into_std().ok()?, client, permit })
     }
 }

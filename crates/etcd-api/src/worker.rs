@@ -1,6 +1,7 @@
 //! A worker: one thread with a single-threaded runtime and a share of the connections.
 
 use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::thread;
 
@@ -18,6 +19,7 @@ use crate::router::{Handler, Shared};
 /// An accepted connection, with its permit from the connection limit.
 pub(crate) struct Accepted {
     pub(crate) stream: std::net::TcpStream,
+    pub(crate) client: SocketAddr,
     pub(crate) permit: OwnedSemaphorePermit,
 }
 
@@ -63,13 +65,13 @@ impl Worker {
         let connections = Arc::new(Connections::new(router, self.options, self.shared));
         let open = TaskTracker::new();
         let dispatch = tokio::spawn(inbox.dispatch());
-        while let Some(Accepted { stream, permit }) = accepted.recv().await {
+        while let Some(Accepted { stream, client, permit }) = accepted.recv().await {
             let Ok(stream) = TcpStream::from_std(stream) else { continue };
             let counters = Arc::clone(&self.counters);
-            let served = Arc::clone(&connections).serve(stream);
+            let connections = Arc::clone(&connections);
             open.spawn(async move {
                 counters.connections_opened.add(1);
-                served.await;
+                connections.serve(stream, client).await;
                 counters.connections_closed.add(1);
                 drop(permit);
             });

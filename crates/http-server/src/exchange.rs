@@ -8,12 +8,14 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
+use decube_http2::{Account, OverBudget};
 use http::{HeaderMap, Response};
 use parking_lot::Mutex;
 use tokio::sync::OwnedSemaphorePermit;
 
 use crate::head::Head;
+use crate::holdings::Holdings;
 use crate::mailbox::{Event, Mailbox, Request};
 use crate::rejection::Rejection;
 
@@ -24,11 +26,11 @@ const BUFFER_BYTES: usize = 64 << 10;
 pub struct Exchange {
     id: u64,
     mailbox: Arc<Mailbox>,
-    /// Taken before the locks of the mailbox.
+    account: Account,
+    /// Taken before the locks of the mailbox and the budget.
     state: Mutex<State>,
 }
 
-#[derive(Default)]
 struct State {
     inbound: Inbound,
     outbound: Outbound,
@@ -40,11 +42,14 @@ struct State {
     waker: Option<Waker>,
     /// Counts the request until the application ends it, which may be long after a reset.
     permit: Option<OwnedSemaphorePermit>,
+    holdings: Holdings,
 }
 
 #[derive(Default)]
 struct Inbound {
     bytes: Vec<u8>,
+    /// What arrived for an application that has ended the request.
+    discarded_bytes: usize,
     is_complete: bool,
     /// Whether the application has asked for the body.
     is_wanted: bool,
@@ -54,6 +59,8 @@ struct Inbound {
 struct Outbound {
     head: Option<Box<Response<()>>>,
     bytes: BytesMut,
+    /// The size of its allocation, which stays when a part is taken.
+    allocated_bytes: usize,
     trailers: Option<Box<HeaderMap>>,
     progress: Progress,
     /// Whether the response needs no more bytes, as for HEAD.
@@ -91,10 +98,38 @@ impl Exchange {
         let mut state = self.state.lock();
         let bytes = mem::take(&mut state.inbound.bytes);
         state.is_awaited |= bytes.is_empty();
+        state.count_buffers();
         if !mem::replace(&mut state.inbound.is_wanted, true) || bytes.len() >= BUFFER_BYTES {
             self.wake_at_flush(&mut state);
         }
         (bytes, state.inbound.is_complete)
+    }
+
+    /// Moves the connection from the small share of unknown clients to that of users.
+    pub fn admit(&self, user: &str) {
+        self.account.admit(user.as_bytes());
+    }
+
+    /// Whether this or an earlier request of the connection was admitted.
+    #[must_use]
+    pub fn is_admitted(&self) -> bool {
+        self.account.is_admitted()
+    }
+
+    /// Whether the connection is being closed to free memory.
+    #[must_use]
+    pub fn is_evicted(&self) -> bool {
+        self.account.is_evicted()
+    }
+
+    /// Declares that the application does not keep the body, so that it may have any size.
+    pub fn stream_body(&self) {
+        self.state.lock().holdings.forget_body();
+    }
+
+    /// Sets how much the application holds for the request beside its head and body.
+    pub fn hold(&self, bytes: usize) {
+        self.state.lock().holdings.set_reported(bytes);
     }
 
     /// Starts the response.
@@ -111,13 +146,14 @@ impl Exchange {
     pub fn write(&self, bytes: &[u8], is_last: bool) -> bool {
         let mut state = self.state.lock();
         if is_last {
-            state.permit = None;
+            state.end();
         }
         if state.outbound.progress != Progress::Started {
             return false;
         }
         if !state.outbound.is_discarded {
             state.outbound.bytes.extend_from_slice(bytes);
+            state.count_buffers();
         }
         if is_last {
             state.outbound.progress = Progress::Complete;
@@ -148,7 +184,7 @@ impl Exchange {
     /// Ends an incomplete response after the written bytes, so that the client sees the failure.
     pub fn abort(&self) {
         let mut state = self.state.lock();
-        state.permit = None;
+        state.end();
         if state.outbound.is_open() {
             state.outbound.progress = Progress::Aborted;
             self.wake_at_flush(&mut state);
@@ -167,9 +203,18 @@ impl Exchange {
     pub(crate) fn new(
         id: u64,
         mailbox: Arc<Mailbox>,
+        account: &Account,
         permit: Option<OwnedSemaphorePermit>,
     ) -> Self {
-        Self { id, mailbox, state: Mutex::new(State { permit, ..State::default() }) }
+        let (inbound, outbound, is_awaited, is_closed, waker) = Default::default();
+        let holdings = Holdings::new(account);
+        let state = State { inbound, outbound, is_awaited, is_closed, waker, permit, holdings };
+        Self { id, mailbox, account: account.clone(), state: Mutex::new(state) }
+    }
+
+    /// Counts the request in the budget.
+    pub(crate) fn begin(&self, head: &Head) -> Result<(), OverBudget> {
+        self.state.lock().holdings.add_head(head)
     }
 
     /// Passes the request to the application.
@@ -194,7 +239,7 @@ impl Exchange {
     pub(crate) fn has_room(&self, context: &Context<'_>) -> bool {
         let mut state = self.state.lock();
         state.register(context);
-        state.inbound.bytes.len() < BUFFER_BYTES
+        state.inbound.bytes.len() < BUFFER_BYTES && state.inbound.discarded_bytes < BUFFER_BYTES
     }
 
     /// Whether the application may write more. The task is woken when it ends the response.
@@ -208,10 +253,13 @@ impl Exchange {
         self.state.lock().outbound.allowed_pause
     }
 
-    pub(crate) fn receive(&self, bytes: &[u8]) {
+    pub(crate) fn receive(&self, bytes: &[u8]) -> Result<(), OverBudget> {
         let mut state = self.state.lock();
+        state.holdings.add_body(bytes.len())?;
         state.inbound.bytes.extend_from_slice(bytes);
+        state.count_buffers();
         self.notify_if_awaited(&mut state);
+        Ok(())
     }
 
     pub(crate) fn complete_request(&self) {
@@ -233,12 +281,11 @@ impl Exchange {
     /// Takes written bytes. A large write leaves in parts, so that the application waits for it.
     pub(crate) fn poll_chunk(&self, context: &Context<'_>) -> Poll<Chunk> {
         let mut state = self.state.lock();
-        let written = &mut state.outbound.bytes;
-        let was_full = written.len() >= BUFFER_BYTES;
-        let is_all = written.len() <= BUFFER_BYTES;
-        let bytes =
-            if is_all { mem::take(written) } else { written.split_to(BUFFER_BYTES) }.freeze();
-        if was_full && written.len() < BUFFER_BYTES {
+        let was_full = state.outbound.bytes.len() >= BUFFER_BYTES;
+        let bytes = state.outbound.take_chunk();
+        let is_all = state.outbound.bytes.is_empty();
+        state.count_buffers();
+        if was_full && state.outbound.bytes.len() < BUFFER_BYTES {
             self.notify_if_awaited(&mut state);
         }
         match state.outbound.progress {
@@ -246,6 +293,7 @@ impl Exchange {
             _ if !bytes.is_empty() => Poll::Ready(Chunk::More(bytes)),
             Progress::Aborted => Poll::Ready(Chunk::Aborted),
             _ => {
+                state.holdings.note_stream();
                 state.register(context);
                 Poll::Pending
             }
@@ -261,7 +309,8 @@ impl Exchange {
     pub(crate) fn discard_body(&self) {
         let mut state = self.state.lock();
         state.outbound.is_discarded = true;
-        state.outbound.bytes = BytesMut::new();
+        (state.outbound.bytes, state.outbound.allocated_bytes) = (BytesMut::new(), 0);
+        state.count_buffers();
         self.notify_if_awaited(&mut state);
     }
 
@@ -289,6 +338,7 @@ impl Exchange {
         self.mark_closed(&mut state);
         state.outbound = Outbound { progress: Progress::Aborted, ..Outbound::default() };
         state.waker = None;
+        state.count_buffers();
     }
 
     fn mark_closed(&self, state: &mut State) {
@@ -305,6 +355,23 @@ impl Exchange {
 }
 
 impl State {
+    fn count_buffers(&mut self) {
+        // The application's handle may live on as garbage, which must count for nothing.
+        if self.holdings.has_ended() {
+            self.inbound.discarded_bytes += mem::take(&mut self.inbound.bytes).len();
+        }
+        let Outbound { bytes, allocated_bytes, .. } = &mut self.outbound;
+        *allocated_bytes = bytes.capacity().max(*allocated_bytes);
+        self.holdings.set_buffers(self.inbound.bytes.capacity(), *allocated_bytes);
+    }
+
+    /// The application is done with the request.
+    fn end(&mut self) {
+        self.permit = None;
+        self.holdings.end();
+        self.count_buffers();
+    }
+
     fn register(&mut self, context: &Context<'_>) {
         if !self.waker.as_ref().is_some_and(|waker| waker.will_wake(context.waker())) {
             self.waker = Some(context.waker().clone());
@@ -318,6 +385,20 @@ impl Outbound {
         let head = Some(Box::new(Response::from_parts(head, ())));
         let bytes = body.as_slice().into();
         Self { head, bytes, progress: Progress::Complete, ..Self::default() }
+    }
+
+    /// A part of a larger buffer is copied: it would keep all of it alive without being counted.
+    fn take_chunk(&mut self) -> Bytes {
+        if self.bytes.len() <= BUFFER_BYTES && self.allocated_bytes <= 2 * BUFFER_BYTES {
+            self.allocated_bytes = 0;
+            return mem::take(&mut self.bytes).freeze();
+        }
+        let chunk = Bytes::copy_from_slice(self.bytes.get(..BUFFER_BYTES).unwrap_or(&self.bytes));
+        self.bytes.advance(chunk.len());
+        if self.bytes.is_empty() {
+            (self.bytes, self.allocated_bytes) = (BytesMut::new(), 0);
+        }
+        chunk
     }
 
     fn is_open(&self) -> bool {

@@ -13,7 +13,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
-use decube_http2::Timer;
+use decube_http2::{Charge, Timer};
 use http::header::{CONNECTION, TRANSFER_ENCODING};
 use http::{HeaderValue, Request, Response, StatusCode, Version};
 use hyper::body::{Body, Frame, Incoming};
@@ -36,6 +36,9 @@ const HEADERS_MAX: usize = 1_000;
 
 /// hyper's buffers hold at least this, or the largest head.
 const BUFFER_BYTES: usize = 64 << 10;
+
+/// The state of hyper, and its buffer for the heads of responses.
+const HYPER_BYTES: usize = 8 << 10;
 
 const TUNNEL_READ_BYTES: usize = 16 << 10;
 
@@ -84,7 +87,9 @@ pub(crate) async fn serve(socket: &Socket, client: Client) -> Duration {
     let (served, unparsed) = run_hyper(socket, &connection).await;
     let (limits, transfer) = (&connection.client.server.limits, connection.transfer.take());
     if let (Phase::Switched, Some(transfer)) = (connection.phase.get(), &transfer) {
-        transfer.exchange().receive(&unparsed);
+        transfer.exchange().stream_body();
+        // A streamed body is never rejected.
+        let _ = transfer.exchange().receive(&unparsed);
         drop(unparsed);
         let (exchange, stall_timeout) = (transfer.exchange(), &connection.client.stall_timeout);
         let pause = exchange.allowed_pause();
@@ -127,7 +132,12 @@ enum Failure {
 async fn run_hyper(socket: &Socket, connection: &Rc<Connection>) -> (Result<(), Failure>, Bytes) {
     let server = &connection.client.server;
     let header_bytes_max = server.limits.header_bytes_max;
-    let io = ObservedSocket { socket: socket.clone(), connection: Rc::clone(connection) };
+    let io = ObservedSocket {
+        socket: socket.clone(),
+        connection: Rc::clone(connection),
+        head_bytes: 0,
+        charge: connection.client.account.charge(),
+    };
     let service = service_fn(|request| connection.begin(request, socket.clone()));
     let mut hyper = Builder::new()
         .header_read_timeout(None)
@@ -203,7 +213,7 @@ fn poll_tunnel(
         if buffer.filled().is_empty() {
             return Poll::Ready(Ok(()));
         }
-        exchange.receive(buffer.filled());
+        exchange.receive(buffer.filled()).map_err(io::Error::other)?;
     }
     Poll::Pending
 }
@@ -330,6 +340,10 @@ impl Drop for ResponseBody {
 struct ObservedSocket {
     socket: Socket,
     connection: Rc<Connection>,
+    /// What hyper has read of the next head.
+    head_bytes: usize,
+    /// For hyper's read buffer, which does not shrink.
+    charge: Charge,
 }
 
 impl AsyncRead for ObservedSocket {
@@ -338,7 +352,13 @@ impl AsyncRead for ObservedSocket {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        if !matches!(self.connection.phase.get(), Phase::Receiving { .. }) {
+            self.head_bytes = 0;
+        }
+        let bytes = self.charge.bytes().max(HYPER_BYTES + self.head_bytes + buffer.remaining());
+        self.charge.set(bytes);
         ready!(Pin::new(&mut self.socket).poll_read(context, buffer))?;
+        self.head_bytes += buffer.filled().len();
         if let Phase::Idle { .. } = self.connection.phase.get() {
             self.connection.phase.set(Phase::Receiving { since: Instant::now() });
             if let Some(encoded) = encode_request_line(buffer.filled()) {

@@ -46,12 +46,10 @@ pub(crate) fn new_server(limits: &Limits) -> decube_http2::Server {
         // The 431 of that limit has no body, so ours comes first.
         header_bytes_max: u32::try_from(2 * limits.header_bytes_max).unwrap_or(u32::MAX),
         header_timeout: limits.timeout,
-        // The other ports limit their connections instead.
-        unfinished_headers_max: limits.grpc.map(|_| decube_http2::UNFINISHED_HEADERS_MAX),
         preface_timeout: unless_grpc(limits.timeout).unwrap_or(limits.handshake_timeout),
         first_request_timeout: unless_grpc(limits.timeout),
         idle_timeout: unless_grpc(limits.keep_alive),
-        stall_timeout: unless_grpc(limits.timeout),
+        stall_timeout: Some(limits.grpc.map_or(limits.timeout, |grpc| grpc.stall_timeout)),
         keep_alive: limits
             .grpc
             .map(|grpc| KeepAlive { interval: grpc.ping_interval, timeout: grpc.ping_timeout }),
@@ -73,7 +71,8 @@ pub(crate) async fn serve(stream: &mut impl Stream, client: Client) -> Duration 
         let transfer = Transfer::new(request, &client, Instant::now(), Some(permit));
         Some(Reply { transfer, trailers: None, stall_timeout: Rc::clone(&client.stall_timeout) })
     };
-    let ended = server.http2.serve(stream, &[], server.shared.draining.cancelled(), accept).await;
+    let draining = server.shared.draining.cancelled();
+    let ended = server.http2.serve(stream, &[], &client.account, draining, accept).await;
     if let Err(error) = ended {
         tracing::debug!(%error, "an HTTP/2 connection failed");
     }

@@ -26,6 +26,12 @@ pub enum Event {
     Drained,
 }
 
+impl Event {
+    fn is_wanted(&self) -> bool {
+        !matches!(self, Self::Request(request) if request.exchange.is_evicted())
+    }
+}
+
 /// A new request.
 pub struct Request {
     pub head: Head,
@@ -57,7 +63,13 @@ impl Mailbox {
     }
 
     pub(crate) fn take(&self) -> Vec<Event> {
-        mem::take(&mut self.events.lock())
+        let mut events = mem::take(&mut *self.events.lock());
+        events.retain(Event::is_wanted);
+        events
+    }
+
+    pub(crate) fn discard_evicted(&self) {
+        self.events.lock().retain(Event::is_wanted);
     }
 
     pub(crate) fn wake_at_flush(&self, waker: Waker) {

@@ -5,6 +5,7 @@ use std::os::unix::net::UnixListener;
 use std::sync::Arc;
 use std::time::Duration;
 
+use decube_http2::BudgetLimits;
 use decube_tls::ListenerTls;
 
 /// Stands for no limit, and does not overflow the runtime's timer.
@@ -33,18 +34,21 @@ pub struct Limits {
     pub handshake_timeout: Duration,
     /// A request with a larger target and headers gets a 431.
     pub header_bytes_max: usize,
-    /// Further connections get a 503. As many again may be in their handshake.
+    /// Further connections evict unknown ones, or get a 503. As many again may be in their handshake.
     pub connections_max: usize,
+    pub budget: BudgetLimits,
     /// Makes it a port for gRPC.
     pub grpc: Option<GrpcLimits>,
 }
 
 /// A port for gRPC speaks only HTTP/2, also without TLS. Its streams and connections may be idle for
-/// any time, as long as the client acknowledges pings.
+/// any time, as long as the client acknowledges pings. The application limits the time for a message.
 #[derive(Clone, Copy, Debug)]
 pub struct GrpcLimits {
     /// Open streams of a connection.
     pub streams_max: u32,
+    /// A stream is reset if its client accepts nothing of the response for this time.
+    pub stall_timeout: Duration,
     pub ping_interval: Duration,
     pub ping_timeout: Duration,
 }

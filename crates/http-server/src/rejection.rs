@@ -4,6 +4,7 @@ use std::fmt::Display;
 use std::time::{Duration, SystemTime};
 
 use aws_lc_rs::rand::{SystemRandom, generate};
+use decube_http2::OverBudget;
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE, RETRY_AFTER};
 use http::{HeaderValue, Response, StatusCode};
 
@@ -45,6 +46,10 @@ impl Rejection {
         Self::new(StatusCode::SERVICE_UNAVAILABLE, "unavailable", message)
     }
 
+    pub(crate) fn over_budget(reason: OverBudget) -> Self {
+        Self::new(StatusCode::TOO_MANY_REQUESTS, "exhausted", reason)
+    }
+
     pub(crate) fn http2_not_negotiated() -> Self {
         let message = "HTTP/2 must be negotiated in a TLS handshake: use HTTP/1.1";
         Self::new(StatusCode::HTTP_VERSION_NOT_SUPPORTED, "invalid", message)
@@ -67,7 +72,7 @@ impl Rejection {
         if let Some(id) = new_request_id() {
             headers.insert("x-request-id", id);
         }
-        if self.status == StatusCode::SERVICE_UNAVAILABLE {
+        if matches!(self.status, StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_MANY_REQUESTS) {
             headers.insert(RETRY_AFTER, 1.into());
         }
         response

@@ -8,11 +8,12 @@ use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
+use decube_http2::{Account, Budget, Usage};
 use decube_tls::ListenerTls;
 use parking_lot::Mutex;
 use tokio::net::{TcpListener, UnixListener};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::task::{LocalSet, spawn_local};
+use tokio::task::{LocalSet, spawn_local, yield_now};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -37,6 +38,7 @@ pub struct HttpServer {
 /// What the server's thread shares with its owner.
 pub(crate) struct Shared {
     mailbox: Arc<Mailbox>,
+    pub(crate) budget: Arc<Budget>,
     pub(crate) connections: Semaphore,
     /// For the Unix socket, when all other connections are taken.
     pub(crate) owner_reserve: Semaphore,
@@ -54,6 +56,8 @@ pub(crate) struct Server {
     pub(crate) tls: Option<Arc<ListenerTls>>,
     pub(crate) http2: decube_http2::Server,
     exchanges: Cell<u64>,
+    /// The evictions of the budget that the mailbox has seen.
+    evictions: Cell<u64>,
     warned_at: Cell<Option<Instant>>,
 }
 
@@ -69,6 +73,7 @@ impl HttpServer {
         let connections_max = limits.connections_max.min(Semaphore::MAX_PERMITS);
         let shared = Arc::new(Shared {
             mailbox: Arc::default(),
+            budget: Budget::new(limits.budget),
             connections: Semaphore::new(connections_max),
             owner_reserve: Semaphore::new(OWNER_RESERVE_CONNECTIONS),
             handshakes: Semaphore::new(connections_max),
@@ -83,6 +88,7 @@ impl HttpServer {
             tls,
             http2,
             exchanges: Cell::new(0),
+            evictions: Cell::new(0),
             warned_at: Cell::new(None),
         };
         let thread = thread::Builder::new().name("decube-http".into()).spawn(move || {
@@ -120,6 +126,12 @@ impl HttpServer {
         self.shared.connections_max - self.shared.handshakes.available_permits()
     }
 
+    /// The shares of the memory budget by name.
+    #[must_use]
+    pub fn usage(&self) -> [(&'static str, Usage); 2] {
+        self.shared.budget.usage()
+    }
+
     /// Stops listening, and closes each connection after its running requests. [`Event::Drained`]
     /// follows the last.
     pub fn drain(&self) {
@@ -152,9 +164,18 @@ impl Server {
         }
     }
 
-    pub(crate) fn new_exchange(&self, permit: Option<OwnedSemaphorePermit>) -> Arc<Exchange> {
+    pub(crate) fn new_exchange(
+        &self,
+        account: &Account,
+        permit: Option<OwnedSemaphorePermit>,
+    ) -> Arc<Exchange> {
+        // Their memory must not wait for a busy application.
+        let evictions = self.shared.budget.evictions();
+        if self.evictions.replace(evictions) != evictions {
+            self.shared.mailbox.discard_evicted();
+        }
         let id = self.exchanges.replace(self.exchanges.get() + 1);
-        Arc::new(Exchange::new(id, Arc::clone(&self.shared.mailbox), permit))
+        Arc::new(Exchange::new(id, Arc::clone(&self.shared.mailbox), account, permit))
     }
 }
 
@@ -199,6 +220,11 @@ async fn serve(listeners: Listeners, server: Rc<Server>) {
             if let Err(error) = listeners.accept(&server, &connections).await
                 && error.kind() != io::ErrorKind::ConnectionAborted
             {
+                if server.shared.budget.evict_unknown() {
+                    // That frees their descriptors.
+                    yield_now().await;
+                    continue;
+                }
                 tracing::warn!(%error, "cannot accept a connection");
                 tokio::time::sleep(ACCEPT_RETRY_TIME).await;
             }

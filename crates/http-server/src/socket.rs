@@ -1,4 +1,6 @@
 //! The layers of a connection's socket: a deadline for writes below TLS, and a buffer above it.
+//!
+//! Each charges the connection's account for what it and the layer above it hold.
 
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
@@ -10,7 +12,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
-use decube_http2::{SendBuffer, Timer};
+use decube_http2::{Account, Charge, SendBuffer, Timer};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf, copy, sink};
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
@@ -19,6 +21,13 @@ use tokio_util::sync::CancellationToken;
 pub(crate) const LINGER_TIME: Duration = Duration::from_secs(1);
 
 const READ_AHEAD_BYTES: usize = 8 << 10;
+
+/// The most that TLS buffers of a message that it receives, or of bytes that it cannot send.
+const TLS_BUFFER_BYTES: usize = 64 << 10;
+const TLS_BUFFER_STEP_BYTES: usize = 4 << 10;
+
+/// The most that hyper queues for a socket that is full.
+const QUEUED_BYTES: usize = 128 << 10;
 
 pub(crate) trait Stream: AsyncRead + AsyncWrite + Unpin + 'static {}
 
@@ -34,12 +43,13 @@ struct Buffered {
     stream: Box<dyn Stream>,
     unsent: SendBuffer,
     unread: Bytes,
+    charge: Charge,
 }
 
 impl Socket {
-    pub(crate) fn new(stream: Box<dyn Stream>) -> Self {
+    pub(crate) fn new(stream: Box<dyn Stream>, account: &Account) -> Self {
         let (unsent, unread) = Default::default();
-        Self(Rc::new(RefCell::new(Buffered { stream, unsent, unread })))
+        Self(Rc::new(RefCell::new(Buffered { stream, unsent, unread, charge: account.charge() })))
     }
 
     /// Makes the next reads begin with these bytes.
@@ -67,8 +77,11 @@ impl Socket {
 
     /// Sends the buffer; ready when it is empty.
     pub(crate) fn poll_send(&self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let Buffered { stream, unsent, .. } = &mut *self.0.borrow_mut();
-        unsent.poll_send(stream, context)
+        let Buffered { stream, unsent, unread, charge } = &mut *self.0.borrow_mut();
+        let sent = unsent.poll_send(stream, context);
+        let queued_bytes = if unsent.bytes().is_empty() { 0 } else { QUEUED_BYTES };
+        charge.set(unsent.held_bytes() + queued_bytes + unread.len());
+        sent
     }
 
     /// Sends the buffer and closes. Until the client closes too, and at most for `linger`, its bytes
@@ -138,11 +151,23 @@ pub(crate) struct WriteDeadline<S> {
     stream: S,
     timeout: StallTimeout,
     stalled: Option<(Instant, Timer)>,
+    /// For the buffers of TLS above it, if there is any.
+    tls: Option<Charge>,
+    /// TLS holds no more of a message than has arrived since it last sent something.
+    unanswered_bytes: usize,
 }
 
 impl<S> WriteDeadline<S> {
-    pub(crate) fn new(stream: S, timeout: &StallTimeout) -> Self {
-        Self { stream, timeout: Rc::clone(timeout), stalled: None }
+    pub(crate) fn new(stream: S, timeout: &StallTimeout, tls: Option<Charge>) -> Self {
+        Self { stream, timeout: Rc::clone(timeout), stalled: None, tls, unanswered_bytes: 0 }
+    }
+
+    fn count_tls_buffers(&mut self) {
+        if let Some(charge) = &mut self.tls {
+            let unsent_bytes = if self.stalled.is_some() { TLS_BUFFER_BYTES } else { 0 };
+            let bytes = self.unanswered_bytes + unsent_bytes;
+            charge.set(bytes - bytes % TLS_BUFFER_STEP_BYTES);
+        }
     }
 }
 
@@ -152,7 +177,12 @@ impl<S: Stream> AsyncRead for WriteDeadline<S> {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_read(context, buffer)
+        let before = buffer.filled().len();
+        ready!(Pin::new(&mut self.stream).poll_read(context, buffer))?;
+        let bytes = self.unanswered_bytes + buffer.filled().len() - before;
+        self.unanswered_bytes = bytes.min(TLS_BUFFER_BYTES);
+        self.count_tls_buffers();
+        Poll::Ready(Ok(()))
     }
 }
 
@@ -170,17 +200,19 @@ impl<S: Stream> AsyncWrite for WriteDeadline<S> {
         context: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        let Self { stream, timeout, stalled } = self.get_mut();
-        let written = Pin::new(stream).poll_write_vectored(context, slices);
+        let this = self.get_mut();
+        let written = Pin::new(&mut this.stream).poll_write_vectored(context, slices);
         if written.is_ready() {
-            *stalled = None;
-            return written;
+            (this.stalled, this.unanswered_bytes) = (None, 0);
+        } else {
+            let (since, timer) =
+                this.stalled.get_or_insert_with(|| (Instant::now(), Timer::default()));
+            if timer.has_passed(*since + this.timeout.get(), context) {
+                return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
+            }
         }
-        let (since, timer) = stalled.get_or_insert_with(|| (Instant::now(), Timer::default()));
-        if timer.has_passed(*since + timeout.get(), context) {
-            return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
-        }
-        Poll::Pending
+        this.count_tls_buffers();
+        written
     }
 
     fn is_write_vectored(&self) -> bool {

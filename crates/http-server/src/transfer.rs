@@ -57,10 +57,12 @@ impl<B: RequestBody> Transfer<B> {
         permit: Option<OwnedSemaphorePermit>,
     ) -> Self {
         let limits = &client.server.limits;
-        let exchange = client.server.new_exchange(permit);
+        let exchange = client.server.new_exchange(&client.account, permit);
         let (parts, body) = request.into_parts();
         let mut transfer = Self { exchange, upload: None, is_request_complete: false };
-        match Head::new(parts, Arc::clone(&client.peer), limits.header_bytes_max) {
+        let head = Head::new(parts, Arc::clone(&client.peer), limits.header_bytes_max);
+        let counted = |head| transfer.exchange.begin(&head).map(|()| head);
+        match head.and_then(|head| counted(head).map_err(Rejection::over_budget)) {
             Err(rejection) => transfer.exchange.fail(&rejection),
             Ok(head) if body.is_empty() => {
                 transfer.is_request_complete = true;
@@ -144,7 +146,9 @@ impl<B: RequestBody> Upload<B> {
                 break false;
             }
             match self.body.poll_bytes(context)? {
-                Poll::Ready(Some(bytes)) => exchange.receive(&bytes),
+                Poll::Ready(Some(bytes)) => {
+                    exchange.receive(&bytes).map_err(Rejection::over_budget)?
+                }
                 Poll::Ready(None) => return Poll::Ready(Ok(())),
                 Poll::Pending => break true,
             }

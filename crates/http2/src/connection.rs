@@ -4,17 +4,16 @@ use std::future::poll_fn;
 use std::io;
 use std::mem::MaybeUninit;
 use std::pin::{Pin, pin};
-use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use http::{HeaderMap, Request, StatusCode};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::sync::Semaphore;
 use tokio::task::coop::unconstrained;
 use tokio::task::yield_now;
 use tokio::time::{Instant, timeout};
 
+use crate::budget::{Account, Charge};
 use crate::frame::{ConnectionError, ErrorCode, Frame, StreamId};
 use crate::head::{HeadBuilder, InvalidHead};
 use crate::hpack::Decoder;
@@ -32,23 +31,25 @@ use crate::timer::Timer;
 const READS_MAX: usize = 4;
 const READ_BYTES: usize = 16 << 10;
 
+/// Most turns change less, and need not take the lock of the budget.
+const CHARGE_STEP_BYTES: usize = 4 << 10;
+
 /// How long a client may take to accept the last frames.
 const LAST_FRAMES_TIME: Duration = Duration::from_secs(20);
 
 /// Serves connections with the same limits.
 pub struct Server {
     limits: Limits,
-    header_permits: Arc<Semaphore>,
 }
 
 impl Server {
     #[must_use]
     pub fn new(limits: Limits) -> Self {
-        let permits = limits.unfinished_headers_max.unwrap_or(Semaphore::MAX_PERMITS);
-        Self { limits, header_permits: Arc::new(Semaphore::new(permits)) }
+        Self { limits }
     }
 
-    /// Serves a connection, from which `received` was already read. The caller closes the socket.
+    /// Serves a connection, from which `received` was already read. The caller closes the socket,
+    /// and runs this in [`Account::run`].
     ///
     /// `accept` returns the responder of a request, or `None` to refuse it, so that the client can
     /// repeat it. After `shutdown`, the connection ends with its last response.
@@ -56,12 +57,13 @@ impl Server {
         &self,
         socket: &mut (impl AsyncRead + AsyncWrite + Unpin),
         received: &[u8],
+        account: &Account,
         shutdown: impl Future<Output = ()>,
         accept: impl FnMut(Request<Incoming>) -> Option<R>,
     ) -> io::Result<()> {
         let now = Instant::now();
-        let mut reader = Reader::new(&self.limits, Arc::clone(&self.header_permits), now);
-        let mut connection = Connection::new(&self.limits, accept, now);
+        let mut reader = Reader::new(&self.limits, account.clone(), now);
+        let mut connection = Connection::new(&self.limits, accept, account.charge(), now);
         let (mut shutdown, mut timer) = (pin!(shutdown), Timer::default());
         let ended = match reader.feed(received, |frame| connection.handle(frame, now)) {
             Err(error) => Err(connection.fail(error)),
@@ -77,8 +79,9 @@ impl Server {
                 .await
             }
         };
-        let Connection { streams, mut output, .. } = connection;
+        let Connection { streams, mut output, mut charge, .. } = connection;
         drop((streams, reader));
+        charge.set(output.held_bytes());
         // Only an end that we have announced with a GOAWAY is worth a wait.
         if ended.as_ref().is_err_and(|error| error.kind() != io::ErrorKind::InvalidData) {
             return ended;
@@ -97,6 +100,8 @@ struct Connection<'a, R, A> {
     output: Output,
     pings: Pings,
     shutdown: Shutdown,
+    /// What the connection holds between its turns.
+    charge: Charge,
 }
 
 impl<'a, R, A> Connection<'a, R, A>
@@ -104,7 +109,7 @@ where
     R: Responder,
     A: FnMut(Request<Incoming>) -> Option<R>,
 {
-    fn new(limits: &'a Limits, accept: A, now: Instant) -> Self {
+    fn new(limits: &'a Limits, accept: A, charge: Charge, now: Instant) -> Self {
         Self {
             limits,
             accept,
@@ -113,6 +118,7 @@ where
             output: Output::new(limits),
             pings: Pings::new(limits, now),
             shutdown: Shutdown::new(limits),
+            charge,
         }
     }
 
@@ -145,6 +151,7 @@ where
         if let Poll::Ready(Err(error)) = sent {
             return Poll::Ready(Err(error));
         }
+        self.update_charge(reader);
         if deadline.is_some_and(|deadline| timer.has_passed(deadline, context))
             || (!may_read && self.may_read())
             || self.streams.has_work(&self.output)
@@ -153,6 +160,13 @@ where
             continue_after_others(context);
         }
         Poll::Pending
+    }
+
+    fn update_charge(&mut self, reader: &Reader) {
+        let Self { decoder, streams, output, charge, .. } = self;
+        let buffers = reader.held_bytes() + decoder.held_bytes() + output.held_bytes();
+        let bytes = buffers + streams.held_bytes();
+        charge.set(bytes - bytes % CHARGE_STEP_BYTES);
     }
 
     /// A client must wait if it causes frames or work faster than the connection handles them.

@@ -6,12 +6,15 @@
 use bytes::Bytes;
 use http::header::{CONTENT_LENGTH, EXPECT, HOST, TE};
 use http::uri::PathAndQuery;
-use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Version};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Uri, Version};
 
 use crate::hpack::{Field, Name};
 
 /// The largest capacity of a `HeaderMap` that suits most requests.
 const USUAL_HEADERS_MAX: usize = 6;
+
+/// The entry of a header in a `HeaderMap`, with its spare capacity.
+const HEADER_ENTRY_BYTES: usize = 160;
 
 /// Why a request is not passed on.
 #[derive(Clone, Copy)]
@@ -91,6 +94,14 @@ impl HeadBuilder {
         *request.headers_mut() = headers;
         Ok(request)
     }
+}
+
+/// The memory that the target and headers of a request take.
+#[must_use]
+pub fn head_bytes(target: &Uri, headers: &HeaderMap) -> usize {
+    let fields = headers.iter().map(|(name, value)| name.as_str().len() + value.len());
+    let target_bytes = target.path_and_query().map_or(0, |target| target.as_str().len());
+    target_bytes + fields.sum::<usize>() + headers.len() * HEADER_ENTRY_BYTES
 }
 
 /// The announced length of a request's body.

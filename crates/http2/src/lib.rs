@@ -10,12 +10,14 @@
 //!                       accept(Request<Incoming>) -> Responder
 //! ```
 //!
-//! [`Limits`] bound what a client can make the server hold. A turn reads only so many bytes and runs
-//! responders only so long, so floods need no limits of their own. There are no priorities, no push
-//! and no extended CONNECT. Trailers of requests are discarded.
+//! [`Limits`] bound what one connection can make the server hold, and a [`Budget`] the sum of a port.
+//! A turn reads only so many bytes and runs responders only so long, so floods need no limits of
+//! their own. There are no priorities, no push and no extended CONNECT. Trailers of requests are
+//! discarded.
 
 #![forbid(unsafe_code)]
 
+mod budget;
 mod connection;
 mod frame;
 mod head;
@@ -32,10 +34,11 @@ mod stream;
 mod streams;
 mod timer;
 
+pub use budget::{Account, Budget, BudgetLimits, Charge, OverBudget, Usage};
 pub use connection::Server;
-pub use head::{expects_continue, percent_encode_target};
+pub use head::{expects_continue, head_bytes, percent_encode_target};
 pub use incoming::{Incoming, StreamReset};
-pub use limits::{KeepAlive, Limits, UNFINISHED_HEADERS_MAX};
+pub use limits::{KeepAlive, Limits};
 pub use pings::BDP_PING;
 pub use send_buffer::SendBuffer;
 pub use stream::{Head, Part, Responder};

@@ -2,9 +2,6 @@
 
 use std::time::Duration;
 
-/// [`Limits::unfinished_headers_max`] for a port that accepts very many connections.
-pub const UNFINISHED_HEADERS_MAX: usize = 64;
-
 /// What a client can make the server hold, and for how long. `None` means no limit.
 #[derive(Clone, Debug)]
 pub struct Limits {
@@ -18,8 +15,6 @@ pub struct Limits {
     pub header_bytes_max: u32,
     /// For the rest of headers that continue in another frame.
     pub header_timeout: Duration,
-    /// Connections of the server that may be inside such headers. Nearly all fit in one frame.
-    pub unfinished_headers_max: Option<usize>,
     /// For the client's preface.
     pub preface_timeout: Duration,
     /// A connection without a request in this time is closed.

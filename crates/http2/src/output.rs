@@ -63,6 +63,10 @@ impl Output {
         self.buffer.bytes().len() >= 2 * UNSENT_BYTES_MAX
     }
 
+    pub(crate) fn held_bytes(&self) -> usize {
+        self.buffer.held_bytes()
+    }
+
     /// Wraps around.
     pub(crate) fn response_bytes(&self) -> usize {
         self.response_bytes

@@ -3,12 +3,11 @@
 //! Frames are parsed where they were read. Only an incomplete one is copied.
 
 use std::mem;
-use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
+use crate::budget::{Account, Charge};
 use crate::frame::{ConnectionError, ErrorCode, Frame, HEAD_BYTES, StreamId, protocol_error};
 use crate::limits::Limits;
 
@@ -25,8 +24,7 @@ pub(crate) struct Reader {
     has_settings: bool,
     incomplete_frame: Vec<u8>,
     unfinished: Option<Box<UnfinishedHeaders>>,
-    /// Shared with other connections: a permit for each that has unfinished headers.
-    header_permits: Arc<Semaphore>,
+    account: Account,
     header_timeout: Duration,
     block_bytes_max: usize,
 }
@@ -39,11 +37,11 @@ struct UnfinishedHeaders {
     /// With the heads of the frames, so that empty ones count too.
     received_bytes: usize,
     deadline: Instant,
-    _permit: OwnedSemaphorePermit,
+    charge: Charge,
 }
 
 impl Reader {
-    pub(crate) fn new(limits: &Limits, header_permits: Arc<Semaphore>, now: Instant) -> Self {
+    pub(crate) fn new(limits: &Limits, account: Account, now: Instant) -> Self {
         let header_bytes_max = limits.header_bytes_max as usize;
         Self {
             missing_preface: PREFACE,
@@ -51,7 +49,7 @@ impl Reader {
             has_settings: false,
             incomplete_frame: Vec::new(),
             unfinished: None,
-            header_permits,
+            account,
             header_timeout: limits.header_timeout,
             block_bytes_max: header_bytes_max + (header_bytes_max / 2).max(HEADER_EXCESS_BYTES_MIN),
         }
@@ -63,6 +61,11 @@ impl Reader {
             return Some(self.preface_deadline);
         }
         self.unfinished.as_ref().map(|headers| headers.deadline)
+    }
+
+    /// Without unfinished headers, which have a charge of their own.
+    pub(crate) fn held_bytes(&self) -> usize {
+        self.incomplete_frame.capacity()
     }
 
     /// Calls `handle` for each frame that ends in `bytes`. It gets only complete headers.
@@ -104,7 +107,7 @@ impl Reader {
         }
         let (mut headers, block, is_continued) = match (self.unfinished.take(), frame) {
             (None, Frame::Headers { stream, block, is_last, is_continued: true }) => {
-                (self.begin_headers(stream, is_last)?, block, true)
+                (self.begin_headers(stream, is_last), block, true)
             }
             (Some(headers), Frame::Continuation { stream, block, is_continued })
                 if stream == headers.stream =>
@@ -122,6 +125,10 @@ impl Reader {
             return Err(ConnectionError(ErrorCode::EnhanceYourCalm, "the headers are too large"));
         }
         headers.block.extend_from_slice(block);
+        let grown_bytes = headers.block.capacity() - headers.charge.bytes();
+        if grown_bytes > 0 && headers.charge.add_input(grown_bytes).is_err() {
+            return Err(ConnectionError(ErrorCode::EnhanceYourCalm, "too many unfinished headers"));
+        }
         if is_continued {
             self.unfinished = Some(headers);
             return Ok(());
@@ -130,21 +137,14 @@ impl Reader {
         handle(Frame::Headers { stream, block, is_last, is_continued })
     }
 
-    fn begin_headers(
-        &self,
-        stream: StreamId,
-        is_last: bool,
-    ) -> Result<Box<UnfinishedHeaders>, ConnectionError> {
-        let permit = Arc::clone(&self.header_permits).try_acquire_owned().map_err(|_| {
-            ConnectionError(ErrorCode::EnhanceYourCalm, "too many clients have unfinished headers")
-        })?;
-        Ok(Box::new(UnfinishedHeaders {
+    fn begin_headers(&self, stream: StreamId, is_last: bool) -> Box<UnfinishedHeaders> {
+        Box::new(UnfinishedHeaders {
             stream,
             is_last,
             block: Vec::new(),
             received_bytes: 0,
             deadline: Instant::now() + self.header_timeout,
-            _permit: permit,
-        }))
+            charge: self.account.charge(),
+        })
     }
 }

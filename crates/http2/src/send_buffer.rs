@@ -20,12 +20,20 @@ const INITIAL_BYTES: usize = 4 << 10;
 #[derive(Default)]
 pub struct SendBuffer {
     unsent: BytesMut,
+    /// The size of its allocation, which stays when a part is sent.
+    allocated_bytes: usize,
 }
 
 impl SendBuffer {
     #[must_use]
     pub fn bytes(&self) -> &[u8] {
         &self.unsent
+    }
+
+    /// The memory that it takes.
+    #[must_use]
+    pub fn held_bytes(&self) -> usize {
+        self.allocated_bytes.max(self.unsent.capacity())
     }
 
     /// The buffer, to append to it.
@@ -65,6 +73,7 @@ impl SendBuffer {
         socket: &mut (impl AsyncWrite + Unpin),
         context: &mut Context<'_>,
     ) -> Poll<io::Result<()>> {
+        self.allocated_bytes = self.held_bytes();
         while !self.unsent.is_empty() {
             match ready!(Pin::new(&mut *socket).poll_write(context, &self.unsent))? {
                 0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),

@@ -80,6 +80,10 @@ pub(crate) struct Stream<R> {
     upload: Upload,
     phase: Phase,
     unsent: Bytes,
+    /// The memory for the stream and its request's head.
+    head_bytes: usize,
+    /// The size of the part of which `unsent` is the rest.
+    part_bytes: usize,
     /// The send window is this plus the client's initial window, which can change at any time.
     window_offset: i64,
     /// Since when flow control blocks `unsent`, not counting the allowed pause.
@@ -100,7 +104,7 @@ impl<R: Responder> Stream<R> {
         responder: R,
         shared: Arc<Shared>,
         upload: Upload,
-        allows_body: bool,
+        (allows_body, head_bytes): (bool, usize),
     ) -> Self {
         shared.schedule();
         Self {
@@ -110,6 +114,8 @@ impl<R: Responder> Stream<R> {
             upload,
             phase: Phase::Head { allows_body },
             unsent: Bytes::new(),
+            head_bytes,
+            part_bytes: 0,
             window_offset: 0,
             stalled_since: None,
             queued_for: None,
@@ -118,6 +124,11 @@ impl<R: Responder> Stream<R> {
 
     pub(crate) fn is_request_complete(&self) -> bool {
         self.upload.is_complete
+    }
+
+    /// Without received data, which the connection's window counts.
+    pub(crate) fn held_bytes(&self) -> usize {
+        self.head_bytes + self.part_bytes
     }
 
     /// Passes data to the reader of the request. After an error, it has got none of it.
@@ -213,6 +224,7 @@ impl<R: Responder> Stream<R> {
             }
             Poll::Ready(Part::Abort) => return Some(Progress::Aborted),
         }
+        self.part_bytes = self.unsent.len();
         None
     }
 
@@ -233,7 +245,7 @@ impl<R: Responder> Stream<R> {
         self.stalled_since = None;
         if later.is_empty() {
             // An idle watch must not keep the memory of its last event.
-            self.unsent = Bytes::new();
+            (self.unsent, self.part_bytes) = (Bytes::new(), 0);
         } else {
             self.unsent.advance(now.len());
         }

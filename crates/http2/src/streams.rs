@@ -12,7 +12,7 @@ use http::{Method, Request};
 use tokio::time::Instant;
 
 use crate::frame::{ConnectionError, ErrorCode, StreamId, WINDOW_BYTES_MAX, protocol_error};
-use crate::head::{content_length, expects_continue};
+use crate::head::{content_length, expects_continue, head_bytes};
 use crate::incoming::{Incoming, Shared};
 use crate::limits::Limits;
 use crate::output::Output;
@@ -22,6 +22,9 @@ use crate::stream::{Progress, Responder, Stream, Upload};
 /// After this time, responders wait for the next turn: one may take milliseconds, as for a sorted
 /// list, and a client can start thousands.
 const TURN_TIME: Duration = Duration::from_millis(1);
+
+/// The state of a stream and of a small responder.
+const STREAM_BYTES: usize = 2 << 10;
 
 const WINDOW_OVERFLOW: ConnectionError =
     ConnectionError(ErrorCode::FlowControl, "a window overflows");
@@ -36,6 +39,10 @@ pub(crate) struct Streams<R> {
     awaiting_room: VecDeque<StreamId>,
     awaiting_window: VecDeque<StreamId>,
     has_initial_window_grown: bool,
+    /// The sum of what the open streams hold.
+    open_bytes: usize,
+    /// The receive window while no data is unread.
+    full_window: usize,
     /// How much more data the client may send.
     receive_window: usize,
     /// Bytes that were read since the last window update.
@@ -54,6 +61,8 @@ impl<R: Responder> Streams<R> {
             awaiting_room: VecDeque::new(),
             awaiting_window: VecDeque::new(),
             has_initial_window_grown: false,
+            open_bytes: 0,
+            full_window: limits.connection_window_bytes as usize,
             receive_window: limits.connection_window_bytes as usize,
             released_bytes: 0,
             stalled_since: None,
@@ -62,6 +71,11 @@ impl<R: Responder> Streams<R> {
 
     pub(crate) fn is_empty(&self) -> bool {
         self.open.is_empty()
+    }
+
+    /// The memory for the streams, with their unread and unsent data.
+    pub(crate) fn held_bytes(&self) -> usize {
+        self.open_bytes + self.full_window.saturating_sub(self.receive_window + self.released_bytes)
     }
 
     /// Whether headers of this stream begin it. Then it is closed until [`Self::open`].
@@ -95,9 +109,11 @@ impl<R: Responder> Streams<R> {
             shared.receive(&[], 0, true);
         }
         let allows_body = head.method() != Method::HEAD;
+        let bytes = STREAM_BYTES + head_bytes(head.uri(), head.headers());
         let responder = accept(head.map(|()| body)).ok_or(ErrorCode::RefusedStream)?;
         let upload = Upload { is_complete, window, missing_bytes };
-        self.open.insert(id, Stream::new(id, responder, shared, upload, allows_body));
+        self.open.insert(id, Stream::new(id, responder, shared, upload, (allows_body, bytes)));
+        self.open_bytes += bytes;
         Ok(())
     }
 
@@ -255,7 +271,9 @@ impl<R: Responder> Streams<R> {
 
     fn advance_stream(&mut self, id: StreamId, output: &mut Output) {
         let Some(stream) = self.open.get_mut(&id) else { return };
+        self.open_bytes -= stream.held_bytes();
         let progress = stream.advance(output);
+        self.open_bytes += stream.held_bytes();
         self.stalled_since = self.stalled_since.into_iter().chain(stream.stalled_since).min();
         let queue = match progress {
             Progress::Aborted => return self.reset(id, ErrorCode::Internal, output),
@@ -278,7 +296,9 @@ impl<R: Responder> Streams<R> {
     }
 
     fn close(&mut self, id: StreamId) {
-        match self.open.remove(&id).and_then(|stream| stream.queued_for) {
+        let Some(stream) = self.open.remove(&id) else { return };
+        self.open_bytes -= stream.held_bytes();
+        match stream.queued_for {
             Some(Progress::Room) => self.awaiting_room.retain(|other| *other != id),
             Some(_) => self.awaiting_window.retain(|other| *other != id),
             None => {}

@@ -9,6 +9,7 @@ use decube_engine::vfs::Disk;
 use decube_engine::{LogLocation, Options, Storage};
 use decube_etcd_api::tls::{TlsFiles, UnknownClientAuth};
 use decube_etcd_api::{GuardMode, JwtOptions, OwnerToken, ServeOptions};
+use decube_http_server::BudgetLimits;
 use pyo3::prelude::*;
 
 use crate::errors;
@@ -79,6 +80,7 @@ pub(crate) struct ListenerOptions {
     product_version: String,
     request_bytes_max: usize,
     connections_max: usize,
+    budget: PortBudget,
     watch_progress_notify_interval_s: f64,
     auth_token_ttl_s: f64,
     jwt: Option<JwtFiles>,
@@ -86,6 +88,17 @@ pub(crate) struct ListenerOptions {
     tls: Option<TlsOptions>,
     is_guarded: Option<bool>,
     owner: Option<OwnerFile>,
+}
+
+/// The fields of `decube.kit.net.port_budget.PortBudget`.
+#[derive(FromPyObject)]
+pub(crate) struct PortBudget(usize, usize, usize, usize);
+
+impl PortBudget {
+    pub(crate) fn into_core(self) -> BudgetLimits {
+        let Self(users_bytes, input_bytes_per_user, unknown_bytes, unknown_connections) = self;
+        BudgetLimits { users_bytes, input_bytes_per_user, unknown_bytes, unknown_connections }
+    }
 }
 
 /// The attributes of `decube.store.embedded.OwnerToken`.
@@ -126,6 +139,7 @@ impl ListenerOptions {
         }
         options.request_bytes_max = self.request_bytes_max;
         options.connections_max = self.connections_max;
+        options.budget = self.budget.into_core();
         options.watch_progress_notify_interval =
             seconds("watch_progress_notify_interval_s", self.watch_progress_notify_interval_s)?;
         options.auth_token_ttl = seconds("auth_token_ttl_s", self.auth_token_ttl_s)?;

@@ -42,7 +42,7 @@ if TYPE_CHECKING:
     from decube.access.authorization.authorizer import Authorizer
     from decube.access.authorization.rules import Rule
     from decube.access.guard import RequestCredentials
-    from decube.access.permissions import Attributes
+    from decube.access.permissions import Attributes, Permission
     from decube.access.revocations import RevocationList
     from decube.config.sections.access import AccessSettings
     from decube.objects.codec import UnreadableRows
@@ -356,6 +356,10 @@ class AccessControl:
         if self.is_on:
             self.check_always(user, action)
 
+    def allows_any_object(self, user: User, permission: Permission) -> bool:
+        """Return whether `check_always` could pass with some namespace and name."""
+        return self.authorizer is None or self.authorizer.allows_any_object(user, permission)
+
     def check_always(self, user: User, action: Attributes) -> None:
         """Authorize like `check`, but also while access control is off."""
         if action.permission is PUBLIC or self.authorizer is None:
@@ -415,6 +419,10 @@ class AlwaysOnGuard:
     def check(self, user: User, action: Attributes) -> None:
         """Raise `Denied`, or `Unauthenticated` for an anonymous user, unless authorized."""
         self._access.check_always(user, action)
+
+    def allows_any_object(self, user: User, permission: Permission) -> bool:
+        """Return whether `check` could pass with some namespace and name."""
+        return self._access.allows_any_object(user, permission)
 
     def rules_of(self, user: User, namespace: str) -> Sequence[Rule]:
         """Return a user's rules in a namespace."""

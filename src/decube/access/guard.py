@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable
 
     from decube.access.audit.log import AuditLog
-    from decube.access.permissions import Attributes
+    from decube.access.permissions import Attributes, Permission
     from decube.access.users import User
 
 ABSENT: Final = "it did not exist"
@@ -55,6 +55,10 @@ class Guard(Protocol):
         """Raise `Denied`, or `Unauthenticated` for an anonymous user, unless authorized."""
         ...
 
+    def allows_any_object(self, user: User, permission: Permission) -> bool:
+        """Return whether `check` could pass with some namespace and name."""
+        ...
+
 
 class OpenGuard:
     """A `Guard` without access control, which allows everything."""
@@ -68,3 +72,7 @@ class OpenGuard:
 
     def check(self, user: User, action: Attributes) -> None:
         """Allow every request, because access control is off."""
+
+    def allows_any_object(self, user: User, permission: Permission) -> bool:  # noqa: ARG002
+        """Return True, because access control is off."""
+        return True

@@ -156,6 +156,7 @@ async def open_application(
         parts += (orchestrator.part, orchestrator.connection_details)
         if settings.security.issue_certificates:
             await listeners.use_issued_certificate(orchestrator)
+    metrics.register(listeners.port_metrics)
     if settings.api.rest.enabled:
         web_sessions = WebSessions(SystemClock(), RandomIds())
         parts += await web_parts(

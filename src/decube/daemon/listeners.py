@@ -17,6 +17,7 @@ import secrets
 import socket
 from contextlib import AbstractContextManager, suppress
 from dataclasses import replace
+from functools import cached_property
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from decube.config.auth_token import parse_auth_token
@@ -24,6 +25,7 @@ from decube.config.keys import keys
 from decube.config.listeners import ConfiguredAddress, configured_addresses
 from decube.daemon.certificates import Certificates, certificate_failure, core_tls
 from decube.daemon.node_state import NodeState, with_scheme
+from decube.daemon.port_budgets import port_budget
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Invalid, Unavailable, require
 from decube.kit.exit_codes import ExitCode, StartFailure
@@ -53,6 +55,7 @@ if TYPE_CHECKING:
     from decube.daemon.orchestrator import Orchestrator
     from decube.parts.replication.membership import Membership
     from decube.serving.part import Part
+    from decube.serving.rest.transport.metrics import PortMetrics
     from decube.store.embedded import EmbeddedStore, EtcdListener, EtcdListenerOptions
 
     Drain = Callable[[float], Coroutine[Any, Any, None]]
@@ -159,6 +162,7 @@ class Listeners:
             member_name=etcd.name,
             request_bytes_max=etcd.max_request_bytes,
             connections_max=etcd.max_connections,
+            budget=port_budget(self._settings, request_bytes_max=etcd.max_request_bytes),
             watch_progress_notify_interval_s=etcd.watch_progress_notify_interval.seconds,
             auth_token_ttl_s=ttl.seconds,
             jwt=None
@@ -179,6 +183,13 @@ class Listeners:
         if self._settings.access.insecure_open_routes:
             return False
         return True if self._settings.orchestrator.enabled else None
+
+    @cached_property
+    def port_metrics(self) -> PortMetrics:
+        """The metrics of the budgets of the REST, gRPC and Kubernetes ports."""
+        from decube.serving.rest.transport.metrics import PortMetrics  # noqa: PLC0415 - see above
+
+        return PortMetrics()
 
     async def open_rest(
         self,
@@ -203,6 +214,7 @@ class Listeners:
             allowed_hosts=rest.allowed_hosts,
             body_bytes_max=rest.max_body_bytes,
             connections_max=min(rest.max_connections, open_file_limit() // 2),
+            budget=port_budget(self._settings, request_bytes_max=rest.max_body_bytes),
             timeout_s=rest.timeout.seconds,
             keep_alive_s=rest.idle_timeout.seconds,
             certificate=self._certificates.for_listener("rest"),
@@ -216,6 +228,7 @@ class Listeners:
                 version=product_version(),
                 options=options,
                 metrics=metrics,
+                port_metrics=self.port_metrics,
                 guard=guard,
                 guarded_mode=guarded_mode,
                 web_sessions=web_sessions,
@@ -248,6 +261,7 @@ class Listeners:
         options = GrpcOptions(
             listen=grpc.address,
             message_bytes_max=grpc.max_message_bytes,
+            budget=port_budget(self._settings, request_bytes_max=grpc.max_message_bytes),
             certificate=self._certificates.for_listener("grpc"),
             handshake_timeout_s=self._settings.security.handshake_timeout.seconds,
         )
@@ -257,6 +271,7 @@ class Listeners:
             node=self._node,
             options=options,
             metrics=metrics,
+            port_metrics=self.port_metrics,
             guard=guard,
             guarded_mode=guarded_mode,
         )
@@ -269,7 +284,7 @@ class Listeners:
     async def open_kubernetes(self, orchestrator: Orchestrator) -> None:
         """Serve the Kubernetes API. Raises `StartFailure`."""
         with self._translate_listen_errors("kubernetes"):
-            await orchestrator.open()
+            await orchestrator.open(self.port_metrics)
         self._drains["kubernetes"] = orchestrator.drain
 
     async def drain(self) -> None:

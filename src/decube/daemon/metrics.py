@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import os
 import time
-from pathlib import Path, PurePosixPath
-from typing import TYPE_CHECKING, Final
+from pathlib import Path
+from typing import TYPE_CHECKING
 
 from prometheus_client import CollectorRegistry, Gauge, ProcessCollector
 from prometheus_client.metrics_core import CounterMetricFamily, GaugeMetricFamily, InfoMetricFamily
@@ -14,6 +14,7 @@ from prometheus_client.registry import Collector
 from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import DecubeError
 from decube.kit.log_file import log_files
+from decube.kit.process.memory_limit import memory_limit_bytes
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
@@ -53,8 +54,6 @@ _COUNTERS = frozenset({"commands", "commits", "log_bytes", "storage_failures"})
 CPU_WINDOW_S_MIN = 5.0
 _STATM = Path("/proc/self/statm")
 _SYSTEM_CLOCK = SystemClock()
-_PROC: Final = Path("/proc")
-_CGROUP_ROOT: Final = Path("/sys/fs/cgroup")
 
 
 def node_metrics(
@@ -182,49 +181,3 @@ def _resident_memory_bytes() -> int | None:
     except OSError:
         return None
     return pages * os.sysconf("SC_PAGE_SIZE")
-
-
-def memory_limit_bytes(proc: Path = _PROC, groups: Path = _CGROUP_ROOT) -> int | None:
-    """Return the lowest memory limit of the process's cgroup and its ancestors (v1 or v2).
-
-    Without a limit, return the machine's memory, or None if that is unreadable too.
-    """
-    limits = [_read_memory_limit(file) for file in _cgroup_limit_files(proc, groups)]
-    limits.append(_machine_memory_bytes(proc))
-    return min((limit for limit in limits if limit is not None), default=None)
-
-
-def _cgroup_limit_files(proc: Path, groups: Path) -> Iterator[Path]:
-    try:
-        lines = (proc / "self" / "cgroup").read_text().splitlines()
-    except OSError:
-        lines = ["0::/", "1:memory:/"]
-    for line in lines:
-        _, controllers, group = line.split(":", 2)
-        if not controllers:
-            candidates = [(groups, "memory.max"), (groups / "unified", "memory.max")]
-        elif "memory" in controllers.split(","):
-            candidates = [(groups / "memory", "memory.limit_in_bytes")]
-        else:
-            continue
-        path = PurePosixPath(group)
-        for parent in (path, *path.parents):
-            for root, name in candidates:
-                yield root / str(parent).lstrip("/") / name
-
-
-def _read_memory_limit(file: Path) -> int | None:
-    """Return the number in a file; None without a file, and for `max`."""
-    try:
-        content = file.read_text().strip()
-    except OSError:
-        return None
-    return int(content) if content.isdecimal() else None
-
-
-def _machine_memory_bytes(proc: Path) -> int | None:
-    try:
-        first, *_ = (proc / "meminfo").read_text().splitlines()
-    except OSError:
-        return None
-    return int(first.split()[1]) * 1024

@@ -22,6 +22,7 @@ from decube.daemon.node_state import with_scheme
 from decube.daemon.own_address import ServerAddressTracker
 from decube.daemon.peer_files.client import PeerFileClients
 from decube.daemon.peer_files.server import PeerFileServer
+from decube.daemon.port_budgets import port_budget
 from decube.election.election import NO_TERM
 from decube.election.fenced import FencedStore
 from decube.kit.backoff import Backoff, BackoffPolicy
@@ -56,6 +57,7 @@ if TYPE_CHECKING:
     from decube.keyring.service import Keyring
     from decube.model.cluster_networks import ClusterNetworks
     from decube.model.servers import ServerInfo
+    from decube.serving.rest.transport.metrics import PortMetrics
     from decube.store.protocol import Store
 
     Work = Callable[[Store], Coroutine[Any, Any, None]]
@@ -136,8 +138,11 @@ class Orchestrator:
 
     def _create_listener(self) -> None:
         """Create the listener of the API, on which servers also read each other's files."""
-        node, limits, certificate = self._node, CONNECTION_LIMITS, self.certificates.serving
-        options = ListenerOptions(listen=self._listen, limits=limits, certificate=certificate)
+        node, certificate = self._node, self.certificates.serving
+        budget = port_budget(node.settings, has_watches=True)
+        options = ListenerOptions(
+            listen=self._listen, limits=CONNECTION_LIMITS, budget=budget, certificate=certificate
+        )
         api = PeerFileServer(self.part.api, self._directory, node.settings)
         self._listener = HttpListener(api, options)
         self._peer_files = PeerFileClients(self.part.servers, certificate)
@@ -227,9 +232,10 @@ class Orchestrator:
         run = functools.partial(run_on_primary, self.leader_work, local_store, is_standby)
         return Task("kubernetes-leader", run)
 
-    async def open(self) -> None:
+    async def open(self, metrics: PortMetrics) -> None:
         """Serve the API, and write the owner's kubeconfig. Raises `OSError`."""
         bound = await self._listener.start()
+        metrics.add("kubernetes", self._listener)
         self._port = bound.port
         _warn_if_pods_lack_ipv6(self._current_host, self._networks)
         self._publish_addresses(self._current_host)

@@ -4,9 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import json
-from contextlib import ExitStack, asynccontextmanager
+from contextlib import asynccontextmanager
 from dataclasses import replace
-from itertools import islice
 from typing import TYPE_CHECKING, Any
 
 import grpc
@@ -19,6 +18,7 @@ from tests.integration.grpc.test_pods import failure, info
 from tests.support.api import ANY_PORT, NODE, WAIT_S_MAX
 from tests.support.network import http2
 from tests.support.network.http2 import Kind, RawConnection
+from tests.support.waiting import wait_until
 
 from decube.access.permissions import PUBLIC
 from decube.kit.errors import NotFound, Unavailable
@@ -105,12 +105,17 @@ async def served(*client_options: tuple[str, object], **changes: object) -> Asyn
         await echo.server.stop(0)
 
 
-def raw_call(body: bytes, *more: bytes, content_type: bytes = b"application/grpc") -> bytes:
+def raw_call(
+    body: bytes,
+    *more: bytes,
+    content_type: bytes = b"application/grpc",
+    flags: int = http2.END_STREAM,
+) -> bytes:
     fields = {b":method": b"POST", b":scheme": b"http", b":path": b"/test.Echo/Unary"}
     fields |= {b":authority": b"test", b"content-type": content_type}
     head = b"".join((*(http2.field(*field) for field in fields.items()), *more))
     start = http2.frame(Kind.HEADERS, http2.END_HEADERS, 1, head)
-    return http2.HELLO + start + http2.frame(Kind.DATA, http2.END_STREAM, 1, body)
+    return http2.HELLO + start + http2.frame(Kind.DATA, flags, 1, body)
 
 
 async def frames_until_disconnected(echo: Echo) -> list[int]:
@@ -197,18 +202,23 @@ async def test_an_invalid_call_gets_a_response_without_its_handler(sent: bytes) 
         assert not echo.client_address
 
 
-async def test_only_some_connections_may_have_unfinished_headers() -> None:
-    """The port has no limit on connections that would bound their memory."""
-    begun = http2.HELLO + http2.frame(Kind.HEADERS, 0, 1, http2.field(b":method", b"POST"))
-    async with served() as echo:
-        with ExitStack() as stack:
-            for _ in range(65):
-                client = stack.enter_context(RawConnection(str(echo.server.address), begun))
-                kinds = (kind for kind, _, _ in client.frames())
-                # Its settings, and their acknowledgement in the turn that reads the headers.
-                await asyncio.to_thread(list, islice(filter(Kind.SETTINGS.__eq__, kinds), 2))
-            assert await asyncio.to_thread(next, kinds) == Kind.GOAWAY
-            assert (await echo.call("a")).value == "a"
+@pytest.mark.parametrize("sent", [b"", http2.message(b"a", length=2)], ids=["none", "a part"])
+async def test_a_message_that_does_not_arrive_ends_its_call(sent: bytes) -> None:
+    """Such a call had no deadline."""
+    async with served(message_timeout_s=0.05) as echo:
+        with RawConnection(str(echo.server.address), raw_call(sent, flags=0)) as client:
+            heads = (head for kind, _, head in client.frames() if kind == Kind.HEADERS)
+            assert b"did not arrive within 0.05 s" in await asyncio.to_thread(next, heads)
+
+
+async def test_a_stream_that_is_never_read_is_reset() -> None:
+    async with served(("grpc.http2.bdp_probe", 0), stall_timeout_s=0.05) as echo:
+        unread = echo.stream("x" * 50_000)
+        await asyncio.to_thread(wait_until, lambda: echo.streamed, "the stream has begun")
+        (listener,) = echo.server._listeners
+        await asyncio.to_thread(wait_until, lambda: listener.usage[1][1] < 32 << 10, "it is reset")
+        assert echo.streamed < STREAM_LENGTH
+        unread.cancel()
 
 
 async def test_calls_above_the_streams_of_a_connection_wait() -> None:

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
-from contextlib import closing
 from typing import TYPE_CHECKING, Any
 
 import httpx2
@@ -118,30 +116,3 @@ async def test_requests_are_counted_by_their_route(
     await client.post("/people/Ann/greet", content=b'{"text": "hello"}', headers=JSON)
     labels = {"method": "POST", "route": "/people/{name}/greet", "status": "200"}
     assert metrics.get_sample_value("decube_http_requests_total", labels) == 1
-
-
-async def test_unfinished_bodies_of_public_routes_share_a_limit(client: httpx2.AsyncClient) -> None:
-    body = b'{"text": "hello"}'.rjust(BODY_BYTES_MAX)
-    head = (
-        b"POST /people/Ann/greet HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/json\r\n"
-        b"content-length: %d\r\n\r\n" % len(body)
-    )
-    writers: list[asyncio.StreamWriter] = []
-
-    async def post_slowly() -> int:
-        reader, writer = await asyncio.open_connection(client.base_url.host, client.base_url.port)
-        writer.write(head + body[:-1])
-        writers.append(writer)
-        with closing(writer):
-            return int((await reader.readline()).split()[1])
-
-    for _ in range(2):  # Finished requests return their share.
-        async with asyncio.timeout(WAIT_S_MAX), asyncio.TaskGroup() as tasks:
-            posts = [tasks.create_task(post_slowly()) for _ in range(65)]
-            await asyncio.wait(posts, return_when=asyncio.FIRST_COMPLETED)
-            short = await client.post("/people/Ann/greet", json={"text": "hello" * 100})
-            for writer in writers:
-                if not writer.is_closing():
-                    writer.write(body[-1:])
-        assert short.status_code == 200
-        assert sorted(task.result() for task in posts) == [200] * 64 + [429]

@@ -101,6 +101,22 @@ def cancel_call(stream: int) -> bytes:
     return frame(Kind.RST_STREAM, 0, stream, (8).to_bytes(4))
 
 
+def frames_of(connection: socket.socket) -> Iterator[tuple[int, int, bytes]]:
+    """Yield kind, stream and payload of each frame until the server closes the connection."""
+    received = b""
+    while True:
+        while len(received) >= 9 and len(received) >= (end := 9 + int.from_bytes(received[:3])):
+            yield received[3], int.from_bytes(received[5:9]), received[9:end]
+            received = received[end:]
+        try:
+            more = connection.recv(65_536)
+        except ConnectionError:
+            return
+        if not more:
+            return
+        received += more
+
+
 class RawConnection:
     """A socket to the etcd port."""
 
@@ -127,18 +143,7 @@ class RawConnection:
 
     def frames(self) -> Iterator[tuple[int, int, bytes]]:
         """Yield kind, stream and payload of each frame until the server closes the connection."""
-        received = b""
-        while True:
-            while len(received) >= 9 and len(received) >= (end := 9 + int.from_bytes(received[:3])):
-                yield received[3], int.from_bytes(received[5:9]), received[9:end]
-                received = received[end:]
-            try:
-                more = self.socket.recv(65_536)
-            except ConnectionError:
-                return
-            if not more:
-                return
-            received += more
+        return frames_of(self.socket)
 
     def is_open(self) -> bool:
         """Return whether the server still responds, instead of closing the connection."""

@@ -178,6 +178,8 @@ KEY_TESTS = {
     "etcd.bcrypt_cost": f"{ETCD_USERS}::test_a_new_password_ends_the_tokens_of_a_user",
     "etcd.watch_progress_notify_interval": f"{SETTINGS}::"
     "test_idle_watches_get_progress_at_the_set_interval",
+    "api.port_memory_bytes": "integration/hostile/test_port_budgets.py::"
+    "test_unknown_clients_keep_to_their_share_while_a_user_is_served",
     "api.rest.enabled": "unit/config/test_unused.py::test_a_key_that_another_disables_is_reported",
     "api.rest.address": f"{SERVER}::test_the_port_chosen_for_0_is_in_the_node_file_and_the_log",
     "api.rest.cors_origins": "integration/rest/test_web_pages.py::"

@@ -19,7 +19,8 @@ def decode(body: bytes, encoding: str = "", step: int = 1) -> list[bytes]:
     decoder, messages = MessageDecoder(encoding, len(LARGEST)), []
     for at in range(0, len(body), step):
         decoder.feed(body[at : at + step])
-        messages += iter(decoder.take, None)
+        for taken in iter(decoder.take, None):
+            messages += [decoder.decompress(taken) if decoder.is_compressed else taken]
     assert decoder.is_empty
     return messages
 

@@ -132,7 +132,17 @@ impl Caller {
             let user = self.credentials.as_ref()?.user.as_ref().filter(|_| self.has_proof(auth))?;
             return user.to_str().ok().map(str::to_owned);
         }
+        self.certified_name()
+    }
+
+    /// The user in the certificate of the connection.
+    pub(crate) fn certified_name(&self) -> Option<String> {
         self.name.as_ref().filter(|name| name.is_valid()).map(|name| name.user.clone())
+    }
+
+    /// Whether headers may name a user. If not, only the certificate does.
+    pub(crate) fn may_be_in(headers: &HeaderMap) -> bool {
+        TOKENS.iter().chain([&SECRET, &OWNER, &PROOF]).any(|name| headers.contains_key(name))
     }
 
     fn is_administrator(&self) -> bool {

@@ -29,6 +29,18 @@ pub(crate) enum Principal {
     Administrator,
 }
 
+impl Principal {
+    /// Its name in the budget of the port, which no user can have.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Anonymous => "\0anonymous",
+            Self::Owner => "\0owner",
+            Self::Server => "\0server",
+            Self::Administrator => "\0administrator",
+        }
+    }
+}
+
 /// The state of the store that decides which keys are protected.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Protection {

@@ -19,7 +19,7 @@ pub use self::jwt::{JwtError, JwtOptions};
 pub(crate) use self::passwords::{Passwords, decode_hash};
 pub(crate) use self::tokens::Tokens;
 
-use crate::access::{Caller, administers};
+use crate::access::{Caller, Principal, administers};
 use crate::grpc::Method;
 use crate::options::ServeOptions;
 use crate::status;
@@ -132,6 +132,24 @@ impl Store {
         match self.identify(&auth, caller) {
             Some(user) => ForCall::User(Arc::new(self.with_user(Arc::new(user)))),
             None => ForCall::Anyone(self),
+        }
+    }
+
+    /// The name of a caller in the budget of the port. Anonymous callers are unknown, unless the
+    /// store is open to them.
+    pub(crate) fn user_of(&self, caller: &Caller) -> Option<String> {
+        let (protection, principal) = caller.standing(self);
+        if principal != Principal::Anonymous {
+            return Some(principal.name().to_owned());
+        }
+        if !self.engine.auth_is_enabled() {
+            let anonymous = (!protection.is_on()).then(|| principal.name().to_owned());
+            return caller.certified_name().or(anonymous);
+        }
+        let auth = self.engine.auth();
+        match self.identify(&auth, caller) {
+            None => Some(Principal::Server.name().to_owned()),
+            Some(user) => auth.check_user(&user).is_ok().then_some(user.name),
         }
     }
 

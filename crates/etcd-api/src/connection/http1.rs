@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use decube_http_server::HalfClose;
-use decube_http2::SendBuffer;
+use decube_http2::{Account, SendBuffer};
 use decube_tls::Socket;
 use http::header::CONNECTION;
 use http::{HeaderValue, Request};
@@ -35,6 +35,10 @@ use crate::router::ResponseFuture;
 /// Size limit for the headers of a request.
 const HEADER_BYTES_MAX: usize = 16 << 10;
 
+/// The buffers of hyper, and what it and the send buffer hold for a client that does not read.
+const HYPER_BYTES: usize = 3 * HEADER_BYTES_MAX;
+const UNSENT_BYTES: usize = 256 << 10;
+
 /// How long a response waits for the part of the request that its handler did not need.
 const UNREAD_BODY_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -42,6 +46,7 @@ const UNREAD_BODY_TIMEOUT: Duration = Duration::from_secs(1);
 pub(super) async fn serve(
     (stream, received): (Socket, Bytes),
     options: &ServeOptions,
+    account: &Account,
     shutdown: impl Future<Output = ()>,
     handle: impl Fn(Request<RequestBody>) -> ResponseFuture,
 ) -> Result<(), Box<dyn Error + Send + Sync>> {
@@ -65,13 +70,16 @@ pub(super) async fn serve(
         .max_buf_size(HEADER_BYTES_MAX)
         .serve_connection(TokioIo::new(socket.clone()), service);
     let (mut connection, mut shutdown, mut is_draining) = (pin!(connection), pin!(shutdown), false);
+    let mut charge = account.charge();
     poll_fn(|context| {
         if !is_draining && shutdown.as_mut().poll(context).is_ready() {
             is_draining = true;
             connection.as_mut().graceful_shutdown();
         }
         let served = connection.as_mut().poll(context);
-        match socket.poll_send(context) {
+        let sent = socket.poll_send(context);
+        charge.set(HYPER_BYTES + if sent.is_pending() { UNSENT_BYTES } else { 0 });
+        match sent {
             Poll::Ready(Err(error)) => Poll::Ready(Err(error)),
             _ => served.map_err(io::Error::other),
         }

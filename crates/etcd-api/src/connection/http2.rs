@@ -3,7 +3,7 @@
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
-use decube_http2::{Head, KeepAlive, Limits, Part, Responder, Server, UNFINISHED_HEADERS_MAX};
+use decube_http2::{Head, KeepAlive, Limits, Part, Responder, Server};
 use http::header::CONTENT_LENGTH;
 use http_body::{Body, Frame};
 
@@ -22,7 +22,6 @@ pub(super) fn new_server(options: &ServeOptions) -> Server {
         connection_window_bytes: CONNECTION_WINDOW_BYTES,
         header_bytes_max: options.header_bytes_max,
         header_timeout: options.receive_timeout,
-        unfinished_headers_max: Some(UNFINISHED_HEADERS_MAX),
         preface_timeout: options.first_byte_timeout,
         first_request_timeout: None,
         idle_timeout: None,

@@ -7,20 +7,23 @@ use std::error::Error;
 use std::future::ready;
 use std::io;
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use decube_tls::Socket;
-use http::Request;
+use decube_http2::{Account, Charge};
+use decube_tls::{ClientName, Socket};
+use http::{HeaderMap, Request};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, copy, sink};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use self::http2::Reply;
-use crate::access::LOCAL_ACCESS;
-use crate::grpc::RequestBody;
+use crate::access::{Caller, LOCAL_ACCESS};
+use crate::grpc::{ACCOUNT, RequestBody};
 use crate::options::ServeOptions;
 use crate::router::{Handler, ResponseFuture, Shared};
 
@@ -30,6 +33,10 @@ const HTTP2_START: &[u8] = b"PRI ";
 /// After a GOAWAY, time to read and discard the client's data. Closing earlier would reset the
 /// connection, and the client would not receive the reason.
 const GOAWAY_TIME: Duration = Duration::from_secs(1);
+
+/// The most that TLS holds during its handshake, and what it usually holds afterwards.
+const HANDSHAKE_BYTES: usize = 72 << 10;
+const TLS_BYTES: usize = 24 << 10;
 
 /// As in etcd. Without TCP keep-alive, a NAT or load balancer drops a quiet watch within minutes.
 const TCP_KEEP_ALIVE: TcpKeepalive =
@@ -55,18 +62,29 @@ impl<Router: Handler> Connections<Router> {
         Self { http2: http2::new_server(&options), router: Arc::new(router), options, shared }
     }
 
-    /// Serves one connection until it ends or, while draining, until its calls are complete.
-    pub(crate) async fn serve(self: Arc<Self>, stream: TcpStream) {
+    /// Serves one connection until it ends or is evicted or, while draining, until its calls are
+    /// complete.
+    pub(crate) async fn serve(&self, stream: TcpStream, client: SocketAddr) {
+        let account = self.shared.budget.open(client.ip());
+        if self.shared.tls.is_none() {
+            self.admit(&account, None, &HeaderMap::new());
+        }
+        let served = pin!(ACCOUNT.scope(account.clone(), self.serve_stream(stream, &account)));
+        account.run(served).await;
+    }
+
+    async fn serve_stream(&self, stream: TcpStream, account: &Account) {
         if let Err(error) = configure(&stream) {
             tracing::debug!(%error, "cannot set the options of a socket");
         }
         let Ok(address) = stream.local_addr() else { return };
+        let mut session = account.charge();
         let accepted = tokio::select! {
-            accepted = self.accept(stream) => accepted,
+            accepted = self.accept(stream, &mut session) => accepted,
             () = self.shared.draining.cancelled() => return,
         };
         let ended = match accepted {
-            Ok((socket, start)) => self.serve_http(socket, start, address).await,
+            Ok((socket, start)) => self.serve_http(socket, start, address, account).await,
             Err(error) => Err(error.into()),
         };
         if let Err(error) = ended {
@@ -74,9 +92,20 @@ impl<Router: Handler> Connections<Router> {
         }
     }
 
+    /// Counts a connection for the user of its certificate or these headers, if there is one.
+    fn admit(
+        &self,
+        account: &Account,
+        name: Option<&Arc<ClientName>>,
+        headers: &HeaderMap,
+    ) -> bool {
+        let user = self.router.user_of(name, headers);
+        user.map(|user| account.admit(user.as_bytes())).is_some()
+    }
+
     /// Returns the socket, and enough of its first bytes to tell the protocol.
-    async fn accept(&self, stream: TcpStream) -> io::Result<(Socket, Bytes)> {
-        let mut socket = self.handshake(stream).await?;
+    async fn accept(&self, stream: TcpStream, session: &mut Charge) -> io::Result<(Socket, Bytes)> {
+        let mut socket = self.handshake(stream, session).await?;
         let mut start = BytesMut::with_capacity(HTTP2_START.len());
         let read_start = async {
             while start.len() < HTTP2_START.len() && socket.read_buf(&mut start).await? > 0 {}
@@ -87,12 +116,15 @@ impl<Router: Handler> Connections<Router> {
     }
 
     /// Waits for the first byte, and does the TLS handshake if TLS is served.
-    async fn handshake(&self, stream: TcpStream) -> io::Result<Socket> {
+    async fn handshake(&self, stream: TcpStream, session: &mut Charge) -> io::Result<Socket> {
         timeout(self.options.first_byte_timeout, stream.readable()).await??;
         let Some(tls) = &self.shared.tls else { return Ok(Socket::Plain(stream)) };
         let client = stream.peer_addr();
+        session.set(HANDSHAKE_BYTES);
         // Boxed, because the handshake state is large and the connection outlives it.
-        Box::pin(tls.accept(stream)).await.inspect_err(|error| {
+        let accepted = Box::pin(tls.accept(stream)).await;
+        session.set(TLS_BYTES);
+        accepted.inspect_err(|error| {
             // Probes that only check whether the port is open send nothing.
             if error.kind() != io::ErrorKind::UnexpectedEof {
                 let client = client.map_or_else(|_gone| "gone".to_owned(), |at| at.to_string());
@@ -107,9 +139,19 @@ impl<Router: Handler> Connections<Router> {
         mut socket: Socket,
         start: Bytes,
         address: SocketAddr,
+        account: &Account,
     ) -> Result<(), Box<dyn Error + Send + Sync>> {
         let name = socket.client_name().map(Arc::new);
+        let admit = |headers: &HeaderMap| self.admit(account, name.as_ref(), headers);
+        if self.shared.tls.is_some() {
+            admit(&HeaderMap::new());
+        }
+        // Only the first valid credentials of a connection are checked twice.
+        let has_credentials = AtomicBool::new(false);
         let handle = |request: Request<RequestBody>| -> ResponseFuture {
+            if !has_credentials.load(Ordering::Relaxed) && Caller::may_be_in(request.headers()) {
+                has_credentials.store(admit(request.headers()), Ordering::Relaxed);
+            }
             match &self.options.owner {
                 Some(owner) if request.uri().path() == LOCAL_ACCESS => {
                     Box::pin(ready(Ok(owner.prove(request.uri(), address))))
@@ -121,11 +163,12 @@ impl<Router: Handler> Connections<Router> {
         let shutdown = self.shared.draining.child_token().cancelled_owned();
         if !start.starts_with(HTTP2_START) {
             // Boxed, so that gRPC's connections have no memory for it.
-            return Box::pin(http1::serve((socket, start), &self.options, shutdown, handle)).await;
+            let served = http1::serve((socket, start), &self.options, account, shutdown, handle);
+            return Box::pin(served).await;
         }
         let accept =
             |request: Request<_>| Some(Reply::Pending(handle(request.map(RequestBody::Http2))));
-        let served = self.http2.serve(&mut socket, &start, shutdown, accept).await;
+        let served = self.http2.serve(&mut socket, &start, account, shutdown, accept).await;
         let close = async {
             socket.shutdown().await?;
             copy(&mut socket, &mut sink()).await

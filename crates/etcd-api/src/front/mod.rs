@@ -27,7 +27,7 @@ use tonic::{Code, Status};
 
 use self::guard::Guard;
 pub use self::server::{ClusterOptions, FrontEndError, FrontEndServer};
-use crate::access::FORWARDED;
+use crate::access::{Caller, FORWARDED};
 use crate::forward::{Connection, FIND_INTERVAL, Link, no_leader_response};
 use crate::gateway;
 use crate::grpc::{self, Method, ReceiveLimits, ReplyBody, RequestBody, deadline};
@@ -144,6 +144,13 @@ impl Handler for FrontRouter {
 
     fn limits(&self) -> &Arc<ReceiveLimits> {
         &self.limits
+    }
+
+    fn user_of(&self, name: Option<&Arc<ClientName>>, headers: &HeaderMap) -> Option<String> {
+        // Whether the store is open is known only after a read, so anonymous clients are one user.
+        let principal =
+            Caller::of(name, headers).principal(Some(self.front.secret()), &self.options);
+        Some(principal.name().to_owned())
     }
 
     fn handle(

@@ -21,7 +21,7 @@ pub(crate) use decode::{decode, decode_of_stream};
 pub(crate) use http1_body::Http1Body;
 pub(crate) use messages::{MessageStream, Messages, PREFIX_BYTES, read_message};
 pub(crate) use method::Method;
-pub(crate) use receive_limits::ReceiveLimits;
+pub(crate) use receive_limits::{ACCOUNT, ReceiveLimits};
 pub(crate) use relayed::Relayed;
 pub(crate) use replies::{replies_response, replies_response_with_first, reply};
 pub(crate) use request_body::RequestBody;

@@ -3,17 +3,24 @@
 //! Nearly every message arrives in one frame. Others are buffered until they are complete, and a
 //! client may start a large message in each of thousands of calls without completing any. So all
 //! incomplete messages share a buffer limit. A call above the limit is rejected, and a message that
-//! is not complete in time ends its call.
+//! is not complete in time ends its call. The buffers also count in the budget of the port, so that
+//! unknown clients cannot take all of that limit.
 
 use std::time::Duration;
 
 use bytes::Bytes;
+use decube_http2::{Account, Charge};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, timeout_at};
 use tonic::Status;
 
 use super::gzip;
 use crate::status;
+
+tokio::task_local! {
+    /// The account of the connection that this task serves.
+    pub(crate) static ACCOUNT: Account;
+}
 
 #[derive(Debug)]
 pub(crate) struct ReceiveLimits {
@@ -45,7 +52,8 @@ impl ReceiveLimits {
 
     /// Reserves space for the received part of a message.
     pub(crate) fn reserve(&self, bytes: usize) -> Result<Reservation<'_>, Status> {
-        let mut room = Reservation { of: self, taken: None };
+        let mut room =
+            Reservation { of: self, taken: None, charge: ACCOUNT.try_with(Account::charge).ok() };
         room.grow(bytes)?;
         Ok(room)
     }
@@ -67,11 +75,15 @@ impl ReceiveLimits {
 pub(crate) struct Reservation<'a> {
     of: &'a ReceiveLimits,
     taken: Option<SemaphorePermit<'a>>,
+    charge: Option<Charge>,
 }
 
 impl Reservation<'_> {
     /// Reserves space for more received bytes.
     pub(crate) fn grow(&mut self, bytes: usize) -> Result<(), Status> {
+        if let Some(charge) = &mut self.charge {
+            charge.add_input(bytes).map_err(|_over| status::too_many_requests())?;
+        }
         let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
         let more =
             self.of.room.try_acquire_many(bytes).map_err(|_full| status::too_many_requests())?;

@@ -12,6 +12,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use decube_http2::Budget;
 use decube_tls::{ClientName, ServerTls};
 use http::{HeaderMap, Request, Response};
 use tokio::time::timeout;
@@ -42,6 +43,10 @@ pub(crate) trait Handler: Send + Sync + 'static {
 
     fn limits(&self) -> &Arc<ReceiveLimits>;
 
+    /// The user for whom the budget counts a connection with this certificate and these headers;
+    /// `None` for an unknown client.
+    fn user_of(&self, name: Option<&Arc<ClientName>>, headers: &HeaderMap) -> Option<String>;
+
     /// Handles any request. `name` is the user in the client's certificate. The future is boxed
     /// here, while it is small, because the transport moves it several times before the first poll.
     fn handle(
@@ -64,6 +69,7 @@ pub(crate) struct Router {
 #[derive(Clone)]
 pub(crate) struct Shared {
     pub(crate) counters: Arc<[Arc<Counters>]>,
+    pub(crate) budget: Arc<Budget>,
     pub(crate) checks: Arc<CheckResults>,
     pub(crate) draining: CancellationToken,
     pub(crate) users: Arc<Users>,
@@ -212,6 +218,12 @@ impl Handler for Router {
 
     fn limits(&self) -> &Arc<ReceiveLimits> {
         &self.store.limits
+    }
+
+    fn user_of(&self, name: Option<&Arc<ClientName>>, headers: &HeaderMap) -> Option<String> {
+        let mut caller = Caller::of(name, headers);
+        caller.read_credentials(headers);
+        self.store.user_of(&caller)
     }
 
     fn handle(

@@ -79,6 +79,10 @@ impl Decoder {
         self.decode_fields(block, see).ok_or(invalid)
     }
 
+    pub(crate) fn held_bytes(&self) -> usize {
+        self.table_bytes + self.table.capacity() * size_of::<Field>()
+    }
+
     fn decode_fields(&mut self, mut block: &[u8], mut see: impl FnMut(&Field)) -> Option<()> {
         let block = &mut block;
         while block.first().is_some_and(|first| TABLE_SIZE.matches(*first)) {

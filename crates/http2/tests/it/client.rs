@@ -116,7 +116,10 @@ impl Client {
     }
 
     pub(crate) async fn of(server: Arc<Server>) -> Self {
-        let (started, socket) = Served::start(server, SOCKET_BYTES);
+        Self::greet(Served::start(server, SOCKET_BYTES)).await
+    }
+
+    pub(crate) async fn greet((started, socket): (Served, DuplexStream)) -> Self {
         let mut client = Self::without_preface(started, socket);
         let preface = client.exchange(&[PREFACE.to_vec(), frame(SETTINGS, 0, 0, &[])]).await;
         assert_eq!(preface.last(), Some(&Received::SettingsAck));

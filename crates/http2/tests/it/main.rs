@@ -2,8 +2,11 @@
 
 #![expect(clippy::unwrap_used, clippy::indexing_slicing, reason = "a panic fails the test")]
 
+mod budget;
 mod client;
 mod flow_control;
+mod fuzz;
+mod heap;
 mod interop;
 mod lifecycle;
 mod served;

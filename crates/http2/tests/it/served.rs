@@ -1,12 +1,16 @@
 //! A server on an in-memory socket, which responds as the path says.
 
 use std::io;
+use std::net::Ipv4Addr;
+use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
-use decube_http2::{Head, Incoming, Limits, Part, Responder, Server};
+use decube_http2::{
+    Account, Budget, BudgetLimits, Head, Incoming, Limits, Part, Responder, Server,
+};
 use http::{HeaderMap, Request, StatusCode};
 use tokio::io::{DuplexStream, duplex};
 use tokio::sync::oneshot;
@@ -22,7 +26,6 @@ pub(crate) fn limits() -> Limits {
         connection_window_bytes: 2 * 65_535,
         header_bytes_max: 64 << 10,
         header_timeout: TIMEOUT,
-        unfinished_headers_max: Some(2),
         preface_timeout: TIMEOUT,
         first_request_timeout: None,
         idle_timeout: None,
@@ -43,6 +46,15 @@ pub(crate) struct Served {
 impl Served {
     /// `socket_bytes` is the capacity of the socket in each direction.
     pub(crate) fn start(server: Arc<Server>, socket_bytes: usize) -> (Self, DuplexStream) {
+        let account = Budget::new(BudgetLimits::default()).open(Ipv4Addr::LOCALHOST.into());
+        Self::start_for(account, server, socket_bytes)
+    }
+
+    pub(crate) fn start_for(
+        account: Account,
+        server: Arc<Server>,
+        socket_bytes: usize,
+    ) -> (Self, DuplexStream) {
         let (mut socket, client) = duplex(socket_bytes);
         let (shutdown, is_shut_down) = oneshot::channel();
         let responders = Arc::new(());
@@ -52,7 +64,9 @@ impl Served {
             (request.uri() != "/refused").then_some(TestResponder { request, _counted: token })
         };
         let task = tokio::spawn(async move {
-            server.serve(&mut socket, &[], async { drop(is_shut_down.await) }, accept).await
+            let shutdown = async { drop(is_shut_down.await) };
+            let served = pin!(server.serve(&mut socket, &[], &account, shutdown, accept));
+            account.run(served).await.unwrap_or(Err(io::ErrorKind::OutOfMemory.into()))
         });
         (Self { task, shutdown: Some(shutdown), responders }, client)
     }

@@ -120,19 +120,3 @@ async fn streams_above_the_limit_are_refused_until_another_ends() {
     assert_eq!(client.served.responders(), 7);
     client.check_is_served(19).await;
 }
-
-#[tokio::test(start_paused = true)]
-async fn only_some_connections_may_have_unfinished_headers() {
-    let server = Arc::new(Server::new(limits()));
-    let begin = [frame(HEADERS, END_STREAM, 1, &block("/early"))];
-    let mut clients = Vec::new();
-    for nth in 0..=2 {
-        let mut client = Client::of(Arc::clone(&server)).await;
-        let rejection = [GoAway(0, ENHANCE_YOUR_CALM), Closed];
-        assert_eq!(client.exchange(&begin).await, &rejection[..if nth < 2 { 0 } else { 2 }]);
-        clients.push(client);
-    }
-    let end = [frame(CONTINUATION, END_HEADERS, 1, &[])];
-    assert_eq!(clients[0].exchange(&end).await, [Headers(1, true)]);
-    assert_eq!(Client::of(server).await.exchange(&begin).await, []);
-}

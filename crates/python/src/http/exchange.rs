@@ -8,7 +8,7 @@ use decube_http_server::Exchange;
 use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode};
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
-use pyo3::types::PyBytes;
+use pyo3::types::{PyBytes, PyString};
 
 #[pyclass(name = "HttpExchange", module = "decube._native", frozen)]
 pub(crate) struct PyHttpExchange(pub(super) Arc<Exchange>);
@@ -18,6 +18,23 @@ impl PyHttpExchange {
     fn read<'py>(&self, py: Python<'py>) -> (Bound<'py, PyBytes>, bool) {
         let (bytes, is_complete) = self.0.read();
         (PyBytes::new(py, &bytes), is_complete)
+    }
+
+    fn admit(&self, user: &Bound<'_, PyString>) {
+        self.0.admit(&user.to_string_lossy());
+    }
+
+    fn is_admitted(&self) -> bool {
+        self.0.is_admitted()
+    }
+
+    fn stream_body(&self) {
+        self.0.stream_body();
+    }
+
+    fn hold(&self, size: usize) -> bool {
+        self.0.hold(size);
+        !self.0.is_evicted()
     }
 
     fn respond(&self, status: u16, headers: &Bound<'_, PyAny>, body: &[u8]) -> PyResult<()> {

@@ -12,7 +12,7 @@ use std::io;
 use std::os::fd::{BorrowedFd, OwnedFd, RawFd};
 use std::sync::Arc;
 
-use decube_http_server::{Event, HttpServer, Limits, Options};
+use decube_http_server::{Event, HttpServer, Limits, Options, Usage};
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyList};
 
@@ -20,7 +20,7 @@ pub(crate) use self::exchange::PyHttpExchange;
 pub(crate) use self::tls::PyHttpTls;
 use crate::errors;
 use crate::notifier::Notifier;
-use crate::options::seconds;
+use crate::options::{PortBudget, seconds};
 use crate::owned::Owned;
 
 #[pyclass(name = "HttpServer", module = "decube._native", frozen)]
@@ -33,6 +33,7 @@ pub(crate) struct PyHttpServer {
 #[derive(FromPyObject)]
 struct ListenerOptions {
     limits: ConnectionLimits,
+    budget: PortBudget,
     keep_alive_s: f64,
     handshake_timeout_s: f64,
     grpc: Option<GrpcLimits>,
@@ -49,6 +50,7 @@ struct ConnectionLimits {
 #[derive(FromPyObject)]
 struct GrpcLimits {
     streams_max: u32,
+    stall_timeout_s: f64,
     ping_interval_s: f64,
     ping_timeout_s: f64,
 }
@@ -57,6 +59,7 @@ impl GrpcLimits {
     fn into_core(self) -> PyResult<decube_http_server::GrpcLimits> {
         Ok(decube_http_server::GrpcLimits {
             streams_max: self.streams_max,
+            stall_timeout: seconds("stall_timeout_s", self.stall_timeout_s)?,
             ping_interval: seconds("ping_interval_s", self.ping_interval_s)?,
             ping_timeout: seconds("ping_timeout_s", self.ping_timeout_s)?,
         })
@@ -72,6 +75,7 @@ impl ListenerOptions {
             handshake_timeout: seconds("handshake_timeout_s", self.handshake_timeout_s)?,
             header_bytes_max: self.limits.header_bytes_max,
             connections_max: self.limits.connections_max,
+            budget: self.budget.into_core(),
             grpc: self.grpc.map(GrpcLimits::into_core).transpose()?,
         })
     }
@@ -79,6 +83,9 @@ impl ListenerOptions {
 
 /// New requests, changed exchanges, and whether the server has drained.
 type Events<'py> = (Bound<'py, PyList>, Vec<(u64, bool)>, bool);
+
+/// The name of a share, and the fields of its [`Usage`].
+type ShareUsage = (&'static str, usize, usize, u64, u64);
 
 #[pymethods]
 impl PyHttpServer {
@@ -138,6 +145,13 @@ impl PyHttpServer {
 
     fn handshakes(&self) -> PyResult<usize> {
         self.server.get().map(HttpServer::handshakes)
+    }
+
+    fn usage(&self) -> PyResult<Vec<ShareUsage>> {
+        let fields = |(name, usage): (_, Usage)| {
+            (name, usage.bytes, usage.bytes_max, usage.evicted_connections, usage.rejected_requests)
+        };
+        Ok(self.server.get()?.usage().map(fields).into())
     }
 
     fn drain(&self) -> PyResult<()> {

@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
     from decube.access.authorization.rules import Rule
     from decube.access.authorization.types import AnyBinding, AnyRole
-    from decube.access.permissions import Attributes
+    from decube.access.permissions import Attributes, Permission
     from decube.access.users import User
     from decube.kit.clock import Clock
     from decube.objects.codec import UnreadableRows
@@ -113,6 +113,10 @@ class Authorizer:
         self._freshness.check()
         namespace = "" if action.path else action.namespace
         return self._resolver.rules_of(user, namespace).allows(action)
+
+    def allows_any_object(self, user: User, permission: Permission) -> bool:
+        """Return whether a user has a permission in some namespace, or for some name."""
+        return ADMINISTRATORS in user.groups or self._resolver.allows_any_object(user, permission)
 
     def rules_of(self, user: User, namespace: str) -> Sequence[Rule]:
         """Return a user's rules in a namespace, or with "" the cluster-wide ones."""

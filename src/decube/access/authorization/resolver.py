@@ -79,6 +79,12 @@ class RuleResolver:
         namespaces = sorted(set(islice(bound, _HINT_BINDINGS_MAX)))
         return [name for name in namespaces if self.rules_of(user, name).allows(action)]
 
+    def allows_any_object(self, user: User, permission: Permission) -> bool:
+        """Return whether a user's roles include a permission, whatever its namespace and name."""
+        bound = chain.from_iterable(map(self._policies.namespaces_of, _subjects_of(user)))
+        rule_sets = (self.rules_of(user, namespace) for namespace in chain([""], bound))
+        return any(rule.applies_to(permission) for rules in rule_sets for rule in rules.rules)
+
     def _clear_cache(self) -> None:
         self._changes = self._policies.changes
         self._by_user.clear()

@@ -101,3 +101,12 @@ class ApiSettings(Section, frozen=True, kw_only=True):
 
     rest: RestSettings = RestSettings()
     grpc: GrpcSettings = GrpcSettings()
+    port_memory_bytes: Annotated[
+        int,
+        integer_setting(
+            "Memory that the clients of each port (etcd, REST, gRPC) can make the server hold; "
+            "twice as much for Kubernetes. Values below 16 MiB count as 16 MiB. 0: an eighth of "
+            "the machine's memory, from 128 MiB to 1 GiB.",
+            least=0,
+        ),
+    ] = 0

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 from decube.access.guard import ABSENT, Guard, RequestCredentials
 from decube.access.guarded_mode import GuardedMode, is_open
 from decube.access.permissions import PUBLIC, Attributes, requested_namespace
-from decube.access.users import User
+from decube.access.users import ANONYMOUS, User
 from decube.kit.clock import SystemClock
 from decube.kit.errors import DecubeError, Denied, Unauthenticated, status_codes_for_error
 from decube.kit.ids import RandomIds
@@ -48,6 +48,24 @@ class GrpcAccess:
         """Return the check that a call needs even while access control is off, or None."""
         return None if is_open(call.permission) else self._mode
 
+    async def deny_without_request(
+        self, call: GrpcCall, empty_request: Message, context: CallContext
+    ) -> None:
+        """Raise like `authorize` if no request could be allowed, so that none is waited for."""
+        mode = self._guarded_mode_for(call)
+        needs_request = call.token and not context.metadata(b"authorization")
+        if needs_request or call.permission == PUBLIC or not (self._guard.is_on or mode):
+            return
+        denied = AuthorizedCall(
+            self._guard, mode, call, empty_request, context, stopping=self._stopping
+        )
+        try:
+            await denied.check_any_object()
+        except DecubeError as error:
+            denied.note_error(error)
+            denied.record()
+            raise
+
     @asynccontextmanager
     async def authorize(
         self, call: GrpcCall, request: Message, context: CallContext
@@ -66,20 +84,11 @@ class GrpcAccess:
                 caller.authorization = await _authorization_from_request(
                     request, call, caller.address
                 )
-            # A token takes precedence over the certificate.
-            if (self._guard.is_on or mode is not None) and not caller.authorization:
-                authorized.certificate = context.certificate
             await authorized.check()
             authorized.is_allowed = True
             yield authorized
         except DecubeError as error:
-            authorized.status, authorized.reason = (
-                status_codes_for_error(error).http_status,
-                error.message,
-            )
-            # A handler can deny a call because of fields in its request.
-            if isinstance(error, Denied | Unauthenticated):
-                authorized.is_allowed = False
+            authorized.note_error(error)
             raise
         except asyncio.CancelledError:
             # The client of a stream ends it when it has seen enough.
@@ -116,7 +125,6 @@ class AuthorizedCall:
         self.caller = Caller(
             context.metadata(b"authorization"), context.address, self.check, stopping
         )
-        self.certificate: bytes | None = None
         self.is_allowed = self.is_stream = False
         self.status, self.reason = _OK, ""
         self.response: Message | None = None
@@ -124,21 +132,50 @@ class AuthorizedCall:
     async def check(self) -> None:
         """Authenticate and authorize the caller. Called again while a stream runs."""
         # A public call can have a secret of its own in the metadata.
-        if self._is_public:
-            return
+        if not self._is_public:
+            await self._authenticate()
+            self._check_permission()
+
+    async def check_any_object(self) -> None:
+        """Like `check`, but deny only a caller who lacks the permission for all objects."""
+        permission = self._attributes.permission
+        self._attributes = Attributes(permission)
+        await self._authenticate()
+        if not self._guard.allows_any_object(self.caller.user, permission):
+            self._check_permission()
+
+    @property
+    def _certificate(self) -> bytes | None:
+        """A token takes precedence over the certificate."""
+        return None if self.caller.authorization else self._context.certificate
+
+    async def _authenticate(self) -> None:
         caller = self.caller
-        presented = RequestCredentials(caller.authorization, self.certificate, caller.address)
+        presented = RequestCredentials(caller.authorization, self._certificate, caller.address)
         if self._guard.is_on:
             user = self._guard.authenticate(presented)
             caller.user = user if isinstance(user, User) else await user
-            self._guard.check(caller.user, self._attributes)
         elif self._mode is not None:
             caller.user = await self._mode.admit(presented, self._attributes)
-            self._mode.check(caller.user, self._attributes)
+        if caller.user is not ANONYMOUS:
+            self._context.exchange.admit(caller.user)
+
+    def _check_permission(self) -> None:
+        if self._guard.is_on:
+            self._guard.check(self.caller.user, self._attributes)
+        elif self._mode is not None:
+            self._mode.check(self.caller.user, self._attributes)
 
     def permit(self) -> Permit:
         """Return the callbacks that authenticate and authorize a running stream again."""
-        return Permit((self.caller.authorization, self.certificate, self._attributes), self.check)
+        return Permit((self.caller.authorization, self._certificate, self._attributes), self.check)
+
+    def note_error(self, error: DecubeError) -> None:
+        """Keep the error that ends the call for its audit entry."""
+        self.status, self.reason = status_codes_for_error(error).http_status, error.message
+        # A handler can deny a call because of fields in its request.
+        if isinstance(error, Denied | Unauthenticated):
+            self.is_allowed = False
 
     def record(self, stage: Stage = "response-complete") -> None:
         """Write an audit entry, if there is a log."""

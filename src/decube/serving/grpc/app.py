@@ -9,17 +9,20 @@ import asyncio
 import re
 from typing import TYPE_CHECKING, Final
 
+from decube.access.users import ANONYMOUS
 from decube.kit.grpc.status import StatusCode
 from decube.serving.grpc.context import CallContext
 from decube.serving.grpc.wire import CallError, parse_timeout_s
-from decube.serving.rest.transport.connection import on_disconnect, respond_in_one_write
+from decube.serving.rest.transport.connection import EXCHANGE, on_disconnect, respond_in_one_write
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
+    from decube.access.guard import Guard
     from decube.serving.grpc.dependencies import GrpcOptions
     from decube.serving.grpc.router import GrpcRouter
     from decube.serving.rest.asgi import Receive, Scope, Send
+    from decube.serving.rest.transport.exchange import Exchange
 
 METADATA_BYTES_MAX: Final = 16 << 10
 # A web page cannot send this type to another origin without its consent.
@@ -35,23 +38,30 @@ class GrpcApplication:
     """Serves calls. Their limits and deadlines also apply while they wait for the router."""
 
     def __init__(
-        self, ensure_router: Callable[[], Awaitable[GrpcRouter]], options: GrpcOptions
+        self, ensure_router: Callable[[], Awaitable[GrpcRouter]], options: GrpcOptions, guard: Guard
     ) -> None:
         self._ensure_router = ensure_router
         self._options = options
+        self._guard = guard
         self._running_calls = 0
+        self._decompression = {is_admitted: asyncio.Lock() for is_admitted in (False, True)}
 
     async def __call__(self, scope: Scope, _receive: Receive, _send: Send) -> None:
         """Serve one call."""
-        context = CallContext(scope, self._options.message_bytes_max)
+        exchange: Exchange = scope["extensions"][EXCHANGE]
+        if not self._guard.is_on:
+            exchange.admit(ANONYMOUS)
+        # The calls of unknown clients have their own share of the budget, and take no user's place.
+        is_counted = exchange.is_admitted
+        context = CallContext(scope, self._options, self._decompression[is_counted])
         if scope["method"] != "POST" or not _CONTENT_TYPE.match(context.metadata(b"content-type")):
             respond_in_one_write(scope, 415, _NOT_GRPC_HEADERS, _NOT_GRPC)
             return
         if task := asyncio.current_task():
             on_disconnect(scope, task.cancel)
-        self._running_calls += 1
+        self._running_calls += is_counted
         try:
-            self._admit(scope)
+            self._check_limits(scope, is_counted=is_counted)
             async with asyncio.timeout(parse_timeout_s(context.metadata(b"grpc-timeout"))):
                 router = await self._ensure_router()
                 await router.serve(scope["raw_path"].decode(errors="replace"), context)
@@ -60,12 +70,12 @@ class GrpcApplication:
         except CallError as error:
             context.fail(error)
         finally:
-            self._running_calls -= 1
+            self._running_calls -= is_counted
             on_disconnect(scope, None)
 
-    def _admit(self, scope: Scope) -> None:
+    def _check_limits(self, scope: Scope, *, is_counted: bool) -> None:
         """Raise `CallError` if a call exceeds a limit."""
-        if self._running_calls > self._options.calls_max:
+        if is_counted and self._running_calls > self._options.calls_max:
             raise CallError(StatusCode.RESOURCE_EXHAUSTED, "too many calls at once: try again")
         size = len(scope["raw_path"]) + sum(len(name + value) for name, value in scope["headers"])
         if size > METADATA_BYTES_MAX:

@@ -8,6 +8,8 @@ from typing import TYPE_CHECKING
 from prometheus_client import CollectorRegistry
 
 from decube.access.guard import Guard, OpenGuard
+from decube.kit.net.port_budget import DEFAULT_BUDGET, PortBudget
+from decube.serving.rest.transport.metrics import PortMetrics
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -23,13 +25,18 @@ if TYPE_CHECKING:
 class GrpcOptions:
     """The listen address, certificate and limits of the gRPC server.
 
-    Clients that do not acknowledge a ping within `keep_alive_timeout_s` are disconnected.
+    Clients that do not acknowledge a ping within `keep_alive_timeout_s` are disconnected. A call
+    ends if a message takes longer than `message_timeout_s` to arrive, or if its client accepts
+    nothing for `stall_timeout_s`. `calls_max` counts only the calls of admitted connections.
     """
 
     listen: Address
     message_bytes_max: int = 1024 * 1024
     calls_max: int = 4096
     streams_per_connection_max: int = 1024
+    budget: PortBudget = DEFAULT_BUDGET
+    message_timeout_s: float = 30.0
+    stall_timeout_s: float = 300.0
     keep_alive_interval_s: float = 60.0
     keep_alive_timeout_s: float = 20.0
     certificate: ServerCertificate | None = None
@@ -44,6 +51,7 @@ class GrpcDependencies:
     node: NodeInfoSource
     options: GrpcOptions
     metrics: CollectorRegistry = field(default_factory=CollectorRegistry)
+    port_metrics: PortMetrics = field(default_factory=PortMetrics)
     method_names: Sequence[str] = ()
     """The methods whose metrics exist, as zero, before their first call."""
     guard: Guard = field(default_factory=OpenGuard)

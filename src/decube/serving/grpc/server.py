@@ -53,7 +53,7 @@ class GrpcServer:
         self._metrics = GrpcMetrics(dependencies.metrics, dependencies.method_names)
         self._router: GrpcRouter | None = None
         self._loading: asyncio.Task[None] | None = None
-        self._application = GrpcApplication(self._ensure_router, self._options)
+        self._application = GrpcApplication(self._ensure_router, self._options, dependencies.guard)
         self._listeners: list[HttpListener] = []
 
     @property
@@ -118,6 +118,7 @@ class GrpcServer:
         listener = HttpListener(self._application, _listener_options(address, self._options))
         bound = await listener.start()
         self._listeners.append(listener)
+        self._dependencies.port_metrics.add("grpc", listener)
         return bound
 
 
@@ -138,13 +139,15 @@ def _listener_options(address: Address, options: GrpcOptions) -> ListenerOptions
         limits=ConnectionLimits(
             timeout_s=options.keep_alive_interval_s + options.keep_alive_timeout_s,
             header_bytes_max=_HEADER_BYTES_MAX,
-            connections_max=sys.maxsize,  # The port limits calls instead.
+            connections_max=sys.maxsize,  # The budget limits them.
             streamed_suffixes=(),
         ),
+        budget=options.budget,
         certificate=options.certificate,
         handshake_timeout_s=options.handshake_timeout_s,
         grpc=GrpcLimits(
             streams_max=options.streams_per_connection_max,
+            stall_timeout_s=options.stall_timeout_s,
             ping_interval_s=options.keep_alive_interval_s,
             ping_timeout_s=options.keep_alive_timeout_s,
         ),

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Final, cast
 from google.protobuf.descriptor_pool import Default
 from google.protobuf.message_factory import GetMessageClass
 
-from decube.kit.errors import Invalid, Unavailable, require
+from decube.kit.errors import DecubeError, Invalid, Unavailable, require
 from decube.kit.tasks import cancel_and_wait
 from decube.pb.decube.decube_pb2 import DESCRIPTOR
 from decube.serving.grpc.context import decode_request
@@ -78,6 +78,12 @@ class Services:
         serve_parsed = self._serve_stream if method.server_streaming else self._serve_unary_call
 
         async def serve(context: CallContext) -> Message | None:
+            if context.exchange.is_body_pending:
+                try:
+                    await self._access.deny_without_request(call, message_type(), context)
+                except DecubeError as error:
+                    with self._metrics.call(label):
+                        raise to_call_error(error) from error
             content = await context.receive_request()
             with self._metrics.call(label):
                 try:

@@ -48,6 +48,8 @@ class MessageDecoder:
         self._encoding = encoding
         self._bytes_max = message_bytes_max
         self._buffer = bytearray()
+        self.is_compressed = False
+        """Whether the last message needs `decompress`."""
 
     @property
     def is_empty(self) -> bool:
@@ -71,9 +73,11 @@ class MessageDecoder:
             return None
         message = bytes(self._buffer[_PREFIX.size : end])
         del self._buffer[:end]
-        return self._decompress(message) if is_compressed else message
+        self.is_compressed = bool(is_compressed)
+        return message
 
-    def _decompress(self, compressed: bytes) -> bytes:
+    def decompress(self, compressed: bytes) -> bytes:
+        """Return the plain form of a message. Raises `CallError`."""
         if self._encoding in ("", "identity"):
             raise CallError(StatusCode.INTERNAL, "a compressed message needs a grpc-encoding")
         if self._encoding not in _WINDOW_BITS:

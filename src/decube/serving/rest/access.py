@@ -24,7 +24,9 @@ from decube.serving.rest.routing import endpoint_of
 from decube.serving.rest.sessions import check_session, session_of
 from decube.serving.rest.transport.connection import (
     address_of,
+    admit,
     certificate_of,
+    is_body_pending,
     is_owner,
     peer_identity_of,
 )
@@ -62,6 +64,7 @@ class RestAccess:
     async def authenticate(self, scope: Scope, headers: Mapping[bytes, bytes]) -> None:
         """Authenticate the user of a request. Raises `Unauthenticated` and `Exhausted`."""
         if not self._guard.is_on:
+            admit(scope, ANONYMOUS)
             return
         state = scope["state"]
         if is_owner(scope):
@@ -71,7 +74,7 @@ class RestAccess:
         state.setdefault(_USER_KEY, ANONYMOUS)
         try:
             user = self._guard.authenticate(_get_credentials(scope, headers))
-            state[_USER_KEY] = user if isinstance(user, User) else await user
+            set_user(scope, user if isinstance(user, User) else await user)
         except DecubeError as error:
             state[DENIAL_KEY] = error.message
             raise
@@ -83,6 +86,8 @@ class RestAccess:
         mode = None if is_open(required.permission) else self._mode
         if not self._guard.is_on and self._guard.audit is None and mode is None:
             return
+        if required.namespace == "body" and is_body_pending(request.scope):
+            self._deny_if_never_allowed(request.scope, required.permission)
         query = endpoint.signature.query_of(request.scope).values
         request.scope["state"][_ATTRIBUTES_KEY] = await attributes_of(required, request, query)
         if self._guard.is_on:
@@ -128,6 +133,12 @@ class RestAccess:
             state.get(_ATTRIBUTES_KEY),
         )
         return Permit(credential, partial(self.recheck, scope))
+
+    def _deny_if_never_allowed(self, scope: Scope, permission: Permission) -> None:
+        """Deny a request without waiting for the body that names its namespace."""
+        if self._guard.is_on and not self._guard.allows_any_object(user_of(scope), permission):
+            scope["state"][_ATTRIBUTES_KEY] = Attributes(permission)
+            self._check_permission(scope)
 
     def _check_permission(self, scope: Scope) -> None:
         state = scope["state"]
@@ -188,7 +199,7 @@ async def _check_guarded_mode(mode: GuardedMode, scope: Scope) -> None:
     state = scope["state"]
     credentials, attributes = _get_credentials(scope, state[HEADERS_KEY]), state[_ATTRIBUTES_KEY]
     try:
-        state[_USER_KEY] = OWNER if is_owner(scope) else await mode.admit(credentials, attributes)
+        set_user(scope, OWNER if is_owner(scope) else await mode.admit(credentials, attributes))
         mode.check(state[_USER_KEY], attributes)
     except DecubeError as error:
         state[DENIAL_KEY] = error.message
@@ -211,8 +222,10 @@ def _attributes_without_route(scope: Scope) -> Attributes:
 
 
 def set_user(scope: Scope, user: User) -> None:
-    """Set the audited user, for a handler that authenticates the request itself."""
+    """Set the authenticated user, also for a handler that authenticates the request itself."""
     scope["state"][_USER_KEY] = user
+    if user is not ANONYMOUS:
+        admit(scope, user)
 
 
 def set_action(scope: Scope, action: Attributes) -> None:

@@ -40,7 +40,7 @@ class _GzipSender:
 
     def __init__(self, send: Send) -> None:
         self._send = send
-        self._compressor = zlib.compressobj(zlib.Z_BEST_SPEED, wbits=GZIP_WINDOW_BITS)
+        self._compressor: zlib._Compress | None = None
         self._is_enabled = False
 
     async def send(self, message: Message) -> None:
@@ -50,9 +50,13 @@ class _GzipSender:
             if self._is_enabled:
                 message = {**message, "headers": [*headers, *_GZIP_HEADERS]}
         elif self._is_enabled:
-            body = message["body"]
-            body = await offload(len(body) // _BYTES_PER_UNIT, self._compressor.compress, body)
-            if not message.get("more_body"):
-                body += self._compressor.flush()
+            body, is_last = message["body"], not message.get("more_body")
+            body = await offload(len(body) // _BYTES_PER_UNIT, self._compress, body, is_last)
             message = {**message, "body": body}
         await self._send(message)
+
+    def _compress(self, body: bytes, is_last: bool) -> bytes:  # noqa: FBT001 - for `offload`
+        """Compress a part. A compressor takes 256 KiB, so a whole body has one only in here."""
+        compressor = self._compressor or zlib.compressobj(zlib.Z_BEST_SPEED, wbits=GZIP_WINDOW_BITS)
+        self._compressor = None if is_last else compressor
+        return compressor.compress(body) + (compressor.flush() if is_last else b"")

@@ -12,6 +12,8 @@ from decube.access.web_sessions import WebSessions
 from decube.config.sections.api import RestSettings
 from decube.kit.clock import Clock, SystemClock
 from decube.kit.ids import Ids, RandomIds
+from decube.kit.net.port_budget import DEFAULT_BUDGET, PortBudget
+from decube.serving.rest.transport.metrics import PortMetrics
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -49,6 +51,7 @@ class RestOptions:
     body_bytes_max: int = 1024 * 1024
     header_bytes_max: int = 32 * 1024
     connections_max: int = 8192
+    budget: PortBudget = DEFAULT_BUDGET
     timeout_s: float = 15.0
     keep_alive_s: float = 75.0
     bookmark_interval_s: float = 30.0
@@ -66,6 +69,7 @@ class RestDependencies:
     version: str
     options: RestOptions
     metrics: CollectorRegistry = field(default_factory=CollectorRegistry)
+    port_metrics: PortMetrics = field(default_factory=PortMetrics)
     clock: Clock = field(default_factory=SystemClock)
     ids: Ids = field(default_factory=RandomIds)
     guard: Guard = field(default_factory=OpenGuard)

@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-import math
-from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
-from decube.kit.errors import Exhausted, Unavailable
+from decube.kit.errors import Unavailable
 from decube.serving.rest.errors import HttpError
 from decube.serving.rest.headers import headers_of
 
@@ -19,29 +17,19 @@ _BAD_REQUEST: Final = 400
 _TOO_LARGE: Final = 413
 
 
-@dataclass(slots=True)
-class BodyBudget:
-    """The memory that the unfinished bodies of several requests share."""
-
-    free_bytes: float = math.inf
-
-
 class Request:
     """The scope of a request, and its body."""
 
-    __slots__ = ("_body", "_body_bytes_max", "_budget", "_receive", "scope")
+    __slots__ = ("_body", "_body_bytes_max", "_receive", "scope")
 
-    def __init__(
-        self, scope: Scope, receive: Receive, body_bytes_max: int, budget: BodyBudget | None = None
-    ) -> None:
+    def __init__(self, scope: Scope, receive: Receive, body_bytes_max: int) -> None:
         self.scope = scope
         self._receive = receive
         self._body_bytes_max = body_bytes_max
-        self._budget = budget or BodyBudget()
         self._body: bytes | None = None
 
     async def body(self) -> bytes:
-        """Return the whole body, any number of times. Raises `HttpError` or `Exhausted`."""
+        """Return the whole body, any number of times. Raises `HttpError`."""
         if self._body is None:
             self._body = await self._read_body()
         return self._body
@@ -49,19 +37,12 @@ class Request:
     async def _read_body(self) -> bytes:
         self._check_size(int(headers_of(self.scope).get(b"content-length", 0)))
         unfinished = bytearray()
-        try:
-            while (message := await self._receive())["type"] == "http.request":
-                chunk = message["body"]
-                self._check_size(len(unfinished) + len(chunk))
-                # The last chunk is free, so short bodies pass when the budget is spent.
-                if not message.get("more_body"):
-                    return b"".join((unfinished, chunk))
-                if len(chunk) > self._budget.free_bytes:
-                    raise Exhausted("too many request bodies are unfinished: retry")
-                self._budget.free_bytes -= len(chunk)
-                unfinished += chunk
-        finally:
-            self._budget.free_bytes += len(unfinished)
+        while (message := await self._receive())["type"] == "http.request":
+            chunk = message["body"]
+            self._check_size(len(unfinished) + len(chunk))
+            if not message.get("more_body"):
+                return b"".join((unfinished, chunk))
+            unfinished += chunk
         raise HttpError(_BAD_REQUEST, "invalid", "the client disconnected within its request")
 
     def _check_size(self, size: int) -> None:

@@ -19,15 +19,15 @@ from decube.serving.rest.error_responses import (
 from decube.serving.rest.errors import HttpError
 from decube.serving.rest.headers import headers_of
 from decube.serving.rest.openapi.docs_page import DocsRoutes
-from decube.serving.rest.permissions import PUBLIC_ROUTE
 from decube.serving.rest.preconditions import (
     IF_MATCH,
     IF_NONE_MATCH,
     reject_unsupported_preconditions,
 )
-from decube.serving.rest.request import BodyBudget, Request
+from decube.serving.rest.request import Request
 from decube.serving.rest.responses import Response
 from decube.serving.rest.routing import ENDPOINT_KEY, Endpoint, RestRoutes, endpoint_of
+from decube.serving.rest.transport.connection import stream_body
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -38,8 +38,6 @@ if TYPE_CHECKING:
 
 _NO_CONTENT: Final = 204
 _NOT_FOUND: Final = 404
-_UNFINISHED_PUBLIC_BODIES_MAX: Final = 64
-"""Counted at the largest size. Sign-ins and webhooks are read before their sender is known."""
 
 
 @dataclass(slots=True)
@@ -65,7 +63,6 @@ class Router:
         self.endpoints = [endpoint for part in (*routes, docs) for endpoint in part.endpoints]
         self._access = access
         self._body_bytes_max = options.body_bytes_max
-        self._public_budget = BodyBudget(_UNFINISHED_PUBLIC_BODIES_MAX * options.body_bytes_max)
         self._root = _PathNode()
         for endpoint in self.endpoints:
             self._add(endpoint)
@@ -104,12 +101,13 @@ class Router:
             )
         scope["path_params"] = dict(zip(node.parameter_names, values, strict=True))
         scope["state"][ENDPOINT_KEY] = endpoint
-        budget = self._public_budget if endpoint.route.permission is PUBLIC_ROUTE else None
-        request = Request(scope, receive, self._body_bytes_max, budget)
+        request = Request(scope, receive, self._body_bytes_max)
         await self._access.authorize(request)
         if endpoint.route.method != "GET":
             _validate_headers(scope)
             await self._access.keep_body(request)
+            if endpoint.signature.body_type is None:  # The handler streams it, if it has one.
+                stream_body(scope)
         return await endpoint.handle(
             scope, await request.body() if endpoint.signature.body_type else b""
         )

@@ -60,6 +60,7 @@ class RestServer:
         )
         self._listener = HttpListener(app, self._listener_options(routes))
         self._address = await self._listener.start()
+        self._dependencies.port_metrics.add("rest", self._listener)
         self._revalidation = asyncio.create_task(open_streams.run(), name="rest-open-streams")
         return self._address
 
@@ -74,6 +75,7 @@ class RestServer:
         return ListenerOptions(
             listen=options.listen,
             limits=limits,
+            budget=options.budget,
             keep_alive_s=options.keep_alive_s,
             certificate=options.certificate,
             handshake_timeout_s=options.handshake_timeout_s,

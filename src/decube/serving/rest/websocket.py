@@ -24,7 +24,11 @@ from decube.model.names import quoted
 from decube.serving.rest.errors import HttpError
 from decube.serving.rest.headers import headers_of
 from decube.serving.rest.responses import STREAMED
-from decube.serving.rest.transport.connection import abort_connection, take_over_connection
+from decube.serving.rest.transport.connection import (
+    abort_connection,
+    hold_memory,
+    take_over_connection,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterator, Mapping
@@ -169,6 +173,7 @@ class WebSocket:
                     if frame.is_final:
                         await self._receiver(bytes(message))
                         message.clear()
+            hold_memory(self._scope, len(content) + len(message))
             if len(content) + len(message) > bytes_max:
                 return
 

@@ -7,6 +7,7 @@ from pathlib import Path
 import msgspec
 
 from decube.kit.errors import Invalid
+from decube.kit.net.port_budget import DEFAULT_BUDGET, PortBudget
 from decube.model.reserved_keys import OwnerToken
 from decube.store.types import REQUEST_BYTES_MAX
 
@@ -123,6 +124,7 @@ class EtcdListenerOptions(msgspec.Struct, frozen=True, kw_only=True):
     product_version: str = ""
     request_bytes_max: int = REQUEST_BYTES_MAX
     connections_max: int = 20_000
+    budget: PortBudget = DEFAULT_BUDGET
     watch_progress_notify_interval_s: float = 600.0
     auth_token_ttl_s: float = 300.0
     jwt: JwtOptions | None = None

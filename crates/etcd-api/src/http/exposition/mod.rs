@@ -8,6 +8,7 @@ mod text;
 
 use std::sync::Arc;
 
+use decube_http2::{Budget, Usage};
 use decube_tls::ServerTls;
 
 use self::text::{Kind, Page};
@@ -31,6 +32,7 @@ pub(super) fn page(store: &Store, shared: &Shared) -> String {
     store::log(&mut page, &status);
     engine::engine(&mut page, store.engine.meters(), counters);
     network(&mut page, counters);
+    budget(&mut page, &shared.budget);
     if let Some(tls) = &shared.tls {
         certificate(&mut page, tls);
     }
@@ -136,6 +138,25 @@ fn network(page: &mut Page, counters: &[Arc<Counters>]) {
     let closed = sum(counters, |counters| counters.connections_closed.get());
     page.metric("decube_connections", Gauge, "Open connections.", opened.saturating_sub(closed));
     page.metric("decube_connections_total", Counter, "Connections accepted.", opened);
+}
+
+/// The same families as in `decube.serving.rest.transport.metrics`.
+fn budget(page: &mut Page, budget: &Budget) {
+    let shares = budget.usage();
+    let mut family = |name, kind, help, value: fn(Usage) -> u64| {
+        page.family(name, kind, help);
+        for (clients, usage) in shares {
+            page.sample(name, &[("port", "etcd"), ("clients", clients)], value(usage));
+        }
+    };
+    let help = "Memory that the connections and requests of a port hold.";
+    family("decube_port_memory_bytes", Kind::Gauge, help, |usage| usage.bytes as u64);
+    let help = "The memory budget of a port.";
+    family("decube_port_memory_limit_bytes", Kind::Gauge, help, |usage| usage.bytes_max as u64);
+    let (name, help) = ("decube_port_evictions_total", "Connections closed to keep the budget.");
+    family(name, Kind::Counter, help, |usage| usage.evicted_connections);
+    let (name, help) = ("decube_port_rejections_total", "Requests rejected to keep the budget.");
+    family(name, Kind::Counter, help, |usage| usage.rejected_requests);
 }
 
 fn certificate(page: &mut Page, tls: &ServerTls) {

@@ -38,6 +38,7 @@ from decube.serving.rest.compression import UNCOMPRESSED_BYTES_MAX, with_compres
 from decube.serving.rest.streams import Drain, interruptible, until_stream_ends, wait_for_disconnect
 from decube.serving.rest.transport.connection import (
     abort_connection,
+    hold_memory,
     is_disconnected,
     respond_in_one_write,
 )
@@ -116,6 +117,7 @@ class KubernetesApi:
             if len(body) > UNCOMPRESSED_BYTES_MAX and not isinstance(response, RelayedResponse):
                 send = with_compression(scope, send)
             if len(body) > _SLICE_BYTES or not respond_in_one_write(scope, status, headers, body):
+                hold_memory(scope, len(body))
                 await _send_body_with_backpressure(status, headers, body, send)
             if request.target is not None:
                 self._metrics.record_request(request.target, status, started_s)
@@ -237,6 +239,7 @@ async def _send_chunked_body(chunks: AsyncGenerator[bytes], scope: Scope, send: 
     try:
         async with aclosing(chunks):
             async for chunk in chunks:
+                hold_memory(scope, len(chunk))
                 await send({"type": _BODY, "body": chunk, "more_body": True})
                 if is_disconnected(scope):
                     return True

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Final, Protocol
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
 
+    from decube.access.users import User
     from decube.serving.rest.asgi import Scope
     from decube.serving.rest.transport.exchange import Exchange
 
@@ -36,6 +37,33 @@ def abort_connection(scope: Scope) -> None:
     """
     exchange: Exchange = scope["extensions"][EXCHANGE]
     exchange.abort()
+
+
+def admit(scope: Scope, user: User) -> None:
+    """Count the connection in the budget of users; see `Exchange.admit`."""
+    exchange: Exchange | None = scope.get("extensions", _NO_EXTENSIONS).get(EXCHANGE)
+    if exchange is not None:
+        exchange.admit(user)
+
+
+def is_body_pending(scope: Scope) -> bool:
+    """Return whether the client has yet to send a part of the body."""
+    exchange: Exchange | None = scope.get("extensions", _NO_EXTENSIONS).get(EXCHANGE)
+    return exchange is not None and exchange.is_body_pending
+
+
+def stream_body(scope: Scope) -> None:
+    """Let the body have any size. Otherwise all of it counts until the request ends."""
+    exchange: Exchange | None = scope.get("extensions", _NO_EXTENSIONS).get(EXCHANGE)
+    if exchange is not None:
+        exchange.stream_body()
+
+
+def hold_memory(scope: Scope, size: int) -> None:
+    """Set how much a handler holds for a slow client, beside the request's head and body."""
+    exchange: Exchange | None = scope.get("extensions", _NO_EXTENSIONS).get(EXCHANGE)
+    if exchange is not None:
+        exchange.hold(size)
 
 
 def allow_pause(scope: Scope, seconds: int) -> None:

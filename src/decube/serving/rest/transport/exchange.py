@@ -9,6 +9,8 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Final
 
+from decube.access.users import ANONYMOUS, SERVICE_ACCOUNT_PREFIX, User
+
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
@@ -51,6 +53,37 @@ class Exchange:
         self.is_started = False
         self.is_complete = False
         self.is_disconnected = False
+
+    @property
+    def is_body_pending(self) -> bool:
+        """Whether the request's body did not arrive with its head, and is not read to its end."""
+        return self._body is None and not self._has_request
+
+    @property
+    def is_admitted(self) -> bool:
+        """Whether this or an earlier request of the connection was admitted."""
+        return self._native.is_admitted()
+
+    def admit(self, user: User) -> None:
+        """Count the connection for a user, instead of among unknown clients.
+
+        Anonymous clients are one user, and so are the service accounts of a namespace: it is easy
+        to be many of them. The former do not replace a user that the connection has had.
+        """
+        if user is ANONYMOUS and self._native.is_admitted():
+            return
+        name = user.name
+        if name.startswith(SERVICE_ACCOUNT_PREFIX):
+            name = name.rpartition(":")[0]
+        self._native.admit(name)
+
+    def stream_body(self) -> None:
+        """Count only the unread part of the body in the budget, since the handler keeps none."""
+        self._native.stream_body()
+
+    def hold(self, size: int) -> bool:
+        """Count what the handler holds beside head and body. False if that evicts its client."""
+        return self._native.hold(size)
 
     async def receive(self) -> Message:
         """Return the next part of the body. After the last, wait for the end of the exchange."""

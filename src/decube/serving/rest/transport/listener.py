@@ -1,7 +1,8 @@
 """A listener for HTTP: it serves an ASGI application, and stops gracefully.
 
 A thread of the native core terminates TLS and HTTP, and enforces the limits. It wakes the event
-loop once for a batch of requests, and each of them gets a task here.
+loop once for a batch of requests, and each of them gets a task here. A connection has only the
+budget's small share for unknown clients until the application admits it (`connection.admit`).
 
 The owner of the data directory can also use a Unix socket there, without TLS and with all
 permissions: also when access control locks everybody else out.
@@ -21,6 +22,7 @@ from decube.kit.cohorts import form_cohort
 from decube.kit.errors import system_reason
 from decube.kit.flusher import Flusher
 from decube.kit.net.addresses import Address
+from decube.kit.net.port_budget import DEFAULT_BUDGET, PortBudget
 from decube.kit.net.unix_sockets import bind_private_socket
 from decube.serving.listening import BACKLOG, listen_on
 from decube.serving.rest.transport.connection import EXCHANGE
@@ -56,7 +58,7 @@ class ConnectionLimits:
     header_bytes_max: int
     """The size of a request's target and headers (431)."""
     connections_max: int
-    """Open connections (503). As many again may be in their TLS handshake."""
+    """Open connections, if none is unknown (503). As many again may be in their TLS handshake."""
     streamed_suffixes: tuple[bytes, ...]
     """For paths with these ends, `timeout_s` applies to each wait for more of the body."""
 
@@ -70,6 +72,8 @@ class GrpcLimits:
 
     streams_max: int
     """Open streams of a connection."""
+    stall_timeout_s: float
+    """A stream is reset if its client accepts nothing of the response for this time."""
     ping_interval_s: float
     ping_timeout_s: float
 
@@ -83,6 +87,7 @@ class ListenerOptions:
 
     listen: Address
     limits: ConnectionLimits
+    budget: PortBudget = DEFAULT_BUDGET
     keep_alive_s: float = KEEP_ALIVE_S
     certificate: ServerCertificate | None = None
     handshake_timeout_s: float = 15.0
@@ -108,6 +113,11 @@ class HttpListener:
     def handshakes(self) -> int:
         """The number of connections that are in their TLS handshake."""
         return self._dispatcher.server.handshakes() if self._dispatcher else 0
+
+    @property
+    def usage(self) -> list[tuple[str, int, int, int, int]]:
+        """Each share of the budget: its name, bytes, limit, evictions and rejections."""
+        return self._dispatcher.server.usage() if self._dispatcher else []
 
     async def start(self) -> Address:
         """Listen and serve; return the actual address. Raises `OSError` if it is not available."""
@@ -197,6 +207,9 @@ class _Dispatcher:
             await self._app(scope, exchange.receive, exchange.send)
             if not (exchange.is_complete or exchange.is_disconnected):
                 _log.error("a request ended without a complete response", path=scope["path"])
+        except asyncio.CancelledError:
+            # A cancelled task keeps its traceback, and so its buffers until a garbage collection.
+            return
         except Exception:  # noqa: BLE001 - the root of the task
             _log.exception("a request failed", path=scope["path"])
         finally:

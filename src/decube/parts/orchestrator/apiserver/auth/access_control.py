@@ -23,7 +23,7 @@ from decube.parts.orchestrator.model.errors import StatusError, forbidden
 from decube.parts.orchestrator.model.node_users import NODES_GROUP, node_name_of_user
 from decube.serving.open_streams import Permit
 from decube.serving.rest.sessions import check_session, session_of
-from decube.serving.rest.transport.connection import address_of, certificate_of, is_owner
+from decube.serving.rest.transport.connection import address_of, admit, certificate_of, is_owner
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -69,6 +69,8 @@ class ApiServerAccessControl:
         except Unauthenticated as error:
             raise StatusError("Unauthorized", error.message) from error
         request.user = user
+        if user is not ANONYMOUS:
+            admit(request.scope, user)
         if request.has_any_header(IMPERSONATION_HEADERS):
             request.user = authorize_impersonation_headers(self._guard, user, request)
             request.impersonator = user

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Annotated, Final, TypeVar
 
 import msgspec
 
+from decube.access.users import ANONYMOUS, User
 from decube.kit.http.messages import bearer_token
 from decube.model.joining import JOIN_ROUTE, JoinRequest, Role
 from decube.parts.orchestrator.apiserver.handlers.machine_join import (
@@ -47,6 +48,8 @@ if TYPE_CHECKING:
 _T = TypeVar("_T")
 JOIN_PATH: Final = "/decube/v1/"
 _CREATED: Final = 201
+_JOIN_BYTES_MAX: Final = 64 << 10
+"""A join token is verified for the name in the body, which is therefore read first."""
 _PEM: Final = b"application/x-pem-file"
 
 
@@ -134,10 +137,13 @@ class NodeJoinHandler:
         return json_response(created, _CREATED)
 
     async def _issue_kubelet_client_cert(self, request: ApiRequest) -> Response:
-        body = _decode_request_body(await request.read_body(), _KubeletClientCertRequest)
+        token = bearer_token(request.header(b"authorization"))
+        user = None if token else await self._authenticate_user(request)
+        content = await request.read_body(_JOIN_BYTES_MAX)
+        body = _decode_request_body(content, _KubeletClientCertRequest)
         _validate_node_name(body.node)
         request.object_name = body.node
-        if token := bearer_token(request.header(b"authorization")):
+        if user is None:
             is_same = self._certificates.csr_key_matches_certificate(
                 body.node, body.request, body.previous
             )
@@ -146,7 +152,6 @@ class NodeJoinHandler:
             )
             request.user = audit_user_of_join_token(token)
         else:
-            user = await self._access.authenticate_request(request)
             if node_name_of_user(user) != body.node:
                 message = f'"{user.name}" cannot get a certificate of node "{body.node}"'
                 raise StatusError("Forbidden", message)
@@ -157,7 +162,7 @@ class NodeJoinHandler:
         return json_response({"certificate": certificate}, _CREATED)
 
     async def _issue_kubelet_serving_cert(self, request: ApiRequest) -> Response:
-        user = await self._access.authenticate_request(request)
+        user = await self._authenticate_user(request)
         body = _decode_request_body(await request.read_body(), _KubeletServingCertRequest)
         _validate_node_name(body.node)
         request.object_name = body.node
@@ -176,6 +181,13 @@ class NodeJoinHandler:
         # With `ca`, the agent verifies the certificates of its clients.
         return json_response({"certificate": certificate, "ca": signer.ca_pem.decode()}, _CREATED)
 
+    async def _authenticate_user(self, request: ApiRequest) -> User:
+        """Return the user who asks for a certificate. An anonymous one gets none for any node."""
+        user = await self._access.authenticate_request(request)
+        if user is ANONYMOUS:
+            raise StatusError("Forbidden", f'"{user.name}" cannot get a certificate of a node')
+        return user
+
     async def _list_service_cidrs(self) -> list[str]:
         """Return the configured Service IP ranges, and those of all ServiceCIDR objects."""
         cidrs = list(self._networks.service_cidrs)
@@ -185,7 +197,7 @@ class NodeJoinHandler:
 
 
 async def _read_machine_join_request(request: ApiRequest) -> JoinRequest:
-    machine = _decode_request_body(await request.read_body(), JoinRequest)
+    machine = _decode_request_body(await request.read_body(_JOIN_BYTES_MAX), JoinRequest)
     # The audit log has the path, but not the body.
     if request.path != JOIN_ROUTE + machine.role:
         raise bad_request(f"the role {machine.role} is not the one in the path")

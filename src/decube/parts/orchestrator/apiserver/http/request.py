@@ -167,8 +167,8 @@ class ApiRequest:
         )
         return [deprecation, *of_write] if deprecation else of_write
 
-    async def read_body(self) -> bytes:
-        """Read the whole body. Raises `StatusError` if it is cut off or exceeds 3 MiB."""
+    async def read_body(self, bytes_max: int = _BODY_BYTES_MAX) -> bytes:
+        """Read the whole body. Raises `StatusError` if it is cut off or is too large."""
         content = bytearray()
         while True:
             message = await self._receive()
@@ -176,8 +176,8 @@ class ApiRequest:
                 # Without its body, a DELETE would lose `dryRun` and its preconditions.
                 raise bad_request("the request ended before its body")
             chunk: bytes = message.get("body", b"")
-            if len(content) + len(chunk) > _BODY_BYTES_MAX:
-                detail = f"the body has more than {_BODY_BYTES_MAX} bytes"
+            if len(content) + len(chunk) > bytes_max:
+                detail = f"the body has more than {bytes_max} bytes"
                 raise StatusError("RequestEntityTooLarge", detail)
             if not message.get("more_body"):
                 return bytes(content) + chunk if content else chunk

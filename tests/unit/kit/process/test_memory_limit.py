@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from decube.daemon.metrics import memory_limit_bytes
+from decube.kit.process.memory_limit import memory_limit_bytes
 
 if TYPE_CHECKING:
     from pathlib import Path
