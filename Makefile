@@ -121,7 +121,7 @@ $(VENV)/.collected: $(VENV)/.synced | build
 	PYTHONDONTWRITEBYTECODE= $(BIN)/pytest --collect-only -qq >$@.log || { cat $@.log; exit 1; }
 	@mv $@.log $@
 
-test-slow: build venv peers tools/peers/bin/prometheus tools/peers/bin/metrics-server tools/peers/bin/etcd-3.6 tools/peers/bin/critest tools/peers/bin/e2e.test tools/peers/bin/envtest-start tools/peers/bin/csi-provisioner tools/peers/bin/kubesim kubernetes kubernetes-clients programs store-under-test debian-root debian-kernel nfs-tools firewalls containerd-versions ## run long fuzzing, crash loops and soaks
+test-slow: build venv peers tools/peers/bin/prometheus tools/peers/bin/metrics-server tools/peers/bin/etcd-3.6 tools/peers/bin/critest tools/peers/bin/h2spec tools/peers/bin/e2e.test tools/peers/bin/envtest-start tools/peers/bin/csi-provisioner tools/peers/bin/kubesim kubernetes kubernetes-clients programs store-under-test debian-root debian-kernel nfs-tools firewalls containerd-versions ## run long fuzzing, crash loops and soaks
 	TEST_EFFORT=20 cargo test --workspace --release --locked -- --include-ignored
 	TEST_EFFORT=20 TEST_COLD_START=1 $(BIN)/pytest -m "slow or effort" --timeout 7200
 
@@ -394,6 +394,12 @@ tools/peers/bin/critest: tools/peers/critest/go.mod tools/peers/critest/go.sum
 	  echo "peers: go is not installed, so the simulated runtime will not be validated"; \
 	else cd tools/peers/critest && mkdir -p ../bin && \
 	  go test -c -vet=off -ldflags="-s -w" -o ../bin/critest sigs.k8s.io/cri-tools/cmd/critest; fi
+
+# The conformance suite of HTTP/2, for `make test-slow` only.
+tools/peers/bin/h2spec: tools/peers/h2spec/go.mod tools/peers/h2spec/go.sum
+	@if ! command -v go >/dev/null; then \
+	  echo "peers: go is not installed, so h2spec will be skipped"; \
+	else cd tools/peers/h2spec && mkdir -p ../bin && go build -ldflags="-s -w" -o ../bin/ tool; fi
 
 # For `make test-slow` only: it takes two minutes of CPU time to build.
 tools/peers/bin/etcd-3.6: tools/peers/etcd36/go.mod tools/peers/etcd36/go.sum

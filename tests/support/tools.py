@@ -186,7 +186,7 @@ TOOLS: Final[dict[str, Tool]] = {
     **_built(_BY_GO, "benchmark", "crowd", "kubecheck", "robustness", "tikv"),
     **_built(_SLOW, "critest", "e2e.test", "csi-attacher", "csi-provisioner", "csi-resizer"),
     "controller-runtime's suites": Tool(_file(_PEERS / "bin" / "controller-runtime"), _SLOW),
-    **_built(_SLOW, "metrics-server", "prometheus"),
+    **_built(_SLOW, "h2spec", "metrics-server", "prometheus"),
     "promtool": Tool(_program(_PEERS / "bin" / "promtool", "promtool"), "make promtool"),
     **_made("kubernetes", _BY_CONDA, "kubectl", "helm", "k9s", "kubelet", "kube-apiserver"),
     **_made("kubernetes", _BY_CONDA, "kube-controller-manager", "kube-scheduler"),
