@@ -25,6 +25,7 @@ ACCEPTED = {
     "the machine's own": (
         "agent --name",
         "agent --ip",
+        "agent --public-ip",
         "executor start --name",
         "executor register --name",
     ),
@@ -35,6 +36,7 @@ ACCEPTED = {
     "free text": ("--comment", "--note", "--email-id", "leases run --holder"),
     "clears a field": ("--node-name", "--status", "jobs config --token"),
     "an empty list": ("--args", "--allowed-unsafe-sysctls", "--lost-secret"),
+    "the defaults": ("agent --system-reserved",),
     "no user": ("--from-user", "--to-user", "executor start --user"),
     "the current directory": ("--dir", "--cert-dir", "jobs download --to"),
     "only for containers": ("executor start --containerd", "executor start --registries"),
