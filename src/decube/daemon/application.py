@@ -172,9 +172,8 @@ async def open_application(
         await listeners.open_kubernetes(orchestrator)
     node.part_problems += [part.health_problem for part in parts]
     tasks = [task for part in parts for task in part.background_tasks()]
-    tasks += _process_tasks(node, certificates, orchestrator, metrics)
+    tasks += _process_tasks(node, certificates, orchestrator, metrics, data_directory)
     tasks += _store_tasks(node, backend, dependencies, orchestrator, directory)
-    tasks.append(Task("health", HealthSocket(data_directory, node).run))
     tasks += [Task("access", access.run), Task("keyring", keys.run)]
     return Application(parts, tuple(tasks), access)
 
@@ -298,10 +297,12 @@ def _process_tasks(
     certificates: Certificates,
     orchestrator: Orchestrator | None,
     metrics: CollectorRegistry,
+    data_directory: Path,
 ) -> list[Task]:
-    """Return the tasks of the process itself: heap trimming, watchdog, certificate reloads."""
+    """Return the tasks of the process itself: health, heap trimming, watchdog, certificates."""
     settings = node.settings
     tasks = [Task("heap-trimming", lambda: trim_heap_periodically(SystemClock()))]
+    tasks.append(Task("health", HealthSocket(data_directory, node).run))
     if interval_s := watchdog_interval_s():
         tasks.append(Task("watchdog", lambda: ping_watchdog(interval_s)))
     if node.cluster_metrics is not None:
