@@ -91,6 +91,26 @@ def test_a_reserved_port_is_free_elsewhere_until_an_update_moves_it(server: Orch
         assert "reserved for SSH" in patch(server, name, body, *options, is_ok=False)
 
 
+def test_an_older_service_cannot_add_the_port_of_another_namespace(server: Orchestrator) -> None:
+    lb = "LoadBalancer"
+    create(server, service("early", 443))
+    server.kubectl("create", "namespace", "shop")
+    others = service("web", 443, type=lb) + service("direct", type="NodePort")
+    output = "-o=jsonpath={.spec.ports[0].nodePort}"
+    node_port = int(server.kubectl("create", "-n=shop", output, "-f", "-", given=others))
+    create(server, service("neighbour", 8443, type=lb))
+
+    def expose(port: int, protocol: str = "TCP", *, is_ok: bool = True) -> str:
+        item = service("early", port, protocol, type=lb)
+        return server.kubectl("replace", "--as=ann", "-f", "-", given=item, is_ok=is_ok)
+
+    assert "port 443/TCP belongs to the Service shop/web" in expose(443, is_ok=False)
+    expose(443, "UDP")
+    assert "belongs to the Service shop/direct" in expose(node_port, is_ok=False)
+    expose(8443)
+    create(server, service("waiting", 443, type=lb))
+
+
 def ingress(ip: str) -> dict[str, Any]:
     return {"status": {"loadBalancer": {"ingress": [{"ip": ip}]}}}
 

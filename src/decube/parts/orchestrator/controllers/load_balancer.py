@@ -36,12 +36,11 @@ from decube.parts.orchestrator.model.kinds import ENDPOINT_SLICES, NODES, SERVIC
 from decube.parts.orchestrator.model.metadata import (
     Object,
     ObjectKey,
-    key_of,
     labels_of,
     name_of,
     namespace_of,
 )
-from decube.parts.orchestrator.model.networks import SERVICE_NAME
+from decube.parts.orchestrator.model.networks import SERVICE_NAME, service_creation_order
 from decube.parts.orchestrator.model.taints import TAINT_NOT_READY, TAINT_UNREACHABLE, taints_of
 
 if TYPE_CHECKING:
@@ -182,17 +181,13 @@ def _port_conflicts(
     service: Service, snapshot: CacheSnapshot, reserved: ReservedAddressSet
 ) -> list[str]:
     """Return a message for each port of a Service that is reserved, or that an older one uses."""
-
-    def creation_order(item: Service) -> tuple[str, ObjectKey]:
-        return item["metadata"].get("creationTimestamp") or "", key_of(item)
-
     conflicts = []
     for port in _load_balancer_ports_of_service(service):
         if purpose := reserved.find_on_all_machines(port.protocol, port.number):
             conflicts.append(f"port {port} is reserved for {purpose}")
             continue
         for other in _SERVICES_BY_PORT.find(snapshot, port):
-            if creation_order(other.decode()) < creation_order(service):
+            if service_creation_order(other.decode()) < service_creation_order(service):
                 conflicts.append(f"the older Service {'/'.join(other.key)} has port {port}")
                 break
     return conflicts

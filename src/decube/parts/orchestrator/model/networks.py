@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.kit.net.ip_families import IPV4, ip_family_of
 from decube.model.reserved_addresses import ReservedAddress, ReservedAddressSet, reserve_port
+from decube.parts.orchestrator.model.metadata import ObjectKey, key_of
 from decube.parts.orchestrator.model.nodes import KUBELET_PORT, PROXY_HEALTH_PORT
 from decube.parts.orchestrator.model.pod_tunnel import VXLAN_PORT, WIREGUARD_PORT
 
@@ -146,6 +147,11 @@ def is_exposed_service(spec: ServiceSpec) -> bool:
 def is_served_by_nodes(spec: ServiceSpec) -> bool:
     """Return whether a Service is a load balancer that has its ports at the nodes' addresses."""
     return spec.get("type") == "LoadBalancer" and not spec.get("loadBalancerClass")
+
+
+def service_creation_order(service: Service) -> tuple[str, ObjectKey]:
+    """Return a sort key that puts older Services first: the oldest one gets a shared address."""
+    return service["metadata"].get("creationTimestamp") or "", key_of(service)
 
 
 def load_balancer_vips_of(service: Service) -> list[str]:

@@ -13,6 +13,7 @@ from decube.parts.orchestrator.model.networks import (
     HEADLESS_LABEL,
     NODE_LOCAL_SERVICES,
     is_exposed_service,
+    service_creation_order,
 )
 from decube.parts.orchestrator.model.nodes import LABEL_ZONE, node_ips_of, pod_cidrs_of
 from decube.parts.orchestrator.node_state.services import EndpointSliceIndex
@@ -45,8 +46,8 @@ _BATCH_SIZE: Final = 500
 class DesiredProxyState:
     """The Service addresses and their endpoints that this node must proxy, for one IP family.
 
-    Only changed Services are recomputed. If two Services claim one address, the older one wins.
-    Reserved addresses go to none.
+    Only changed Services are recomputed. If two Services claim one address, the one with that
+    cluster IP wins, or else the older one. Reserved addresses go to none.
     """
 
     def __init__(self, node: str, family: IpFamily = IPV4) -> None:
@@ -68,7 +69,7 @@ class DesiredProxyState:
         self._claimed_addresses: dict[ObjectKey, tuple[str, ...]] = {}
         self._owners: dict[str, ObjectKey] = {}
         self._contenders: defaultdict[str, set[ObjectKey]] = defaultdict(set)
-        """The Services that claim an address which an older Service owns."""
+        """The Services that claim an address which another Service owns."""
         self._dirty: dict[ObjectKey, None] = {}
 
     def detect_local_traffic_by_cluster_cidr(self, networks: ClusterNetworks) -> None:
@@ -202,9 +203,9 @@ class DesiredProxyState:
         for address, frontend in frontends.items():
             owner = self._owners.setdefault(address, key)
             if owner is not key and owner != key:
-                owner_wins = owner in self._services and self._service_age_sort_key(
-                    owner
-                ) < self._service_age_sort_key(key)
+                owner_wins = owner in self._services and (
+                    self._rank_of_claim(owner, address) < self._rank_of_claim(key, address)
+                )
                 self._contenders[address].add(key if owner_wins else owner)
                 if owner_wins:
                     continue
@@ -267,6 +268,8 @@ class DesiredProxyState:
             self._local_ips_by_service[key] = ips
             self.local_ips.update(ips)
 
-    def _service_age_sort_key(self, key: ObjectKey) -> tuple[str, ObjectKey]:
-        """Return a sort key that puts older Services first."""
-        return self._services[key]["metadata"].get("creationTimestamp") or "", key
+    def _rank_of_claim(self, key: ObjectKey, address: str) -> tuple[bool, str, ObjectKey]:
+        """Return a sort key that puts the Service first which gets an address."""
+        service = self._services[key]
+        is_borrowed = address.partition(" . ")[0] not in service["spec"].get("clusterIPs", ())
+        return is_borrowed, *service_creation_order(service)

@@ -92,6 +92,16 @@ def test_an_address_belongs_to_the_older_of_two_services(desired: DesiredProxySt
     assert not desired.is_dirty
 
 
+@pytest.mark.parametrize("step", [1, -1])
+def test_a_cluster_ip_stays_with_its_service(desired: DesiredProxyState, step: int) -> None:
+    """An older Service, stored before `externalIPs` needed a permission, took it."""
+    greedy = service("greedy", "10.96.0.11", externalIPs=[ADDRESS])
+    greedy["metadata"]["creationTimestamp"] = "2025-01-01T00:00:00Z"
+    desired.update_services(changes(*[greedy, service()][::step]))
+    desired.recompute_next_batch_of_changed_services()
+    assert desired.service_owning_address(WEB) == ("default", "web")
+
+
 def test_a_recreated_service_loses_a_shared_address(desired: DesiredProxyState) -> None:
     """If its deletion and creation came as one change, it kept the address of an older Service."""
     shared = "192.0.2.1 . 6 . 80"

@@ -314,7 +314,7 @@ class AdmissionChain:
         if options.subresource in _POD_SPEC_SUBRESOURCES:
             await self._validate_pod_spec_subresource(attributes)
         if kind is SERVICES and self.reserved is not None and attributes.operation != "CONNECT":
-            await validate_service_addresses(attributes, self.reserved, self._guard)
+            await validate_service_addresses(attributes, self.reserved, self._listers, self._guard)
         if kind is PRIORITY_CLASSES and "Priority" not in self._disabled:
             await validate_single_global_default(attributes, self._listers)
         if kind is PERSISTENT_VOLUME_CLAIMS and "PersistentVolumeClaimResize" not in self._disabled:

@@ -3,6 +3,9 @@
 Every node sends the traffic for these addresses to the Service's pods. So nobody may take a
 reserved one, and an address of one's own choice needs a permission for the whole cluster
 (CVE-2020-8554). Only what a write adds is checked: a stored Service stays writable.
+
+A port of the nodes goes to the oldest Service that has it, so an update must not add one that a
+younger Service of another namespace is using.
 """
 
 from __future__ import annotations
@@ -13,12 +16,16 @@ from typing import TYPE_CHECKING, Final, NamedTuple, cast
 from decube.access.permissions import Attributes, Permission, denial_message
 from decube.kit.errors import Denied, Unauthenticated
 from decube.kit.net.addresses import Address
+from decube.kit.net.ip_families import IPV4
 from decube.model.reserved_addresses import canonical_ip_or_empty
 from decube.parts.orchestrator.model.errors import forbidden
+from decube.parts.orchestrator.model.kinds import SERVICES
+from decube.parts.orchestrator.model.metadata import key_of, namespace_of
 from decube.parts.orchestrator.model.networks import (
     is_exposed_service,
     is_served_by_nodes,
     load_balancer_vips_of,
+    service_creation_order,
 )
 
 if TYPE_CHECKING:
@@ -26,8 +33,9 @@ if TYPE_CHECKING:
 
     from decube.access.guard import Guard
     from decube.model.reserved_addresses import ReservedAddressSet
-    from decube.parts.orchestrator.model.api import Service
+    from decube.parts.orchestrator.model.api import Service, ServiceSpec
     from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
+    from decube.parts.orchestrator.registry.cache.listers import ObjectLister
     from decube.parts.orchestrator.registry.reserved_addresses import ReservedAddressLister
 
     _Ports = set[tuple[str, int]]
@@ -52,14 +60,19 @@ class _Claims(NamedTuple):
 
 
 async def validate_service_addresses(
-    attributes: AdmissionAttributes, lister: ReservedAddressLister, guard: Guard
+    attributes: AdmissionAttributes,
+    lister: ReservedAddressLister,
+    listers: ObjectLister | None,
+    guard: Guard,
 ) -> None:
-    """Deny a Service a reserved address, or an IP that its user may not take (`StatusError`)."""
+    """Deny a Service an address that is reserved, or not its user's to take (`StatusError`)."""
     service, options = cast("Service | None", attributes.new), attributes.options
     if service is None or not is_exposed_service(service["spec"]):
         return
     if options.subresource == "status" and options.user is None:
         return  # The addresses of the nodes, at which their proxies skip reserved ports.
+    if listers is not None:
+        await _validate_added_ports_of_machines(attributes, listers)
     new, old = _claims_of(service), _claims_of(cast("Service | None", attributes.old))
     if new == old:
         return
@@ -69,25 +82,59 @@ async def validate_service_addresses(
         raise forbidden(attributes.kind, attributes.name, reason)
 
 
-def _claims_of(service: Service | None) -> _Claims:
-    spec = service["spec"] if service else {}
-    ports: _Ports = set()
-    of_machines = {}
+async def _validate_added_ports_of_machines(
+    attributes: AdmissionAttributes, listers: ObjectLister
+) -> None:
+    """Deny an update that would take a port of the nodes from another namespace (`StatusError`)."""
+    service, old = cast("Service | None", attributes.new), cast("Service | None", attributes.old)
+    if service is None or old is None:
+        return
+    claims = _ports_of_machines_by_family(service["spec"])
+    if not (added := claims.keys() - _ports_of_machines_by_family(old["spec"])):
+        return
+    namespace, order = namespace_of(old), service_creation_order(old)
+    for other in await listers.list_objects(SERVICES):
+        if namespace_of(other) == namespace or service_creation_order(other) < order:
+            continue
+        if shared := added.intersection(_ports_of_machines_by_family(other["spec"])):
+            _, protocol, port = first = min(shared)
+            reason = (
+                f"{claims[first]}: port {port}/{protocol} belongs to the Service "
+                f"{'/'.join(key_of(other))}: use another port, or an Ingress"
+            )
+            raise forbidden(attributes.kind, attributes.name, reason)
+
+
+def _ports_of_machines_by_family(spec: ServiceSpec) -> dict[tuple[str, str, int], str]:
+    return {
+        (family, *port): field
+        for port, field in _ports_of_machines(spec).items()
+        for family in spec.get("ipFamilies") or [IPV4]
+    }
+
+
+def _ports_of_machines(spec: ServiceSpec) -> dict[tuple[str, int], str]:
+    fields = {}
     for index, port in enumerate(spec.get("ports") or ()):
         protocol = port.get("protocol", "TCP")
-        ports.add((protocol, port["port"]))
         if is_served_by_nodes(spec):
-            of_machines[protocol, port["port"]] = f"spec.ports[{index}].port"
+            fields[protocol, port["port"]] = f"spec.ports[{index}].port"
         if port.get("nodePort") and spec.get("type") != "ExternalName":
-            of_machines[protocol, port["nodePort"]] = f"spec.ports[{index}].nodePort"
+            fields[protocol, port["nodePort"]] = f"spec.ports[{index}].nodePort"
     if health_port := spec.get("healthCheckNodePort"):
-        of_machines["TCP", health_port] = "spec.healthCheckNodePort"
+        fields["TCP", health_port] = "spec.healthCheckNodePort"
+    return fields
+
+
+def _claims_of(service: Service | None) -> _Claims:
+    spec = service["spec"] if service else {}
+    ports = {(port.get("protocol", "TCP"), port["port"]) for port in spec.get("ports") or ()}
     ips = {
         "spec.externalIPs": _canonical(spec.get("externalIPs") or ()),
         "spec.loadBalancerIP": _canonical([spec.get("loadBalancerIP") or ""]),
         "status.loadBalancer.ingress": _canonical(load_balancer_vips_of(service or {})),
     }
-    return _Claims(ports, of_machines, ips)
+    return _Claims(ports, _ports_of_machines(spec), ips)
 
 
 def _canonical(ips: Iterable[str]) -> set[str]:
