@@ -49,6 +49,7 @@ CHOSEN = {
     "jobs.insecure": "true",
     "etcd.auth_token": "jwt,sign-method=RS256,priv-key=/key",
     "jobs.proctor_api": "true",
+    "jobs.notifications.use_proxy": "true",
     "jobs.notifications.mail_server": "smtps://mail.example:465",
     "store.backend": "etcd",
     "store.engine": "memory",

@@ -28,7 +28,10 @@ _WARNINGS_MAX: Final = 20
 
 
 def _repeated(text: str, group: str) -> Parameter:
-    return Parameter(help=f"{text}; can be repeated.", negative=(), allow_empty=True, group=group)
+    allow_empty = group == "Rules"  # It empties the list.
+    return Parameter(
+        help=f"{text}; can be repeated.", negative=(), allow_empty=allow_empty, group=group
+    )
 
 
 @app.command

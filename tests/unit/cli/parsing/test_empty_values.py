@@ -36,6 +36,12 @@ ACCEPTED = {
     "free text": ("--comment", "--note", "--email-id", "leases run --holder"),
     "clears a field": ("--node-name", "--status", "jobs config --token"),
     "an empty list": ("--args", "--allowed-unsafe-sysctls", "--lost-secret"),
+    "an empty list of a team": (
+        "teams apply --host",
+        "teams apply --toleration",
+        "teams apply --priority-class",
+        "teams apply --ingress-annotation",
+    ),
     "the defaults": ("agent --system-reserved",),
     "no user": ("--from-user", "--to-user", "executor start --user"),
     "the current directory": ("--dir", "--cert-dir", "jobs download --to"),
