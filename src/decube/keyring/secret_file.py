@@ -91,14 +91,16 @@ def parse_lines(text: str, *, confirms_only_line: bool = True) -> SecretLines:
     if len(text.split()) == 1:
         text = re.sub("^#", r"\\#", text.strip())  # a generated password can start with #
     is_confirmed: dict[str, bool] = {}
-    previous = ""
+    previous, may_hide_secret = "", False
     for line in filter(None, map(str.strip, text.splitlines())):
         if not line.startswith("#"):
             secret = re.sub(r"^\\#", "#", line)
             is_chosen = previous.lower() == MARKER or is_confirmed.get(secret, False)
             is_confirmed[secret] = is_chosen or looks_like_secret(secret)
+        elif looks_like_secret(line):
+            may_hide_secret = True  # so the only other line can be its title
         previous = line
-    if len(is_confirmed) == 1 and confirms_only_line:
+    if len(is_confirmed) == 1 and confirms_only_line and not may_hide_secret:
         return SecretLines(tuple(is_confirmed))
     unconfirmed = frozenset(line for line, confirmed in is_confirmed.items() if not confirmed)
     return SecretLines(tuple(is_confirmed), unconfirmed)

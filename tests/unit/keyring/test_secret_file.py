@@ -55,6 +55,12 @@ def test_the_only_line_is_the_secret(text: str) -> None:
     assert len(parse_lines(text).confirmed) == 1
 
 
+def test_a_title_above_a_secret_that_reads_as_a_comment_is_not_confirmed() -> None:
+    """A generated password can start with #, which left the title as the only line."""
+    assert parse_lines(f"DeCube production\n#{SECRET}\n").confirmed == ()
+    assert parse_lines(f"{'#' * 40}\nshort\n").confirmed == ("short",)
+
+
 def test_a_written_file_reads_the_same() -> None:
     listed = SecretLines(("a title", "#short", SECRET, "a note"), frozenset({"a title", "a note"}))
     assert parse_lines(listed.format()) == listed
