@@ -6,12 +6,12 @@ from typing import TYPE_CHECKING, Final
 
 from decube.config.clusters import runs_etcd_member
 from decube.config.listeners import listener_tls_settings
+from decube.kit.net.addresses import Address
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
     from decube.config.settings import Settings
-    from decube.kit.net.addresses import Address
 
 _KEYS: Final = (
     "node.peer_addresses",
@@ -49,7 +49,10 @@ def unused_peers(settings: Settings) -> tuple[Address, ...]:
     node, replication = settings.node, settings.replication
     if settings.store.backend != "embedded" or replication.role != "none":
         return ()
-    others = (peer for peer in node.peer_addresses if peer != replication.listen_address)
+    listen = replication.listen_address
+    hosts = (listen.host, node.advertise_host, node.listen_address.host)
+    own = {replication.advertise_address, *(str(Address(host, listen.port)) for host in hosts)}
+    others = (peer for peer in node.peer_addresses if str(peer) not in own)
     return tuple(peer for peer in others if peer.host != node.id) if replication.enabled else ()
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from decube.config.load import ConfigError, load
+from decube.config.replication import unused_peers
 
 TOKEN = {"DECUBE_REPLICATION_TOKEN": "a secret of a test"}
 PEER = {"DECUBE_NODE_PEER_ADDRESSES": "a:2380"}
@@ -53,3 +54,18 @@ def test_keys_of_replication_without_a_role_are_reported_even_with_default_value
 def test_a_disabled_role_is_reported() -> None:
     loaded = load(environment={**PRIMARY, "DECUBE_REPLICATION_ENABLED": "false"})
     assert [key.path for key in loaded.ineffective_keys()] == ["replication.role"]
+
+
+@pytest.mark.parametrize(
+    "own",
+    [
+        {"DECUBE_NODE_ADVERTISE_HOST": "192.0.2.1"},
+        {"DECUBE_NODE_LISTEN_ADDRESS": "192.0.2.1:2379"},
+        {"DECUBE_REPLICATION_ADVERTISE_ADDRESS": "192.0.2.1:2380"},
+    ],
+)
+def test_a_server_is_not_its_own_unused_peer(own: dict[str, str]) -> None:
+    """A single server that listed its own address was unhealthy."""
+    peers = {"DECUBE_NODE_PEER_ADDRESSES": "192.0.2.1:2380,192.0.2.1:2480,192.0.2.2:2380"}
+    unused = unused_peers(load(environment=peers | own).settings)
+    assert list(map(str, unused)) == ["192.0.2.1:2480", "192.0.2.2:2380"]
