@@ -6,6 +6,8 @@ a team grant host names and exceptions. So the stricter of the restored and the 
 
 from __future__ import annotations
 
+import math
+import re
 from typing import Any, Final
 
 import msgspec
@@ -51,10 +53,12 @@ def narrow_namespace(restored: bytes, later: bytes) -> bytes | None:
     return msgspec.json.encode(item | {"metadata": metadata})
 
 
-def _strictness(metadata: _Metadata) -> int:
-    """Rank the enforced level. Admission takes an unknown one for the strictest."""
+def _strictness(metadata: _Metadata) -> tuple[int, float]:
+    """Rank the enforced level, then its version. Admission takes unknown ones for the strictest."""
     level = metadata.labels.get(_ENFORCE, _LEVELS[0])
-    return _LEVELS.index(level if level in _LEVELS else _LEVELS[-1])
+    pinned = re.fullmatch(r"v1\.(0|[1-9][0-9]*)", metadata.labels.get(_VERSION, ""))
+    rank = _LEVELS.index(level if level in _LEVELS else _LEVELS[-1])
+    return rank, float(pinned[1]) if pinned else math.inf
 
 
 def _common_team_grants(old: _Metadata, new: _Metadata) -> dict[str, str]:

@@ -162,7 +162,7 @@ def _plan_keeping_namespace_limits(
     for key, value in rows_with_prefix(_NAMESPACES, restored).items():
         if key in later and (narrowed := narrow_namespace(value, later[key])):
             plan.writes[key] = narrowed
-            message = "keeps its later Pod Security level and limits of its team"
+            message = "keeps its later Pod Security level and its team's host names and exceptions"
             plan.report("namespace", key_suffix(key, _NAMESPACES), "revoked", message)
 
 

@@ -63,7 +63,9 @@ ENFORCE, TEAM, HOSTS = (
 
 
 def namespace(level: str = "", hosts: str = "") -> bytes:
+    level, _, version = level.partition(":")
     labels = ({ENFORCE: level} if level else {}) | ({TEAM: "true"} if hosts else {})
+    labels |= {f"{ENFORCE}-version": version} if version else {}
     fields = {"labels": labels, "annotations": {HOSTS: hosts} if hosts else {}}
     metadata = {name: value for name, value in fields.items() if value}
     return msgspec.json.encode({"metadata": {"uid": "shop", **metadata}})
@@ -74,6 +76,9 @@ def namespace(level: str = "", hosts: str = "") -> bytes:
     [
         (namespace(), namespace("baseline"), namespace("baseline")),
         (namespace("baseline"), namespace("restricted"), namespace("restricted")),
+        (namespace("restricted:v1.9"), namespace("restricted"), namespace("restricted")),
+        (namespace("baseline:v1.9"), namespace("baseline:v1.30"), namespace("baseline:v1.30")),
+        (namespace("baseline"), namespace("baseline:v1.30"), namespace("baseline")),
         (namespace("restricted"), namespace(), namespace("restricted")),
         (namespace(), namespace("baseline", "a.test"), namespace("baseline", "a.test")),
         (
