@@ -6,6 +6,8 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+import structlog
+
 from decube.config.cluster_paths import (
     CLUSTER_DIRECTORY,
     SERVER_MANAGER_DIRECTORY,
@@ -44,6 +46,7 @@ if TYPE_CHECKING:
 BACKUPS: Final = "etcd"
 CERTIFICATES_DIRECTORY: Final = f"{CLUSTER_DIRECTORY}/certificates"
 _LOCAL: Final = ("localhost", "127.0.0.1")
+_log = structlog.get_logger("decube.daemon")
 
 
 class ClusterTls(NamedTuple):
@@ -94,6 +97,8 @@ def _peer_secrets(settings: Settings, data_directory: Path) -> tuple[str, ...]:
             f"cluster.secret_file: no line looks like a secret: {CONFIRM_HINT}",
             field="cluster.secret_file",
         )
+    if listed.skipped:  # If the other machines use that line, this one never reaches the store.
+        _log.warning("the first line of cluster.secret_file derives no CA", hint=CONFIRM_HINT)
     return listed.confirmed
 
 

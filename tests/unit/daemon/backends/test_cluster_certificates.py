@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 from cryptography.exceptions import InvalidSignature
+from structlog.testing import capture_logs
 
 from decube.config.load import load
 from decube.daemon.backends.cluster_options import derive_certificates
@@ -124,3 +125,15 @@ def test_a_title_in_the_file_is_trusted_only_where_it_already_is(tmp_path: Path)
     assert not trusts(new, guessed)
     issue(tmp_path / "upgraded", 2, title, secret)
     assert trusts(guessed, issue(tmp_path / "upgraded", 2, file))
+
+
+def test_a_new_machine_says_that_it_skips_the_first_line(tmp_path: Path) -> None:
+    """The others may use that line, and then it cannot join to learn that from the store."""
+    passphrase, earlier = "correct horse battery", "5f0c1d2e" * 8
+    (file := tmp_path / "secret").write_text(f"{passphrase}\n{earlier}\n")
+    with capture_logs() as logs:
+        issue(tmp_path, 1, file)
+    assert "# secret" in str(logs)
+    assert passphrase not in str(logs)
+    file.write_text(f"# secret\n{file.read_text()}")
+    assert trusts(issue(tmp_path, 2, passphrase), issue(tmp_path, 1, file))
