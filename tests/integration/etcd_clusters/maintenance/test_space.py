@@ -122,3 +122,22 @@ def test_a_higher_quota_reaches_an_adopted_etcd(tmp_path: Path) -> None:
         machine.wait_until_healthy()
         assert machine.etcd_pid != pid
         assert accepts_writes(machine)
+
+
+@pytest.mark.slow
+def test_room_is_made_while_a_restart_waits_for_a_lost_machine(tmp_path: Path) -> None:
+    """Changed settings kept the managers from compacting until all members were back."""
+    with managed_cluster(tmp_path, 3) as cluster:
+        *remaining, lost = cluster.machines
+        cluster.common["etcd"] = {**cluster.etcd, "quotaBackendBytes": 8 * MEGABYTE}
+        cluster.form()
+        for machine in cluster.machines:
+            machine.kill_manager()
+        lost.kill_etcd()
+        wait_until(lambda: accepts_writes(remaining[0]), "the others have a leader")
+        while accepts_writes(remaining[0]):
+            pass  # Only the history of one key grows.
+        assert remaining[0].call("maintenance/alarm")["alarms"]
+        cluster.common["etcd"] = {**cluster.etcd, "quotaBackendBytes": 8 * MEGABYTE + 1}
+        cluster.start(*remaining)
+        wait_until(lambda: accepts_writes(remaining[0]), "the cluster accepts writes again")

@@ -72,7 +72,8 @@ class AlarmHandler:
     async def _handle_nospace_alarm(self, state: ClusterState) -> str:
         if any(alarm.member_id == MIGRATION_FENCE.member_id for alarm in state.alarms):
             return FENCED
-        if self._lifecycle.is_outdated:
+        # Without a member, a restart would cost the quorum, and only a compaction can help.
+        if self._lifecycle.is_outdated and all(member.status for member in state.others):
             return await self._restart_with_new_settings(state)
         if not state.is_leader:
             return "the database is full: the machine of the leader makes room"
@@ -93,9 +94,8 @@ class AlarmHandler:
         """Apply a higher quota to an adopted etcd. Without the lock, names decide the order."""
         own, peers = state.own_member.name, self._context.machines.alive()
         first = [peer.name for peer in peers if peer.needs_restart and peer.name < own]
-        first += [member.name for member in state.others if member.status is None]
         if first:
-            return f"the restart with changed settings waits for {', '.join(sorted(set(first)))}"
+            return f"the restart with changed settings waits for {', '.join(sorted(first))}"
         await self._lifecycle.restart()
         return ""
 
