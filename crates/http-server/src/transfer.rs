@@ -147,7 +147,7 @@ impl<B: RequestBody> Upload<B> {
             }
             match self.body.poll_bytes(context)? {
                 Poll::Ready(Some(bytes)) => {
-                    exchange.receive(&bytes).map_err(Rejection::over_budget)?
+                    exchange.receive(&bytes).map_err(Rejection::over_budget)?;
                 }
                 Poll::Ready(None) => return Poll::Ready(Ok(())),
                 Poll::Pending => break true,

@@ -107,7 +107,7 @@ impl Reader {
         }
         let (mut headers, block, is_continued) = match (self.unfinished.take(), frame) {
             (None, Frame::Headers { stream, block, is_last, is_continued: true }) => {
-                (self.begin_headers(stream, is_last), block, true)
+                (Box::new(self.begin_headers(stream, is_last)), block, true)
             }
             (Some(headers), Frame::Continuation { stream, block, is_continued })
                 if stream == headers.stream =>
@@ -137,14 +137,14 @@ impl Reader {
         handle(Frame::Headers { stream, block, is_last, is_continued })
     }
 
-    fn begin_headers(&self, stream: StreamId, is_last: bool) -> Box<UnfinishedHeaders> {
-        Box::new(UnfinishedHeaders {
+    fn begin_headers(&self, stream: StreamId, is_last: bool) -> UnfinishedHeaders {
+        UnfinishedHeaders {
             stream,
             is_last,
             block: Vec::new(),
             received_bytes: 0,
             deadline: Instant::now() + self.header_timeout,
             charge: self.account.charge(),
-        })
+        }
     }
 }

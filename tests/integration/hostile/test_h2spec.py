@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 # RFC 9113 has dropped this rule about priorities.
 OBSOLETE = [
-    "Sends HEADERS frame that depends on itself",
+    "Sends HEADERS frame that depend on itself",
     "Sends PRIORITY frame that depend on itself",
 ]
 

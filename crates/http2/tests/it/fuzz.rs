@@ -119,7 +119,7 @@ impl Generator {
 
 /// Sends what the server accepts, and reads if it stops. Returns the bytes in both directions.
 async fn send(socket: &mut DuplexStream, bytes: &[u8], pieces: usize, reads: bool) -> usize {
-    let (mut moved_bytes, mut room) = (0, [0; SOCKET_BYTES]);
+    let (mut moved_bytes, mut room) = (0, vec![0; SOCKET_BYTES]);
     for piece in bytes.chunks(bytes.len().div_ceil(pieces)) {
         let mut rest = piece;
         while !rest.is_empty() {
@@ -143,7 +143,7 @@ async fn check_session(seed: u64) -> (usize, usize) {
     let before = live_bytes();
     let heap_bytes = || usize::try_from(live_bytes() - before).unwrap_or(0);
     let account = budget.open(Ipv4Addr::LOCALHOST.into());
-    let (served, mut socket) = Served::start_for(account, server, SOCKET_BYTES);
+    let (session, mut socket) = Served::start_for(account, server, SOCKET_BYTES);
     let hello = [PREFACE.to_vec(), frame(SETTINGS, 0, 0, &[]), post(1, "/held")].concat();
     socket.write_all(&hello).await.unwrap();
     let mut generator = Generator { state: seed, last_stream: 1 };
@@ -156,12 +156,12 @@ async fn check_session(seed: u64) -> (usize, usize) {
         let allowed = HEAP_BYTES_PER_CHARGED_BYTE * charged + UNCHARGED_BYTES_MAX;
         assert!(held <= allowed, "seed {seed}: {held} bytes are held, and {charged} charged");
         charged_max = charged_max.max(charged);
-        if served.task.is_finished() {
+        if session.task.is_finished() {
             break;
         }
     }
     drop(socket);
-    assert!(served.task.await.is_ok(), "seed {seed}: the server panics");
+    assert!(session.task.await.is_ok(), "seed {seed}: the server panics");
     assert_eq!(budget.usage()[0].1.bytes, 0, "seed {seed}");
     assert!(heap_bytes() < 16 << 10, "seed {seed}: {} bytes remain", heap_bytes());
     (moved_bytes, charged_max)

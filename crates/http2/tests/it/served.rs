@@ -65,8 +65,8 @@ impl Served {
         };
         let task = tokio::spawn(async move {
             let shutdown = async { drop(is_shut_down.await) };
-            let served = pin!(server.serve(&mut socket, &[], &account, shutdown, accept));
-            account.run(served).await.unwrap_or(Err(io::ErrorKind::OutOfMemory.into()))
+            let connection = pin!(server.serve(&mut socket, &[], &account, shutdown, accept));
+            account.run(connection).await.unwrap_or(Err(io::ErrorKind::OutOfMemory.into()))
         });
         (Self { task, shutdown: Some(shutdown), responders }, client)
     }
