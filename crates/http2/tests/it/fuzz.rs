@@ -20,7 +20,7 @@ use crate::client::{
 use crate::heap::live_bytes;
 use crate::served::{Served, limits};
 
-const SESSIONS: u64 = 5;
+const SESSIONS: u64 = 20;
 const RUNS_MAX: usize = 30;
 const RUN_BYTES_MAX: usize = 256 << 10;
 const SOCKET_BYTES: usize = 16 << 10;
@@ -175,7 +175,8 @@ fn cpu_time() -> Duration {
 async fn random_sessions_take_only_the_time_and_memory_that_they_pay_for() {
     let variable = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
     let effort = variable("TEST_EFFORT").unwrap_or(1);
-    let seeds = variable("TEST_SEED").map_or(0..SESSIONS * effort * effort, |seed| seed..seed + 1);
+    let seeds =
+        variable("TEST_SEED").map_or(0..SESSIONS * effort.pow(2).min(100), |seed| seed..seed + 1);
     let mut charged_max = 0;
     for seed in seeds.clone() {
         let began = cpu_time();
