@@ -46,6 +46,12 @@ class ContainerdPaths(NamedTuple):
         """Return whether this containerd has ever had a sandbox. Docker's containers have none."""
         return _exists(_below(root, self.root) / _CRI_PLUGIN / "sandboxes")
 
+    def with_cni_option(self, directory: Path | None) -> ContainerdPaths:
+        """Apply `--cni-dir`. Scripts name its former default, which only the machine's reads."""
+        if directory is None or directory == CNI_CONFIG_DIRECTORY:
+            return self
+        return self._replace(cni=directory)
+
 
 MACHINE_PATHS: Final = ContainerdPaths(
     CONTAINERD_SOCKET, Path("/var/lib/containerd"), CONTAINERD_SOCKET.parent, CNI_CONFIG_DIRECTORY

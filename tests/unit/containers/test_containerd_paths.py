@@ -58,3 +58,9 @@ def test_a_node_stays_with_its_containerd_and_a_new_one_avoids_that_of_docker(
 def test_a_named_socket_has_the_usual_cni_directory(tmp_path: Path) -> None:
     located = locate_containerd(Path("/run/other.sock"), tmp_path)
     assert (located.socket, located.cni) == (Path("/run/other.sock"), Path("/etc/cni/net.d"))
+
+
+def test_the_former_default_of_the_cni_option_follows_the_containerd() -> None:
+    """The agent wrote its file where DeCube's own containerd does not look."""
+    assert OWN_PATHS.with_cni_option(Path("/etc/cni/net.d")) == OWN_PATHS
+    assert OWN_PATHS.with_cni_option(Path("/srv/cni")).cni == Path("/srv/cni")

@@ -185,7 +185,8 @@ def agent(
     _reject_dev_node()
     addresses, public_addresses = _parse_ip_option(ip), _parse_public_ip_option(public_ip)
     name, file = _establish_identity(name, kubeconfig, data_dir, (server, token), connection)
-    runtime, config = locate_containerd(containerd), load_client_config(file)
+    runtime = locate_containerd(containerd).with_cni_option(cni_dir)
+    config = load_client_config(file)
     options = AgentOptions(
         name=name,
         addresses=addresses,
@@ -193,7 +194,7 @@ def agent(
         containerd=runtime.socket,
         data=data_dir,
         logs=log_dir,
-        cni=cni_dir or runtime.cni,
+        cni=runtime.cni,
         kubelet=kubelet_dir,
         static_pods=static_pods,
         registries=registries,
@@ -370,8 +371,8 @@ def reset(
 
     _reject_dev_node()
     confirm("remove all pods from this machine, and its access to the cluster", yes=yes)
-    runtime = locate_containerd(containerd)
-    paths = NodeResetPaths(runtime.socket, data_dir, log_dir, cni_dir or runtime.cni)
+    runtime = locate_containerd(containerd).with_cni_option(cni_dir)
+    paths = NodeResetPaths(runtime.socket, data_dir, log_dir, runtime.cni)
     with lock_directory(data_dir, "an agent"):
         asyncio.run(reset_node(paths))
     if output in ("json", "yaml"):
