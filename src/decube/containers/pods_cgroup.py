@@ -6,12 +6,13 @@ With the systemd driver it is a slice, whose files systemd would reset, so syste
 from __future__ import annotations
 
 import asyncio
+from contextlib import suppress
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, get_args
 
 from decube.containers.cgroup_stats import CgroupReader
 from decube.containers.cgroups import PARENT, SLICE, CgroupDriver, cpu_weight, is_cgroup_v2
-from decube.kit.errors import Internal, system_reason
+from decube.kit.errors import DecubeError, Internal, system_reason
 from decube.kit.process.subprocesses import run_program
 
 _ROOT: Final = Path("/sys/fs/cgroup")
@@ -88,6 +89,14 @@ class PodsCgroup:
         for controller in set(_CONTROLLERS) - set(control.read_text().split()):
             control.write_text(f"+{controller}")
         (_ROOT / self._name).mkdir(exist_ok=True)
+
+
+async def remove_pods_limits(name: str = "") -> None:
+    """Lift the limits that an agent has left. One of an earlier release would never change them."""
+    for driver in get_args(CgroupDriver):
+        if (cgroup := PodsCgroup(driver, name)).exists():
+            with suppress(DecubeError):  # Then no agent can have set them either.
+                await cgroup.ensure_limits(PodsLimits())
 
 
 def _cgroup_files(limits: PodsLimits) -> tuple[dict[str, str], dict[str, str]]:

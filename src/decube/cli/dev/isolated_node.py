@@ -30,6 +30,7 @@ from decube.cli.dev.real_node import (
 from decube.cli.terminal.output import log_to_stderr
 from decube.containers.cgroups import remove_container_cgroups
 from decube.containers.managed_containerd import ManagedContainerd
+from decube.containers.pods_cgroup import remove_pods_limits
 from decube.containers.types import CNI_CONFIG_DIRECTORY, CONTAINERD_SOCKET
 from decube.kit.errors import Conflict, DecubeError, Unavailable, system_reason
 from decube.kit.process.interpreter import python_command
@@ -187,6 +188,7 @@ def _remove_leftovers() -> None:
         remove_container_cgroups(task.name)
     # After a `kill -9`, an agent may have taken over the network and the directories.
     if not find_other_node():
+        asyncio.run(remove_pods_limits())
         asyncio.run(remove_node_network(NodeDirectory(_NODE_LINK).agent))
         with suppress(FileNotFoundError):
             for name in sorted(_CREATED_MOUNT_POINTS.read_text().splitlines(), reverse=True):

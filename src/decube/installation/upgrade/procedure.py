@@ -10,6 +10,7 @@ supervisor, and neither of these is restarted.
 
 from __future__ import annotations
 
+import asyncio
 import threading
 from contextlib import ExitStack, suppress
 from functools import partial
@@ -17,6 +18,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final, TypeVar
 
 from decube.client.routes import SNAPSHOTS
+from decube.containers.pods_cgroup import remove_pods_limits
 from decube.installation import systemd
 from decube.installation.layout import UNITS
 from decube.installation.local_server import LocalServer
@@ -153,6 +155,9 @@ class _Procedure:
     def _start_target(self) -> None:
         upgrade = self._upgrade
         for role in self._roles:
+            if role == "node" and upgrade.is_rollback:
+                systemd.stop(UNITS[role])  # It would set the limits again.
+                asyncio.run(remove_pods_limits())
             if role != "server":
                 self._ensure_running(role, upgrade.target)
                 continue

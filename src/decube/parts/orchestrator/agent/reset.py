@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from decube.containers.cgroups import PodCgroup
 from decube.containers.client import ContainerRuntime
 from decube.containers.managed_containerd import ManagedContainerd
+from decube.containers.pods_cgroup import remove_pods_limits
 from decube.kit.errors import DecubeError, Unavailable, system_reason
 from decube.parts.orchestrator.agent.bootstrap import previous_kubeconfig_path
 from decube.parts.orchestrator.agent.cluster_networks import (
@@ -75,6 +76,7 @@ async def reset_node(paths: NodeResetPaths) -> None:
     # Sandboxes first: the runtime needs the CNI configuration to release IPs and ports.
     for step in (
         remove_pods(paths),
+        remove_pods_limits(),
         remove_service_proxy_rules(),
         remove_pod_network_from_host(paths.cni, networks),
     ):
