@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING, Any, Final, Literal
 
 import structlog
 
-from decube.containers.cgroups import SLICE
 from decube.containers.features import RuntimeFeatures, parse_features
 from decube.containers.messages import (
     container_message,
@@ -135,8 +134,9 @@ class ContainerRuntime:
         config = sandbox_message(sandbox)
         if not sandbox.cgroup_parent:
             features = await self.features(sandbox.runtime_handler)
-            # With this driver, no sandbox starts unless its parent is a slice.
-            config.linux.cgroup_parent = SLICE if features.cgroup_driver == "systemd" else ""
+            # This driver needs a slice. In that of pods, a job would take their memory.
+            if features.cgroup_driver == "systemd":
+                config.linux.cgroup_parent = "system.slice"
         return config
 
     async def list_sandboxes(self, labels: Mapping[str, str]) -> list[Sandbox]:

@@ -59,6 +59,22 @@ SYSTEMD_DRIVER = """
 [plugins."io.containerd.cri.v1.runtime".containerd.runtimes]
   runc = {runtime_type = "io.containerd.runc.v2", options = {SystemdCgroup = true}}
 """
+CGROUPS_OF_A_JOB = """
+import asyncio, pathlib
+from decube.containers.client import ContainerRuntime
+from decube.containers.containerd_paths import OWN_PATHS
+from decube.containers.types import SandboxConfig
+
+async def main():
+    runtime, logs = ContainerRuntime(OWN_PATHS.socket), pathlib.Path("/tmp")
+    job = SandboxConfig(namespace="a", name="a", uid="1", log_directory=logs)
+    sandbox = await runtime.run_sandbox(job)
+    print(*pathlib.Path("/sys/fs/cgroup").rglob(f"*{sandbox}*"))
+    await runtime.remove_sandbox(sandbox)
+    await runtime.close()
+
+asyncio.run(main())
+"""
 
 
 @pytest.fixture
@@ -212,3 +228,6 @@ def test_greedy_pods_leave_the_server_its_reservation(
     wait_for(machine, "decube get pod fill -o json", "low on resource: memory")
     fetch(machine, json.loads(machine.run("decube get pod web -o json"))["status"]["podIP"])
     assert machine.run("systemctl show -p MainPID decube") == server_pid
+    of_job = machine.run(f"{source}/python/bin/python3.13 -I -", CGROUPS_OF_A_JOB)
+    assert "/sys/fs/cgroup" in of_job
+    assert "/decube" not in of_job, "a job would take the memory of the pods"
