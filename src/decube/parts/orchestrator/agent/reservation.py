@@ -104,7 +104,9 @@ def plan_memory_limit(target_bytes: int, current: PodsMemory, requested_bytes: i
     """Return the lowest limit, down to the target, that stops no running pod."""
     if not target_bytes:
         return 0
-    needed = current.used_bytes and current.used_bytes + _HEADROOM_BYTES
+    # On a small machine, the headroom alone would keep the limit above its target for ever.
+    has_room = current.used_bytes <= max(0, target_bytes - AVAILABLE_MEMORY_BYTES_MIN) * 3 // 4
+    needed = 0 if has_room else current.used_bytes + _HEADROOM_BYTES
     # Usage never raises a limit, or a pod could eat its way through the reservation.
     needed = min(needed, current.limit_bytes or needed)
     promised = requested_bytes and requested_bytes + AVAILABLE_MEMORY_BYTES_MIN

@@ -82,3 +82,9 @@ def test_the_memory_limit_stops_no_running_pod(
 ) -> None:
     current = PodsMemory(used * MIB, limit * MIB)
     assert plan_memory_limit(1000 * MIB, current, requested * MIB) == expected * MIB
+
+
+def test_the_memory_limit_of_a_small_machine_reaches_its_target() -> None:
+    """After an upgrade, one tiny pod kept the node `ReservationDegraded`."""
+    assert plan_memory_limit(240 * MIB, PodsMemory(20 * MIB, 0), 0) == 240 * MIB
+    assert plan_memory_limit(240 * MIB, PodsMemory(130 * MIB, 0), 0) == 386 * MIB
