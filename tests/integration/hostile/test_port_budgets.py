@@ -4,8 +4,11 @@ from __future__ import annotations
 
 import socket
 from contextlib import closing
+from itertools import takewhile
+from queue import SimpleQueue
 from typing import TYPE_CHECKING
 
+import grpc
 import httpx2
 import pytest
 from tests.support.access.flooded import FLOODS, SignedInUser
@@ -14,6 +17,8 @@ from tests.support.network import floods, http2
 from tests.support.network.floods import Flooder, tls_context
 from tests.support.waiting import WAIT_S_MAX, wait_until
 from tools.servers import NodeProcess
+
+from decube.pb.etcd import rpc_pb2, rpc_pb2_grpc
 
 if TYPE_CHECKING:
     import ssl
@@ -131,3 +136,29 @@ def test_with_access_control_anonymous_etcd_clients_keep_to_their_share(tmp_path
         wait_until(evictions, "some are evicted")
         flooder.send(node.ports["etcd"], floods.SILENCE, 100)
         succeed(owner, "kv", "put", "large", "x" * 1_000_000, f"--endpoints={node.etcd_address}")
+
+
+def test_etcd_watchers_count_until_they_are_canceled(tmp_path: Path) -> None:
+    """A stream could hold 100,000 watchers with keys of a megabyte, and count as 2 KiB."""
+    requests = SimpleQueue[rpc_pb2.WatchRequest | None]()
+    with NodeProcess(tmp_path, DECUBE_API_PORT_MEMORY_BYTES=str(16 * MIB)) as node:
+        node.ensure_started()
+        with grpc.insecure_channel(node.etcd_address) as channel:
+            stub = rpc_pb2_grpc.WatchStub(channel)
+            responses = stub.Watch(iter(requests.get, None), timeout=WAIT_S_MAX)
+
+            def create(range_end: bytes = b"") -> rpc_pb2.WatchResponse:
+                watcher = rpc_pb2.WatchCreateRequest(key=b"k" * 8_000, range_end=range_end)
+                requests.put(rpc_pb2.WatchRequest(create_request=watcher))
+                response: rpc_pb2.WatchResponse = next(responses)
+                return response
+
+            assert all("range is empty" in create(b"a").cancel_reason for _ in range(500))
+            created = list(takewhile(lambda one: not one.canceled, (create() for _ in range(600))))
+            assert 0 < len(created) < 500
+            assert "too many requests" in create().cancel_reason
+            cancel = rpc_pb2.WatchCancelRequest(watch_id=created[0].watch_id)
+            requests.put(rpc_pb2.WatchRequest(cancel_request=cancel))
+            assert next(responses).canceled
+            assert not create().canceled
+            requests.put(None)

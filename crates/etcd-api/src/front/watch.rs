@@ -18,7 +18,7 @@ use crate::access::Reach;
 use crate::convert;
 use crate::grpc::{self, MessageStream, Messages, ReplyBody, RequestBody};
 use crate::metrics::OpenStream;
-use crate::service::{Outgoing, ProgressNotices, split, watch_rejection};
+use crate::service::{Outgoing, ProgressNotices, WatcherCharges, split, watch_rejection};
 use crate::status;
 use crate::wire::etcdserverpb as pb;
 
@@ -28,6 +28,7 @@ const NO_WATCHER: i64 = -1;
 struct Stream {
     router: Arc<FrontRouter>,
     watchers: Watchers,
+    charges: WatcherCharges,
     /// `None` once the client sends no more requests; its watchers continue.
     requests: Option<MessageStream>,
     guard: Guard,
@@ -57,6 +58,7 @@ pub(super) fn watch(
     };
     let stream = Stream {
         watchers,
+        charges: WatcherCharges::of_connection(),
         requests: Some(Messages::new(body, Arc::clone(&router.limits)).stream()),
         guard,
         reaching: HashMap::new(),
@@ -169,7 +171,11 @@ impl Stream {
         self.reaching.remove(&id);
         self.fragmenting.remove(&id);
         self.progress.remove(id);
-        self.watchers.cancel(id)
+        let has_existed = self.watchers.cancel(id);
+        if has_existed {
+            self.charges.remove(id);
+        }
+        has_existed
     }
 
     async fn receive(&mut self, request: &Bytes) -> Result<(), Status> {
@@ -193,9 +199,14 @@ impl Stream {
     async fn create(&mut self, request: pb::WatchCreateRequest) -> Result<(), Status> {
         let (fragment, progress_notify) = (request.fragment, request.progress_notify);
         let reaching = request.reaches_root().then(|| request.clone());
-        let created = match self.guard.check(&self.router.front, &request).await {
-            Ok(_no_premises) => {
+        let allowed = self.guard.check(&self.router.front, &request).await;
+        let created = match allowed.and_then(|_no_premises| self.charges.reserve(&request)) {
+            Ok(bytes) => {
                 let created = self.watchers.create(convert::watch(request));
+                match &created {
+                    Ok((id, _)) => self.charges.assign(*id, bytes),
+                    Err(_) => self.charges.release(bytes),
+                }
                 created.map_err(|rejected| watch_rejection(rejected).to_owned())
             }
             Err(rejected) => Err(reason(&rejected)),

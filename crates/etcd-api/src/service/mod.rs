@@ -33,7 +33,9 @@ pub(crate) use maintenance::{
 };
 pub(crate) use range_stream::{check_stream, in_chunks, range_stream};
 pub(crate) use snapshot::snapshot;
-pub(crate) use watch::{Outgoing, ProgressNotices, rejection as watch_rejection, split, watch};
+pub(crate) use watch::{
+    Outgoing, ProgressNotices, WatcherCharges, rejection as watch_rejection, split, watch,
+};
 
 /// The engine's response belongs to another command, which is a bug.
 pub(crate) fn mismatched(outcome: &Outcome) -> Status {

@@ -3,6 +3,7 @@
 //! reading, nothing more is taken from the engine, whose queue is bounded: its watchers continue
 //! from history.
 
+mod charges;
 mod fragment;
 mod outgoing;
 mod permitted;
@@ -16,6 +17,7 @@ use std::sync::Arc;
 use http::Response;
 use tokio_util::sync::CancellationToken;
 
+pub(crate) use self::charges::WatcherCharges;
 pub(crate) use self::fragment::split;
 pub(crate) use self::outgoing::Outgoing;
 pub(crate) use self::progress::ProgressNotices;

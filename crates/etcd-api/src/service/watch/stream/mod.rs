@@ -20,6 +20,7 @@ use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 use tonic::{Code, Status};
 
 pub(crate) use self::watchers::rejection;
+use super::charges::WatcherCharges;
 use super::fragment;
 use super::outgoing::Outgoing;
 use super::permitted::PermittedWatchers;
@@ -48,6 +49,7 @@ const RESPONSES_QUEUED_MAX: usize = 64;
 pub(super) struct WatchResponses {
     store: Arc<Store>,
     watchers: WatchStream,
+    charges: WatcherCharges,
     waker: Arc<StreamWaker>,
     /// `None` once the client sends no more requests; its watchers continue.
     requests: Option<MessageStream>,
@@ -91,6 +93,7 @@ impl WatchResponses {
         Self {
             store,
             watchers,
+            charges: WatcherCharges::of_connection(),
             waker,
             requests: Some(requests),
             caller,

@@ -18,43 +18,51 @@ use crate::wire::etcdserverpb as pb;
 
 impl WatchResponses {
     pub(super) fn create(&mut self, request: pb::WatchCreateRequest) {
+        let bytes = match self.charges.reserve(&request) {
+            Ok(bytes) => bytes,
+            Err(rejected) => return self.reject(reason(&rejected)),
+        };
+        match self.try_create(request) {
+            Ok(id) => self.charges.assign(id, bytes),
+            Err(cancel_reason) => {
+                self.charges.release(bytes);
+                self.reject(cancel_reason);
+            }
+        }
+    }
+
+    /// Creates a watcher and tells the client, or returns why not.
+    fn try_create(&mut self, request: pb::WatchCreateRequest) -> Result<WatchId, String> {
         let (fragment, progress_notify) = (request.fragment, request.progress_notify);
         let below_root = request.reaches_root().then(|| request.clone());
-        if below_root.is_some()
-            && let Err(rejected) = self.caller.check(&self.store, &request)
-        {
-            return self.reject(reason(&rejected));
+        if below_root.is_some() {
+            self.caller.check(&self.store, &request).map_err(|rejected| reason(&rejected))?;
         }
         let request = convert::watch(request);
         self.is_for_anyone |= !self.store.engine.auth_is_enabled();
-        let user = match self.check_user(&request) {
-            Ok(user) => user,
-            Err(rejected) => return self.reject(reason(&rejected)),
-        };
+        let user = self.check_user(&request).map_err(|rejected| reason(&rejected))?;
         let range = request.range.clone();
-        match self.watchers.create(request) {
-            Ok((id, revision)) => {
-                if let Some(user) = user {
-                    self.permitted.add(id, user, range);
-                }
-                if let Some(request) = below_root {
-                    self.protected.add(id, request, &self.watchers);
-                }
-                if fragment {
-                    self.fragmenting.insert(id);
-                }
-                if progress_notify {
-                    self.progress.add(id);
-                }
-                self.reply(pb::WatchResponse {
-                    header: self.store.header(revision),
-                    watch_id: id.0,
-                    created: true,
-                    ..Default::default()
-                });
-            }
-            Err(rejected) => self.reject(rejection(rejected).to_owned()),
+        let (id, revision) =
+            self.watchers.create(request).map_err(|rejected| rejection(rejected).to_owned())?;
+        if let Some(user) = user {
+            self.permitted.add(id, user, range);
         }
+        if let Some(request) = below_root {
+            self.protected.add(id, request, &self.watchers);
+        }
+        if fragment {
+            self.fragmenting.insert(id);
+        }
+        if progress_notify {
+            self.progress.add(id);
+        }
+        self.reply(pb::WatchResponse {
+            header: self.store.header(revision),
+            watch_id: id.0,
+            created: true,
+            ..Default::default()
+        });
+        Ok(id)
     }
 
     /// Checks whether the user may read the keys, and returns the user.
@@ -85,6 +93,7 @@ impl WatchResponses {
         if !self.watchers.cancel(id) {
             return;
         }
+        self.charges.remove(id);
         self.fragmenting.remove(&id);
         self.progress.remove(id);
         self.protected.remove(id, &self.watchers);
