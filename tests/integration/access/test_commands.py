@@ -188,6 +188,9 @@ def test_a_new_token_comes_with_its_next_step(admin: InnerCli) -> None:
     other = admin("access", "tokens", "create", "eve", "--group", "system:masters").stderr
     assert "decube login" in other
     assert "needs a role" not in other
+    member = admin("access", "tokens", "create", "bob", "--group", "shop").stderr
+    assert "and has the roles of shop" in member
+    assert "access grant" not in member
 
 
 def test_a_client_without_a_token_reads_that_it_must_log_in(admin: InnerCli) -> None:

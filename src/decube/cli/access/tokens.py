@@ -206,9 +206,13 @@ def _find_remote_target(client: RestClient) -> _RemoteTarget:
 def _print_usage_hint(created: Object, target: _RemoteTarget, *, is_service: bool) -> None:
     user = created["info"]["user"]
     usage = "the program sends it" if is_service else f"{user} uses it with `decube login`"
-    if ADMINISTRATORS not in created["info"]["groups"]:
+    groups = created["info"]["groups"]
+    if ADMINISTRATORS not in groups:
         grant = shlex.join(["decube", "access", "grant", "view", "--user", user])
-        usage += f", and needs a role: `{grant}`"
+        if own_groups := [group for group in groups if not group.startswith("system:")]:
+            usage += f", and has the roles of {', '.join(own_groups)}"
+        else:
+            usage += f", and needs a role: `{grant}`"
     if target.ca_fingerprint and not is_service:
         login = ("decube", "login", "--address", *target.arguments, "--token", created["token"])
         usage += f"\n\n  {shlex.join(login)}\n"

@@ -78,8 +78,8 @@ def report_failure(run: dict[str, Any]) -> None:
     code = "" if run["exit_code"] is None else f" with exit code {run['exit_code']}"
     reason = f": {escape_controls(run['reason'])}" if run["reason"] else ""
     hint = (
-        f"`decube jobs retry {run['id']} --from-failed` repeats the steps that did not succeed; "
-        "omit that option if a later step has undone one that did"
+        f"`decube jobs retry {run['id']} --from-failed` repeats the steps that did not succeed, "
+        "and those that a rollback has undone; without that option, all steps run again"
     )
     report(
         f"run {run['id']} ended as {run['state']}{code}{reason}",

@@ -46,9 +46,10 @@ def kubeconfig(
     """Show the kubeconfig with which kubectl reaches the orchestrator as you.
 
     After `decube login`, the file is in ~/.config/decube and has your token, so
-    kubectl may do what your roles allow, until the token expires. This works on every
-    machine. Without a login, the owner of the server gets the file in its data
-    directory, which has the certificate of an administrator.
+    kubectl may do what your roles allow, until the token expires. This works on
+    every machine. Each call writes that file anew: to keep a default namespace or
+    other changes, use --file. Without a login, the owner of the server gets the
+    file in its data directory, which has the certificate of an administrator.
 
     With several servers, kubectl continues when one of them fails: it starts a
     relay of this program on 127.0.0.1. Where DeCube is not installed, use the

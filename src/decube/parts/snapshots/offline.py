@@ -74,8 +74,9 @@ def _validate_directory_exists(location: Location) -> None:
                 raise Invalid(
                     f"the directory {location.url} does not exist",
                     field="from",
-                    hint="--from takes LOCATION or LOCATION/ID; if the name of a snapshot contains "
-                    "a slash, use its id",
+                    hint="--from takes LOCATION or LOCATION/ID, and a location has the folders "
+                    "`snapshots/snap-...`. For a name, check that a snapshot there has it; if it "
+                    "contains a slash, use its id",
                 )
 
 
