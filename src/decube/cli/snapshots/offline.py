@@ -5,8 +5,11 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
+import sys
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Any, Final
+
+import structlog
 
 from decube.cli.kv.target import EtcdTarget, run_with_store
 from decube.cli.snapshots.directories import RestoreTarget, creating_target
@@ -325,6 +328,9 @@ async def _find_snapshots(
     source: str, accepts: Callable[[Manifest], bool] | None = None
 ) -> tuple[SnapshotIndex, list[Manifest]]:
     """Return the snapshots of `--from LOCATION`, `LOCATION/ID` or `LOCATION/NAME`."""
+    # The index logs damaged snapshots, by default into the command's result on stdout.
+    if not structlog.is_configured():
+        structlog.configure(logger_factory=lambda *_: structlog.PrintLogger(sys.stderr))
     if await asyncio.to_thread(os.path.isfile, source):
         raise Invalid(
             f"{source} is a file, not a folder or a bucket",
