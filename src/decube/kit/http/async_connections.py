@@ -200,7 +200,12 @@ async def open_connection(
         if tls is not None:
             tunnel, connection = connection.transport, Connection()
             name = server_hostname or host
-            transport = await loop.start_tls(tunnel, connection, tls, server_hostname=name)
+            on_failure.pop_all()  # `start_tls` closes the tunnel if it fails.
+            try:
+                transport = await loop.start_tls(tunnel, connection, tls, server_hostname=name)
+            except TypeError as error:
+                # How asyncio of Python 3.11.2 reports a failed handshake within a TLS tunnel.
+                raise (error.__context__ or error) from None
             connection.connection_made(cast("asyncio.Transport", transport))
         on_failure.pop_all()
     return connection
