@@ -20,6 +20,7 @@ from tests.compatibility.write_cluster_data import (
 )
 from tests.support.node import DECUBE
 from tests.support.peers import peer
+from tests.support.tar_files import extract_trusted
 
 from decube.db import sync
 
@@ -34,7 +35,7 @@ CHANGING_FIELDS = ("resource_version", "status", "managedFields")
 def unpack(directory: Path, engine: str) -> dict[str, Any]:
     """Write the data directory, and return what it contains."""
     with tarfile.open(RELEASED / f"{engine}.tar.xz") as archive:
-        archive.extractall(directory, filter="data")
+        extract_trusted(archive, directory)
     return json.loads((RELEASED / f"{engine}.json").read_text())
 
 

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 import pytest
 from tests.compatibility.comparing import as_released
 from tests.compatibility.write_data import KEEP_HISTORY, KEY_FILE, decube, state
+from tests.support.tar_files import extract_trusted
 
 if TYPE_CHECKING:
     from tests.support.node import NodeProcess
@@ -24,7 +25,7 @@ FIELDS_OF_THE_CLOCK = ("granted_at", "expires_at")
 def opened(node: NodeProcess) -> NodeProcess:
     """Start today's server on the data directory that the released version left."""
     with tarfile.open(RELEASED / "data.tar.xz") as archive:
-        archive.extractall(node.directory, filter="data")
+        extract_trusted(archive, node.directory)
     key_file = {"DECUBE_SNAPSHOT_ENCRYPTION_IDENTITY_FILE": str(RELEASED / KEY_FILE)}
     node.environment = {**node.environment, **KEEP_HISTORY, **key_file}
     node.ensure_started()

@@ -153,6 +153,7 @@ TOOLS: Final[dict[str, Tool]] = {
     "CNI plugins": Tool(_file(Path("/usr/lib/cni")), "apt-get install containernetworking-plugins"),
     "conntrack": _debian("conntrack"),
     "containerd": _debian("containerd"),
+    "curl": _debian("curl"),
     "etcdctl 3.4": _etcd_client("etcdctl", "3.4", "apt-get install etcd-client"),
     "fish": _debian("fish"),
     "ip": _debian("iproute2", "ip"),

@@ -9,6 +9,7 @@ import threading
 from typing import IO, TYPE_CHECKING
 
 import httpx2
+import pytest
 from tests.support.node import DECUBE
 from tests.support.peers import etcdctl_of
 from tests.support.waiting import WAIT_S_MAX
@@ -58,6 +59,7 @@ class Lines:
         self.process.stdout.close()
 
 
+@pytest.mark.requires("curl")
 def test_rest_cli_and_etcdctl_see_the_same_create_update_delete(node: NodeProcess) -> None:
     node.ensure_started()
     base = f"http://{node.rest_address}"

@@ -132,6 +132,7 @@ def test_a_machine_of_a_cluster_works_under_the_units_filter(tmp_path: Path) -> 
         assert node.stop() == 0
 
 
+@pytest.mark.requires("systemd-analyze", "libseccomp")
 def test_a_manager_works_under_its_units_filter(tmp_path: Path) -> None:
     with managed_cluster(tmp_path, 1) as cluster:
         (machine,) = cluster.machines

@@ -216,4 +216,6 @@ def test_a_server_has_more_open_files_than_its_shell(tmp_path: Path) -> None:
         with ExitStack() as stack:
             for _ in range(300):
                 last = stack.enter_context(socket.create_connection(address, WAIT_S_MAX))
-            assert b" 503 " in last.recv(1024)
+            # The oldest of the connections without a request have made room.
+            last.sendall(b"GET /health HTTP/1.1\r\nhost: 127.0.0.1\r\n\r\n")
+            assert b" 200 " in last.recv(1024)

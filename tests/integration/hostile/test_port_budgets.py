@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import socket
-from contextlib import closing
+from contextlib import ExitStack, closing, suppress
 from itertools import takewhile
 from queue import SimpleQueue
 from typing import TYPE_CHECKING
@@ -85,8 +85,17 @@ def test_one_user_cannot_take_the_memory_of_the_others(
     share = "kubernetes", "users"
     with closing(Flooder(has_tls=True, unread_s=WAIT_S_MAX)) as flooder:
         flooder.send(server.ports["kubernetes"], unfinished, 16)
-        with connect(server, "kubernetes", unfinished) as client:
-            assert client.recv(1024).startswith(b"HTTP/1.1 429 ")
+
+        def is_rejected() -> bool:
+            # A busy server may not have read the others yet, and then waits for this body too.
+            client = clients.enter_context(connect(server, "kubernetes", unfinished))
+            client.settimeout(2)
+            with suppress(TimeoutError):
+                return client.recv(1024).startswith(b"HTTP/1.1 429 ")
+            return False
+
+        with ExitStack() as clients:
+            wait_until(is_rejected, "a further request is rejected")
         assert ada.port_metric("rejections_total")[share] > 0
         assert ada.port_metric("memory_bytes")[share] > 16 * MIB
         ada.check_is_served()

@@ -11,6 +11,7 @@ from tests.compatibility.test_data import RELEASED, WRITTEN
 from tests.compatibility.write_data import decube
 from tests.support.cli import Cli
 from tests.support.orchestrator.server import Orchestrator
+from tests.support.tar_files import extract_trusted
 from tests.support.waiting import wait_until
 from tools.servers import NodeProcess
 
@@ -24,7 +25,7 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Orchestrator]:
     """Start the orchestrator on the data directory of the released version."""
     directory: Path = tmp_path_factory.mktemp("released")
     with tarfile.open(RELEASED / "data.tar.xz") as archive:
-        archive.extractall(directory, filter="data")
+        extract_trusted(archive, directory)
     with Orchestrator(directory) as found:
         found.ensure_started()
         found.kubectl("wait", "--for=create", "namespace/prod", "--timeout=30s")

@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING
 import pytest
 from tests.integration.packaging.conftest import install
 from tests.support.node import NodeProcess
+from tests.support.tar_files import extract_trusted
 from tools.wheel_version import stamp
 
 if TYPE_CHECKING:
@@ -55,7 +56,7 @@ class Machine:
         install(old, self.opt)
         self.new = self._build(wheel, root / "source" / "dist", "20300101000000")
         with tarfile.open(DATA) as archive:
-            archive.extractall(root, filter="data")
+            extract_trusted(archive, root)
         self.data.parent.mkdir(parents=True)
         (root / "data").rename(self.data)
         self.server = NodeProcess(root)

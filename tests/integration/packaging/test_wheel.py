@@ -54,7 +54,7 @@ def require_pages(installed: Path, directory: Path) -> None:
         node.ensure_started()
         for page in ("health", "openapi.json", "docs", "docs/swagger-ui-bundle.js"):
             subprocess.run(
-                ["curl", "-sf", f"http://{node.rest_address}/{page}"],
+                [require("curl"), "-sf", f"http://{node.rest_address}/{page}"],
                 check=True,
                 capture_output=True,
             )

@@ -6,6 +6,7 @@ import json
 import subprocess
 from typing import TYPE_CHECKING
 
+import pytest
 from tests.support.access.certificates import TestCa
 from tests.support.access.tls_node import TlsNode
 
@@ -15,6 +16,7 @@ if TYPE_CHECKING:
     from tests.support.node import ServerProcess
 
 
+@pytest.mark.requires("curl")
 def test_curl_uses_the_gateway_with_both_versions_of_http(
     tmp_path: Path, servers: list[ServerProcess]
 ) -> None:

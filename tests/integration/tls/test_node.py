@@ -158,6 +158,7 @@ def test_a_watch_continues_when_the_certificate_is_renewed(
     assert shown_by(node, node.rest_address) == "renewed"
 
 
+@pytest.mark.requires("curl")
 def test_metrics_contain_the_expiry_of_certificates(start: Callable[..., TlsNode]) -> None:
     node = start()
     page = subprocess.run(

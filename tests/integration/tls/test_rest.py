@@ -78,7 +78,7 @@ class Served:
     async def curl(self, *arguments: str | Path, path: str = "/health") -> int:
         """Call a route with curl; return the exit code."""
         url = f"https://127.0.0.1:{self.port}{path}"
-        command = ["curl", "--silent", "--max-time", "20", *map(str, arguments), url]
+        command = [require("curl"), "--silent", "--max-time", "20", *map(str, arguments), url]
         process = await asyncio.create_subprocess_exec(*command, stdout=DEVNULL, stderr=DEVNULL)
         return await process.wait()
 

@@ -8,6 +8,7 @@ import subprocess
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+import pytest
 from tests.support.cli import COMMAND_SECONDS_MAX, Cli
 from tests.support.node import DECUBE
 
@@ -33,6 +34,7 @@ def commands(section: str) -> list[list[list[str]]]:
     return lines
 
 
+@pytest.mark.requires("curl")
 def test_a_team_of_three_protects_its_server(node: NodeProcess, tmp_path: Path) -> None:
     node.ensure_started()
     environment = {"DECUBE_ADDRESS": node.rest_address}

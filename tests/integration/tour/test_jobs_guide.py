@@ -66,6 +66,7 @@ def test_the_jobs_of_the_guide_are_published_and_run(
     assert "one of Hello, Good morning" in described
 
 
+@pytest.mark.requires("curl")
 def test_a_job_is_published_and_run_with_curl(shell: Callable[[str], str]) -> None:
     printed = shell(block(ROOT / "docs" / "api.md", "api jobs --json")).splitlines()
     assert '"state":"SUCCEEDED"' in printed[-2]

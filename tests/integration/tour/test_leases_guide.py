@@ -7,6 +7,8 @@ import subprocess
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+import pytest
+
 if TYPE_CHECKING:
     from tests.support.node import NodeProcess
 
@@ -14,6 +16,7 @@ GUIDE = Path(__file__).resolve().parents[3] / "docs" / "howto" / "leases.md"
 COMMAND_SECONDS_MAX = 60
 
 
+@pytest.mark.requires("curl")
 def test_a_lease_is_created_renewed_and_deleted(node: NodeProcess) -> None:
     """The guide renewed a lease by `$ID`, which no command had set."""
     node.ensure_started()

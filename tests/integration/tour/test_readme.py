@@ -13,6 +13,7 @@ import subprocess
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+import pytest
 from tests.support.dev import is_like
 
 from decube.pytest_plugin import temporary_cluster
@@ -55,6 +56,7 @@ def test_the_tour_prints_the_shown_output() -> None:
             assert is_like(expected, done.stdout), (command, expected, done.stdout, done.stderr)
 
 
+@pytest.mark.requires("curl")
 def test_the_commands_of_the_api_page_print_the_shown_output(node: NodeProcess) -> None:
     node.ensure_started()
     examples = steps((ROOT / "docs/api.md").read_text())

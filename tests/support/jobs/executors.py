@@ -60,6 +60,7 @@ async def outdated(store: Store) -> Dispatcher:
     """Return the dispatcher of a server that does not learn of changes any more."""
     async with dispatching(store) as dispatcher:
         await dispatcher.sessions.cache.wait_until_loaded()
+        await dispatcher.labels.cache.wait_until_loaded()
         return dispatcher
 
 

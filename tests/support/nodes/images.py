@@ -11,6 +11,8 @@ from http.server import BaseHTTPRequestHandler
 from pathlib import Path
 from typing import Final
 
+from tests.support.tar_files import extract_trusted
+
 _OCI: Final = "application/vnd.oci.image."
 BUSYBOX: Final = Path("/bin/busybox")
 
@@ -42,7 +44,7 @@ class Image:
     def unpack(self, directory: Path) -> None:
         """Write the files of the image to a directory."""
         with tarfile.open(fileobj=io.BytesIO(self._files)) as archive:
-            archive.extractall(directory, filter="fully_trusted")  # noqa: S202 - our own
+            extract_trusted(archive, directory)
 
     def _add(self, data: bytes, kind: str) -> dict[str, object]:
         digest = f"sha256:{hashlib.sha256(data).hexdigest()}"

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.model.conditions import find_condition, is_condition_true
-from decube.parts.orchestrator.model.metadata import is_terminating, namespace_of
+from decube.parts.orchestrator.model.metadata import annotations_of, is_terminating, namespace_of
 from decube.parts.orchestrator.model.volumes import ephemeral_claim_name
 
 if TYPE_CHECKING:
@@ -41,7 +41,7 @@ SYSTEM_CRITICAL_PRIORITY: Final = 2_000_000_000
 
 def is_team_pod(pod: Pod) -> bool:
     """Return whether a pod was created in the namespace of a team."""
-    return TEAM_ANNOTATION in pod["metadata"].get("annotations", {})
+    return TEAM_ANNOTATION in annotations_of(pod)
 
 
 def phase_of(pod: Pod) -> str:

@@ -32,7 +32,7 @@ SMALL = {"limits": {"cpu": "250m", "memory": "10Mi"}}
 
 def pod(*resources: object, **spec: object) -> Pod:
     containers = [{"resources": item} for item in resources]
-    return cast("Pod", {"spec": {"containers": containers, **spec}})
+    return cast("Pod", {"metadata": {}, "spec": {"containers": containers, **spec}})
 
 
 @pytest.mark.parametrize(

@@ -193,7 +193,7 @@ def test_an_empty_dir_in_memory_is_no_larger_than_its_pod_or_node(
 ) -> None:
     """Without a `sizeLimit`, it had half of the node's memory."""
     containers = [{"resources": {"limits": {"memory": limit}}} for limit in memory_limits]
-    pod: Any = {"spec": {"containers": containers}}
+    pod: Any = {"metadata": {}, "spec": {"containers": containers}}
     volume: Any = {"name": "data", "emptyDir": {"medium": "Memory", "sizeLimit": size_limit}}
     ensure_empty_dir(pod, volume, tmp_path / "data", {"memory": "100Mi"})
     size_bytes = shutil.disk_usage(tmp_path / "data").total
