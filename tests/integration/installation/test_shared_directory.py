@@ -47,5 +47,5 @@ def test_servers_share_a_directory_by_one_user_id_or_a_group(
         first.run("decube snapshots verify of-m3; decube snapshots delete of-m3 --yes")
         report = json.loads(third.run("decube doctor backups/location -o json"))
         assert [finding["message"] for finding in report["findings"]] == [
-            f"snapshots are in {SHARED}, tested from m1, m2, m3"
+            f"snapshots are in {SHARED} and job logs in {SHARED}, tested from m1, m2, m3"
         ]

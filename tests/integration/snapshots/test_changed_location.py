@@ -110,7 +110,9 @@ def test_doctor_reports_a_location_that_cannot_be_written(
     server: NodeProcess, tmp_path: Path
 ) -> None:
     restart_with(server, tmp_path / "shared")
-    assert [finding["severity"] for finding in check_locations(server)] == ["ok"]
+    (passed,) = check_locations(server)
+    assert passed["severity"] == "ok"
+    assert f"and job logs in {tmp_path / 'shared'}, tested from" in passed["message"]
     assert not list((tmp_path / "shared").glob("*/*"))
     (tmp_path / "shared" / "job-logs").rmdir()
     (tmp_path / "shared" / "job-logs").touch()

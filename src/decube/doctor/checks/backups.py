@@ -144,6 +144,8 @@ def check_locations(target: Target) -> Iterator[Result]:
     settings = replace(target.settings, store=replace(target.settings.store, backend=backend))
     problems = [Result("warning", *files) for files in describe_local_files(settings)]
     fine = f"snapshots are in {settings.snapshot.location}"
+    if settings.jobs.enabled:
+        fine += f" and job logs in {settings.jobs.log_location}"
     if target.api is not None:
         with suppress(Unimplemented):  # The running server is older.
             response = target.api.client(_LOCATION_CHECK_S).call("POST", LOCATION_CHECK)
