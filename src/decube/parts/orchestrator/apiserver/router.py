@@ -191,7 +191,9 @@ class Router:
             write_options=self._build_write_options,
             clock=clock,
         )
-        self.diagnosis = ObjectHealthDiagnosisHandler(watch_caches, self.access, clock)
+        self.diagnosis = ObjectHealthDiagnosisHandler(
+            watch_caches, self.access, clock, registry.reserved
+        )
         self._deletions = DeleteHandler(store, registry, listers.converter, clock)
         self._scale = ScaleHandler(registry, clock)
         self._evictions = EvictionHandler(store, registry, clock)

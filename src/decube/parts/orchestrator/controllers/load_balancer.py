@@ -7,7 +7,7 @@ reserved. The others get a warning, and no addresses if they are left without an
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, NamedTuple, cast
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 from typing_extensions import override
@@ -18,7 +18,6 @@ from decube.model.selector import Selector
 from decube.parts.orchestrator.controllers.runtime.controller import Controller
 from decube.parts.orchestrator.controllers.runtime.indexes import ObjectIndex
 from decube.parts.orchestrator.controllers.runtime.plan import (
-    FIELD_MANAGER,
     ReconcilePlan,
     plan_update,
     warning_event,
@@ -34,13 +33,16 @@ from decube.parts.orchestrator.controllers.workloads.counts import omit_empty_fi
 from decube.parts.orchestrator.model.api import LoadBalancerStatus, Node, Service, ServiceStatus
 from decube.parts.orchestrator.model.kinds import ENDPOINT_SLICES, NODES, SERVICES
 from decube.parts.orchestrator.model.metadata import (
-    Object,
     ObjectKey,
     labels_of,
     name_of,
     namespace_of,
 )
-from decube.parts.orchestrator.model.networks import SERVICE_NAME, service_creation_order
+from decube.parts.orchestrator.model.networks import (
+    SERVICE_NAME,
+    has_built_in_load_balancer,
+    service_creation_order,
+)
 from decube.parts.orchestrator.model.taints import TAINT_NOT_READY, TAINT_UNREACHABLE, taints_of
 
 if TYPE_CHECKING:
@@ -149,7 +151,7 @@ class NodeIpLoadBalancerController(Controller[Service]):
 
     @override
     def plan(self, service: Service, snapshot: CacheSnapshot) -> ReconcilePlan:
-        if not _may_write_load_balancer_status(service) or service["spec"].get("loadBalancerClass"):
+        if not has_built_in_load_balancer(service) or service["spec"].get("loadBalancerClass"):
             return ReconcilePlan()
         addresses = _load_balancer_ingress_ips(service, snapshot)
         plan = ReconcilePlan(requeue_after_s=_RESERVED_POLL_S)
@@ -165,7 +167,7 @@ class NodeIpLoadBalancerController(Controller[Service]):
         load_balancer: LoadBalancerStatus = {"ingress": [{"ip": address} for address in addresses]}
 
         def mutate(current: Service) -> Service:
-            if not _may_write_load_balancer_status(current):
+            if not has_built_in_load_balancer(current):
                 return current
             status: ServiceStatus = {
                 **current["status"],
@@ -191,15 +193,6 @@ def _port_conflicts(
                 conflicts.append(f"the older Service {'/'.join(other.key)} has port {port}")
                 break
     return conflicts
-
-
-def _may_write_load_balancer_status(service: Service) -> bool:
-    """Return whether a Service is a LoadBalancer whose status no other field manager owns."""
-    return service["spec"]["type"] == "LoadBalancer" and not any(
-        entry["manager"] != FIELD_MANAGER
-        and "f:loadBalancer" in cast(Object, entry.get("fieldsV1", {})).get("f:status", {})
-        for entry in service["metadata"].get("managedFields", ())
-    )
 
 
 def _load_balancer_ingress_ips(service: Service, snapshot: CacheSnapshot) -> list[str]:

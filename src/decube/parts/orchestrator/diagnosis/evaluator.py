@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 import structlog
 
+from decube.model.reserved_addresses import ReservedAddressSet
 from decube.parts.orchestrator.diagnosis.findings import (
     DiagnosedObjectRef,
     Diagnosis,
@@ -59,7 +60,13 @@ _log = structlog.get_logger("decube.diagnosis")
 class ObjectDiagnoser:
     """Diagnoses Kubernetes objects, using only objects that the requesting user may read."""
 
-    def __init__(self, watch_caches: WatchCacheManager, clock: Clock) -> None:
+    def __init__(
+        self,
+        watch_caches: WatchCacheManager,
+        clock: Clock,
+        reserved: Callable[[], ReservedAddressSet] = ReservedAddressSet,
+    ) -> None:
+        self._reserved = reserved
         self._watch_caches = watch_caches
         self._clock = clock
         self._listing = asyncio.Lock()
@@ -144,7 +151,7 @@ class ObjectDiagnoser:
         def cache_of(kind: ResourceKind) -> Cache[IndexedObjectFields]:
             return self._watch_caches.for_kind(kind).cache
 
-        view = UserScopedLister(cache_of, cache(may_read), self._clock.now())
+        view = UserScopedLister(cache_of, cache(may_read), self._clock.now(), self._reserved)
         if any(kind is not kinds.NODES for kind in needed):
             await view.indexes.index_warning_events(entries_of(kinds.EVENTS))
         if any(kind in _KINDS_WITH_SELECTORS for kind in needed):

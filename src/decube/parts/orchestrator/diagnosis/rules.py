@@ -175,7 +175,7 @@ RULES: Final[Mapping[ResourceKind, Callable[[UserScopedLister, Any], Finding | N
     kinds.REPLICA_SETS: workloads.diagnose_replica_set,
     kinds.JOBS: workloads.diagnose_job,
     kinds.PODS: pods.diagnose_pod,
-    kinds.SERVICES: services.diagnose_service,
+    kinds.SERVICES: services.diagnose_service_and_load_balancer,
     services.INGRESSES: services.diagnose_ingress,
     kinds.PERSISTENT_VOLUME_CLAIMS: cluster.diagnose_pvc,
     kinds.HORIZONTAL_POD_AUTOSCALERS: _diagnose_hpa,

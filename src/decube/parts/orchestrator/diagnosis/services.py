@@ -12,6 +12,7 @@ from decube.parts.orchestrator.model import kinds, pods
 from decube.parts.orchestrator.model.conditions import find_condition
 from decube.parts.orchestrator.model.label_selectors import format_label_selector
 from decube.parts.orchestrator.model.metadata import namespace_of
+from decube.parts.orchestrator.model.networks import has_built_in_load_balancer
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
@@ -33,6 +34,40 @@ SELECTABLE_WORKLOADS: Final[
     kinds.DAEMON_SETS: workloads.diagnose_daemon_set,
 }
 """The rules that can explain why a Service has no pods at all."""
+_SYNC_FAILED: Final = "SyncLoadBalancerFailed"
+
+
+def diagnose_service_and_load_balancer(
+    view: UserScopedLister, service: api.Service
+) -> Finding | None:
+    """Also check the load balancer, which does not matter for the backend of an Ingress."""
+    return _diagnose_load_balancer(view, service) or diagnose_service(view, service)
+
+
+def _diagnose_load_balancer(view: UserScopedLister, service: api.Service) -> Finding | None:
+    """Return a finding if a port is reserved, or if older Services have all its ports.
+
+    An event outlasts its cause, so it only explains a missing address.
+    """
+    if not has_built_in_load_balancer(service) or service["spec"].get("loadBalancerClass"):
+        return None
+    is_pending = not service.get("status", {}).get("loadBalancer", {}).get("ingress")
+    event = view.last_warning_event_message(service, _SYNC_FAILED) if is_pending else ""
+    for port in service["spec"].get("ports", ()):
+        number, protocol = port["port"], port.get("protocol", "TCP")
+        if purpose := view.reserved_addresses().find_on_all_machines(protocol, number):
+            cause = f"it is reserved for {purpose}"
+        elif f"has port {number}/{protocol} " in event:
+            cause = "an older Service has it"
+        else:
+            continue
+        return Finding(
+            DiagnosedObjectRef.from_object(kinds.SERVICES, service),
+            _SYNC_FAILED,
+            f"has no load balancer on the port {_format_port(number, protocol)}: {cause}",
+            "use another port, or an Ingress",
+        )
+    return None
 
 
 def diagnose_service(view: UserScopedLister, service: api.Service) -> Finding | None:

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from decube.model.reserved_addresses import ReservedAddressSet
 from decube.parts.orchestrator.diagnosis.findings import (
     Finding,
     ReadForbidden,
@@ -71,7 +72,9 @@ class UserScopedLister:
         cache_of: Callable[[ResourceKind], Cache[IndexedObjectFields]],
         may_read: MayRead,
         now: datetime,
+        reserved: Callable[[], ReservedAddressSet] = ReservedAddressSet,
     ) -> None:
+        self.reserved_addresses = reserved
         self.now = now
         self.may_read = may_read
         self._cache_of = cache_of

@@ -17,6 +17,7 @@ Object = dict[str, Any]
 """An object without a static type, like `Unstructured`: for storage, patches, custom resources."""
 JsonValue: TypeAlias = Any
 """Any decoded JSON value, for code that walks objects without knowing their types."""
+CONTROLLER_FIELD_MANAGER: Final = "kube-controller-manager"
 
 
 class KubernetesObject(TypedDict, total=False):

@@ -9,11 +9,16 @@ from __future__ import annotations
 import ipaddress
 from functools import lru_cache
 from itertools import chain
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple, cast
 
 from decube.kit.net.ip_families import IPV4, ip_family_of
 from decube.model.reserved_addresses import ReservedAddress, ReservedAddressSet, reserve_port
-from decube.parts.orchestrator.model.metadata import ObjectKey, key_of
+from decube.parts.orchestrator.model.metadata import (
+    CONTROLLER_FIELD_MANAGER,
+    Object,
+    ObjectKey,
+    key_of,
+)
 from decube.parts.orchestrator.model.nodes import KUBELET_PORT, PROXY_HEALTH_PORT
 from decube.parts.orchestrator.model.pod_tunnel import VXLAN_PORT, WIREGUARD_PORT
 
@@ -152,6 +157,15 @@ def is_served_by_nodes(spec: ServiceSpec) -> bool:
 def service_creation_order(service: Service) -> tuple[str, ObjectKey]:
     """Return a sort key that puts older Services first: the oldest one gets a shared address."""
     return service["metadata"].get("creationTimestamp") or "", key_of(service)
+
+
+def has_built_in_load_balancer(service: Service) -> bool:
+    """Return whether a Service is a LoadBalancer whose status no other field manager owns."""
+    return service["spec"].get("type") == "LoadBalancer" and not any(
+        entry["manager"] != CONTROLLER_FIELD_MANAGER
+        and "f:loadBalancer" in cast("Object", entry.get("fieldsV1", {})).get("f:status", {})
+        for entry in service["metadata"].get("managedFields", ())
+    )
 
 
 def load_balancer_vips_of(service: Service) -> list[str]:

@@ -251,6 +251,19 @@ async def test_disruption_budgets() -> None:
     await check([budget(0, 1)], "")
 
 
+async def test_a_load_balancer_whose_port_an_older_one_has() -> None:
+    def service(port: int, *ips: str, **spec: str) -> Stored:
+        status = {"loadBalancer": {"ingress": [{"ip": ip} for ip in ips]}}
+        fields = {"type": "LoadBalancer", "ports": [{"port": port}], **spec}
+        return stored(kinds.SERVICES, "web", spec=fields, status=status)
+
+    message = "the older Service shop/web has port 80/TCP (IPv4): use another port, or an Ingress"
+    event = warning(service(80), "SyncLoadBalancerFailed", message)
+    await check([service(80), event], "port 80: an older Service has it", "another port")
+    for other in (service(8080), service(80, "192.0.2.1"), service(80, loadBalancerClass="a")):
+        await check([other, event], "")
+
+
 async def test_api_services() -> None:
     def api_service(available: str) -> Stored:
         spec = {"service": {"namespace": "default", "name": "api"}}

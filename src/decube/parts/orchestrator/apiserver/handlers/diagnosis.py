@@ -11,6 +11,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from decube.kit.errors import Unavailable
+from decube.model.reserved_addresses import ReservedAddressSet
 from decube.parts.orchestrator.apiserver.http.request_info import (
     ResourceRequest,
     parse_object_path_after_prefix,
@@ -27,6 +28,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.apiserver.http.request import ApiRequest
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
+    from decube.parts.orchestrator.registry.reserved_addresses import ReservedAddressLister
 
 WHY_PATH: Final = "/decube/v1/why/"
 
@@ -35,11 +37,17 @@ class ObjectHealthDiagnosisHandler:
     """Serves `/decube/v1/why/`: why an object is unhealthy, from objects the user may read."""
 
     def __init__(
-        self, watch_caches: WatchCacheManager, access: ApiServerAccessControl, clock: Clock
+        self,
+        watch_caches: WatchCacheManager,
+        access: ApiServerAccessControl,
+        clock: Clock,
+        reserved: ReservedAddressLister | None,
     ) -> None:
         self._catalogue = watch_caches.catalogue
         self._access = access
-        self._evaluator = ObjectDiagnoser(watch_caches, clock)
+        self._evaluator = ObjectDiagnoser(
+            watch_caches, clock, reserved.current if reserved else ReservedAddressSet
+        )
 
     async def handle(self, user: User, request: ApiRequest) -> Response:
         """Respond with the diagnosis of the object that the URL names. Raises `StatusError`."""

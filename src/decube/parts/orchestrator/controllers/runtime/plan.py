@@ -19,6 +19,7 @@ from decube.kit.errors import Denied
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import ResourceKind, built_in_kind
 from decube.parts.orchestrator.model.metadata import (
+    CONTROLLER_FIELD_MANAGER,
     AnyObject,
     AnyObjectT,
     Object,
@@ -35,7 +36,7 @@ from decube.parts.orchestrator.registry.admission.webhooks.admission_review impo
 from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
 from decube.parts.orchestrator.registry.service import Registry
 
-FIELD_MANAGER: Final = "kube-controller-manager"
+FIELD_MANAGER: Final = CONTROLLER_FIELD_MANAGER
 """The name of the controllers in `managedFields`."""
 _CONCURRENT_STEPS_MAX: Final = 32
 _SUCCESS_EVENTS_MAX: Final = 25
