@@ -47,10 +47,11 @@ class Request(NamedTuple):
 
 
 class Response(NamedTuple):
-    """The status code and body of a response."""
+    """The status code and body of a response, and its `Warning` headers unless it is a stream."""
 
     status: int
     body: bytes
+    warnings: tuple[str, ...] = ()
 
 
 class HttpClient:
@@ -200,7 +201,8 @@ class HttpClient:
         try:
             await connection.send(message)
             body, encoding = await connection.read_body(), connection.header("content-encoding")
-            return Response(connection.status, decompress_body(body, encoding))
+            warnings = tuple(value for name, value in connection.headers if name == "warning")
+            return Response(connection.status, decompress_body(body, encoding), warnings)
         finally:
             self._pool.release(connection, server)
 

@@ -16,6 +16,8 @@ from tests.support.waiting import wait_until
 from decube.parts.orchestrator.model import kinds
 
 if TYPE_CHECKING:
+    from pathlib import Path
+
     from tests.support.orchestrator.server import Orchestrator
 
     from decube.parts.orchestrator.model.kinds import ResourceKind
@@ -81,6 +83,17 @@ def test_ordinary_manifests_run(teams: Teams) -> None:
     small = teams.add("small", "--memory", "128Mi", "--cpu", "100m")
     assert small.create(kinds.DEPLOYMENTS, spec=workload_spec(4)).is_ok
     wait_until(lambda: len(small.get(kinds.PODS)["items"]) == 4, "its pods exist")
+
+
+def test_apply_prints_each_warning_of_the_api_once(teams: Teams, tmp_path: Path) -> None:
+    """It printed only `created` for a Deployment that could never have pods."""
+    teams.add("warned")
+    common = {"apiVersion": "apps/v1", "kind": "Deployment", "spec": workload_spec(0, hostPID=True)}
+    for name in ("a", "b"):
+        (tmp_path / f"{name}.json").write_text(json.dumps(common | {"metadata": {"name": name}}))
+    done = teams.cli("apply", "-n", "warned", "-f", str(tmp_path))
+    assert (done.returncode, "Warning" in done.stdout) == (0, False), done.stderr
+    assert done.stderr.count('Warning: would violate PodSecurity "baseline:') == 1, done.stderr
 
 
 def test_an_existing_namespace_keeps_its_objects_with_warnings(teams: Teams) -> None:

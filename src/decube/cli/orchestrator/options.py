@@ -3,8 +3,10 @@
 Targets are written as in kubectl: `pods`, `pods web db`, `deploy/web svc/web`, `deploy,svc`, `all`.
 """
 
+import sys
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, fields
+from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Literal, NamedTuple, TypeVar
 
@@ -119,7 +121,10 @@ class _ClusterOptions(Credentials):
         timeout_s = self.request_timeout().seconds
 
         async def main() -> T:
-            api = KubernetesClient(config, timeout_s=timeout_s, repeats_writes=False)
+            warn_once = cache(_print_warning)
+            api = KubernetesClient(
+                config, timeout_s=timeout_s, repeats_writes=False, on_warning=warn_once
+            )
             try:
                 await api.select_ready_server()
                 return await work(Session(api, self.namespace or config.namespace))
@@ -130,6 +135,13 @@ class _ClusterOptions(Credentials):
                 api.close()
 
         return asyncio.run(main())
+
+
+def _print_warning(message: str) -> None:
+    """Print a warning of the API server in kubectl's form."""
+    from decube.cli.terminal.table import escape_controls
+
+    print(f"Warning: {escape_controls(message)}", file=sys.stderr)
 
 
 @Parameter(name="*")

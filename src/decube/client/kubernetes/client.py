@@ -14,12 +14,13 @@ import msgspec
 
 from decube.client.http_client import HttpClient, Request, Response, split_lines
 from decube.client.kubernetes.errors import error_from_response, error_from_status
+from decube.client.kubernetes.warning_headers import parse_warnings
 from decube.kit.errors import Unavailable
 from decube.kit.http.messages import is_success
 
 if TYPE_CHECKING:
     import builtins
-    from collections.abc import AsyncGenerator, AsyncIterator, Mapping
+    from collections.abc import AsyncGenerator, AsyncIterator, Callable, Mapping
 
     from decube.client.kubernetes.kubeconfig import ClientConfig
     from decube.client.kubernetes.resource import TypedResource
@@ -40,8 +41,15 @@ class KubernetesClient:
     """A client of one API server. All requests raise `DecubeError`."""
 
     def __init__(
-        self, config: ClientConfig, *, timeout_s: float = 30.0, repeats_writes: bool = True
+        self,
+        config: ClientConfig,
+        *,
+        timeout_s: float = 30.0,
+        repeats_writes: bool = True,
+        on_warning: Callable[[str], None] | None = None,
     ) -> None:
+        """`on_warning` gets each warning of the server about a write."""
+        self._on_warning = on_warning
         self._http = HttpClient(config.destination, repeats_writes=repeats_writes)
         self._credentials = config.credentials
         self._token = "" if config.credentials else config.token
@@ -189,6 +197,9 @@ class KubernetesClient:
         response = await send(sent)
         if self._drop_rejected_credentials(sent, response):
             response = await send(await self._add_credentials(request))
+        if self._on_warning is not None and request.method != "GET":
+            for message in parse_warnings(response.warnings):
+                self._on_warning(message)
         return response
 
     @asynccontextmanager
