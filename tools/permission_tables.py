@@ -115,6 +115,7 @@ COMMANDS: Final[Mapping[str, tuple[str, ...]]] = {
     "snapshots restore": ("get snapshots.decube", "create snapshots/restore.decube"),
     "snapshots download": ("get snapshots.decube", "get snapshots/archive.decube"),
     "snapshots upload": ("get snapshots.decube", "create snapshots/archive.decube"),
+    "kv get": ("list keys.decube", "get keys.decube"),
     "kv del": ("deletecollection keys.decube",),
     "kv compact": ("create compactions.decube",),
     "kv alarm list": ("list alarms.decube",),

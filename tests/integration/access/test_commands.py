@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import stat
 from typing import TYPE_CHECKING
@@ -9,9 +10,11 @@ from typing import TYPE_CHECKING
 import pytest
 import yaml
 from tests.support.cli import Cli, InnerCli
+from tests.support.store.backends import remote
 
 from decube.client.rest import RestClient
 from decube.kit.errors import Invalid
+from decube.store.types import Put, Txn
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -51,6 +54,46 @@ def user(admin: InnerCli, tmp_path: Path, name: str, *options: str) -> InnerCli:
     done = cli("login", typed=token)
     assert done.stdout == f"user/{name} logged in\n", done.stderr
     return cli
+
+
+def test_kv_get_prints_the_same_through_a_login(admin: InnerCli, node: NodeProcess) -> None:
+    async def write() -> int:
+        async with remote(node.etcd_address) as store:
+            lease = await store.lease_grant(600)
+            puts = [Put(b"many/%d" % number, b"v") for number in range(1100)]
+            puts += [Put(b"odd \xff\\ ", b"\x00\x01", lease.id), Put(b"odd", "\u00e4".encode())]
+            for start in range(0, len(puts), 100):
+                written = await store.txn(Txn(success=tuple(puts[start : start + 100])))
+            return written.revision
+
+    revision = asyncio.run(write())
+    for arguments, code in (
+        (f"odd -o json --rev {revision}", 0),
+        (r"--escaped odd\x20\xff\x5c\x20 -o table", 0),
+        ("--prefix odd -o name", 0),
+        ("--prefix many/ --keys-only", 0),
+        ("--prefix many/ --keys-only --limit 1001", 0),
+        ("--prefix many/ --count-only --limit 1", 0),
+        (f"--prefix many/ --count-only --rev {revision - 1}", 0),
+        ("many --count-only", 0),
+        ("many", 3),
+        (f"odd --rev {revision - 1}", 3),
+        ("odd --rev 99999999", 2),
+    ):
+        login = admin("kv", "get", *arguments.split())
+        port = admin("kv", "get", *arguments.split(), "--endpoints", node.etcd_address)
+        assert (login.returncode, login.stdout) == (code, port.stdout), (arguments, login.stderr)
+
+
+@pytest.mark.parametrize("decision", ["approve", "reject"])
+def test_a_denied_decision_names_a_role_that_is_enough(
+    admin: InnerCli, tmp_path: Path, decision: str
+) -> None:
+    """It named `view`, which only allows the first of its requests."""
+    denied = user(admin, tmp_path, "bob")("jobs", decision, "1851234567890123456")
+    assert denied.returncode == 11
+    assert "`decube access grant edit --user bob`" in denied.stderr
+    assert "view" not in denied.stderr
 
 
 def test_the_first_administrator_can_continue_at_once(

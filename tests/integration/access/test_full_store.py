@@ -189,6 +189,10 @@ def test_a_laptop_diagnoses_and_frees_a_secured_server(tmp_path: Path) -> None:
         found = ada("doctor", "cluster/server")
         assert (found.returncode, "the store is full" in found.stdout) == (7, True), found.stdout
         assert "NOSPACE" in succeed(ada, "kv", "alarm", "list")
+        listing = ("kv", "get", "--prefix", "--keys-only")
+        assert succeed(ada, *listing, "large/") == succeed(owner, *listing, "large/") != ""
+        assert "/decube/access/control\n" in succeed(ada, *listing, "/")
+        assert succeed(ada, "kv", "get", "large/1") == f"large/1\n{'x' * 400_000}\n"
         for _ in range(2):
             succeed(ada, "kv", "compact")
         succeed(ada, "kv", "del", "--prefix", "large/")

@@ -242,7 +242,7 @@ OTHERWISE_TESTED = (
     "jobs approve",
     "jobs reject",
     # After a denial, these use the etcd port.
-    *("kv del", "kv compact", "kv alarm list", "kv alarm disarm"),
+    *("kv get", "kv del", "kv compact", "kv alarm list", "kv alarm disarm"),
 )
 
 

@@ -103,7 +103,10 @@ def test_the_printed_command_logs_a_colleague_in(server: NodeProcess, tmp_path: 
     assert succeed(ada, "whoami", "-o", "name") == "user/ada\n"
     assert succeed(ada, "whoami", "-o", "name", "--address", server.rest_address) == "user/ada\n"
     succeed(ada, "get", "pods")
-    assert "a login does not apply to the etcd port" in ada("kv", "get", "a").stderr
+    assert "a login does not apply to the etcd port" in ada("kv", "put", "a", "1").stderr
+    for read in (("a",), ("--prefix", "--keys-only", "/")):
+        denied = ada("kv", "get", *read)
+        assert (denied.returncode, denied.stdout) == (11, ""), denied.stderr
     kubeconfig = json.loads(Path(succeed(ada, "kubeconfig", "-o", "name").strip()).read_text())
     assert list(kubeconfig["users"][0]["user"]) == ["token"]
     assert "logged out" in succeed(ada, "logout")

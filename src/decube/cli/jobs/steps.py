@@ -14,7 +14,7 @@ from decube.cli.parsing.declarations import Parameter
 from decube.cli.terminal.live_region import can_redraw
 from decube.cli.terminal.output import OutputFormat, print_line, print_object
 from decube.client.rest import RestClient
-from decube.kit.errors import Conflict, Invalid
+from decube.kit.errors import Conflict, Denied, Invalid
 
 StepName = Annotated[str, Parameter(help="The step; needed only if several await approval.")]
 Comment = Annotated[
@@ -74,8 +74,8 @@ def approve(
 ) -> None:
     """Approve a step of a workflow's run, so that the run continues.
 
-    You must be a member of a group that the step names, and somebody else must
-    have started the run. Exit code 5 if no step awaits approval.
+    You need the role edit and must be a member of a group that the step names, and
+    somebody else must have started the run. Exit code 5 if no step awaits approval.
 
     For example:
 
@@ -154,7 +154,16 @@ def _decide(
     comment: str,
     output: OutputFormat,
 ) -> None:
-    workflow = _read_steps(client, run)
+    try:
+        workflow = _read_steps(client, run)
+    except Denied as denial:
+        if denial.details.get("role") != "view":
+            raise
+        # The server names the role for this read, which is not enough for the decision.
+        raise Denied(
+            denial.message.replace("the role view", "the role edit"),
+            hint=str(denial.details.get("hint", "")).replace("grant view ", "grant edit "),
+        ) from denial
     entry = workflow.find(path) if path else _only_awaiting_step(workflow)
     route = f"{RUN.path(entry.run_id)}/steps/{entry.step['name']}/{decision}"
     response = client.call("POST", route, body={"comment": comment})

@@ -19,6 +19,7 @@ from decube.cli.kv.output import (
     print_events,
     print_key_values,
 )
+from decube.cli.kv.rest_reads import list_keys, read_key, sees_all_keys
 from decube.cli.kv.target import EtcdTarget, parse_lease_id, revision_hints, run_with_store
 from decube.cli.options import Consistency
 from decube.cli.parsing.declarations import App, Parameter
@@ -130,6 +131,8 @@ def get(
 ) -> None:
     """Read a key or a range of keys. Exit code 3 if a single key does not exist.
 
+    A login is enough to read one key, and to list or count the keys of a prefix.
+
     For example:
 
         decube kv get greeting
@@ -145,10 +148,24 @@ def get(
         count_only=count_only,
         serializable=consistency == "local",
     )
-    with revision_hints(compacted=_OLD_REVISION_HINT if rev else _COMPACTED_PAGE_HINT):
-        result = asyncio.run(
+    with_values = not (keys_only or count_only or output == "name")
+
+    def with_port() -> RangeResult:
+        return asyncio.run(
             run_with_store(target, lambda store: _read_range_in_pages(store, first, limit))
         )
+
+    def with_login(client: RestClient) -> RangeResult:
+        if not sees_all_keys(client):
+            return with_port()
+        if not prefix:
+            return read_key(client, keys.key, rev, with_value=with_values)
+        start = unescape_bytes(key) if escaped else key
+        return list_keys(client, start, rev, 0 if count_only else limit)
+
+    has_route = consistency == "strong" and (not with_values if prefix else not keys.end)
+    with revision_hints(compacted=_OLD_REVISION_HINT if rev else _COMPACTED_PAGE_HINT):
+        result = run_with_login_or_port(target, with_login, with_port) if has_route else with_port()
     if count_only:
         print_line(str(result.count))
         return

@@ -36,7 +36,8 @@ _TLS_HINT: Final = "with TLS, write https://HOST:PORT and give the CA with --cac
 _FUTURE_HINT: Final = "the store has not reached this revision: leave it out to use the latest"
 _LOGIN_HINT: Final = (
     "a login does not apply to the etcd port: give its certificates with --cacert, --cert and "
-    "--key, or run this as the owner on the server's machine"
+    "--key, or run this as the owner on the server's machine; to list keys, "
+    "`decube kv get --prefix --keys-only` needs only the login"
 )
 
 

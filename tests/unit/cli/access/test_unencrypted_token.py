@@ -15,7 +15,10 @@ from decube.cli.server_selection import warn_about_unencrypted_token
 if TYPE_CHECKING:
     from pathlib import Path
 
-USER = b'{"user": "ada", "method": "token", "is_on": true, "allowed": true, "metadata": {}}'
+RESPONSE = (
+    b'{"user": "ada", "method": "token", "is_on": true, "allowed": true, "metadata": {}, '
+    b'"keys": [], "revision": 1, "continue": ""}'
+)
 ROLE = "apiVersion: rbac.authorization.k8s.io/v1\nkind: Role\nmetadata: {name: a}\n"
 
 
@@ -45,7 +48,7 @@ def test_a_token_for_another_machine_gets_one_warning(
         return connect(("127.0.0.1", address[1]), *rest)
 
     cli = InnerCli({"DECUBE_TOKEN": token, "XDG_CONFIG_HOME": str(tmp_path), "KUBECONFIG": ""})
-    with responding(partial(send, body=USER)) as address, pytest.MonkeyPatch.context() as patch:
+    with responding(partial(send, body=RESPONSE)) as address, pytest.MonkeyPatch.context() as patch:
         patch.setattr(socket, "create_connection", connect_locally)
         urls = ",".join(f"http://{address.replace('127.0.0.1', host)}" for host in hosts.split())
         done = cli(*typed.split(), "--address", urls, typed=ROLE + "---\n" + ROLE)
