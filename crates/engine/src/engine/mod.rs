@@ -24,7 +24,7 @@ use crate::meters::Meters;
 use crate::options::Options;
 use crate::state::{Loader, State};
 use crate::store::Core;
-use crate::txn::check_txn;
+use crate::txn::{check_range, check_txn};
 use crate::types::{
     Command, HashKv, Held, KeyRange, LeaseId, LeaseStatus, Outcome, RangeRequest, RangeResult,
     Revision, Status, TxnRequest, TxnResult,
@@ -175,6 +175,13 @@ impl Engine {
     pub fn range(&self, request: &RangeRequest) -> Result<RangeResult, Error> {
         self.running.core.check_open()?;
         self.running.core.range(request)
+    }
+
+    /// Like [`Engine::range`], for the server's own checks, which etcd's metrics do not count.
+    pub fn internal_range(&self, request: &RangeRequest) -> Result<RangeResult, Error> {
+        self.running.core.check_open()?;
+        check_range(request)?;
+        self.running.core.uncounted_range(request)
     }
 
     /// Opens a range that is read in chunks, in key order and at one revision; zero or less means

@@ -26,6 +26,11 @@ impl Core {
     pub(crate) fn range(&self, request: &RangeRequest) -> Result<RangeResult, Error> {
         check_range(request)?;
         self.meters.reads.count(1);
+        self.uncounted_range(request)
+    }
+
+    /// Reads a range that [`check_range`] has accepted.
+    pub(crate) fn uncounted_range(&self, request: &RangeRequest) -> Result<RangeResult, Error> {
         let mut state = self.state.read();
         let mut current = state.published.revision;
         let version = (state.generation, state.values.forgotten);

@@ -18,7 +18,10 @@ impl Caller {
     pub(crate) fn standing(&self, store: &Store) -> (Protection, Principal) {
         let secrets = secrets(&store.engine);
         let has_job_rows = Protection::depends_on_job_rows(store.options.guard, &secrets)
-            && store.engine.range(&Protection::job_rows()).is_ok_and(|rows| rows.count > 0);
+            && store
+                .engine
+                .internal_range(&Protection::job_rows())
+                .is_ok_and(|rows| rows.count > 0);
         let protection = Protection::new(store.options.guard, &secrets, has_job_rows);
         let strongest = secrets.iter().flatten().next().map(Record::value);
         (protection, self.principal(strongest, &store.options))
@@ -110,7 +113,11 @@ impl Caller {
 pub(super) fn secrets(engine: &Engine) -> [Option<Record>; 3] {
     SECRETS.map(|key| {
         let range = KeyRange { key: key.into(), ..KeyRange::default() };
-        engine.range(&RangeRequest { range, ..RangeRequest::default() }).ok()?.records.pop()
+        engine
+            .internal_range(&RangeRequest { range, ..RangeRequest::default() })
+            .ok()?
+            .records
+            .pop()
     })
 }
 
