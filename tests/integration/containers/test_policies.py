@@ -81,7 +81,11 @@ def test_an_agent_without_its_server_restores_flushed_rules(cluster: Cluster) ->
         with agent.containerd.network.entered():
             tables = shell("nft --stateless list ruleset").split("table ")
         ours = (table for table in tables if re.match(r"ip6? decube_", table))
-        return sorted(re.findall(r"[^\s,]+", "".join(ours)))
+        # Saved rules get a chain that exempts the reserved addresses.
+        text = re.sub(
+            r"chain reserved \{.*?\n\t\}|jump reserved", "", "".join(ours), flags=re.DOTALL
+        )
+        return sorted(re.findall(r"[^\s,]+", text))
 
     def flush() -> None:
         with agent.containerd.network.entered():
