@@ -118,7 +118,7 @@ python-test: $(PYTHON_TEST_NEEDS) $(VENV)/.collected
 
 # Without cached bytecode, each process would rewrite the assertions of all tests.
 $(VENV)/.collected: $(VENV)/.synced | build
-	PYTHONDONTWRITEBYTECODE= $(BIN)/pytest --collect-only -qq >$@.log || { cat $@.log; exit 1; }
+	PYTHONDONTWRITEBYTECODE= $(BIN)/pytest --collect-only -qq --ignore tests/tidy >$@.log || { cat $@.log; exit 1; }
 	@mv $@.log $@
 
 test-slow: build venv peers tools/peers/bin/prometheus tools/peers/bin/metrics-server tools/peers/bin/etcd-3.6 tools/peers/bin/critest tools/peers/bin/h2spec tools/peers/bin/e2e.test tools/peers/bin/envtest-start tools/peers/bin/csi-provisioner tools/peers/bin/kubesim kubernetes kubernetes-clients programs store-under-test debian-root debian-kernel nfs-tools firewalls containerd-versions ## run long fuzzing, crash loops and soaks
