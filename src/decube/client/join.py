@@ -21,6 +21,7 @@ from decube.client.tls import insecure_tls_context
 from decube.kit.clock import Clock, SystemClock
 from decube.kit.crypto.trust import client_context
 from decube.kit.errors import AlreadyExists, Conflict, Denied, Invalid, NotFound
+from decube.kit.net.addresses import Address
 from decube.model.joining import JOIN_ROUTE, JoinRequest, JoinResponse
 
 if TYPE_CHECKING:
@@ -120,4 +121,7 @@ def parse_server_address(address: str) -> Destination:
     # Only the token's CA will be trusted, and the system's take time and memory to load.
     no_cas = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT) if url.startswith("https:") else None
     destination = RestClient(url, _TIMEOUT_S, no_cas).destination
-    return destination._replace(port=destination.port or KUBERNETES_PORT)
+    if destination.port:
+        return destination
+    name = str(Address(destination.host, KUBERNETES_PORT))
+    return destination._replace(address=name, port=KUBERNETES_PORT)
