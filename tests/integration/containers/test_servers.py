@@ -7,9 +7,9 @@ from contextlib import ExitStack
 from typing import TYPE_CHECKING
 
 import pytest
+from tests.support.node import EtcdProcess
 from tests.support.nodes.agent import Agent, Cluster
 from tests.support.waiting import wait_until
-from tools.servers import EtcdProcess
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

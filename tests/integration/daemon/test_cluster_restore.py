@@ -15,6 +15,7 @@ import pytest
 from tests.support.access.secured import succeed
 from tests.support.cli import InnerCli
 from tests.support.etcd.restores import remove_data, restore_snapshot, save_snapshot
+from tests.support.node import EtcdProcess, NodeProcess
 from tests.support.peers import etcd_of
 from tests.support.replication.three_machines import (
     ClusteredServer,
@@ -23,7 +24,6 @@ from tests.support.replication.three_machines import (
     three_machines,
 )
 from tests.support.waiting import WAIT_S_MAX, wait_until
-from tools.servers import EtcdProcess, NodeProcess
 
 from decube.client.rest import RestClient
 from decube.client.routes import PROBLEMS

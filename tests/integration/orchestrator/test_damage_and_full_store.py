@@ -10,11 +10,11 @@ from typing import TYPE_CHECKING
 
 import pytest
 from tests.support.cli import Cli
+from tests.support.node import EtcdProcess
 from tests.support.orchestrator.server import Orchestrator
 from tests.support.store.backends import remote
 from tests.support.tools import require
 from tests.support.waiting import wait_until
-from tools.servers import EtcdProcess
 
 from decube.parts.orchestrator.model.local_volumes import (
     STATE,

@@ -6,9 +6,9 @@ import json
 from typing import TYPE_CHECKING
 
 from tests.support.etcd.restores import restore_snapshot, save_snapshot
+from tests.support.node import EtcdProcess
 from tests.support.orchestrator.server import Orchestrator
 from tests.support.waiting import wait_until
-from tools.servers import EtcdProcess
 
 if TYPE_CHECKING:
     from pathlib import Path

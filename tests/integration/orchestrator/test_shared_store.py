@@ -10,10 +10,10 @@ from itertools import count
 from typing import TYPE_CHECKING
 
 import pytest
+from tests.support.node import EtcdProcess
 from tests.support.orchestrator.server import Orchestrator
 from tests.support.orchestrator.teams import Teams
 from tests.support.waiting import wait_until
-from tools.servers import EtcdProcess
 
 from decube.parts.orchestrator.model.kinds import CONFIG_MAPS, NAMESPACES
 

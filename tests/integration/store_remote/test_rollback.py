@@ -11,10 +11,10 @@ from typing import TYPE_CHECKING
 import pytest
 from tests.support.etcd.migration import Stages, contents, fill, migrate
 from tests.support.etcd.restores import restore_snapshot, save_snapshot
+from tests.support.node import EtcdProcess
 from tests.support.peers import etcd_of, peer
 from tests.support.store.backends import embedded, remote, serving
 from tests.support.waiting import WAIT_S_MAX, wait_until
-from tools.servers import EtcdProcess
 
 from decube.kit.errors import Compacted, Conflict
 from decube.kit.tasks import cancel_and_wait
