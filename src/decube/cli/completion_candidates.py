@@ -269,7 +269,8 @@ def _object_candidates(line: CommandLine) -> Iterator[tuple[str, str]]:
     """Yield Kubernetes resource types or object names. Raises `DecubeError`."""
     import asyncio
 
-    from decube.cli.orchestrator.connection import find_client_config
+    from decube.cli.orchestrator.connection import client_config_of
+    from decube.cli.orchestrator.kubeconfig_variable import choose_kubeconfigs
 
     is_reference = line.option == "--for" and line.arguments[0] == "events"
     if line.option not in ("", "--namespace", "--container") and not is_reference:
@@ -281,7 +282,7 @@ def _object_candidates(line: CommandLine) -> Iterator[tuple[str, str]]:
     if not line.option and line.arguments == ["rollout"]:
         return
     file = line.options.get("--kubeconfig")
-    config = find_client_config(line, Path(file) if file else None)
+    config = client_config_of(line, Path(file) if file else choose_kubeconfigs(line).paths)
     for name in asyncio.run(_discover_candidates(line, config)):
         if name.startswith(line.current) and name not in line.arguments[1:]:
             yield name, ""

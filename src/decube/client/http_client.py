@@ -85,10 +85,16 @@ class HttpClient:
 
     @asynccontextmanager
     async def stream(
-        self, path: str, *, token: str, idle_timeout_s: float, accept: str = "*/*"
+        self,
+        path: str,
+        *,
+        token: str,
+        idle_timeout_s: float,
+        accept: str = "*/*",
+        headers: tuple[tuple[str, str], ...] = (),
     ) -> AsyncGenerator[tuple[Response, AsyncIterator[list[bytes]]]]:
         """GET a streaming response, and yield its body as batches of non-empty lines."""
-        request = Request("GET", path, accept=accept)
+        request = Request("GET", path, accept=accept, headers=headers)
         opened = self.stream_bytes(request, token=token, idle_timeout_s=idle_timeout_s)
         async with opened as (response, chunks):
             yield response, split_lines(chunks)

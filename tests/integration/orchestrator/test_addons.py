@@ -30,7 +30,7 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 
 @pytest.fixture
 def cli(server: Cluster) -> Iterator[Cli]:
-    cli = InnerCli({"KUBECONFIG": str(server.kubeconfig)})
+    cli = InnerCli({"KUBECONFIG": str(server.kubeconfig), "DECUBE_ADDRESS": server.rest_address})
     yield cli
     cli("addons", "disable", "ingress")
     server.objects.delete(INGRESS_CLASSES, *server.objects.list(INGRESS_CLASSES))

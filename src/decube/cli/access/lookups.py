@@ -47,14 +47,21 @@ def is_namespace_missing(server: Server, namespace: str) -> bool:
 
 
 def warn_about_kubeconfig(server: Server) -> None:
-    """Warn if `$KUBECONFIG` makes the commands for objects act as another user or elsewhere."""
-    from decube.cli.orchestrator.connection import ADMINISTRATOR, kubeconfigs_from_environment
+    """Warn if `$KUBECONFIG` makes kubectl or our commands act as another user or elsewhere."""
+    from decube.cli.orchestrator.connection import ADMINISTRATOR
+    from decube.cli.orchestrator.kubeconfig_variable import (
+        choose_kubeconfigs,
+        kubeconfigs_from_environment,
+    )
 
     if not (paths := kubeconfigs_from_environment(server)):
         return
     from decube.client.kubernetes.kubeconfig import load_client_config
 
+    programs = "`decube get`, `apply` and kubectl use"
     try:
+        if not choose_kubeconfigs(server).paths:
+            programs = "kubectl uses"
         config = load_client_config(paths, purpose="command")
         if config.token and config.token == server.client().token:
             return
@@ -68,7 +75,7 @@ def warn_about_kubeconfig(server: Server) -> None:
     except DecubeError as error:
         effect = error.message
     report(
-        f"warning: `decube get`, `apply` and kubectl use KUBECONFIG instead; {effect}",
+        f"warning: {programs} KUBECONFIG instead; {effect}",
         'unset KUBECONFIG, or switch it to your login with `eval "$(decube kubeconfig)"`',
     )
 

@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, Annotated, Any
 from decube.cli.arguments import parse_key_value_pairs, parse_ttl_seconds
 from decube.cli.options import Output, Server
 from decube.cli.orchestrator.connection import (
+    client_config_of,
     connect,
-    find_client_config,
-    kubeconfigs_from_environment,
+    select_kubeconfigs,
 )
 from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.errors import report
@@ -72,14 +72,14 @@ def create(
     ttl_s, labels = parse_ttl_seconds(ttl), parse_key_value_pairs("label", label)
     if labels and role in (None, "node"):
         raise Invalid("--label is for executors: add --as executor or --as server", field="label")
-    client_config = find_client_config(connection, kubeconfig)
+    files = kubeconfig or select_kubeconfigs(connection)
+    client_config = client_config_of(connection, files)
 
     destination = client_config.destination
     used = Address(destination.host, destination.port or 443)
-    has_kubeconfig = kubeconfig is not None or kubeconfigs_from_environment(connection)
     # Agents can use neither the REST port nor the loopback address of the owner's kubeconfig.
     if not server and (
-        destination.base.endswith(KUBERNETES_MOUNT) or (used.is_loopback and not has_kubeconfig)
+        destination.base.endswith(KUBERNETES_MOUNT) or (used.is_loopback and not files)
     ):
         used = parse_address(connect(connection).address)
 

@@ -1,7 +1,7 @@
 """Chooses the API server and credentials of a command, from the first source that applies.
 
 1. `--kubeconfig`.
-2. `$KUBECONFIG`, unless `--address` or a token selects a DeCube server.
+2. `$KUBECONFIG`, unless the user selects a DeCube server: see `kubeconfig_variable`.
 3. The DeCube server, as the user of a token or certificate. Its REST port passes the requests on,
    so every machine that reaches that port can do this.
 4. The DeCube server, as its owner: with the kubeconfig in its data directory.
@@ -11,10 +11,10 @@
 
 import os
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from decube.cli.terminal.errors import NO_SERVER_HINT
-from decube.client.rest import DEFAULT_ADDRESS
+from decube.cli.orchestrator.kubeconfig_variable import ServerSelector, choose_kubeconfigs
+from decube.cli.terminal.errors import NO_SERVER_HINT, report
 from decube.client.routes import KUBERNETES_MOUNT, USER
 from decube.kit.errors import (
     Denied,
@@ -38,19 +38,6 @@ _START_HINT: Final = "start it with `decube up --orchestrator`, and wait until i
 _LOGIN_HINT: Final = "`decube login` stores your token; an administrator creates one for you"
 
 
-class ServerSelector(Protocol):
-    """The options that select a DeCube server, whether parsed or still being completed."""
-
-    @property
-    def address(self) -> str:
-        """The address from `--address` or `DECUBE_ADDRESS`, else `DEFAULT_ADDRESS` itself."""
-        ...
-
-    def client(self) -> "RestClient":
-        """Return a client of the server."""
-        ...
-
-
 class Connection(NamedTuple):
     """A server with the Kubernetes API, and the user who calls it.
 
@@ -69,9 +56,22 @@ class Connection(NamedTuple):
 
 def find_client_config(server: ServerSelector, kubeconfig: Path | None = None) -> "ClientConfig":
     """Return the address of the Kubernetes API, and the credentials. Raises `DecubeError`."""
+    return client_config_of(server, kubeconfig or select_kubeconfigs(server))
+
+
+def select_kubeconfigs(server: ServerSelector) -> str:
+    """Return `$KUBECONFIG` if it applies, and warn if that may surprise. Raises `DecubeError`."""
+    choice = choose_kubeconfigs(server)
+    if choice.warning:
+        report(f"warning: {choice.warning}", choice.hint)
+    return choice.paths
+
+
+def client_config_of(server: ServerSelector, files: Path | str) -> "ClientConfig":
+    """Return the configuration in kubeconfigs; without any, the server's. Raises `DecubeError`."""
     from decube.client.kubernetes.kubeconfig import load_client_config
 
-    if files := kubeconfig or kubeconfigs_from_environment(server):
+    if files:
         return load_client_config(files, purpose="command")
     connection = connect(server)
     if connection.owner_file is not None:
@@ -88,17 +88,6 @@ def config_through_rest_port(client: "RestClient") -> "ClientConfig":
         address=rest.address + KUBERNETES_MOUNT, base=rest.base + KUBERNETES_MOUNT
     )
     return ClientConfig(mounted, client.token, "default")
-
-
-def kubeconfigs_from_environment(server: ServerSelector) -> str:
-    """Return `$KUBECONFIG`; "" if the user selects a DeCube server instead."""
-    paths = os.environ.get("KUBECONFIG", "").strip(os.pathsep)
-    if not paths:
-        return ""
-    # An explicit `--address` is a different object than the default, even if it is equal.
-    is_default = server.address is DEFAULT_ADDRESS
-    is_explicit = not is_default and server.address != os.environ.get("DECUBE_ADDRESS")
-    return "" if is_explicit or server.client().is_token_given else paths
 
 
 def has_ca_in_first(kubeconfigs: str, ca: str) -> bool:

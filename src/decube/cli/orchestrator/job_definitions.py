@@ -8,7 +8,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from decube.cli.orchestrator.connection import has_ca_in_first, kubeconfigs_from_environment
+from decube.cli.orchestrator.connection import has_ca_in_first
+from decube.cli.orchestrator.kubeconfig_variable import choose_kubeconfigs
 from decube.client.rest import DEFAULT_ADDRESS, RestClient
 from decube.client.routes import JOBS, KUBERNETES
 from decube.kit.errors import Invalid, NotFound, Unimplemented
@@ -67,8 +68,9 @@ def bind_jobs(definitions: Definitions, cluster: Cluster | WaitingCluster) -> li
 
     server = cluster.server()
     client = job_client(server)
-    inherited = kubeconfigs_from_environment(server) if definitions.objects else ""
-    kubeconfigs = str(cluster.kubeconfig or inherited)
+    kubeconfigs = str(cluster.kubeconfig or "")
+    if not kubeconfigs and definitions.objects:
+        kubeconfigs = choose_kubeconfigs(server).paths
     if kubeconfigs and server.address is DEFAULT_ADDRESS and not _is_in(kubeconfigs, client):
         raise Invalid(
             f"the jobs would go to {client.address}, which is not the cluster of {kubeconfigs}",

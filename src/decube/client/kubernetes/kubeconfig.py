@@ -2,7 +2,7 @@
 
 What applies depends on the purpose:
 
-| purpose | proxy | credential plugins and impersonation |
+| purpose | proxy | credential plugins |
 |---|---|---|
 | `component`, such as an agent | none: its variables are for registries | rejected |
 | `command` | `proxy-url`; for other clusters than DeCube's, tries the variables | as in kubectl |
@@ -50,6 +50,13 @@ class ClientConfig(NamedTuple):
     """For impersonation."""
 
 
+class ClusterLocation(NamedTuple):
+    """The URLs of a cluster's servers, and their CA in PEM."""
+
+    urls: tuple[str, ...]
+    ca: bytes
+
+
 def load_client_config(
     files: Path | str, context: str = "", *, purpose: Purpose = "component"
 ) -> ClientConfig:
@@ -62,7 +69,7 @@ def load_client_config(
         if purpose == "executor":
             found = found._replace(user=found.user._replace(tries_working_directory=True))
         if purpose == "component":
-            _reject_plugins_and_impersonation(found.user)
+            _reject_plugins(found.user)
         destination = _destination(found, purpose)._replace(failover=failover)
         if purpose != "component":
             destination = _with_proxy(destination, found, purpose)
@@ -82,6 +89,15 @@ def read_cluster(file: Path) -> tuple[str, bytes]:
     """Return the URL of the current cluster, and its CA in PEM. Raises `Invalid`."""
     with open_context(file) as found:
         return found.cluster.text("server"), found.cluster.pem("certificate-authority")
+
+
+def locate_cluster(files: Path | str) -> ClusterLocation:
+    """Return where the current context leads, without loading credentials. Raises `Invalid`."""
+    with open_context(files) as written:
+        found, failover = _without_relay(written)
+        others = [f"https://{Address(*server)}" for server in failover.all()] if failover else []
+        url = _server_url(found.cluster.text("server").strip()).rstrip("/")
+        return ClusterLocation((url, *others), found.cluster.pem("certificate-authority"))
 
 
 def has_ca(file: Path, ca: str) -> bool:
@@ -111,8 +127,8 @@ def _without_relay(found: Context) -> tuple[Context, FailoverList | None]:
     return direct, FailoverList(servers)
 
 
-def _reject_plugins_and_impersonation(user: Entry) -> None:
-    for field in ("exec", "auth-provider", "as"):
+def _reject_plugins(user: Entry) -> None:
+    for field in ("exec", "auth-provider"):
         if user.fields.get(field):
             raise ValueError(f"its user has `{field}`, but needs a certificate or a token here")
 
@@ -121,14 +137,21 @@ def _destination(found: Context, purpose: Purpose) -> Destination:
     server = found.cluster.text("server").strip()
     if not server and purpose == "executor":
         server = "localhost:8080"  # kubectl's default
-    address = server if "://" in server else f"http://{server}"  # as in kubectl
+    address = _server_url(server)
     url = urlsplit(address)
-    if url.scheme not in ("http", "https") or not url.hostname or not server.isprintable():
-        raise ValueError(f'its server "{server}" is not a URL')
     tls = _create_tls_context(found, purpose) if url.scheme == "https" else None
     name = found.cluster.text("tls-server-name") if tls else ""
     base = url.path.rstrip("/")
-    return Destination(address, url.hostname, url.port, base, tls, None, name or None)
+    return Destination(address, url.hostname or "", url.port, base, tls, None, name or None)
+
+
+def _server_url(server: str) -> str:
+    address = server if "://" in server else f"http://{server}"  # as in kubectl
+    url = urlsplit(address)
+    is_valid = url.scheme in ("http", "https") and url.hostname and url.port != 0
+    if not is_valid or not server.isprintable():
+        raise ValueError(f'its server "{server}" is not a URL')
+    return address
 
 
 def _with_proxy(destination: Destination, found: Context, purpose: Purpose) -> Destination:

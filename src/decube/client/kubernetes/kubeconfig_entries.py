@@ -21,6 +21,14 @@ if TYPE_CHECKING:
 SERVICE_ACCOUNT_DIRECTORY: Final = Path("/var/run/secrets/kubernetes.io/serviceaccount")
 
 
+class NoCurrentCluster(Invalid):
+    """A kubeconfig selects no cluster: it does not exist, or has no current context."""
+
+
+class _NoCurrentContextError(ValueError):
+    """The reason of `NoCurrentCluster`, before the files are named."""
+
+
 class Entry(NamedTuple):
     """A cluster, user or context, and the directory to which its file names are relative.
 
@@ -93,6 +101,8 @@ def open_context(
             paths = _existing_files(str(files)) if is_list else [expand_home(Path(files))]
             contents = [(path, _read_kubeconfig(path)) for path in paths]
             yield _find_context(contents, name, last_entry_wins=last_entry_wins)
+    except _NoCurrentContextError as error:
+        raise _unusable(title, str(error), NoCurrentCluster) from error
     except ssl.SSLError as error:
         raise _unusable(title, f"a certificate or key is not valid: {error}") from error
     except OSError as error:
@@ -111,15 +121,15 @@ def parse_json_or_yaml(text: str) -> object:
         return parse_document(text, repeated=[])
 
 
-def _unusable(title: str, reason: str) -> Invalid:
-    return Invalid(f"{title} cannot be used: {reason}", field="kubeconfig")
+def _unusable(title: str, reason: str, kind: type[Invalid] = Invalid) -> Invalid:
+    return kind(f"{title} cannot be used: {reason}", field="kubeconfig")
 
 
 def _existing_files(paths: str) -> list[Path]:
     files = [expand_home(Path(name)) for name in paths.split(os.pathsep) if name]
     if existing := [file for file in files if os.access(file, os.F_OK)]:
         return existing
-    raise Invalid(
+    raise NoCurrentCluster(
         f"KUBECONFIG names no file that this user can read: {paths}",
         field="kubeconfig",
         hint="unset it to use the DeCube server, or run `decube kubeconfig`",
@@ -155,7 +165,7 @@ def _find_context(
 
     current = (Entry(content).text("current-context") for _, content in contents)
     if not (name := name or next(filter(None, current), "")):
-        raise ValueError("it has no current context: choose one")
+        raise _NoCurrentContextError("it has no current context: choose one")
     if (context := find("context", name)) is None:
         raise ValueError(f'it has no context "{name}"')
     if (cluster := find("cluster", cluster_name := context.text("cluster"))) is None:

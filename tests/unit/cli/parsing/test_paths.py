@@ -28,7 +28,7 @@ def test_an_unknown_user_is_part_of_the_name(
     monkeypatch.chdir(tmp_path)
     words = typed.split()
     environment = {words.pop(0): "~no-user/x"} if words[0].isupper() else {}
-    done = InnerCli(environment)(*words)
+    done = InnerCli({**environment, "DECUBE_ADDRESS": "unix:no-server.sock"})(*words)
     assert done.returncode != 0
     assert "~no-user/x" in done.stderr
 

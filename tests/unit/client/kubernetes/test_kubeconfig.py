@@ -62,7 +62,7 @@ def test_a_token_file_is_relative_to_the_kubeconfig(tmp_path: Path) -> None:
         (yaml.safe_dump(config()), "z", 'no context "z"'),
         (yaml.safe_dump(config()), "b", 'no cluster "missing"'),
         (yaml.safe_dump(config(exec={"command": "aws"})), "", "has `exec`, but needs"),
-        (yaml.safe_dump(config(**{"as": "viewer"})), "", "has `as`, but needs"),
+        (yaml.safe_dump(config(**{"as-groups": ["a"]})), "", "without `as`"),
         (yaml.safe_dump(config(token="a\nb")), "", "token has a line break"),  # noqa: S106
         (yaml.safe_dump(config(tokenFile=["a"])), "", "`tokenFile` has to be a string"),
         (yaml.safe_dump(config() | {"users": {"u": {}}}), "", "`users` has to be a list"),

@@ -223,7 +223,10 @@ class NetworkPolicyController:
         http = HttpClient(self._config.destination)
         try:
             async with http.stream(
-                self._stream_path, token=self._config.token, idle_timeout_s=_STREAM_IDLE_TIMEOUT_S
+                self._stream_path,
+                token=self._config.token,
+                headers=self._config.headers,
+                idle_timeout_s=_STREAM_IDLE_TIMEOUT_S,
             ) as (response, batches):
                 if response.status != HTTPStatus.OK:
                     raise Unavailable(f"the server responded with status {response.status}")

@@ -83,7 +83,7 @@ class ApiServerStreamConnection:
         try:
             enable_keepalive(writer.get_extra_info("socket"))
             authority = Address(destination.host, destination.port or KUBERNETES_PORT)
-            headers = [("host", str(authority)), ("content-length", "0")]
+            headers = [("host", str(authority)), ("content-length", "0"), *config.headers]
             if config.token:
                 headers.append(("authorization", f"Bearer {config.token}"))
             writer.write(encode_request_head("POST", destination.base + path, headers))

@@ -108,7 +108,9 @@ class PodStreamingServer:
     ) -> None:
         """Read `logs`, `exec` and proxy requests from one API server. Raises `DecubeError`."""
         path, token = f"{self._path}/tasks", config.token
-        opened = http.stream(path, token=token, idle_timeout_s=_IDLE_TIMEOUT_S)
+        opened = http.stream(
+            path, token=token, headers=config.headers, idle_timeout_s=_IDLE_TIMEOUT_S
+        )
         async with opened as (response, batches):
             if response.status != HTTPStatus.OK:
                 _log.warning(
