@@ -40,10 +40,17 @@ or `DECUBE_ENDPOINTS`; by default it asks the server for them. These and the opt
 [below](#connection-options). They can also stand before the command, as in
 `decube --address HOST:8080 get pods`.
 
-An empty argument, as from an unset shell variable, is a usage error: omit the option instead. It is
-accepted where it has a meaning, such as for keys, values, prefixes, selectors, filters, comments,
-the arguments of a program, and `--namespace` except in a grant. An empty environment variable
-counts as unset.
+An empty argument is accepted where it has a meaning, such as for keys, values, prefixes, selectors,
+filters, comments, the arguments of a program, and `--namespace` except in a grant. An empty
+environment variable counts as unset. Otherwise, omit the option instead of passing an unset shell
+variable:
+
+- Most options that have a default, such as `--address`, `--kubeconfig` and `--time-zone`, take it
+  with a warning. `--data-dir ""` is the current directory if that has the data, except for
+  `decube up`.
+- It is a usage error where the default would destroy data or grant access: in commands that delete,
+  restore, install or grant, and for `-f`, `--expires`, `--audience`, and `--name` of
+  `decube leases run` and `decube nodes token create`. So is an empty required argument.
 
 Commands accept snapshots and leases by id, or by a unique name. With [completion
 installed](#decube-completion-install), Tab completes names and ids.

@@ -95,15 +95,15 @@ def expand_aliases(arguments: Sequence[str]) -> Sequence[str]:
 
 
 def _dispatch_command(arguments: Sequence[str]) -> int:  # noqa: PLR0911 - one for each command
-    # Only the full parser knows which options accept an empty value.
-    is_simple = all(word.split("=", 1)[-1] for word in arguments)
-    if is_simple and arguments and arguments[0] == "up" and "--help" not in arguments:
+    if arguments and arguments[0] == "up" and "--help" not in arguments:
         _import_msgspec()
         from decube.cli.server.start import parse_simple_options, start_server
 
         startup = parse_simple_options(arguments[1:])
         if startup is not None:
             return start_server(startup)
+    # Only the full parser knows which options of other commands accept an empty value.
+    is_simple = all(word.split("=", 1)[-1] for word in arguments)
     if is_simple and list(arguments[:2]) == ["cluster", "run"]:
         _import_msgspec()
         from decube.cli.cluster import start as manager

@@ -1,9 +1,7 @@
 """Runs the command lines that are not well-formed through cyclopts, and reports its errors."""
 
 from collections.abc import Sequence
-from itertools import takewhile
 
-import cyclopts
 from cyclopts import (
     CoercionError,
     CycloptsError,
@@ -14,40 +12,26 @@ from cyclopts import (
 )
 
 from decube.cli.command_list import app
+from decube.cli.empty_arguments import apply_defaults_of_empty_arguments
 from decube.cli.other_meanings import join_hints, pointer_for_command
 from decube.cli.parsing.cyclopts_app import to_cyclopts
 from decube.cli.terminal.errors import BAD_USAGE, report
-from decube.kit.errors import Invalid
 
 
 def run_with_cyclopts(arguments: Sequence[str]) -> object:
     """Return the result of the command, or the exit code of a usage error. Raises `DecubeError`."""
     parser = to_cyclopts(app, arguments)
+    parser.config = apply_defaults_of_empty_arguments
     try:
-        _reject_unknown_option_of_run(parser, arguments)
-        return parser(
-            arguments, exit_on_error=False, print_error=False, result_action="return_value"
-        )
+        function, bound, _ = parser.parse_args(arguments, exit_on_error=False, print_error=False)
     except CycloptsError as error:
         report(_format_usage_error(error), _hint_for_usage_error(error))
         return BAD_USAGE
+    if list(arguments[:1]) == ["run"] and function is parser["run"].default_command:
+        from decube.cli.orchestrator.container_options import check_first_container_argument
 
-
-def _reject_unknown_option_of_run(parser: cyclopts.App, arguments: Sequence[str]) -> None:
-    """Raise `Invalid` if an option before `--` would become the container's first argument.
-
-    Later ones belong to the container, as in `decube run busybox sh -c date`.
-    """
-    if list(arguments[:1]) != ["run"]:
-        return
-    before = list(takewhile("--".__ne__, arguments))
-    try:
-        command, bound, _ = parser.parse_args(before, exit_on_error=False, print_error=False)
-    except MissingArgumentError:
-        return  # the image stands after --
-    if command is parser["run"].default_command and (word := "".join(bound.args[1:2]))[:1] == "-":
-        hint = join_hints("arguments of the container stand after --", pointer_for_command("run"))
-        raise Invalid(f'unknown option "{word}"', hint=hint)
+        check_first_container_argument(parser["run"], arguments, bound)
+    return function(*bound.args, **bound.kwargs)
 
 
 def _hint_for_usage_error(error: CycloptsError) -> str:

@@ -138,6 +138,7 @@ def test_a_word_with_another_meaning_points_to_it(
     [
         ("shop --image web:1", {"name": "shop", "image": "web:1"}),
         ("first sh -c date", {"name": "first", "args": ["sh", "-c", "date"]}),
+        ("third -v --name=old", {"name": "old", "image": "third", "args": ["-v"]}),
         ("second -- --wait", {"name": "second", "args": ["--wait"]}),
     ],
 )

@@ -115,7 +115,8 @@ def _startup_of_server(
             environment = dict(word.split("=", 1) for word in _read_words(process / "environ"))
             startup = parse_simple_options(arguments[arguments.index("up") + 1 :])
             if startup is not None:
-                file = startup.config or environment.get("DECUBE_CONFIG")
+                has_no_file = "--config" in startup.empty_options
+                file = None if has_no_file else startup.config or environment.get("DECUBE_CONFIG")
                 path = (process / "cwd").readlink() / file if file else None
                 return StartupOptions(path, startup.options, startup.assignments), environment
     return StartupOptions(config), dict(os.environ)

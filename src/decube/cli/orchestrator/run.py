@@ -49,6 +49,10 @@ def run(
 ) -> None:
     """Run an image in a pod, or in several with --replicas.
 
+    Write the container's options after --. An unknown option directly after the
+    image goes to the container with a warning, unless it is a misspelled option of
+    this command or --image is given.
+
     To run a published job on an executor, use `decube jobs run`.
 
     For example:

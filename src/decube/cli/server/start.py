@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Final
 
 from decube.cli.parsing.paths import parse_path
+from decube.cli.terminal.errors import report_empty_argument
 from decube.config.load import LoadedSettings, load
 from decube.config.settings import Settings
 from decube.kit.errors import Invalid
@@ -30,6 +31,8 @@ OPTION_KEYS: Final = {
     "--agent": ("orchestrator.enabled", "orchestrator.agent_enabled"),
 }
 _BOOLEAN_OPTIONS: Final = frozenset({"--agent", "--orchestrator"})
+_PATH_OPTIONS: Final = frozenset({"--config", "--data-dir"})
+"""Empty, they override the environment and the file with the built-in default."""
 
 
 @dataclass(frozen=True)
@@ -39,6 +42,8 @@ class StartupOptions:
     config: Path | None = None
     options: tuple[tuple[str, str], ...] = ()
     assignments: tuple[str, ...] = ()
+    empty_options: tuple[str, ...] = ()
+    """Those that select their default by an empty value."""
 
     def load(self, environment: Mapping[str, str] = os.environ) -> LoadedSettings:
         """Load the settings. Raises `Invalid`."""
@@ -70,6 +75,8 @@ def start_server(startup: StartupOptions) -> int:
     """Run a server until it stops, and return the exit code. Raises `DecubeError`."""
     # Until the server is ready, imports are the only source of garbage.
     gc.disable()
+    for option in startup.empty_options:
+        report_empty_argument(option)
     loaded = startup.load()
     from decube.daemon.main import run
 
@@ -81,6 +88,7 @@ def parse_simple_options(arguments: Sequence[str]) -> StartupOptions | None:
     config = os.environ.get("DECUBE_CONFIG") or None
     options: list[tuple[str, str]] = []
     assignments: list[str] = []
+    empty: list[str] = []
     remaining = list(arguments)
     while remaining:
         option, equals, value = remaining.pop(0).partition("=")
@@ -90,7 +98,11 @@ def parse_simple_options(arguments: Sequence[str]) -> StartupOptions | None:
             if not remaining or remaining[0].startswith("-"):
                 return None
             value = remaining.pop(0)
-        if option == "--config" and value:
+        if not value and option in _PATH_OPTIONS:
+            empty.append(option)
+        elif not value and option != "--lost-secret":
+            return None
+        if option == "--config":
             config = value
         elif option == "--set":
             assignments.append(value)
@@ -98,9 +110,8 @@ def parse_simple_options(arguments: Sequence[str]) -> StartupOptions | None:
             options.append((option, value))
         else:
             return None
-    return StartupOptions(
-        parse_path(config) if config else None, tuple(options), tuple(assignments)
-    )
+    file = parse_path(config) if config else None
+    return StartupOptions(file, tuple(options), tuple(assignments), tuple(empty))
 
 
 def split_set_option(assignment: str) -> tuple[str, str]:

@@ -1,4 +1,4 @@
-"""An unset shell variable never selects a default: "" is rejected, unless it has a meaning."""
+"""Only some arguments pass "" to their command, where it has a meaning."""
 
 from __future__ import annotations
 
@@ -82,39 +82,12 @@ def test_only_the_listed_arguments_accept_an_empty_value() -> None:
     assert used == listed
 
 
-@pytest.mark.parametrize(
-    "typed",
-    [
-        "access can-i get pods --as",
-        "access can-i get pods --as eve --as-group",
-        "kv put a b --lease",
-        "snapshots restore a --to-time",
-    ],
-)
-def test_an_empty_option_is_not_taken_as_absent(typed: str, tmp_path: Path) -> None:
-    """`can-i` responded for the caller, the key never expired, and the restore went too far."""
-    words = typed.split()
-    done = InnerCli()(*words, "", "--address", f"unix:{tmp_path}/absent")
-    assert (done.returncode, f"for {words[-1]}: it is empty" in done.stderr) == (2, True)
-
-
 @pytest.mark.parametrize("endpoints", [",", " "])
 def test_a_list_of_empty_endpoints_selects_no_other_store(endpoints: str, tmp_path: Path) -> None:
     """With `"$A,$B"`, a deletion or a restore went to the store of the default server."""
     options = ("--endpoints", endpoints, "--address", f"unix:{tmp_path}/absent")
     done = InnerCli()("kv", "del", "a", *options)
     assert (done.returncode, "names no endpoint" in done.stderr) == (2, True), done.stderr
-
-
-@pytest.mark.parametrize("empty", [("--config", ""), ("--config=",), ("-c", "")])
-def test_a_manager_does_not_start_with_an_empty_file_name(
-    empty: tuple[str, ...], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """It ran with the file in the current directory, or with the defaults."""
-    monkeypatch.chdir(tmp_path)
-    (tmp_path / "config.yaml").write_text("[")
-    done = InnerCli()("cluster", "run", *empty)
-    assert (done.returncode, "it is empty" in done.stderr) == (2, True), done.stderr
 
 
 @pytest.mark.parametrize("options", [(), ("--pod-mtu=0x1",)], ids=["own parser", "cyclopts"])
