@@ -147,10 +147,13 @@ def test_deletions_work_on_a_full_store_after_a_restart(
         wait_until(lambda: len(server.kubectl("get", "pods", "-o", "name").split()) == 5, "pods")
         fill(server)
         server.stop()
-        server.ready_url = f"http://{server.rest_address}/kubernetes/readyz?exclude=NOSPACE"
+        server.ready_url = f"http://{server.rest_address}/kubernetes/readyz"
         server.ensure_started()
         wait_until(lambda: health(server) == (503, "ALARM NOSPACE"), "health shows the alarm")
-        assert probe(server, "/readyz") == (500, "ALARM NOSPACE")
+        # All servers left their load balancer, through which objects have to be deleted.
+        assert probe(server, "/readyz")[0] == probe(server, "/healthz")[0] == 200
+        assert probe(server, "/readyz/etcd") == (500, "ALARM NOSPACE")
+        assert probe(server, "/readyz/etcd?exclude=NOSPACE") == (200, "ok")
         assert probe(server, "/livez") == (200, "ok")
 
         for name in ("background", "foreground"):

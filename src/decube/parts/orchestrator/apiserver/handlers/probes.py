@@ -2,12 +2,13 @@
 
     state                                     /health          /readyz            /livez
     the store stopped writing                 503              500                500
-    the store is full                         503              500                200
+    the store is full                         503              200 with warning   200
     the same, with ?exclude=NOSPACE           200              200                200
     unreadable objects, failing controllers   200 `unhealthy`  200 with warning   200
 
 A full store, unreadable objects and failing controllers affect all servers at once. The servers
-must then stay in their load balancer, because the repair needs the API.
+must then stay in their load balancer, because the repair needs the API. The single check
+`/readyz/etcd` fails on a full store.
 """
 
 from __future__ import annotations
@@ -28,6 +29,7 @@ if TYPE_CHECKING:
 
 _LIVE: Final = "/livez"
 _READY: Final = "/readyz"
+_FULL: Final = "NOSPACE"
 PROBE_PATHS: Final = ("/healthz", _LIVE, _READY)
 _TEXT: Final = b"text/plain; charset=utf-8"
 _OK, _FAILED = 200, 500
@@ -47,7 +49,8 @@ def health_endpoint_response(
     """
     endpoint, _, check = path.strip("/").partition("/")
     server = readiness.server
-    failures = _run_health_checks(f"/{endpoint}", excluded, readiness)
+    ignored = excluded if check else (*excluded, _FULL)
+    failures = _run_health_checks(f"/{endpoint}", ignored, readiness)
     if check and check not in failures:
         raise path_not_found_error()
     failures = {check: failures[check]} if check else failures
@@ -56,6 +59,8 @@ def health_endpoint_response(
     warning = "" if server is None or is_quiet else server.degraded()
     failure = next(filter(None, failures.values()), "")
     text = failure or (f"degraded: {warning}" if warning else "ok")
+    if server is not None and not is_quiet and server.alarm() == _FULL:
+        warning = warning or f"ALARM {_FULL}"  # the body stays `ok`, which some checks expect
     if is_verbose:
         text = _format_health_check_results(endpoint, failures)
     response = Response(_FAILED if failure else _OK, text.encode(), _TEXT)
