@@ -234,7 +234,8 @@ def _row(title: str, permission: Permission) -> str:
 def _command_row(name: str, needed: tuple[str, ...]) -> str:
     order = ("everybody", "every user", "view", "edit", "admin", "cluster-admin")
     role = max((least_role(permission_in(text)) for text in needed), key=order.index)
-    role += " †" if any(is_guarded(permission_in(text)) for text in needed) else ""
+    is_limited = name in ("snapshots create", "snapshots verify")
+    role += " †" if not is_limited and any(map(is_guarded, map(permission_in, needed))) else ""
     return f"| `decube {name}` | {', '.join(f'`{text}`' for text in needed)} | {role} |\n"
 
 

@@ -6,6 +6,7 @@ the store has Kubernetes objects or jobs, the declared permission of a route dec
 
     open          anybody, as without this mode
     identified    anybody, but a known user may see more
+    limited       anybody, but the handler limits those who lack the permission
     guarded       the owner, or a user whose roles allow it; every resource that is not listed here
 
 The owner presents the token in the data directory, or uses its socket. The mode is read from the
@@ -18,9 +19,16 @@ import asyncio
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
-from decube.access.permissions import GROUP, PUBLIC, Permission
+from decube.access.permissions import GROUP, PUBLIC, LimitedPermission, Permission
 from decube.access.users import ANONYMOUS, OWNER, User
-from decube.kit.errors import DecubeError, Exhausted, NotLeader, Unauthenticated, Unavailable
+from decube.kit.errors import (
+    DecubeError,
+    Denied,
+    Exhausted,
+    NotLeader,
+    Unauthenticated,
+    Unavailable,
+)
 from decube.kit.tasks import wait_at_most
 from decube.model.reserved_keys import (
     JOB_PREFIXES,
@@ -69,10 +77,6 @@ _IDENTIFIED: Final = frozenset(
         ("authentication.k8s.io", "selfsubjectreviews"),
     }
 )
-_GRANTABLE: Final = frozenset(
-    {Permission("list", "nodes", ""), Permission("update", "nodes/status", "")}
-)
-"""Mube's agents send no token, so a role of anonymous clients can allow their routes."""
 _NAMESPACE_KEYS: Final = KeyRange.prefix(NAMESPACES_PREFIX)
 _TRUSTED_KEYS: Final = (
     KeyRange(KUBERNETES_SECRET_KEY),
@@ -82,7 +86,7 @@ _TRUSTED_KEYS: Final = (
 )
 _READ_S_MAX: Final = 2.0
 _ROLES_S_MAX: Final = 5.0
-_ACCEPTS: Final = "local_token"
+ACCEPTS: Final = "local_token"
 """In the details of an error: the owner's commands then send their token."""
 _HINT: Final = (
     "run this as the owner of the server on its machine, or use a token of "
@@ -98,7 +102,8 @@ def is_open(permission: Permission) -> bool:
 
 def is_guarded(permission: Permission) -> bool:
     """Return whether a permission requires authentication even while access control is off."""
-    return not is_open(permission) and (permission.group, permission.resource) not in _IDENTIFIED
+    is_identified = (permission.group, permission.resource) in _IDENTIFIED
+    return not (is_open(permission) or is_identified or isinstance(permission, LimitedPermission))
 
 
 class GuardedMode:
@@ -135,9 +140,9 @@ class GuardedMode:
                     return True
             return self._control.is_standby() and await self._is_active_on_primary()
         except TimeoutError as error:
-            raise Unavailable("the store does not respond", accepts=_ACCEPTS) from error
+            raise Unavailable("the store does not respond", accepts=ACCEPTS) from error
         except DecubeError as error:
-            error.details = {**error.details, "accepts": _ACCEPTS}
+            error.details = {**error.details, "accepts": ACCEPTS}
             raise
 
     async def admit(self, credentials: RequestCredentials, action: Attributes) -> User:
@@ -149,15 +154,15 @@ class GuardedMode:
         if self.owner.is_in(credentials.authorization):
             return OWNER
         has_credentials = bool(credentials.authorization or credentials.certificate)
+        if isinstance(action.permission, LimitedPermission):
+            is_known = has_credentials and await self.is_active()
+            return await self._permitted_user(credentials, action) if is_known else ANONYMOUS
         if not is_guarded(action.permission):
             with suppress(DecubeError):
                 if has_credentials and await self.is_active():
                     return await self._authenticate_request(credentials)
             return ANONYMOUS
         if not await self.is_active():
-            return ANONYMOUS
-        if not has_credentials and action.permission in _GRANTABLE:
-            self._control.check_always(ANONYMOUS, action)
             return ANONYMOUS
         if not has_credentials:
             raise self._rejection_error(action, "the request has no token")
@@ -175,8 +180,25 @@ class GuardedMode:
         except DecubeError as error:
             # A certificate that the listener requires does not choose a user, as a token does.
             if user.method == "certificate":
-                error.details = {**error.details, "accepts": _ACCEPTS}
+                error.details = {**error.details, "accepts": ACCEPTS}
             raise
+
+    async def limits(self, user: User) -> bool:
+        """Return whether a limited route must restrict the user that it has admitted."""
+        return user is ANONYMOUS and not self._control.is_on and await self.is_active()
+
+    async def _permitted_user(self, credentials: RequestCredentials, action: Attributes) -> User:
+        """Return the user if its roles allow a request, else the anonymous one.
+
+        A client that may do something without credentials may also do it with useless ones, such
+        as the certificate that a listener requires of everybody.
+        """
+        try:
+            user = await self._authenticate_request(credentials)
+            self._control.check_always(user, action)
+        except (Unauthenticated, Exhausted, Denied):
+            return ANONYMOUS
+        return user
 
     async def _is_active_on_primary(self) -> bool:
         """Ask the primary whether authentication is required; False if there is no primary."""
@@ -194,7 +216,7 @@ class GuardedMode:
             user = self._control.authenticate(credentials)
             return user if isinstance(user, User) else await user
         except Unavailable as error:
-            error.details = {**error.details, "accepts": _ACCEPTS}
+            error.details = {**error.details, "accepts": ACCEPTS}
             raise
 
     def _rejection_error(self, action: Attributes, reason: str) -> Unauthenticated:
@@ -202,7 +224,7 @@ class GuardedMode:
             f"on a server with Kubernetes objects or jobs, only its owner or an administrator may "
             f"{action}: {reason}",
             reason="guarded",
-            accepts=_ACCEPTS,
+            accepts=ACCEPTS,
             hint=_HINT,
         )
 

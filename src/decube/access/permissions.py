@@ -39,6 +39,13 @@ class Permission(msgspec.Struct, frozen=True):
     group: str = GROUP
 
 
+class LimitedPermission(Permission, frozen=True):
+    """The permission of a route that admits everybody in guarded mode, and limits them itself.
+
+    Roles treat it like any other. Other routes with the same verb and resource stay guarded.
+    """
+
+
 class Attributes(msgspec.Struct, frozen=True):
     """The action to authorize, like `authorizer.Attributes`. No namespace means cluster-wide.
 

@@ -144,7 +144,7 @@ async def open_application(
         store, unreadable, access, settings.store.backend, backend.exposure, mode=mode
     )
     parts: tuple[Part, ...] = (
-        *_create_core_parts(node, backend, dependencies, real_pods),
+        *_create_core_parts(node, backend, dependencies, real_pods, mode),
         access_part,
         LocalAccessPart(access, mode.owner),
     )
@@ -242,7 +242,11 @@ class _PartDependencies(NamedTuple):
 
 
 def _create_core_parts(
-    node: NodeState, backend: Backend, dependencies: _PartDependencies, real_pods: RealPods
+    node: NodeState,
+    backend: Backend,
+    dependencies: _PartDependencies,
+    real_pods: RealPods,
+    mode: GuardedMode,
 ) -> tuple[Part, ...]:
     store, unreadable, data_directory, metrics, access, guard, keyring, recovery = dependencies
     keys = SnapshotKeys(keyring)
@@ -271,6 +275,7 @@ def _create_core_parts(
             check_role=replication.check_restores if replication is not None else allow_restore,
             is_leader=lambda: node.leadership.is_leader,
             peers=_peer_directories(node),
+            limits=mode.limits,
         ),
     )
     return (

@@ -40,7 +40,10 @@ from decube.parts.orchestrator.apiserver.http.limits import CONNECTION_LIMITS
 from decube.parts.orchestrator.connection_details import ConnectionDetailsPart
 from decube.parts.orchestrator.identity.files import CredentialFileWriter
 from decube.parts.orchestrator.identity.renewal import CertificateRenewer
-from decube.parts.orchestrator.node_registry.configuration import read_node_heartbeat_config
+from decube.parts.orchestrator.node_registry.configuration import (
+    NodeHeartbeatConfig,
+    read_node_heartbeat_config,
+)
 from decube.parts.orchestrator.options import ControlPlaneOptions
 from decube.parts.orchestrator.part import KubernetesControlPlanePart
 from decube.serving.part import Task
@@ -85,7 +88,7 @@ class Orchestrator:
         settings = node.settings.orchestrator
         self._node, self._networks, self._directory = node, networks, data_directory
         self._agent: asyncio.Task[None] | None = None
-        node_heartbeat_config = read_node_heartbeat_config(os.environ)
+        node_heartbeat_config = _read_mube_nodes()
         self._address = settings.address
         self._host, self._port = self._advertised_host(self._address), 0
         self._own_address = self._create_address_tracker()
@@ -298,6 +301,16 @@ def restart_on_error(name: str, work: Work) -> Work:
         await run_supervised(Task(name, lambda: work(store)))
 
     return run
+
+
+def _read_mube_nodes() -> NodeHeartbeatConfig | None:
+    """Read the nodes of Mube's file, and warn that its routes are open. Raises `Invalid`."""
+    if (config := read_node_heartbeat_config(os.environ)) is not None:
+        _log.warning(
+            "without access control, every client can list Mube's nodes and send their heartbeats",
+            hint="see docs/howto/mube.md",
+        )
+    return config
 
 
 async def run_on_primary(work: Work, local_store: Store, is_standby: Callable[[], bool]) -> None:

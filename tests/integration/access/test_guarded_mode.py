@@ -168,7 +168,11 @@ async def test_a_standby_rejects_what_its_primary_rejects(tmp_path: Path) -> Non
 
     def check(primary: NodeProcess, standby: NodeProcess) -> None:
         with_local_token(client_of(primary)).call("POST", JOBS, body=JOB)
-        for path, body in ((TOKENS, ADMINISTRATOR), (SNAPSHOTS, {}), (PROMOTE, None)):
+        for path, body in (
+            (TOKENS, ADMINISTRATOR),
+            (f"{SNAPSHOTS}/a/restore", {}),
+            (PROMOTE, None),
+        ):
             with pytest.raises((Unauthenticated, Unavailable)):
                 client_of(standby).call("POST", path, body=body)
 

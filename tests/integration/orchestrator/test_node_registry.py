@@ -1,4 +1,4 @@
-"""Mube's agents work unchanged once a role allows them, and the server keeps what they sent."""
+"""Mube's agents work unchanged, and the server keeps what they sent."""
 
 from __future__ import annotations
 
@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 from tests.support.orchestrator.server import Orchestrator
-from tests.support.waiting import wait_until
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -74,12 +73,7 @@ def test_heartbeats_survive_a_restart(server: Orchestrator) -> None:
     with server:
         server.ensure_started()
         assert call(server, "/healthz") == (200, {"status": "ok"})
-        assert call(server, "/api/v1/nodes/heartbeat", HEARTBEAT)[0] == 401
-        verbs, resources = "--verb=list,update", "--resource=nodes,nodes/status"
-        server.kubectl("create", "clusterrole", "mube", verbs, resources)
-        granted = ("--clusterrole=mube", "--user=system:anonymous")
-        server.kubectl("create", "clusterrolebinding", "mube", *granted)
-        wait_until(lambda: call(server, "/api/v1/nodes")[0] == 200, "the role is in effect")
+        assert call(server, "/kubernetes/api/v1/nodes")[0] in (401, 403)
         status, sent = call(server, "/api/v1/nodes/heartbeat", HEARTBEAT)
         assert status == 202
         assert sent == {
@@ -105,10 +99,7 @@ def test_heartbeats_pass_admission_and_spare_nodes_with_agents(server: Orchestra
     """They skipped policies, and replaced the address and readiness of an agent's node."""
     with server:
         server.ensure_started()
-        granted = ("--clusterrole=cluster-admin", "--user=system:anonymous")
-        server.kubectl("create", "clusterrolebinding", "mube", *granted)
         server.kubectl("apply", "-f", "-", given=OBJECTS)
-        wait_until(lambda: call(server, "/api/v1/nodes")[0] == 200, "the role is in effect")
         assert "no new nodes" in call(server, "/api/v1/nodes/heartbeat", HEARTBEAT)[1]["error"]
         rejected = call(server, "/api/v1/nodes/heartbeat", {**HEARTBEAT, "name": "node-b"})
         assert rejected == (409, {"error": 'node "node-b" has an agent, which reports its status'})

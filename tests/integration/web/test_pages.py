@@ -471,7 +471,8 @@ def test_a_verification_says_what_was_checked(page: Page) -> None:
     result = page.get_by_text("first is intact.")
     assert "Each chunk and the whole data match their SHA-256" in result.inner_text()
     # A missing key looked like a success.
-    wrong_key = {"valid": True, "chunks_checked": 1, "bytes_checked": 1, "key_error": "no key fits"}
+    wrong_key = {"valid": False, "chunks_checked": 1, "bytes_checked": 1}
+    wrong_key |= {"key_error": "no key fits", "errors": ["no key fits"]}
     page.route("**/snapshots/*/verify", lambda route: route.fulfill(json=wrong_key))
     page.get_by_role("button", name="Verify").first.click()
     assert "No key fits" in page.get_by_text("cannot restore first").inner_text()

@@ -205,6 +205,10 @@ KEY_TESTS = {
     "snapshot.enabled": f"{SNAPSHOTS}::test_a_disabled_schedule_creates_no_snapshots",
     "snapshot.interval": f"{SNAPSHOTS}::test_the_schedule_keeps_the_configured_number",
     "snapshot.retention_count": f"{SNAPSHOTS}::test_the_schedule_keeps_the_configured_number",
+    "snapshot.anonymous_count_max": "integration/access/test_anonymous_snapshots.py::"
+    "test_a_script_without_a_token",
+    "snapshot.anonymous_bytes_max": "integration/access/test_anonymous_snapshots.py::"
+    "test_the_size_of_anonymous_snapshots_is_limited",
     "snapshot.compression": f"{SNAPSHOTS}::test_location_and_compression_follow_the_settings",
     "snapshot.metadata_credentials": "unit/parts/snapshots/test_opening.py::"
     "test_the_setting_allows_the_metadata_service",

@@ -7,7 +7,12 @@ from decube.cli.options import Metadata, Output, Server, parse_metadata_options
 from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.resources import read_all_pages
 from decube.cli.snapshots.archive import download, upload
-from decube.cli.snapshots.output import SNAPSHOT, request_with_progress_bar, wait_until_completed
+from decube.cli.snapshots.output import (
+    SNAPSHOT,
+    identify_owner,
+    request_with_progress_bar,
+    wait_until_completed,
+)
 from decube.cli.snapshots.restore import restore
 from decube.cli.terminal.confirmation import Yes, confirm
 from decube.cli.terminal.errors import report
@@ -42,6 +47,7 @@ def create(
     """
     client = server.client()
     body = {"name": name, "metadata": parse_metadata_options(metadata)}
+    identify_owner(client)
     try:
         # Polling does not need a connection that stays open until a large snapshot is complete.
         started = client.call("POST", SNAPSHOTS, query={"wait": "false"}, body=body)["snapshot"]
@@ -51,6 +57,11 @@ def create(
             "`decube snapshots list` shows it",
         )
         raise
+    if started.get("anonymous"):
+        report(
+            "warning: this snapshot is anonymous, and the server allows only a limited number",
+            "use a token of `decube access tokens create` with the role edit",
+        )
     if not wait:
         SNAPSHOT.print_done(started, "started", output)
         return
@@ -117,6 +128,7 @@ def verify(snapshot: str, /, *, server: Server = Server(), output: Output = "tab
     """
     snapshot_id = SNAPSHOT.find_id(server.client(), snapshot)
     result = request_with_progress_bar(server, snapshot_id, "verify", "verifying")
+    damage = [line for line in result["errors"] if line != result.get("key_error")]
     if output == "table":
         rows = [
             ("valid", "yes" if result["valid"] else "no"),
@@ -124,14 +136,15 @@ def verify(snapshot: str, /, *, server: Server = Server(), output: Output = "tab
             ("read", format_size(result["bytes_checked"])),
             *([("dump", _DUMP[result["image_checked"]])] if result["valid"] else []),
             *([("secret", "missing")] if result.get("secret_error") else []),
-            *(("damaged", line) for line in result["errors"]),
+            *([("key", "missing")] if result.get("key_error") else []),
+            *(("damaged", line) for line in damage),
         ]
         print_table(("CHECK", "RESULT"), rows)
     elif output == "name":
         print_line(f"snapshot/{result['id']}")
     else:
         print_object(result, output)
-    if not result["valid"]:
+    if damage:
         raise Damaged(f"snapshot {result['id']} is damaged: do not rely on it")
     if result.get("key_error"):
         raise Denied(

@@ -348,6 +348,7 @@ async def _find_snapshots(
             index, named = await find_snapshots(location, lambda candidate: candidate.name == name)
         except DecubeError:
             raise error from None
+    named = [manifest for manifest in named if not manifest.anonymous] or named
     if len(named) > 1:
         ids = ", ".join(manifest.id for manifest in named[:5])
         raise Invalid(

@@ -45,6 +45,17 @@ class SnapshotSettings(Section, frozen=True, kw_only=True):
             "Number of scheduled snapshots to keep. Others stay until they are deleted."
         ),
     ] = 10
+    anonymous_count_max: Annotated[
+        int,
+        integer_setting(
+            "Number of snapshots that clients without credentials may create in guarded mode. "
+            "Further ones are rejected until some are deleted. 0: none.",
+            least=0,
+        ),
+    ] = 30
+    anonymous_bytes_max: Annotated[
+        int, integer_setting("Total size of these snapshots in the location.")
+    ] = 4 << 30
     compression: Annotated[
         bool, Meta(description="Whether snapshots are compressed with zstd.")
     ] = True

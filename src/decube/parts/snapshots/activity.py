@@ -1,7 +1,8 @@
 """Tracks the progress and results of this server's snapshot operations, in memory.
 
 An activity is the creation, verification or restore of one snapshot, with its progress and result.
-The last `ENDED_MAX` results are kept, so that the API can report why an activity failed.
+The last `ENDED_MAX` results are kept, so that the API can report why an activity failed. Anonymous
+clients have as many of their own, and their activities are in nobody else's way.
 """
 
 from __future__ import annotations
@@ -44,6 +45,7 @@ class Activity:
     clock: Clock
     name: str = ""
     kind: Kind = "manual"
+    anonymous: bool = False
     metadata: dict[str, str] = field(default_factory=dict)
     created_at: str = ""
     bytes_total: int = 0
@@ -90,6 +92,11 @@ class Activity:
             self.error, self.error_code = f"an internal error: {error!r}", Internal.code
 
     @property
+    def holds_status(self) -> bool:
+        """Whether a client may be polling this operation, so an anonymous one must not hide it."""
+        return self.outcome == "running" and not self.anonymous
+
+    @property
     def elapsed_s(self) -> float:
         """The seconds since the snapshot operation started."""
         return self.clock.monotonic_s() - self._started_s
@@ -131,6 +138,7 @@ class Activity:
             kind=self.kind,
             progress=self.percent,
             error=self.error,
+            anonymous=self.anonymous or UNSET,
         )
 
 
@@ -142,7 +150,11 @@ class Activities:
 
     def add(self, activity: Activity) -> Activity:
         """Track a new snapshot operation, and forget the oldest finished ones."""
-        finished = [earlier for earlier in self._all if earlier.outcome != "running"]
+        finished = [
+            earlier
+            for earlier in self._all
+            if earlier.outcome != "running" and earlier.anonymous == activity.anonymous
+        ]
         for oldest in finished[: max(0, len(finished) - ENDED_MAX + 1)]:
             self._all.remove(oldest)
         self._all.append(activity)
@@ -156,18 +168,31 @@ class Activities:
             if activity.outcome == "running" and activity.phase in phases
         ]
 
-    def reject_while(self, phase: Phase) -> None:
-        """Raise `Conflict`, with the snapshot's id, if an operation is running in this phase."""
+    def reject_while(self, phase: Phase, *, anonymous: bool = False) -> None:
+        """Raise `Conflict`, with the snapshot's id, if an operation is running in this phase.
+
+        That of an anonymous client only counts for another `anonymous` one.
+        """
         for activity in self.running(phase):
-            raise Conflict(
-                f"{phase} snapshot {activity.id} is in progress: try again when it has ended",
-                id=activity.id,
-            )
+            if anonymous or not activity.anonymous:
+                raise Conflict(
+                    f"{phase} snapshot {activity.id} is in progress: try again when it has ended",
+                    id=activity.id,
+                )
+
+    def reject_while_in_use(self, snapshot_id: str) -> None:
+        """Raise `Conflict` if a snapshot must not be deleted now."""
+        for activity in self.running("creating", "verifying", "restoring"):
+            may_fail = activity.anonymous and activity.phase == "verifying"
+            if activity.id == snapshot_id and not may_fail:
+                raise Conflict(
+                    f"snapshot {snapshot_id} is in use ({activity.phase}): try again later"
+                )
 
     def newest(self, snapshot_id: str) -> Activity | None:
         """Return the running operation on a snapshot, or else its last one."""
         matches = [activity for activity in self._all if activity.id == snapshot_id]
-        matches.sort(key=lambda activity: activity.outcome == "running")
+        matches.sort(key=lambda activity: (activity.outcome == "running", activity.holds_status))
         return matches[-1] if matches else None
 
     def unfinished_creations(self) -> list[Activity]:
@@ -238,6 +263,7 @@ def view_of(manifest: Manifest, damage: str = "") -> SnapshotView:
         cluster_id=manifest.cluster_id,
         secret_id=(manifest.keyring.secret_id if manifest.keyring else "") or UNSET,
         error=damage,
+        anonymous=manifest.anonymous or UNSET,
         progress=_COMPLETE,
     )
 

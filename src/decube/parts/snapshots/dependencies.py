@@ -8,12 +8,14 @@ from typing import TYPE_CHECKING, Protocol
 from decube.archives.chunks import ChunkFormat
 from decube.kit.clock import Clock, SystemClock
 from decube.kit.ids import Ids, RandomIds
+from decube.parts.snapshots.anonymous import AnonymousLimits
 from decube.parts.snapshots.metrics import SnapshotMetrics
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Sequence
     from contextlib import AbstractAsyncContextManager
 
+    from decube.access.users import User
     from decube.archives.location.distributed import Peers
     from decube.keyring.snapshots import SnapshotKeys
     from decube.model.recovery import Consequence
@@ -23,12 +25,18 @@ if TYPE_CHECKING:
     from decube.store.types import Revision, StoreStatus
 
     CheckRole = Callable[[], None]
+    LimitsUser = Callable[[User], Awaitable[bool]]
     Rewrite = Callable[[AsyncIterator[bytes]], AsyncGenerator[bytes, None]]
     Restore = Callable[[AsyncIterator[DumpPiece]], Awaitable[Revision]]
 
 
 def allow_restore() -> None:
     """Allow every restore: the default check for a server without replication."""
+
+
+async def limit_nobody(_user: User) -> bool:
+    """Treat no client as anonymous: the default for a server without guarded mode."""
+    return False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -62,6 +70,7 @@ class ServerRole:
     `restore` replaces the store's data, and is None if the store cannot do that. `check_role`
     raises `NotLeader` if another server must restore. `keys` is None for a store without a server.
     `peers` are the directories of other servers, whose snapshots this one serves too.
+    `limits` says whether the limits of anonymous clients apply to a user.
     """
 
     restore: Restore | None = None
@@ -70,6 +79,7 @@ class ServerRole:
     is_leader: Callable[[], bool] = lambda: True
     keys: SnapshotKeys | None = None
     peers: Peers | None = None
+    limits: LimitsUser = limit_nobody
 
 
 class DumpSource(Protocol):
@@ -106,3 +116,4 @@ class SnapshotOptions:
     form: ChunkFormat = field(default_factory=ChunkFormat)
     identity_file: str = ""
     tool_version: str = ""
+    anonymous: AnonymousLimits = field(default_factory=AnonymousLimits)

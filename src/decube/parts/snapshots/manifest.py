@@ -23,6 +23,7 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     """The metadata of a snapshot. `checksum` is the SHA-256 of the whole plain dump in hex.
 
     `keyring` has the ids of the keys that decrypt values in the dump; None if they are unknown.
+    `anonymous` is true if a client without credentials created it in guarded mode.
     """
 
     format: Literal["decube-snapshot"] = FORMAT
@@ -32,6 +33,7 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     name: str
     status: Literal["completed"] = "completed"
     kind: Kind = "manual"
+    anonymous: bool = False
     created_at: str
     etcd_revision: str
     cluster_id: str

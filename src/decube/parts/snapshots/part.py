@@ -6,13 +6,14 @@ from typing import TYPE_CHECKING, Final
 
 import structlog
 
-from decube.access.permissions import Permission, Verb
+from decube.access.permissions import LimitedPermission, Permission, Verb
 from decube.archives.chunks import ChunkFormat
 from decube.archives.location.distributed import DistributedLocation
 from decube.archives.settings import identity_matches_recipients
 from decube.config.local_files import SNAPSHOTS_REMEDY
 from decube.kit.clock import SystemClock
 from decube.kit.version import product_version
+from decube.parts.snapshots.anonymous import AnonymousLimits
 from decube.parts.snapshots.api.rest import STREAMED_SUFFIX, SnapshotRoutes, refine_schemas
 from decube.parts.snapshots.dependencies import ServerRole, SnapshotDependencies, SnapshotOptions
 from decube.parts.snapshots.locations import (
@@ -25,6 +26,7 @@ from decube.parts.snapshots.metrics import SnapshotMetrics
 from decube.parts.snapshots.problems import (
     RECENT_COUNT,
     BackupState,
+    find_anonymous_backups,
     find_failed_backup,
     find_old_backup,
 )
@@ -70,6 +72,12 @@ class SnapshotsPart(Part):
         self._clock = SystemClock()
         self._started_s = self._clock.monotonic_s()
         location, recipients = open_configured_location(settings, data_directory)
+        anonymous = AnonymousLimits(
+            count_max=settings.anonymous_count_max,
+            bytes_max=settings.anonymous_bytes_max,
+            directory=location.files.path(FOLDER) if location.files else None,
+            scheduled_count=settings.retention_count if settings.enabled else 0,
+        )
         # The data directory is locked by this process.
         self._is_exclusive = not settings.location and role.peers is None
         self._history = open_history(settings, data_directory, location)
@@ -101,13 +109,14 @@ class SnapshotsPart(Part):
                 form=ChunkFormat("zstd" if settings.compression else "none", recipients),
                 identity_file=identity_file,
                 tool_version=product_version(),
+                anonymous=anonymous,
             ),
         )
 
     def rest_routes(self, streams: RestStreams) -> RestRoutes:  # noqa: ARG002
         """Return the routes below `/api/v1/snapshots`."""
         return RestRoutes(
-            SnapshotRoutes(self._service),
+            SnapshotRoutes(self._service, self._role.limits),
             refine_schemas=refine_schemas,
             streamed_suffixes=(STREAMED_SUFFIX,),
         )
@@ -116,13 +125,17 @@ class SnapshotsPart(Part):
         """Return the gRPC methods for snapshots, by name."""
         from decube.parts.snapshots.api.grpc import SnapshotCalls  # noqa: PLC0415 - optional
 
-        snapshots = SnapshotCalls(self._service)
+        snapshots = SnapshotCalls(self._service, self._role.limits)
 
         def call(run: Call, verb: Verb, name: str = "", resource: str = "snapshots") -> GrpcCall:
             return GrpcCall(run=run, permission=Permission(verb, resource), name=name)
 
         return {
-            "CreateSnapshot": call(snapshots.create_snapshot, "create"),
+            "CreateSnapshot": GrpcCall(
+                run=snapshots.create_snapshot,
+                permission=LimitedPermission("create", "snapshots"),
+                gets_caller=True,
+            ),
             "GetSnapshot": call(snapshots.get_snapshot, "get", "id"),
             "ListSnapshots": call(snapshots.list_snapshots, "list"),
             "RestoreSnapshot": call(
@@ -159,6 +172,7 @@ class SnapshotsPart(Part):
         state = BackupState(snapshots, None, uptime_s, self._clock.now())
         problems = [
             *find_failed_backup(state),
+            *find_anonymous_backups(state, self._service.anonymous_rejection),
             *await self._history.find_problems(FOLDER, "snapshots"),
         ]
         # Only the leader takes snapshots, so a directory of another server need not have any.

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.kit.durations import Duration
 from decube.model.problems import Problem
+from decube.parts.snapshots.anonymous import REMEDY
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -19,6 +20,7 @@ RECENT_COUNT: Final = 20
 """How many of the newest snapshots a caller lists."""
 _MISSED_INTERVALS_MAX: Final = 3
 _UNSCHEDULED_AGE_S_MAX: Final = 24 * 3600
+_ANONYMOUS_AGE_S_MAX: Final = 7 * 24 * 3600
 _CREATE_STEP: Final = "`decube snapshots create` takes one, and shows why if it cannot"
 
 
@@ -59,7 +61,9 @@ class BackupState(NamedTuple):
 
 def find_failed_backup(state: BackupState) -> Iterator[Problem]:
     """Yield a problem if the last attempt has failed, or its snapshot is damaged."""
-    last = next((view for view in state.snapshots if view.status != "creating"), None)
+    # A stranger's snapshot must not hide that the scheduled ones fail.
+    attempts = (view for view in state.snapshots if not (view.anonymous and view.is_restorable))
+    last = next((view for view in attempts if view.status != "creating"), None)
     if last is not None and last.status == "failed":
         yield Problem(
             kind="Snapshot",
@@ -80,6 +84,21 @@ def find_failed_backup(state: BackupState) -> Iterator[Problem]:
             reason="BackupDamaged",
             message=f"the last snapshot cannot be restored: {last.error}",
             next_step="`decube snapshots create` takes a new one; check the disk or the bucket",
+        )
+
+
+def find_anonymous_backups(state: BackupState, rejection: str) -> Iterator[Problem]:
+    """Yield a problem if a client without credentials has recently asked for a snapshot."""
+    newest = next((view for view in state.snapshots if view.anonymous), None)
+    if rejection or (newest and state.age_s(newest) < _ANONYMOUS_AGE_S_MAX):
+        yield Problem(
+            kind="Snapshot",
+            resource="snapshots",
+            name="anonymous",
+            severity="warning",
+            reason="AnonymousBackupRejected" if rejection else "AnonymousBackups",
+            message=rejection or "a client without credentials creates snapshots, up to a limit",
+            next_step=REMEDY,
         )
 
 

@@ -1,6 +1,7 @@
 """The operations that read whole snapshots: verify, restore in place, and download.
 
 Each is heavy on the location and the CPU, so only `READERS_MAX` run at the same time.
+Anonymous clients share one further reader.
 """
 
 from __future__ import annotations
@@ -44,6 +45,8 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 READERS_MAX: Final = 4
+_KEY_MISSING: Final = "no key of this server decrypts the snapshot"
+_SECRET_MISSING: Final = "this server lacks a secret of the snapshot"  # noqa: S105 - a message
 _SNAPSHOT_ERROR_CODES: Final = (Damaged.code, NotFound.code)
 
 _log = structlog.get_logger("decube.snapshots")
@@ -69,19 +72,37 @@ class SnapshotReads:
         self._activities = activities
         self._damaged = damaged
         self._identity_file = identity_file
-        self._readers = 0
+        self._readers: Counter[bool] = Counter()
+        """The open readers, by whether their client is anonymous."""
+        self._has_warned = False
         self._downloads: Counter[str] = Counter()
 
     def is_downloading(self, snapshot_id: str) -> bool:
         """Return whether a snapshot is being downloaded, so that its chunks must stay."""
         return self._downloads[snapshot_id] > 0
 
-    async def verify(self, manifest: Manifest) -> SnapshotVerification:
+    async def verify_for_anonymous(self, manifest: Manifest) -> SnapshotVerification:
+        """Like `verify`, without the names of files and encrypted objects in the result."""
+        if not self._has_warned:
+            self._has_warned = True
+            _log.warning("a client without credentials verifies a snapshot", id=manifest.id)
+        result = await self.verify(manifest, anonymous=True)
+        if result.key_error:
+            errors = [_KEY_MISSING if line == result.key_error else line for line in result.errors]
+            result = msgspec.structs.replace(result, key_error=_KEY_MISSING, errors=errors)
+        if result.secret_error:
+            result = msgspec.structs.replace(result, secret_error=_SECRET_MISSING)
+        return result
+
+    async def verify(self, manifest: Manifest, *, anonymous: bool = False) -> SnapshotVerification:
         """Check every hash, and that this server has the secret. Raises `Exhausted`."""
-        async with self._open_snapshot_reader(manifest) as reader:
-            with self._track_verification(manifest) as activity:
+        async with self._open_snapshot_reader(manifest, anonymous=anonymous) as reader:
+            with self._track_verification(manifest, anonymous=anonymous) as activity:
                 outcome = await verify(manifest, reader, activity.advance)
                 if outcome.first_error is not None:
+                    error = await self._not_found_if_deleted(manifest.id, outcome.first_error)
+                    if isinstance(error, NotFound):
+                        raise error
                     activity.fail(outcome.first_error)
                     self._damaged.record(manifest.id, outcome.first_error)
                 else:
@@ -209,9 +230,11 @@ class SnapshotReads:
         self._damaged.forget(snapshot_id)
 
     @contextmanager
-    def _track_verification(self, manifest: Manifest) -> Iterator[Activity]:
+    def _track_verification(
+        self, manifest: Manifest, *, anonymous: bool = False
+    ) -> Iterator[Activity]:
         """Track a verification. Forget its failure unless the snapshot itself is the cause."""
-        activity = self._begin_activity(manifest, "verifying")
+        activity = self._begin_activity(manifest, "verifying", anonymous=anonymous)
         try:
             with activity:
                 yield activity
@@ -237,11 +260,14 @@ class SnapshotReads:
                     return NotFound(f"snapshot {snapshot_id} was deleted")
         return error
 
-    def _begin_activity(self, manifest: Manifest, phase: Phase) -> Activity:
+    def _begin_activity(
+        self, manifest: Manifest, phase: Phase, *, anonymous: bool = False
+    ) -> Activity:
         return self._activities.add(
             Activity(
                 id=manifest.id,
                 phase=phase,
+                anonymous=anonymous,
                 clock=self._clock,
                 bytes_total=manifest.size_bytes,
                 chunks_total=len(manifest.chunks),
@@ -249,10 +275,14 @@ class SnapshotReads:
         )
 
     @asynccontextmanager
-    async def _open_snapshot_reader(self, manifest: Manifest) -> AsyncIterator[SnapshotReader]:
-        if self._readers >= READERS_MAX:
+    async def _open_snapshot_reader(
+        self, manifest: Manifest, *, anonymous: bool = False
+    ) -> AsyncIterator[SnapshotReader]:
+        if anonymous and self._readers[anonymous]:
+            raise Exhausted("another client without a token verifies a snapshot: try again later")
+        if self._readers[anonymous] >= READERS_MAX:
             raise Exhausted(f"{READERS_MAX} snapshots are already being read: try again later")
-        self._readers += 1
+        self._readers[anonymous] += 1
         try:
             keys = None
             if manifest.encryption != "none" and self._identity_file:
@@ -262,7 +292,7 @@ class SnapshotReads:
             self._damaged.record(manifest.id, error)
             raise
         finally:
-            self._readers -= 1
+            self._readers[anonymous] -= 1
 
 
 class VerificationOutcome(NamedTuple):
@@ -321,11 +351,12 @@ async def verify(
         )
     result = SnapshotVerification(
         id=manifest.id,
-        valid=not errors,
+        valid=not errors and not key_error,
         chunks_checked=len(manifest.chunks),
         bytes_checked=checked_bytes,
         image_checked=image_checked,
-        errors=[error.message for error in errors],
+        # Clients of earlier releases only know `valid` and `errors`.
+        errors=[error.message for error in errors] or ([key_error] if key_error else []),
         key_error=key_error,
     )
     return VerificationOutcome(result, next(iter(errors), None))

@@ -2,7 +2,7 @@
 
 One snapshot is created at a time, and one restored: another request gets a `Conflict` with the id
 of the first. A creation is a task of this service and continues if its caller is cancelled. `close`
-ends it and removes its chunks.
+ends it and removes its chunks. An anonymous creation blocks no other one.
 """
 
 from __future__ import annotations
@@ -14,11 +14,20 @@ import msgspec
 import structlog
 
 from decube.archives.location.distributed import DistributedLocation
-from decube.kit.errors import Closed, Conflict, Damaged, Invalid, NotFound, Unavailable
+from decube.kit.errors import (
+    Closed,
+    Conflict,
+    Damaged,
+    Invalid,
+    NotFound,
+    Unauthenticated,
+    Unavailable,
+)
 from decube.kit.tasks import cancel_and_wait
 from decube.model.names import quoted
 from decube.model.timestamps import rfc3339
 from decube.parts.snapshots.activity import Activities, Activity, progress_of, view_of
+from decube.parts.snapshots.anonymous import REMEDY, prefer_trusted
 from decube.parts.snapshots.damage import DamagedSnapshots
 from decube.parts.snapshots.manifest import SNAPSHOT_FORMAT
 from decube.parts.snapshots.reads import SnapshotReads, damaged_manifest_result
@@ -47,6 +56,7 @@ class SnapshotDraft(msgspec.Struct, frozen=True, kw_only=True):
     name: str = ""
     metadata: dict[str, str] = {}
     kind: SnapshotKind = "manual"
+    anonymous: bool = False
 
 
 class SnapshotPage(NamedTuple):
@@ -90,6 +100,10 @@ class Snapshots:
         self._tasks: set[asyncio.Task[SnapshotView]] = set()
         self._uploading: set[str] = set()
         self._closed = False
+        self._anonymous_limits = options.anonymous
+        self._anonymous_admission = asyncio.Lock()
+        self.anonymous_rejection = ""
+        """Why the last anonymous snapshot was rejected; "" once a client has got one."""
 
     @property
     def own_ids(self) -> Collection[str]:
@@ -97,12 +111,33 @@ class Snapshots:
         creating = {activity.id for activity in self._activities.running("creating")}
         return creating | self._uploading
 
+    async def admit(self, draft: SnapshotDraft) -> tuple[SnapshotView, asyncio.Task[SnapshotView]]:
+        """Like `begin`, but raises `Unauthenticated` for an anonymous snapshot beyond a limit."""
+        if not draft.anonymous:
+            if draft.kind == "manual":
+                self.anonymous_rejection = ""  # the client may have got its token
+            return self.begin(draft)
+        validate_draft(draft.name, draft.metadata)
+        async with self._anonymous_admission:
+            # First, so that the listing has every earlier one.
+            self._activities.reject_while("creating", anonymous=True)
+            store_bytes = (await self._source.status()).db_size_in_use_bytes
+            try:
+                await self._anonymous_limits.check(await self.index.all(), store_bytes)
+            except Unauthenticated as error:
+                self.anonymous_rejection = error.message
+                raise
+            self.anonymous_rejection = ""
+            view, task = self.begin(draft)
+        _log.warning("a client without credentials creates a snapshot", id=view.id, hint=REMEDY)
+        return view, task
+
     def begin(self, draft: SnapshotDraft) -> tuple[SnapshotView, asyncio.Task[SnapshotView]]:
         """Start creating a snapshot. Raises `Invalid`, and `Conflict` while another is created."""
         validate_draft(draft.name, draft.metadata)
         if self._closed:
             raise Closed("the server is stopping")
-        self._activities.reject_while("creating")
+        self._activities.reject_while("creating", anonymous=draft.anonymous)
         now = self._clock.now()
         activity = self._activities.add(
             Activity(
@@ -111,6 +146,7 @@ class Snapshots:
                 clock=self._clock,
                 name=draft.name or f"snapshot-{int(now.timestamp())}",
                 kind=draft.kind,
+                anonymous=draft.anonymous,
                 metadata=draft.metadata,
                 created_at=rfc3339(now),
             )
@@ -121,8 +157,8 @@ class Snapshots:
         return activity.view(), task
 
     async def create(self, draft: SnapshotDraft) -> SnapshotView:
-        """Create a snapshot and wait for it; see `begin`. A cancelled call does not end it."""
-        _, task = self.begin(draft)
+        """Create a snapshot and wait for it; see `admit`. A cancelled call does not end it."""
+        _, task = await self.admit(draft)
         try:
             return await asyncio.shield(task)
         except asyncio.CancelledError:
@@ -138,9 +174,11 @@ class Snapshots:
         """
         if SNAPSHOT_FORMAT.is_id(id_or_name):
             return id_or_name
-        unfinished = self._activities.unfinished_creations()
-        ids = {activity.id for activity in unfinished if activity.name == id_or_name}
-        ids |= {manifest.id for manifest in await self.index.all() if manifest.name == id_or_name}
+        views = [activity.view() for activity in self._activities.unfinished_creations()]
+        views += map(view_of, await self.index.all())
+        ids = prefer_trusted(
+            {view.id: view.anonymous is True for view in views if view.name == id_or_name}
+        )
         if not ids:
             location = self.index.location
             if isinstance(location, DistributedLocation) and (
@@ -234,9 +272,7 @@ class Snapshots:
             snapshot_id = await self.find(snapshot_id)
         except NotFound:
             return False
-        activity = self._activities.newest(snapshot_id)
-        if activity is not None and activity.outcome == "running":
-            raise Conflict(f"snapshot {snapshot_id} is in use ({activity.phase}): try again later")
+        self._activities.reject_while_in_use(snapshot_id)
         if self._reads.is_downloading(snapshot_id):
             raise Conflict(f"snapshot {snapshot_id} is in use (downloading): try again later")
         forgotten = self._activities.forget(snapshot_id)
@@ -246,13 +282,15 @@ class Snapshots:
             self.metrics.deleted()
         return existed
 
-    async def verify(self, snapshot_id: str) -> SnapshotVerification:
+    async def verify(self, snapshot_id: str, *, anonymous: bool = False) -> SnapshotVerification:
         """Read a whole snapshot and check every hash. Raises `NotFound` and `Exhausted`."""
         snapshot_id = await self.find(snapshot_id)
         try:
             manifest = await self.index.get(snapshot_id)
         except Damaged as error:
             return damaged_manifest_result(snapshot_id, error)
+        if anonymous:
+            return await self._reads.verify_for_anonymous(manifest)
         return await self._reads.verify(manifest)
 
     async def preview(

@@ -22,6 +22,7 @@ class SnapshotView(msgspec.Struct, frozen=True, kw_only=True):
     size in the location. `progress` is in percent, and an estimate during the creation.
     `secret_id` names the cluster secret that a restore on a new machine needs; absent if none.
     `error` says why the creation failed, or which damage this server found in a completed snapshot.
+    `anonymous` is true if a client without credentials created it in guarded mode, else absent.
     """
 
     id: str
@@ -43,6 +44,7 @@ class SnapshotView(msgspec.Struct, frozen=True, kw_only=True):
     secret_id: str | msgspec.UnsetType = msgspec.UNSET
     progress: float = 0.0
     error: str = ""
+    anonymous: Literal[True] | msgspec.UnsetType = msgspec.UNSET
 
     @property
     def is_restorable(self) -> bool:
@@ -79,7 +81,7 @@ class SnapshotVerification(msgspec.Struct, frozen=True, kw_only=True):
     `secret_error` says which secret or key this server lacks to restore an intact snapshot.
     `other_secret_id` names the secret that a restore on a new machine needs, if that is not
     the server's current one. `key_error` says that no key of the identity file decrypts the
-    snapshot. All three are absent otherwise.
+    snapshot, which is then not `valid`. All three are absent otherwise.
     """
 
     id: str

@@ -55,6 +55,7 @@ class SnapshotWriter:
                 id=activity.id,
                 name=activity.name,
                 kind=activity.kind,
+                anonymous=activity.anonymous,
                 created_at=activity.created_at,
                 etcd_revision=str(revision),
                 cluster_id=f"{status.cluster_id:016x}",

@@ -16,6 +16,7 @@ from decube.access.permissions import (
     GROUP,
     PUBLIC,
     Attributes,
+    LimitedPermission,
     Permission,
     Verb,
     requested_namespace,
@@ -53,9 +54,10 @@ def needs(  # noqa: PLR0913 - it declares a whole permission
     name: str = "",
     namespace: NamespaceSource = "",
     can_watch: bool = False,
+    is_limited: bool = False,
 ) -> RoutePermission:
-    """Declare the permission that a route requires."""
-    permission = Permission(verb, resource, group)
+    """Declare the permission that a route requires; see `LimitedPermission` for `is_limited`."""
+    permission = (LimitedPermission if is_limited else Permission)(verb, resource, group)
     return RoutePermission(permission, name, namespace, can_watch)
 
 

@@ -178,11 +178,15 @@ async def test_a_wrong_key_neither_is_nor_hides_damage(
 ) -> None:
     manifest = await stored(index, CONTENT, FORMS["age"])
     other = DecryptionKeys([pyrage.x25519.Identity.generate()], "other.key")
-    result = (await verify(manifest, reader(index, manifest, other), lambda *_: None)).result
-    assert (result.valid, result.image_checked, result.errors) == (True, False, [])
+    outcome = await verify(manifest, reader(index, manifest, other), lambda *_: None)
+    result = outcome.result
+    # Scripts that only read `valid` trusted a snapshot that the server could not restore.
+    assert (result.valid, result.image_checked, result.errors) == (False, False, [result.key_error])
+    assert outcome.first_error is None
     flip(tmp_path / "snapshots" / SNAPSHOT_ID / "chunk-2", 100)
     result = (await verify(manifest, reader(index, manifest, other), lambda *_: None)).result
     assert (result.valid, len(result.errors)) == (False, 1)
+    assert result.key_error not in result.errors
 
 
 async def test_a_verification_reports_all_damaged_chunks(

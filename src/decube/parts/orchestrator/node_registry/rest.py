@@ -1,4 +1,7 @@
-"""The REST routes of Mube, a legacy node registry, with its status codes and error bodies."""
+"""The REST routes of Mube, a legacy node registry, with its status codes and error bodies.
+
+Its agents send no token, so guarded mode admits everybody, for the nodes in Mube's file only.
+"""
 
 from __future__ import annotations
 
@@ -56,7 +59,12 @@ class LegacyNodeHeartbeatRoutes:
         """Report that the server is up."""
         return _json_response(_OK, {"status": "ok"})
 
-    @get("/api/v1/nodes", needs("list", "nodes", group=""), documented=False, ignores_query=True)
+    @get(
+        "/api/v1/nodes",
+        needs("list", "nodes", group="", is_limited=True),
+        documented=False,
+        ignores_query=True,
+    )
     async def list_nodes(self) -> ASGIApp:
         """Return all registered nodes, sorted by name."""
         nodes = [self._config.nodes[name] for name in sorted(self._config.nodes)]
@@ -70,7 +78,7 @@ class LegacyNodeHeartbeatRoutes:
 
     @post(
         "/api/v1/nodes/heartbeat",
-        needs("update", "nodes/status", group=""),
+        needs("update", "nodes/status", group="", is_limited=True),
         documented=False,
         ignores_query=True,
     )

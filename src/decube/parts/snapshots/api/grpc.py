@@ -10,7 +10,9 @@ from decube.pb.decube import decube_pb2 as pb
 from decube.serving.grpc.errors import EXPECTED
 
 if TYPE_CHECKING:
+    from decube.parts.snapshots.dependencies import LimitsUser
     from decube.parts.snapshots.types import SnapshotView
+    from decube.serving.part import Caller
 
 NOT_RESTORED = (*EXPECTED, Damaged, Denied)
 """Errors that the response to a restore contains. Nothing has changed after them."""
@@ -19,15 +21,21 @@ NOT_RESTORED = (*EXPECTED, Damaged, Denied)
 class SnapshotCalls:
     """The gRPC handlers of snapshots."""
 
-    def __init__(self, snapshots: Snapshots) -> None:
+    def __init__(self, snapshots: Snapshots, limits: LimitsUser) -> None:
+        self._limits = limits
         self._snapshots = snapshots
 
-    async def create_snapshot(self, request: pb.CreateSnapshotRequest) -> pb.CreateSnapshotResponse:
+    async def create_snapshot(
+        self, request: pb.CreateSnapshotRequest, caller: Caller
+    ) -> pb.CreateSnapshotResponse:
         """Create a snapshot, and wait for it unless `no_wait` is set."""
-        draft = SnapshotDraft(name=request.name, metadata=dict(request.metadata))
+        anonymous = await self._limits(caller.user)
+        draft = SnapshotDraft(
+            name=request.name, metadata=dict(request.metadata), anonymous=anonymous
+        )
         try:
             if request.no_wait:
-                snapshot, _ = self._snapshots.begin(draft)
+                snapshot, _ = await self._snapshots.admit(draft)
             else:
                 snapshot = await self._snapshots.create(draft)
         except EXPECTED as error:

@@ -18,7 +18,7 @@ from decube.parts.snapshots.api.bodies import (
 )
 from decube.parts.snapshots.service import PAGE_LIMIT_DEFAULT, PAGE_LIMIT_MAX, SnapshotDraft
 from decube.parts.snapshots.types import NAME_LENGTH_MAX, SnapshotProgress, SnapshotVerification
-from decube.serving.rest.access import set_dry_run, set_object
+from decube.serving.rest.access import set_dry_run, set_object, user_of
 from decube.serving.rest.asgi import ASGIApp, Scope
 from decube.serving.rest.errors import HttpError
 from decube.serving.rest.headers import headers_of
@@ -33,6 +33,7 @@ from decube.serving.rest.transport.connection import abort_connection
 
 if TYPE_CHECKING:
     from decube.model.recovery import Consequence
+    from decube.parts.snapshots.dependencies import LimitsUser
     from decube.parts.snapshots.service import Download, Snapshots
     from decube.serving.rest.asgi import Receive, Send
 
@@ -70,7 +71,8 @@ Wait = Annotated[bool, Query("Whether to wait until the snapshot is completed (t
 class SnapshotRoutes:
     """The handlers of the snapshot routes."""
 
-    def __init__(self, snapshots: Snapshots) -> None:
+    def __init__(self, snapshots: Snapshots, limits: LimitsUser) -> None:
+        self._limits = limits
         self._snapshots = snapshots
 
     @get("/api/v1/snapshots", needs("list", "snapshots"), errors=_LOCATION_ERRORS)
@@ -90,7 +92,7 @@ class SnapshotRoutes:
 
     @post(
         "/api/v1/snapshots",
-        needs("create", "snapshots"),
+        needs("create", "snapshots", is_limited=True),
         example={"name": "before-upgrade", "metadata": {"by": "admin"}},
         status=201,
         other_statuses=(202,),
@@ -105,11 +107,16 @@ class SnapshotRoutes:
         A snapshot contains the store at one revision; writes continue. 409 while another one is
         created. With `wait=false` the response is a 202 with the status `creating`: read the
         snapshot by its id later. The creation continues if the client disconnects. With the backend
-        `etcd`, 410 if that revision was compacted: try again.
+        `etcd`, 410 if that revision was compacted: try again. In guarded mode, 401 for a client
+        without credentials beyond the limits of anonymous snapshots.
         """
         creation = body or SnapshotCreation()
-        draft = SnapshotDraft(name=creation.name, metadata=creation.metadata)
-        snapshot = await self._snapshots.create(draft) if wait else self._snapshots.begin(draft)[0]
+        anonymous = await self._limits(user_of(scope))
+        draft = SnapshotDraft(name=creation.name, metadata=creation.metadata, anonymous=anonymous)
+        if wait:
+            snapshot = await self._snapshots.create(draft)
+        else:
+            snapshot, _ = await self._snapshots.admit(draft)
         set_object(scope, snapshot.id)
         return json_response(201 if wait else 202, SnapshotCreated(snapshot))
 
@@ -137,15 +144,17 @@ class SnapshotRoutes:
 
     @post(
         "/api/v1/snapshots/{id}/verify",
-        needs("get", "snapshots/verify", name="id"),
+        needs("get", "snapshots/verify", name="id", is_limited=True),
         errors=_LOCATION_ERRORS,
     )
-    async def verify_snapshot(self, snapshot_id: SnapshotId) -> SnapshotVerification:
+    async def verify_snapshot(self, scope: Scope, snapshot_id: SnapshotId) -> SnapshotVerification:
         """Read a whole snapshot and check every hash.
 
-        For a damaged snapshot, `valid` is false.
+        `valid` is false for a damaged snapshot, and for one that no key of the server's identity
+        file decrypts.
         """
-        return await self._snapshots.verify(snapshot_id)
+        anonymous = await self._limits(user_of(scope))
+        return await self._snapshots.verify(snapshot_id, anonymous=anonymous)
 
     @post(
         "/api/v1/snapshots/{id}/restore",

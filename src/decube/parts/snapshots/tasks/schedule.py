@@ -140,10 +140,13 @@ class SnapshotSchedule:
         # Several stores can share a location; each counts and deletes only its own snapshots.
         status = await self._source.status()
         cluster_id = f"{status.cluster_id:016x}"
+        # An anonymous snapshot is no reason to skip one: the owner deletes those to make room.
         manifests = [
             manifest
             for manifest in manifests
-            if manifest.cluster_id == cluster_id and not await self._is_of_original(manifest)
+            if manifest.cluster_id == cluster_id
+            and not manifest.anonymous
+            and not await self._is_of_original(manifest)
         ]
         automatic = [manifest for manifest in manifests if manifest.kind == "automatic"]
         remaining_s = self._seconds_until_due(self._newest_snapshot(automatic))

@@ -50,7 +50,8 @@ function verified(snapshot, result) {
   const name = nameOf(snapshot);
   const chunks = chunks_checked === 1 ? "1 chunk" : `${count(chunks_checked)} chunks`;
   const read = `Read: ${chunks} with ${size(bytes_checked)}`;
-  if (!valid) return { text: `${name} is damaged. ${read}.`, isBad: true, errors };
+  const isDamaged = !valid && errors.some((error) => error !== result.key_error);
+  if (isDamaged) return { text: `${name} is damaged. ${read}.`, isBad: true, errors };
   const missing = result.key_error ?? result.secret_error;
   if (missing) {
     return { text: `This server cannot restore ${name}. ${read}.`, isBad: true, errors: [missing] };
@@ -117,7 +118,7 @@ export function Snapshots() {
       cell: (snapshot) => size(snapshot.size_bytes),
     },
     { name: "Revision", value: (snapshot) => Number(snapshot.etcd_revision) },
-    { name: "Kind", value: (snapshot) => snapshot.kind },
+    { name: "Kind", value: (snapshot) => (snapshot.anonymous ? "anonymous" : snapshot.kind) },
     {
       name: "Actions",
       value: () => "",
