@@ -32,11 +32,11 @@ RELEASED = Path(__file__).parent / "released" / "a9347073"
 CHANGING_FIELDS = ("resource_version", "status", "managedFields")
 
 
-def unpack(directory: Path, engine: str) -> dict[str, Any]:
+def unpack(directory: Path, engine: str, released: Path = RELEASED) -> dict[str, Any]:
     """Write the data directory, and return what it contains."""
-    with tarfile.open(RELEASED / f"{engine}.tar.xz") as archive:
+    with tarfile.open(released / f"{engine}.tar.xz") as archive:
         extract_trusted(archive, directory)
-    return json.loads((RELEASED / f"{engine}.json").read_text())
+    return json.loads((released / f"{engine}.json").read_text())
 
 
 def check(server: Orchestrator, written: dict[str, Any]) -> None:
@@ -47,12 +47,18 @@ def check(server: Orchestrator, written: dict[str, Any]) -> None:
     (binding,) = (item for item in written["state"]["objects"] if item["kind"] == "RoleBinding")
     del binding["metadata"]["updateTimestamp"]  # Kubernetes has no such field, and `apply` failed.
     assert as_released(found, written["state"], *CHANGING_FIELDS) == written["state"]
+    check_use(server, written)
+
+
+def check_use(server: Orchestrator, written: dict[str, Any]) -> None:
+    """Use the tokens, the job and the table. This turns access control off."""
+    tokens = written["tokens"]
     bob = ("--kubeconfig=/dev/null", f"--server=https://{server.kubernetes_address}")
     bob += (f"--certificate-authority={server.kubeconfig.with_name('ca.crt')}", "get", "-n", "shop")
     assert "web" in server.kubectl(f"--token={tokens['bob']}", *bob, "deployments")
     assert "Forbidden" in server.kubectl(f"--token={tokens['bob']}", *bob, "secrets", is_ok=False)
     assert "logged in" in server.kubectl(f"--token={tokens['eve']}", *bob, "pods", is_ok=False)
-    (run,) = written["state"]["runs"]["runs"]
+    (run,) = (run for run in written["state"]["runs"]["runs"] if run["job"] == "greet")
     log = "Ann has a key of 12 characters\n"
     assert decube(server, tokens["ada"], "jobs", "logs", run["id"]) == log
     assert run_job(server, tokens["ada"], tokens["build-1"]) == log

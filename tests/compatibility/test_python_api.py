@@ -5,9 +5,11 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
+import pytest
 from tests.compatibility.python_api import api
 
 RECORDED = Path(__file__).parent / "python_api.json"
+RELEASED = sorted(Path(__file__).parent.glob("released/*/python_api.json"))
 
 
 def test_the_python_api_is_as_recorded() -> None:
@@ -15,6 +17,18 @@ def test_the_python_api_is_as_recorded() -> None:
         "programs of users depend on these names and signatures: add, but do not change or remove. "
         "Then record it with `python -m tests.compatibility.python_api`"
     )
+
+
+@pytest.mark.parametrize("file", RELEASED, ids=lambda file: file.parent.name)
+def test_nothing_of_a_released_python_api_is_missing(file: Path) -> None:
+    """Unlike the record of today's API, that of a release is never written again."""
+    today = api()
+    for module, names in json.loads(file.read_text()).items():
+        for name, released in names.items():
+            if isinstance(released, str):
+                assert today[module][name] == released
+            else:
+                assert set(released) <= set(today[module][name]), name
 
 
 def test_the_synchronous_api_has_the_same_methods() -> None:

@@ -63,7 +63,8 @@ class Customer(Table):
 
 def server_in(directory: Path, engine: str) -> Orchestrator:
     """Return a server that is not started yet."""
-    return Orchestrator(directory, DECUBE_STORE_ENGINE=engine, DECUBE_JOBS_HISTORY="36500d")
+    kept = {"DECUBE_JOBS_HISTORY": "36500d", "DECUBE_JOBS_FILE_HISTORY": "36500d"}
+    return Orchestrator(directory, DECUBE_STORE_ENGINE=engine, **kept)
 
 
 def decube(server: Orchestrator, token: str, *arguments: str, typed: str = "") -> str:
@@ -92,6 +93,13 @@ def etcdctl(server: Orchestrator, *arguments: str) -> str:
     return subprocess.run(command, check=True, capture_output=True, text=True).stdout
 
 
+def write_etcd_users(server: Orchestrator) -> None:
+    """Add a user of the etcd port."""
+    etcdctl(server, "user", "add", "patroni:password")
+    etcdctl(server, "role", "add", "postgres")
+    etcdctl(server, "user", "grant-role", "patroni", "postgres")
+
+
 def write(server: Orchestrator) -> dict[str, str]:
     """Write all that the next start must have. Returns the tokens."""
     server.kubectl("apply", "-f", "-", given=OBJECTS)
@@ -105,9 +113,6 @@ def write(server: Orchestrator) -> dict[str, str]:
     )
     with sync.connect(f"http://{server.etcd_address}", namespace="shop") as database:
         database.insert(Customer(email="ann@example.com"))
-    etcdctl(server, "user", "add", "patroni:password")
-    etcdctl(server, "role", "add", "postgres")
-    etcdctl(server, "user", "grant-role", "patroni", "postgres")
 
     ada = json.loads(decube(server, "", "access", "init", "--user=ada", "--yes", "-o", "json"))
     tokens = {"ada": ada["token"]}
@@ -158,6 +163,7 @@ def main(target: Path) -> None:
     for engine in ENGINES:
         with TemporaryDirectory() as scratch, server_in(Path(scratch), engine) as server:
             server.ensure_started()
+            write_etcd_users(server)
             tokens = write(server)
             found = {"tokens": tokens, "state": state(server, tokens["ada"])}
             text = json.dumps(found, indent=1, ensure_ascii=False, sort_keys=True)
